@@ -50,6 +50,7 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
         config,
         file,
         inert,
+        doubts,
         mut users,
         ..
     } = startup;
@@ -63,6 +64,9 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
     }
     for name in inert {
         tracing::warn!("The directive '{name}' has no effect in EagleDB");
+    }
+    for doubt in doubts {
+        tracing::warn!("{doubt}");
     }
     if let Some(name) = reconfigure::not_served(&settings) {
         let error = format!("The directive '{name}' is not available in this version of EagleDB");
@@ -141,6 +145,9 @@ fn serve(
         crate::config::command_line::REDIS_VERSION,
         std::process::id()
     );
+    if config_file.is_some() {
+        tracing::warn!("Configuration loaded");
+    }
     raise_descriptor_limit(&config)?;
     write_pidfile(&settings);
     let service_manager = ServiceManager::find(&settings);
@@ -440,7 +447,7 @@ async fn serve_until_shutdown(
                 command::follow::begin(node, link);
             }
             node.is_serving.store(true, Ordering::Release);
-            tracing::info!("Ready to accept connections");
+            log_ready(&settings);
             service_manager.tell_ready(node);
             Ok(())
         }
@@ -472,6 +479,23 @@ async fn serve_until_shutdown(
     node.saving.join();
     node.append_log.close();
     outcome
+}
+
+/// Logs the lines that start scripts wait for, worded as in Redis.
+fn log_ready(settings: &Config) {
+    let network = &settings.network;
+    let mode = match settings.cluster.cluster_enabled {
+        true => "cluster",
+        false => "standalone",
+    };
+    tracing::info!("Running mode={mode}, port={}.", network.port);
+    tracing::info!("Ready to accept connections");
+    if !network.unixsocket.is_empty() {
+        tracing::info!(
+            "The server is now ready to accept connections at {}",
+            network.unixsocket
+        );
+    }
 }
 
 /// Loads a file if there is one, and starts the append-only file if it is enabled.

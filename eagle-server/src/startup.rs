@@ -13,12 +13,14 @@ use crate::server;
 use eagle_core::process::title::TitleArea;
 use std::ffi::OsString;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 /// Set in the environment of a detached child, so that it does not detach again.
 const DETACHED: &str = "EAGLEDB_DETACHED";
+/// The environment variable with an installation's own defaults, as lines of a configuration file.
+const DEFAULTS: &str = "EAGLEDB_DEFAULTS";
 
 /// Entry point of the `eagledb` binary.
 pub fn main() -> ExitCode {
@@ -39,7 +41,10 @@ pub fn main() -> ExitCode {
         }
         Invocation::TestMemory(Some(megabytes)) => return admin::test_memory(megabytes),
         Invocation::CheckSystem => return admin::check_system(),
-        Invocation::Run(sources) => return run(&program, &sources),
+        Invocation::Run(mut sources) => {
+            sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
+            return run(&program, &sources);
+        }
     }
     ExitCode::SUCCESS
 }

@@ -10,6 +10,7 @@ pub mod human_bytes;
 pub mod integer;
 pub mod long_double;
 pub mod memory_size;
+pub mod misleading;
 pub mod plain;
 pub mod split_args;
 pub mod unix_time;

@@ -5,6 +5,7 @@ use super::selector::has_spaces;
 use super::user::{Setting, User};
 use crate::config::special::os_error_text;
 use crate::whole_file::{Draft, sync_folder};
+use eagle_core::text::misleading::Misleading;
 use eagle_core::text::plain::plain;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -76,10 +77,18 @@ pub(super) fn read_file(
     })?;
     let mut users = BTreeMap::new();
     let mut faults = Vec::new();
-    for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
-        let line = trim(line, b" \t\r\n");
+    for (number, written) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+        let (line, faults_before) = (trim(written, b" \t\r\n"), faults.len());
         if !line.is_empty() {
-            read_line(path, index + 1, line, setting, &mut users, &mut faults);
+            read_line(path, number, line, setting, &mut users, &mut faults);
+        }
+        match Misleading::first_in(written) {
+            Some(found) if faults.len() > faults_before => {
+                faults.extend(format!("{path}:{number}: {found}. ").bytes());
+            }
+            // In a name, a password or a pattern any character is allowed.
+            Some(found) => tracing::warn!("{path}:{number} is taken as it is written, but {found}"),
+            None => {}
         }
     }
     if faults.is_empty() {

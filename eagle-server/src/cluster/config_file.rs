@@ -11,6 +11,7 @@
 
 use super::address::{HostName, HumanName, IpText};
 use super::{NodeFlags, NodeId, SLOT_COUNT, SlotSet};
+use eagle_core::text::misleading::Misleading;
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 
@@ -117,6 +118,8 @@ pub struct ClusterFile {
 pub struct ParseError {
     line: usize,
     what: &'static str,
+    /// The likely cause.
+    misleading: Option<Misleading>,
 }
 
 impl fmt::Display for ParseError {
@@ -125,7 +128,11 @@ impl fmt::Display for ParseError {
             f,
             "corrupted cluster config file, line {}: {}",
             self.line, self.what
-        )
+        )?;
+        match self.misleading {
+            Some(found) => write!(f, " ({found})"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -182,14 +189,18 @@ impl ClusterFile {
             parsed.map_err(|what| ParseError {
                 line: number + 1,
                 what,
+                misleading: Misleading::first_in(line.as_bytes()),
             })?;
             lines = number + 1;
         }
         if lines == 0 {
             return Ok(None);
         }
-        file.check()
-            .map_err(|what| ParseError { line: lines, what })?;
+        file.check().map_err(|what| ParseError {
+            line: lines,
+            what,
+            misleading: None,
+        })?;
         Ok(Some(file))
     }
 

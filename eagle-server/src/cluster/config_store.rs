@@ -11,6 +11,7 @@
 
 use super::config_file::{ClusterFile, ParseError};
 use crate::whole_file::{Draft, sync_folder};
+use eagle_core::text::plain::plain;
 use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 use std::fmt;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -85,8 +86,10 @@ impl ConfigStore {
         if held.len() > FILE_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "larger than 64 MiB").into());
         }
-        let mut text = String::new();
-        file.read_to_string(&mut text)?;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        let text = plain(&bytes).and_then(|text| String::from_utf8(text.into_owned()).ok());
+        let text = text.ok_or_else(|| io::Error::other("it is neither UTF-8 nor UTF-16 text"))?;
         let content = ClusterFile::parse(&text).map_err(OpenError::Corrupted)?;
         let mut heard = [0; 8];
         let is_known = fgetxattr(&file, HEARD, &mut heard) == Ok(heard.len());

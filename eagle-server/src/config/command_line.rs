@@ -13,6 +13,8 @@ pub const REDIS_VERSION: &str = "7.0.15";
 /// The sources of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
+    /// Lines that are read before all others, so that those can override them.
+    pub defaults: Vec<u8>,
     /// The configuration file, or a pattern that matches several.
     pub file: Option<String>,
     /// Read standard input after the file (`-`).

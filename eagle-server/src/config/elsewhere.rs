@@ -6,7 +6,7 @@
 pub(super) enum Later {
     /// The same as this directive.
     Is(&'static str),
-    /// Nothing depends on it; it is mentioned in the log.
+    /// Nothing depends on it; it is mentioned in the log, unless it has its default value.
     Inert,
 }
 
@@ -70,6 +70,36 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("tls-auto-reload-interval", Later::Inert),
 ];
 
+/// The defaults of those directives, where they are not empty. A stock configuration file spells some of them out.
+const DEFAULTS: &[(&str, &str)] = &[
+    ("active-defrag-cycle-us", "500"),
+    ("cluster-blacklist-ttl", "60"),
+    ("cluster-compatibility-sample-ratio", "0"),
+    ("cluster-config-save-behavior", "sync"),
+    ("cluster-manual-failover-timeout", "5000"),
+    ("cluster-slot-migration-log-max-len", "1000"),
+    ("commandlog-large-reply-max-len", "128"),
+    ("commandlog-large-request-max-len", "128"),
+    ("commandlog-reply-larger-than", "1048576"),
+    ("commandlog-request-larger-than", "1048576"),
+    ("dual-channel-replication-enabled", "no"),
+    ("extended-redis-compatibility", "no"),
+    ("hide-user-data-from-log", "no"),
+    ("import-mode", "no"),
+    ("log-format", "legacy"),
+    ("log-timestamp-format", "legacy"),
+    ("max-new-connections-per-cycle", "10"),
+    ("max-new-tls-connections-per-cycle", "1"),
+    ("mptcp", "no"),
+    ("prefetch-batch-max-size", "16"),
+    ("rdb-version-check", "strict"),
+    ("repl-mptcp", "no"),
+    ("replica-full-sync-buffer-limit", "0"),
+    ("set-max-listpack-entries", "128"),
+    ("set-max-listpack-value", "64"),
+    ("slot-migration-max-failover-repl-bytes", "0"),
+];
+
 /// Commands of Redis and Valkey that are missing here or were at some time, sorted. Configurations may forbid or
 /// rename them.
 const COMMANDS: &[&str] = &[
@@ -98,6 +128,12 @@ pub(super) fn directive(name: &[u8]) -> Option<(&'static str, Later)> {
     found.ok().map(|at| DIRECTIVES[at])
 }
 
+/// Whether `value` is the default of this directive of a later version.
+pub(super) fn is_default(name: &str, value: &[u8]) -> bool {
+    let found = DEFAULTS.iter().find(|(known, _)| *known == name);
+    value.eq_ignore_ascii_case(found.map_or("", |(_, default)| default).as_bytes())
+}
+
 /// Whether other servers have this command, or the container of this subcommand, ignoring case. Only for commands
 /// that do not exist here.
 pub fn has_command(name: &[u8]) -> bool {
@@ -121,6 +157,9 @@ mod tests {
             if let Later::Is(other) = later {
                 assert!(find(other.as_bytes()).is_some(), "{other}");
             }
+        }
+        for (name, _) in DEFAULTS {
+            assert_eq!(directive(name.as_bytes()), Some((*name, Later::Inert)));
         }
         assert!(has_command(b"BgRewriteAof") && has_command(b"commandlog|get"));
         assert!(!has_command(b"bgrewrite") && !has_command(b""));

@@ -1,6 +1,6 @@
 //! Reading the configuration at startup: the file, then standard input, then the command line.
 //!
-//! The three sources form one text. It is read line by line, and later lines win. A line has a directive and its
+//! The three sources form one text; the defaults of an installation are read before it. It is read line by line, and later lines win. A line has a directive and its
 //! arguments, quoted as in `requirepass "a b"`; `#` starts a comment line. `include` inserts another file, or all
 //! files that match a pattern.
 //!
@@ -13,6 +13,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use eagle_core::text::glob;
+use eagle_core::text::misleading::Misleading;
 use eagle_core::text::plain::plain;
 use eagle_core::text::split_args::split_args;
 
@@ -29,6 +30,9 @@ use super::topic::pool_beside;
 pub const TEXT_BYTES_MAX: u64 = 64 << 20;
 /// How deep files may include each other.
 const INCLUDE_DEPTH_MAX: usize = 16;
+
+const NO_SENTINEL: &str = "EagleDB is no sentinel. Run redis-sentinel or valkey-sentinel with this configuration: they \
+                           watch EagleDB servers as they watch their own";
 
 /// What the result depends on, besides the text.
 pub struct Surroundings<'a> {
@@ -55,8 +59,10 @@ pub struct Startup {
     pub users: Vec<Vec<Vec<u8>>>,
     /// Commands to rename, and their new names; an empty name removes the command.
     pub renames: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Directives that were set but have no effect here, to be logged.
+    /// Directives that have no effect here and were given another value than their default, to be logged.
     pub inert: Vec<&'static str>,
+    /// Warnings about lines that were accepted, but probably do not say what was meant.
+    pub doubts: Vec<String>,
 }
 
 /// Why the server cannot start. `Display` gives Redis's text.
@@ -79,8 +85,14 @@ impl fmt::Display for ConfigError {
         const HEAD: &str = "\n*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\n";
         match self {
             ConfigError::Unreadable { path, error } => {
-                let (path, text) = (path.display(), os_error_text(error));
-                write!(f, "Fatal error, can't open config file '{path}': {text}")
+                let (name, text) = (path.display(), os_error_text(error));
+                write!(f, "Fatal error, can't open config file '{name}': {text}")?;
+                // An option behind a typographic dash is taken for the name of a file.
+                let last = path.file_name().unwrap_or_default();
+                match misleading_in(last.as_encoded_bytes()) {
+                    Some(cause) => write!(f, " ({cause})"),
+                    None => Ok(()),
+                }
             }
             ConfigError::Line {
                 number,
@@ -129,12 +141,15 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
             users: Vec::new(),
             renames: Vec::new(),
             inert: Vec::new(),
+            doubts: Vec::new(),
         },
         accumulated: Vec::new(),
         is_pool_named: false,
         depth: 0,
         around,
     };
+    loader.read_text(&sources.defaults)?;
+    loader.accumulated.clear();
     loader.read_text(&text)?;
     let is_pool_named = loader.is_pool_named;
     let mut startup = loader.startup;
@@ -158,26 +173,40 @@ struct Loader<'a, 'b> {
 
 impl Loader<'_, '_> {
     fn read_text(&mut self, text: &[u8]) -> Result<(), ConfigError> {
-        for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
-            let line = trimmed(line);
+        for (number, written) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+            let line = trimmed(written);
             if line.is_empty() || line[0] == b'#' {
                 continue;
             }
             self.read_line(line).map_err(|error| match error {
                 LineError::Rejected(reason) => ConfigError::Line {
-                    number: index + 1,
+                    number,
                     line: line.to_vec(),
-                    reason: match has_comment(line) {
-                        true => {
-                            Reject::from(format!("{reason} (a comment needs a line of its own)"))
-                        }
-                        false => reason,
+                    reason: match likely_cause(written) {
+                        Some(cause) => format!("{reason} ({cause})").into(),
+                        None => reason,
                     },
                 },
                 LineError::Included(error) => error,
             })?;
+            if let Some(found) = Misleading::first_in(written) {
+                // Only the directive is shown, as its value may be a password.
+                let name = line.split(u8::is_ascii_whitespace).next().unwrap_or(line);
+                self.startup.doubts.push(format!(
+                    "The value of '{}' at line {number} of the configuration is taken as it is written, but {found}",
+                    name.escape_ascii()
+                ));
+            }
         }
         Ok(())
+    }
+
+    /// Notes the latest value of a directive that has no effect.
+    fn set_inert(&mut self, name: &'static str, is_default: bool) {
+        self.startup.inert.retain(|known| *known != name);
+        if !is_default {
+            self.startup.inert.push(name);
+        }
     }
 
     fn read_line(&mut self, line: &[u8]) -> Result<(), LineError> {
@@ -196,9 +225,7 @@ impl Loader<'_, '_> {
                 return Ok(self.assign(directive, values)?);
             }
             Some((name, Later::Inert)) => {
-                if !self.startup.inert.contains(&name) {
-                    self.startup.inert.push(name);
-                }
+                self.set_inert(name, elsewhere::is_default(name, &values.join(&b' ')));
                 return Ok(());
             }
             None => {}
@@ -213,9 +240,7 @@ impl Loader<'_, '_> {
             (b"rename-command", [old, new]) => Ok(self.rename(old, new)?),
             (b"user", [_, ..]) => Ok(self.add_user(values)?),
             (b"loadmodule", [_, ..]) => Err(Reject::from("EagleDB does not load modules").into()),
-            (b"sentinel", [_, ..]) => {
-                Err(Reject::from("sentinel directive while not in sentinel mode").into())
-            }
+            (b"sentinel", _) => Err(Reject::from(NO_SENTINEL).into()),
             _ => Err(Reject::from("Bad directive or wrong number of arguments").into()),
         }
     }
@@ -229,9 +254,6 @@ impl Loader<'_, '_> {
                 .map_err(|_| Reject::from("Unbalanced quotes in configuration line"))?;
             words = split.iter().map(Vec::as_slice).collect();
         }
-        if directive.flags.has(Flags::INERT) && !self.startup.inert.contains(&directive.name) {
-            self.startup.inert.push(directive.name);
-        }
         self.is_pool_named |= directive.name == "pool-path";
         let config = &mut self.startup.config;
         if directive.flags.has(Flags::ACCUMULATES) {
@@ -241,7 +263,12 @@ impl Loader<'_, '_> {
             }
             return directive.append(config, &words);
         }
-        directive.assign(config, &words)
+        directive.assign(config, &words)?;
+        if directive.flags.has(Flags::INERT) {
+            let is_default = directive.is_same(config, &Config::default());
+            self.set_inert(directive.name, is_default);
+        }
+        Ok(())
     }
 
     fn include(&mut self, pattern: &[u8]) -> Result<(), LineError> {
@@ -340,10 +367,23 @@ fn check_whole(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Whether a word after the first looks like the start of a comment.
-fn has_comment(line: &[u8]) -> bool {
+/// What may have made a line wrong that looks right.
+fn likely_cause(line: &[u8]) -> Option<String> {
+    if let Some(found) = Misleading::first_in(line) {
+        return Some(found.to_string());
+    }
+    // In a line that was made of the command line, such characters are escaped.
     let words = split_args(line).unwrap_or_default();
-    words.iter().skip(1).any(|word| word.starts_with(b"#"))
+    words.iter().skip(1).find_map(|word| match word.first() {
+        Some(b'#') => Some("a comment needs a line of its own".to_owned()),
+        _ => misleading_in(word),
+    })
+}
+
+/// Says which character of a word is not what it looks like.
+fn misleading_in(word: &[u8]) -> Option<String> {
+    let found = Misleading::first_in(word)?;
+    Some(format!("in '{}', {found}", String::from_utf8_lossy(word)))
 }
 
 fn unreadable(path: PathBuf, error: io::Error) -> ConfigError {
@@ -427,276 +467,4 @@ fn read_bounded(source: &mut dyn Read) -> io::Result<Vec<u8>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::special::{BindAddress, SavePoint};
-
-    fn load_text(dir: &Path, text: &str, args: &[&str]) -> Result<Startup, ConfigError> {
-        std::fs::write(dir.join("eagle.conf"), text).unwrap();
-        let mut args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
-        args.insert(0, b"eagle.conf");
-        load_args(dir, &args, "")
-    }
-
-    fn load_args(dir: &Path, args: &[&[u8]], stdin: &str) -> Result<Startup, ConfigError> {
-        let mut around = Surroundings {
-            dir: dir.to_str().unwrap(),
-            stdin: &mut stdin.as_bytes(),
-            is_command: &|name| matches!(name, b"get" | b"set" | b"flushall"),
-            check_user: &|words| {
-                if words.len() > 1 {
-                    Ok(())
-                } else {
-                    Err((1, "Syntax error".into()))
-                }
-            },
-        };
-        load(&Sources::from_args(args), &mut around)
-    }
-
-    fn tempdir() -> (tempfile::TempDir, PathBuf) {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().canonicalize().unwrap();
-        (dir, path)
-    }
-
-    fn points(startup: &Startup) -> Vec<(u64, u64)> {
-        startup
-            .config
-            .persistence
-            .save
-            .iter()
-            .map(|SavePoint { seconds, changes }| (*seconds, *changes))
-            .collect()
-    }
-
-    #[test]
-    fn later_lines_win_and_quotes_hold_words_together() {
-        let (_guard, dir) = tempdir();
-        let text =
-            "# comment\n\nPORT 1\r\n  port 2  \nrequirepass \"a b\"\nbind \"127.0.0.1 -::1\"\n";
-        let startup = load_text(&dir, text, &["--port", "3", "--maxmemory 1gb"]).unwrap();
-        assert_eq!(startup.config.network.port, 3);
-        assert_eq!(startup.config.memory.maxmemory, 1 << 30);
-        assert_eq!(startup.config.security.requirepass.as_bytes(), b"a b");
-        let address = |host: &str, is_optional| BindAddress {
-            host: host.into(),
-            is_optional,
-        };
-        assert_eq!(
-            startup.config.network.bind,
-            [address("127.0.0.1", false), address("::1", true)]
-        );
-        assert_eq!(startup.file, Some(dir.join("eagle.conf")));
-    }
-
-    #[test]
-    fn a_pool_stands_beside_its_snapshot_file_unless_it_is_named() {
-        let (_guard, dir) = tempdir();
-        let pool = |text: &str| load_text(&dir, text, &[]).unwrap().config.pool.pool_path;
-        assert_eq!(pool(""), "eagle.pool");
-        assert_eq!(pool("dbfilename dump.rdb"), "eagle.pool");
-        assert_eq!(pool("dbfilename a.rdb"), "eagle-a.rdb.pool");
-        assert_eq!(pool("dbfilename eagle"), "eagle-eagle.pool");
-        assert_eq!(pool("pool-path x\ndbfilename a.rdb"), "x");
-        assert_eq!(pool("pool-path eagle.pool\ndbfilename a.rdb"), "eagle.pool");
-        assert_eq!(pool("dbfilename a.rdb\npool-path \"\""), "");
-        assert!(pool(&format!("dbfilename {}", "x".repeat(255))).len() < 200);
-    }
-
-    #[test]
-    fn save_lines_add_up() {
-        let (_guard, dir) = tempdir();
-        let save = |text: &str, args: &[&str]| points(&load_text(&dir, text, args).unwrap());
-        assert_eq!(save("", &[]), [(3600, 1), (300, 100), (60, 10_000)]);
-        assert_eq!(
-            save("save 900 1\n", &["--save", "100", "100"]),
-            [(900, 1), (100, 100)]
-        );
-        assert_eq!(save("save 1 1\nsave\nSAVE 2 2\n", &[]), [(1, 1), (2, 2)]);
-        assert_eq!(save("save 900 1\nsave \"\"\nsave 5 5", &[]), [(5, 5)]);
-        assert_eq!(save("save \"1 2 3 4\"", &[]), [(1, 2), (3, 4)]);
-        for args in [
-            &["--save", ""][..],
-            &["--save"],
-            &["--save", "--port", "1"],
-            &["--save ", ""],
-        ] {
-            assert_eq!(save("save 900 1", args), [], "{args:?}");
-        }
-        assert_eq!(save("save   \n", &[]), []);
-    }
-
-    #[test]
-    fn includes_start_at_the_directory_in_force() {
-        let (_guard, dir) = tempdir();
-        std::fs::create_dir(dir.join("data")).unwrap();
-        std::fs::write(dir.join("data/a.conf"), "hz 20").unwrap();
-        std::fs::write(dir.join("data/b.conf"), "hz 30\nport 7\ninclude c.*").unwrap();
-        std::fs::write(dir.join("data/c.txt"), "timeout 9").unwrap();
-        let startup = load_text(
-            &dir,
-            "dir data\ninclude *.conf\ninclude no*such\nport 8",
-            &[],
-        )
-        .unwrap();
-        let config = startup.config;
-        assert_eq!(
-            (
-                config.process.hz,
-                config.network.port,
-                config.clients.timeout
-            ),
-            (30, 8, 9)
-        );
-        assert_eq!(Path::new(&config.process.dir), dir.join("data"));
-        let error = load_text(&dir, "include none.conf", &[])
-            .unwrap_err()
-            .to_string();
-        assert_eq!(
-            error,
-            "Fatal error, can't open config file 'none.conf': No such file or directory"
-        );
-        let error = load_text(&dir, "include eagle.conf", &[])
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.ends_with("files include each other too deeply"),
-            "{error}"
-        );
-    }
-
-    #[test]
-    fn errors_quote_the_line() {
-        let (_guard, dir) = tempdir();
-        let cases: &[(&str, &[&str], usize, &str, &str)] = &[
-            (
-                "port 1\nxyz 1 2\n",
-                &[],
-                2,
-                "xyz 1 2",
-                "Bad directive or wrong number of arguments",
-            ),
-            (
-                "port \"1",
-                &[],
-                1,
-                "port \"1",
-                "Unbalanced quotes in configuration line",
-            ),
-            (
-                "",
-                &["--port", "--bla"],
-                2,
-                "port \"--bla\"",
-                "argument couldn't be parsed into an integer",
-            ),
-            (
-                "",
-                &["--port 1x"],
-                2,
-                "port 1x",
-                "argument couldn't be parsed into an integer",
-            ),
-            (
-                "",
-                &["--port", "1", "2"],
-                2,
-                "port \"1\" \"2\"",
-                "wrong number of arguments",
-            ),
-            ("", &["--port"], 2, "port", "wrong number of arguments"),
-            (
-                "",
-                &["--replicaof", "127.0.0.1", "--port"],
-                2,
-                "replicaof \"127.0.0.1\"",
-                "wrong number of arguments",
-            ),
-            (
-                "",
-                &["-x"],
-                2,
-                "\"-x\"",
-                "Bad directive or wrong number of arguments",
-            ),
-            (
-                "rename-command foo bar",
-                &[],
-                1,
-                "rename-command foo bar",
-                "No such command in rename-command",
-            ),
-            (
-                "rename-command get set",
-                &[],
-                1,
-                "rename-command get set",
-                "Target command name already exists",
-            ),
-            (
-                "user a",
-                &[],
-                1,
-                "user a",
-                "Error in user declaration 'a': Syntax error",
-            ),
-            (
-                "loadmodule x.so",
-                &[],
-                1,
-                "loadmodule x.so",
-                "EagleDB does not load modules",
-            ),
-        ];
-        for (text, args, number, line, reason) in cases {
-            let error = load_text(&dir, text, args).unwrap_err().to_string();
-            let expected = format!(
-                "\n*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\nReading the configuration file, at line {number}\n>>> '{line}'\n{reason}"
-            );
-            assert_eq!(error, expected);
-        }
-        let error = load_text(&dir, "cluster-enabled yes\nslaveof a 1", &[])
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.ends_with("***\nreplicaof directive not allowed in cluster mode"),
-            "{error}"
-        );
-        let error = load_text(&dir, "logfile /nonexistent/log", &[])
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.ends_with("***\nCan't open the log file: No such file or directory"),
-            "{error}"
-        );
-    }
-
-    #[test]
-    fn standard_input_comes_between_file_and_options() {
-        let (_guard, dir) = tempdir();
-        std::fs::write(dir.join("eagle.conf"), "port 1\nhz 20\ntimeout 1\n").unwrap();
-        let args: [&[u8]; 4] = [b"eagle.conf", b"--timeout", b"3", b"-"];
-        let startup = load_args(&dir, &args, "hz 30\ntimeout 2").unwrap();
-        let config = startup.config;
-        assert_eq!(
-            (
-                config.network.port,
-                config.process.hz,
-                config.clients.timeout
-            ),
-            (1, 30, 3)
-        );
-    }
-
-    #[test]
-    fn users_renames_and_directives_without_effect_are_handed_on() {
-        let (_guard, dir) = tempdir();
-        let text = "user a on\nrename-command FLUSHALL \"\"\nrename-command get fetch\nrename-command fetch get2\nio-threads 4\nlua-replicate-commands yes";
-        let startup = load_text(&dir, text, &[]).unwrap();
-        assert_eq!(startup.users, [[b"a".to_vec(), b"on".to_vec()]]);
-        assert_eq!(startup.renames.len(), 3);
-        assert_eq!(startup.renames[2], (b"fetch".to_vec(), b"get2".to_vec()));
-        assert_eq!(startup.inert, ["io-threads"]);
-    }
-}
+mod tests;

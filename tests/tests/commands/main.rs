@@ -26,4 +26,5 @@ mod scripting;
 mod secrets;
 mod server_commands;
 mod subscribers;
+mod typed_files;
 mod waiting;

@@ -239,7 +239,7 @@ fn configurations_of_later_versions_and_hardened_ones_start() {
     let server = Launch::eagledb()
         .config_file(
             "rename-command BGREWRITEAOF \"\"\nrename-command failover secret\nrename-command KEYS \"\"\n\
-             locale-collate \"\"\nset-max-listpack-entries 128\nset-max-listpack-value 64\nprimaryauth word\n\
+             locale-collate \"\"\nset-max-listpack-entries 256\nset-max-listpack-value 64\nprimaryauth word\n\
              commandlog-execution-slower-than 77\n",
         )
         .start();

@@ -1,7 +1,7 @@
 //! Directives of Redis that have no effect in EagleDB.
 //!
-//! They are accepted, checked and shown, so that configuration files and tools keep working; the server logs once
-//! that they have no effect. They concern Redis's allocator, its I/O threads and child processes, incremental
+//! They are accepted, checked and shown, so that configuration files and tools keep working; if one is not at its
+//! default, the server logs once that it has no effect. They concern Redis's allocator, its I/O threads and child processes, incremental
 //! rehashing, and OpenSSL.
 
 use crate::config::directive::topic;

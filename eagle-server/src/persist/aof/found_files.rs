@@ -5,6 +5,7 @@
 
 use super::manifest::{AofPlace, Manifest, ManifestError};
 use crate::whole_file::{disk, sync_folder};
+use eagle_core::text::misleading::Misleading;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -57,6 +58,9 @@ fn told(error: &ManifestError) -> String {
         if let Some((number, text)) = line {
             tracing::warn!("Reading the manifest file, at line {number}");
             tracing::warn!(">>> '{text}'");
+            if let Some(found) = Misleading::first_in(text.as_bytes()) {
+                tracing::warn!("In that line, {found}");
+            }
         }
     }
     error.to_string()

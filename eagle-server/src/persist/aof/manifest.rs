@@ -12,6 +12,7 @@
 use super::left_at::LeftAtLine;
 use crate::config::Config;
 use crate::whole_file::{Draft, disk, sync_folder};
+use eagle_core::text::plain::plain;
 use eagle_core::text::split_args::{needs_quotes, quote_into, split_args};
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -202,7 +203,7 @@ impl Manifest {
     pub fn read(place: &AofPlace) -> Result<Option<Manifest>, ManifestError> {
         let path = place.manifest();
         match fs::read(&path) {
-            Ok(text) => Manifest::parse(&text).map(Some),
+            Ok(text) => Manifest::parse(plain(&text).as_deref().unwrap_or(&text)).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(ManifestError::Io { path, error }),
         }
