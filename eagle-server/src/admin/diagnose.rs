@@ -179,8 +179,7 @@ fn open_files(limits: &str) -> Option<String> {
 fn huge_pages(enabled: &str) -> Option<String> {
     enabled.contains("[always]").then(|| {
         "Transparent huge pages are used for all memory, which makes the server's own memory grow and \
-         stall. Use 'madvise': echo madvise > /sys/kernel/mm/transparent_hugepage/enabled. The pool \
-         asks for huge pages by itself where they help."
+         stall. Use 'madvise': echo madvise > /sys/kernel/mm/transparent_hugepage/enabled."
             .to_owned()
     })
 }

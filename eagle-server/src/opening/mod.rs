@@ -156,6 +156,7 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
     }
     let took = started.elapsed();
     log_opened(&report, took.as_millis());
+    log_medium(report.medium);
     warn_of_power_cuts(settings, &report);
     if let Some(pool) = &pool {
         warn_of_full_disks(pool);
@@ -282,6 +283,19 @@ fn log_opened(report: &OpenReport, took_ms: u128) {
     } else {
         tracing::info!("Pool opened in {took_ms} ms");
     }
+}
+
+/// Says what the pool lies on, and what it survives there.
+fn log_medium(medium: MediumKind) {
+    let (place, survives) = match medium {
+        MediumKind::File => ("a disk", "a crash of the server and an orderly reboot"),
+        MediumKind::Tmpfs => ("tmpfs", "a crash of the server, but no reboot"),
+        MediumKind::Dax => ("persistent memory", "crashes, reboots and power cuts"),
+        MediumKind::Anonymous | MediumKind::Simulated => {
+            return tracing::info!("The pool lies in this process's memory, and ends with it");
+        }
+    };
+    tracing::info!("The pool lies on {place}, and survives {survives}");
 }
 
 /// Warns if a power cut would lose all data: the pool's pages reach the disk in any order, and there are no other

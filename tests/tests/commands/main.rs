@@ -14,6 +14,7 @@ mod growth;
 mod hot_slot;
 mod linearizable;
 mod linearizable_faults;
+mod log_lines;
 mod long_memory;
 mod long_values;
 mod many_connections;

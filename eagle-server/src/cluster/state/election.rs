@@ -187,7 +187,7 @@ impl ClusterState {
     pub(super) fn take_over(&mut self, primary: NodeKey, epoch: u64) {
         self.log(
             LogLevel::Warning,
-            format!("Failover election won for epoch {epoch}: I am the new primary."),
+            format!("Failover election won: I'm the new master. The epoch is {epoch}."),
         );
         self.election.abandon();
         self.end_manual();

@@ -103,6 +103,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             offer.name(&info)
         );
     })?;
+    tracing::info!("Replica {} asks for synchronization", offer.name(&info));
     if let Some((id, offset)) = offset {
         if let Some(start) = partial(cx, id, offset) {
             replicas.partial.fetch_add(1, Relaxed);
@@ -120,7 +121,9 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     replicas.full.fetch_add(1, Relaxed);
     let transfer = Arc::new(Transfer::new(&info));
     let feed = Feed::new(join(), Start::Full(transfer.clone()));
-    tracing::info!("Replica {} asks for synchronization", feed.replica().name());
+    if offset.is_some_and(|(id, _)| id.starts_with(b"?")) {
+        tracing::info!("Full resync requested by replica {}", feed.replica().name());
+    }
     cx.node.syncs.enlist(Member {
         replica: feed.replica().clone(),
         transfer,

@@ -98,14 +98,9 @@ pub fn start_due(node: &Arc<Node>) {
                 batch,
                 progress,
             };
-            tell(batch, "begins");
+            log_begin(batch);
             match job.run() {
-                // Worded as in Redis, since programs read logs.
-                Ok(()) if batch.is_diskless => tracing::info!(
-                    "Diskless rdb transfer, done reading from pipe, {} replicas still up.",
-                    batch.members_left()
-                ),
-                Ok(()) => tell(batch, "has sent everything"),
+                Ok(()) => log_success(batch),
                 Err(error) => tracing::warn!("Synchronization with replicas failed: {error}"),
             }
         });
@@ -114,16 +109,34 @@ pub fn start_due(node: &Arc<Node>) {
     }
 }
 
-fn tell(batch: &Batch, what: &str) {
+/// Worded as in Redis, since programs read logs.
+fn log_begin(batch: &Batch) {
+    let target = match batch.is_diskless {
+        true => "replicas sockets",
+        false => "disk",
+    };
+    tracing::info!("Starting BGSAVE for SYNC with target: {target}");
     tracing::info!(
-        "Full synchronization of {} replicas {what} (target: {})",
-        batch.members.len(),
-        if batch.is_diskless {
-            "replicas sockets"
-        } else {
-            "disk"
-        }
+        "Full synchronization of {} replicas begins (target: {target})",
+        batch.members.len()
     );
+}
+
+/// Worded as in Redis too.
+fn log_success(batch: &Batch) {
+    if batch.is_diskless {
+        tracing::info!(
+            "Diskless rdb transfer, done reading from pipe, {} replicas still up.",
+            batch.members_left()
+        );
+        tracing::info!("Background RDB transfer terminated with success");
+    } else {
+        tracing::info!("Background saving terminated with success");
+        tracing::info!(
+            "Full synchronization of {} replicas has sent everything (target: disk)",
+            batch.members.len()
+        );
+    }
 }
 
 /// Sends REPLCONF GETACK to learn whether the replicas have everything before `position`, unless that was sent after

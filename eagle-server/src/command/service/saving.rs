@@ -45,21 +45,23 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
         .name("snapshot".to_owned())
         .spawn(move || {
             let guard = owner.saving.begin(unix_ms() / 1000, true);
-            let _ = began.send(guard.is_some());
-            if let Some(guard) = guard {
-                // Errors are in the log and in INFO.
-                let _ = write(&owner, guard, || {
-                    // The receiver may be gone: not every caller waits.
-                    let _ = cut.send(());
-                });
+            let Some(guard) = guard else { return };
+            // These lines are worded as in Redis, since scripts wait for them.
+            tracing::info!("Background saving started by pid {}", std::process::id());
+            let _ = began.send(());
+            let written = write(&owner, guard, || {
+                // The receiver may be gone: not every caller waits.
+                let _ = cut.send(());
+            });
+            match written {
+                Ok(()) => tracing::info!("Background saving terminated with success"),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(_) => tracing::warn!("Background saving error"),
             }
         })
         .map_err(SaveError::Failed)?;
     node.saving.keep_thread(thread);
-    if !has_begun.recv().unwrap_or(false) {
-        return Err(SaveError::Busy);
-    }
-    tracing::info!("Background saving started by pid {}", std::process::id());
+    has_begun.recv().map_err(|_| SaveError::Busy)?;
     Ok(is_cut)
 }
 

@@ -102,6 +102,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>) -> io::Result<()> {
     let selected = match answer {
         Answer::Continue(id) => {
             tracing::info!("Successful partial resynchronization with master.");
+            tracing::info!("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
             // Without an ID it is the one that was asked for.
             let id = id.or_else(|| position.map(|(id, _)| id.to_owned()));
             let is_other = id
