@@ -1,4 +1,4 @@
-# The EagleDB image: build stage, then a small runtime with one binary and one script.
+# The EagleDB image: build stage, then a small runtime with one binary and two scripts.
 #
 #   docker build --file docker/Dockerfile --tag eagledb .
 #
@@ -28,9 +28,13 @@ RUN { ! getent passwd redis || userdel redis; } && { ! getent group redis || gro
  && useradd --system --uid 999 --gid redis --home-dir /data --shell /usr/sbin/nologin redis \
  && install --directory --owner=redis --group=redis --mode=1777 /data
 COPY --from=binary /usr/local/bin/eagledb /usr/local/bin/eagledb
-# Scripts and charts that call the server by its usual name find it.
-RUN ln -s eagledb /usr/local/bin/redis-server
+# Scripts and charts that call the server by its usual names find it.
+RUN ln -s eagledb /usr/local/bin/redis-server && ln -s eagledb /usr/local/bin/valkey-server \
+ && ln -s /usr/bin/redis-benchmark /usr/local/bin/valkey-benchmark
+COPY docker/valkey-cli.sh /usr/local/bin/valkey-cli
 COPY docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+# As in the official images, however the server is started: who may reach a container is its network's business.
+ENV EAGLEDB_DEFAULTS="protected-mode no"
 VOLUME /data
 WORKDIR /data
 EXPOSE 6379 16379

@@ -32,9 +32,9 @@ install -D "$EAGLEDB_BIN" "$work/context/usr/local/bin/eagledb"
 tar -C "$work/context" -c . | docker import - eagledb-binary
 
 # Without the stage that builds from source, which a Docker without BuildKit would run, too. Of the sources the rest needs
-# one script.
+# two scripts.
 mkdir -p "$work/context/docker"
-cp docker/entrypoint.sh "$work/context/docker/"
+cp docker/entrypoint.sh docker/valkey-cli.sh "$work/context/docker/"
 sed '/^FROM .* AS build$/,/^$/d' docker/Dockerfile >"$work/Dockerfile"
 docker build --file "$work/Dockerfile" --tag eagledb \
   --build-arg DEBIAN_IMAGE=eagledb-debian --build-arg BINARY_IMAGE=eagledb-binary "$work/context"

@@ -12,6 +12,7 @@ mod field_expiry;
 mod generated_scripts;
 mod growth;
 mod hot_slot;
+mod image;
 mod linearizable;
 mod linearizable_faults;
 mod log_lines;

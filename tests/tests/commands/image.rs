@@ -1,0 +1,87 @@
+//! The scripts and settings of the Docker image, without Docker: the start lines that products use with the images of Redis and
+//! Valkey.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::time::Duration;
+
+use eagledb_tests::binary::{self, workspace};
+use eagledb_tests::{Launch, tool};
+use tempfile::TempDir;
+
+/// The programs and the environment of the image, for a user who is not root.
+struct Image {
+    programs: TempDir,
+}
+
+impl Image {
+    fn new() -> Image {
+        let programs = TempDir::new().unwrap();
+        for name in ["eagledb", "redis-server", "valkey-server"] {
+            symlink(binary::eagledb(), programs.path().join(name)).unwrap();
+        }
+        let id = programs.path().join("id");
+        // Written by another process, so that no thread here passes on a descriptor which would keep it from being run.
+        let script = "printf '#!/bin/sh\\necho 999\\n' >\"$0\"";
+        tool::run("sh", &["-c", script, id.to_str().unwrap()], "", LIMIT).success();
+        fs::set_permissions(id, fs::Permissions::from_mode(0o755)).unwrap();
+        Image { programs }
+    }
+
+    /// The value of a directive in a server that the entry point starts by `words`, and then the test's own options.
+    fn value(&self, variables: &[&str], words: &[&str], file: &str, directive: &str) -> String {
+        let docker = workspace().join("docker");
+        let dockerfile = fs::read_to_string(docker.join("Dockerfile")).unwrap();
+        let set = dockerfile
+            .lines()
+            .filter_map(|line| line.strip_prefix("ENV "));
+        let mut line = vec!["env".to_owned()];
+        line.extend(set.map(|variable| variable.replace('"', "")));
+        let path = std::env::var("PATH").unwrap();
+        line.push(format!("PATH={}:{path}", self.programs.path().display()));
+        line.extend(variables.iter().map(|word| word.to_string()));
+        // Leaves out the path of the server, which comes first among the test's words.
+        let start = format!("shift; exec \"$0\" {} \"$@\"", words.join(" "));
+        let entry = docker.join("entrypoint.sh").display().to_string();
+        line.extend(["sh".to_owned(), "-c".to_owned(), start, entry]);
+        let line: Vec<&str> = line.iter().map(String::as_str).collect();
+        let server = Launch::eagledb().under(&line).config_file(file).start();
+        let reply = server.client().call(&["CONFIG", "GET", directive]);
+        reply.items()[1].text()
+    }
+}
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+#[test]
+fn protected_mode_is_off_however_the_server_is_started() {
+    let image = Image::new();
+    let in_shell = ["sh", "-c", "'exec redis-server \"$@\"'", "sh"];
+    for words in [&[][..], &["redis-server"], &["valkey-server"], &in_shell] {
+        let value = |file| image.value(&[], words, file, "protected-mode");
+        assert_eq!(value(""), "no", "{words:?}");
+        assert_eq!(value("protected-mode yes"), "yes", "{words:?}");
+    }
+}
+
+#[test]
+fn extra_flags_of_valkey_come_last() {
+    let flags = ["VALKEY_EXTRA_FLAGS=--maxmemory 10mb --hz 33"];
+    let hz = Image::new().value(&flags, &["valkey-server"], "hz 20", "hz");
+    assert_eq!(hz, "33");
+}
+
+#[test]
+fn the_client_of_valkey_takes_its_password() {
+    let server = Launch::eagledb().option("requirepass", "word").start();
+    let client = workspace().join("docker/valkey-cli.sh");
+    let port = server.port().to_string();
+    let line = [
+        "VALKEYCLI_AUTH=word",
+        client.to_str().unwrap(),
+        "-p",
+        &port,
+        "ping",
+    ];
+    assert_eq!(tool::run("env", &line, "", LIMIT).success(), "PONG\n");
+}
