@@ -42,6 +42,17 @@ directives() {
   wait $server
 }
 
+# install_pages FOLDER [FILE]: the README, or FILE, with all that it links to, at the same places as here.
+install_pages() {
+  local folder=$1 file=${2:-README.md} link
+  [[ ! -e $folder/$file ]] || return 0
+  install -D --mode 644 "$file" "$folder/$file"
+  [[ $file == *.md ]] || return 0
+  while read -r link; do
+    install_pages "$folder" "$(realpath --relative-to . "$(dirname "$file")/$link")"
+  done < <(grep -oP '\]\(\K[^)#: ]+(?=[)#])' "$file")
+}
+
 "${tools}strip" --output-file="$work/eagledb" "$EAGLEDB_BIN"
 completion=$(sed "s/@DIRECTIVES@/$(directives)/" "$files/eagledb.bash")
 
@@ -52,14 +63,15 @@ install -D --mode 644 "$files/eagledb.conf" "$root/etc/eagledb/eagledb.conf"
 install -D --mode 644 "$files/eagledb.logrotate" "$root/etc/logrotate.d/eagledb"
 install -D --mode 644 "$files/eagledb.service" "$root/lib/systemd/system/eagledb.service"
 install -D --mode 644 LICENSE "$root/usr/share/doc/eagledb/copyright"
-install -D --mode 644 README.md "$root/usr/share/doc/eagledb/README.md"
+install_pages "$root/usr/share/doc/eagledb"
 install -D --mode 644 /dev/stdin "$root/usr/share/bash-completion/completions/eagledb" <<<"$completion"
 install -D --mode 644 /dev/stdin "$root/usr/share/man/man1/eagledb.1.gz" < <(gzip -9n <"$files/eagledb.1")
 
 mkdir -p "$out" "$work/tar"
 name=eagledb-$version-linux-$machine
 mkdir "$work/tar/$name"
-cp "$work/eagledb" "$files/eagledb.conf" "$files/eagledb.service" "$files/eagledb.1" LICENSE README.md "$work/tar/$name"
+cp "$work/eagledb" "$files/eagledb.conf" "$files/eagledb.service" "$files/eagledb.1" LICENSE "$work/tar/$name"
+install_pages "$work/tar/$name"
 tar --create --gzip --owner 0 --group 0 --directory "$work/tar" --file "$out/$name.tar.gz" "$name"
 
 mkdir "$root/DEBIAN"

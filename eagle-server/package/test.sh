@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Debian package into a fresh Debian, and uses what is there then, as its service would. Needs root.
+# Installs the Debian package into a fresh Debian, and uses what is there then, as its service would. Needs root and debootstrap.
 #
 # usage: eagle-server/package/test.sh PACKAGE.deb
 #   MIRROR  the package mirror to take Debian from; default: the machine's own
@@ -22,6 +22,9 @@ trap finish EXIT
 
 say() { echo "== $*"; }
 fail() { echo "FAILED: $*" >&2 && exit 1; }
+
+((EUID == 0)) || fail "this needs root"
+command -v debootstrap >/dev/null || fail "this needs debootstrap: apt-get install debootstrap"
 
 say "a fresh Debian"
 debootstrap --variant=minbase --include=adduser,redis-tools,man-db bookworm "$root" "$mirror" >"$work/log" || {

@@ -266,7 +266,7 @@ fn row(info: &Reply) -> Row {
 
 /// The kind of forwarding that the document gives for each command.
 pub fn document() -> BTreeMap<String, String> {
-    let path = workspace().join("eagle-server/FORWARDING.md");
+    let path = workspace().join("eagle-server/docs/forwarding.md");
     let text = std::fs::read_to_string(path).expect("the document is there");
     let (_, commands) = text
         .split_once("\n## Commands\n")

@@ -95,7 +95,7 @@ fn about_slots(rng: &mut SmallRng, connection: usize) -> Step {
     Step::new(connection, words, *compare)
 }
 
-/// What a forwarding node does with each command, according to `FORWARDING.md`.
+/// What a forwarding node does with each command, according to `forwarding.md`.
 pub type Kinds = BTreeMap<String, String>;
 
 /// Adapts a sequence for a node that forwards to the owner of [`OWNED_ELSEWHERE`]. `reference` tells which keys a

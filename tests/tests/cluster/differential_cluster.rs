@@ -141,9 +141,9 @@ fn a_node_that_forwards_replies_as_the_owner_does() {
     });
 }
 
-/// The table of commands in `FORWARDING.md`.
+/// The table of commands in `forwarding.md`.
 fn kinds() -> Kinds {
-    let path = workspace().join("eagle-server").join("FORWARDING.md");
+    let path = workspace().join("eagle-server/docs/forwarding.md");
     let text = std::fs::read_to_string(path).expect("the manual is there");
     let kinds: Kinds = text
         .lines()

@@ -1,4 +1,4 @@
-//! In proxy mode, every command sent to a node that does not own its key must do what `eagle-server/FORWARDING.md`
+//! In proxy mode, every command sent to a node that does not own its key must do what `eagle-server/docs/forwarding.md`
 //! says, with the same reply as from the owner.
 
 use std::time::Duration;
@@ -55,7 +55,7 @@ fn every_command_is_in_the_document() {
     let (rows, mut document) = (rows(&mut server.client()), document());
     for row in &rows {
         let kind = document.remove(&row.name);
-        let kind = kind.unwrap_or_else(|| panic!("{} is not in FORWARDING.md", row.name));
+        let kind = kind.unwrap_or_else(|| panic!("{} is not in forwarding.md", row.name));
         let keyless = [
             "here",
             "whole",

@@ -1,7 +1,7 @@
 //! What proxy mode (`cluster-routing proxy`) does with each command. A field of the command's row says it, or it
 //! follows from the rest of the row.
 //!
-//! The test at the end of this file writes `eagle-server/FORWARDING.md` from here and from the table. Another test
+//! The test at the end of this file writes `eagle-server/docs/forwarding.md` from here and from the table. Another test
 //! checks a running cluster against it.
 
 use super::spec::{Command, Flags};
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_document_says_what_the_table_says() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("FORWARDING.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/forwarding.md");
         let found = std::fs::read_to_string(&path).unwrap();
         let (prose, _) = found
             .split_once(BEGIN)
@@ -247,7 +247,7 @@ mod tests {
         } else {
             assert!(
                 found == due,
-                "FORWARDING.md is out of date: EAGLEDB_WRITE=1 cargo test -p eagle-server --lib forwarding"
+                "forwarding.md is out of date: EAGLEDB_WRITE=1 cargo test -p eagle-server --lib forwarding"
             );
         }
     }
