@@ -5,10 +5,12 @@
 #   tests/run.sh changed [BASE]   what can break by the changes since BASE (by default the branch main)
 #   tests/run.sh [PHASE...]       everything that a change has to pass, or some phases of it:
 #     code         rules for the source files
-#     unit         unit and property tests of the crates, and those that link them; whether the fuzz targets still compile
-#     loom         the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
-#     integration  real processes and clients (tests/tests) against the binary
 #     redis        the pinned part of Redis's own suite (redis-tests/run.sh)
+#     unit         unit and property tests of the crates, and those that link them; whether the fuzz targets still compile
+#     integration  real processes and clients (tests/tests) against the binary
+#     loom         the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
+#
+# The suites of real processes wait much of their time, so the phase behind each is compiled meanwhile, at the lowest priority.
 #
 # EAGLEDB_BIN replaces the binary under test; by default the workspace's own is built. EAGLEDB_TEST_THREADS is the number of
 # integration tests that run at the same time: most of them wait.
@@ -32,14 +34,30 @@ code() {
 
 unit() {
   build
-  cargo test --workspace --no-fail-fast --lib --bins --test linked --test cluster_sim --test text_golden
   tests/fuzz.sh check
+  cargo test --workspace --no-fail-fast --lib --bins --test linked --test cluster_sim --test text_golden "$@"
 }
 
 loom() {
   # Optimising them would take longer than it saves.
   RUSTFLAGS="--cfg loom" LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3} CARGO_PROFILE_DEV_OPT_LEVEL=0 \
-    cargo test --package eagle-core --lib --target-dir target/loom models::
+    cargo test --package eagle-core --lib --target-dir target/loom models:: "$@"
+}
+
+# compile_ahead PHASE: compiles a phase in the background. The phase itself waits for that by cargo's lock, and shows the errors.
+compile_ahead() {
+  # In a process group of its own, so that it can be ended as a whole.
+  set -m
+  (renice -n 19 -p $BASHPID && "$1" --no-run) </dev/null >/dev/null 2>&1 &
+  set +m
+  trap end_jobs EXIT
+}
+
+end_jobs() {
+  local job
+  for job in $(jobs -rp); do
+    kill -- "-$job" || true
+  done
 }
 
 # Tests that look for what happens rarely: a failure counts, however often they pass.
@@ -107,11 +125,17 @@ case ${1:-} in
     ;;
 esac
 phases=("$@")
-((${#phases[@]})) || phases=(code unit loom integration redis)
+((${#phases[@]})) || phases=(code redis unit integration loom)
 tests/setup.sh "${phases[@]}"
-for phase in "${phases[@]}"; do
-  started=$SECONDS
+times=()
+for index in "${!phases[@]}"; do
+  phase=${phases[index]} started=$SECONDS
   echo "== $phase"
+  case "$phase ${phases[index + 1]:-}" in
+    'redis unit' | 'integration loom') build && compile_ahead "${phases[index + 1]}" ;;
+  esac
   "$phase"
-  echo "== $phase passed in $((SECONDS - started)) s"
+  times+=("== $phase passed in $((SECONDS - started)) s")
+  echo "${times[-1]}"
 done
+((${#phases[@]} == 1)) || printf '%s\n' "${times[@]}"
