@@ -205,7 +205,7 @@ impl Heap {
     }
 
     fn class(&self, class: u8) -> MutexGuard<'_, ClassLists> {
-        self.classes[usize::from(class)].lock()
+        crate::sync::waiting::lock(&self.classes[usize::from(class)])
     }
 
     /// Ends a lane's ownership of a slab, of which the lane no longer claims any blocks.

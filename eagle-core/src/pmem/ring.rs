@@ -44,7 +44,7 @@ use super::{
     },
     medium::{Medium, Site},
 };
-use crate::sync::Guard;
+use crate::sync::{Guard, waiting};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use reader::Spill;
 use std::{
@@ -239,7 +239,7 @@ impl Ring {
         if !self.is_on.load(Ordering::Relaxed) {
             return None;
         }
-        let mut producer = self.producer.lock();
+        let mut producer = waiting::lock(&self.producer);
         let (brings, len) = loop {
             let brings = record.enters != ANY_STATE && producer.state != record.enters;
             let len = record.body.len() + if brings { record.bring.len() } else { 0 };

@@ -78,6 +78,7 @@ pub use keyspace::section::Section;
 pub use keyspace::{Counters, Guard, Keyspace, Settings, Usage, Worker};
 pub use list::read::{ListIter, ListRef};
 pub use list::{End, Popped};
+pub use locks::several::RightOfWay;
 pub use locks::sharing::SlotShared;
 pub use locks::{Access, Locks};
 pub use open::{OpenError, OpenReport, PoolOptions, read_ring};

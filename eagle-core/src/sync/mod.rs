@@ -1,5 +1,5 @@
 //! Synchronisation primitives of the storage engine: atomics that loom can replace, the sequence lock of a slot, the
-//! biased lock, and epoch-based reclamation.
+//! biased lock, epoch-based reclamation, and the time spent waiting for locks.
 //!
 //! This module imports nothing from the crate. With `--cfg loom`, only what the models need is compiled. (The epochs
 //! of crossbeam are not modelled; they are trusted.)
@@ -8,6 +8,8 @@ mod bias;
 mod prefetch;
 pub mod primitive;
 mod slot_seq;
+#[cfg(not(loom))]
+pub mod waiting;
 
 pub use bias::Bias;
 pub use prefetch::prefetch;

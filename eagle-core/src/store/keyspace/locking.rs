@@ -1,10 +1,11 @@
 //! Locking slots, and computing the slot and hash of a key beforehand.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Keyspace;
 use crate::store::hashed_key::HashedKey;
 use crate::store::key_slot;
+use crate::store::locks::several::RightOfWay;
 use crate::store::locks::{Access, Locks};
 
 impl Keyspace {
@@ -39,6 +40,12 @@ impl Keyspace {
             return self.try_lock(Access::Slots(&[key.slot()]), wait_max);
         }
         Some(locks)
+    }
+
+    /// Takes the right to wait for slots in any order; `None` if another thread keeps it for longer than `wait_max`.
+    /// A thread that has slots locked must not wait for it.
+    pub fn try_right_of_way(&self, wait_max: Duration) -> Option<RightOfWay<'_>> {
+        self.slots.right_of_way_until(|| Instant::now() + wait_max)
     }
 
     /// Notes that a change in a shared slot needed it exclusively.

@@ -24,7 +24,7 @@ use super::uncounted::{UncountedCommit, UncountedCommits};
 use super::{Keyspace, Worker};
 use crate::store::locks::slot::Slots;
 use crate::store::locks::{Held, Holder, Lent, Locks};
-use crate::sync::WriteGuard;
+use crate::sync::{WriteGuard, waiting};
 
 /// The pause between two attempts to lock a slot.
 const PAUSE: Duration = Duration::from_micros(20);
@@ -115,7 +115,7 @@ impl Section<'_> {
                 if Instant::now() >= *until.get_or_insert_with(|| Instant::now() + wait_max) {
                     return false;
                 }
-                std::thread::sleep(PAUSE);
+                waiting::counted(|| std::thread::sleep(PAUSE));
             }
         }
         true

@@ -1,5 +1,6 @@
 //! The locks that a view has on its slots.
 
+pub(super) mod several;
 pub(super) mod sharing;
 pub(super) mod slot;
 
@@ -8,6 +9,7 @@ use smallvec::SmallVec;
 
 use super::SLOTS;
 use crate::sync::WriteGuard;
+use several::Grown;
 use slot::{ExclusiveGuard, Slots};
 
 /// Which hash slots a view may touch, and how.
@@ -41,6 +43,8 @@ pub(super) enum Held<'a> {
     ),
     /// A `Vec`, since a `SmallVec` cannot be borrowed for a shorter lifetime (it is invariant).
     Some(Vec<(u16, ExclusiveGuard<'a>)>),
+    /// Slots were added after the first ones.
+    Grown(Box<Grown<'a>>),
     All {
         _locks: Vec<ExclusiveGuard<'a>>,
     },
@@ -108,6 +112,7 @@ impl<'a> Locks<'a> {
     pub(super) fn all(&self) -> bool {
         match &self.held {
             Held::All { .. } => true,
+            Held::Grown(grown) => grown.locks().len() == SLOTS,
             Held::Section(lent) => lent.holder.covers_all(),
             _ => false,
         }
@@ -126,6 +131,7 @@ impl<'a> Locks<'a> {
             Held::Some(held) => held
                 .binary_search_by_key(&slot, |(number, _)| *number)
                 .is_ok(),
+            Held::Grown(grown) => grown.covers(slot),
             Held::All { .. } => true,
         }
     }
@@ -140,51 +146,42 @@ impl<'a> Locks<'a> {
             | Held::Reading(only, _)
             | Held::Shared(only, _) => *only,
             Held::Section(lent) => lent.first,
-            Held::Some(held) => held.first().map_or(u16::MAX, |(slot, _)| *slot),
+            Held::Some(_) | Held::Grown(_) => self.listed().next().unwrap_or(u16::MAX),
         }
+    }
+
+    /// The slots, if the locks are kept in a list.
+    fn listed(&self) -> impl ExactSizeIterator<Item = u16> {
+        let locks = match &self.held {
+            Held::Some(locks) => &locks[..],
+            Held::Grown(grown) => grown.locks(),
+            _ => &[],
+        };
+        locks.iter().map(|(slot, _)| *slot)
     }
 
     /// Locks `slot`, or all slots if it is `None`, without waiting; whether they are locked now. Newly locked slots
     /// are added to `added`.
     pub(super) fn try_extend(&mut self, slot: Option<u16>, added: &mut SmallVec<[u16; 2]>) -> bool {
-        if matches!(self.held, Held::One(..)) {
-            let one = std::mem::replace(&mut self.held, Held::None);
-            if let Held::One(slot, lock) = one {
-                self.held = Held::Some(vec![(slot, lock)]);
-            }
-        }
-        if let Held::Section(lent) = &self.held {
-            return lent.holder.try_extend(slot);
-        }
-        let Held::Some(held) = &mut self.held else {
-            return self.all();
+        self.held = match std::mem::replace(&mut self.held, Held::None) {
+            Held::One(slot, lock) => Held::Grown(Grown::new(vec![(slot, lock)])),
+            Held::Some(locks) => Held::Grown(Grown::new(locks)),
+            other => other,
         };
+        let grown = match &mut self.held {
+            Held::Grown(grown) => grown,
+            Held::Section(lent) => return lent.holder.try_extend(slot),
+            _ => return self.all(),
+        };
+        let before = grown.locks().len();
         let wanted = match slot {
             Some(slot) => slot..=slot,
+            None if before == SLOTS => return true,
             None => 0..=SLOTS as u16 - 1,
         };
-        let before = held.len();
-        for slot in wanted {
-            let here = held[..before].binary_search_by_key(&slot, |(number, _)| *number);
-            if here.is_err() {
-                match self.slots.at(slot).try_lock(&self.slots.stripes) {
-                    Some(lock) => held.push((slot, lock)),
-                    None => {
-                        held.truncate(before);
-                        return false;
-                    }
-                }
-            }
-        }
-        added.extend(held[before..].iter().map(|(slot, _)| *slot));
-        held.sort_unstable_by_key(|(slot, _)| *slot);
-        if held.len() == SLOTS {
-            let locks = std::mem::take(held).into_iter().map(|(_, lock)| lock);
-            self.held = Held::All {
-                _locks: locks.collect(),
-            };
-        }
-        true
+        let is_covered = grown.try_add(self.slots, wanted);
+        added.extend(grown.locks()[before..].iter().map(|(slot, _)| *slot));
+        is_covered
     }
 
     /// Keeps lock-free readers out of these slots until `odd` is dropped.
@@ -204,11 +201,8 @@ impl<'a> Locks<'a> {
                 unreachable!("the writer asks first whether it is alone")
             }
             Held::One(slot, _) => self.write_each(&[*slot], odd),
-            Held::Some(held) => {
-                odd.reserve(held.len());
-                for (slot, _) in held {
-                    odd.push(self.slots.at(*slot).seq.write());
-                }
+            Held::Some(_) | Held::Grown(_) => {
+                odd.extend(self.listed().map(|slot| self.slots.at(slot).seq.write()));
             }
             Held::All { .. } => odd.extend(self.slots.iter().map(|slot| slot.seq.write())),
         }
@@ -223,9 +217,9 @@ impl<'a> Locks<'a> {
             // Other clients see a section as one step, so readers stay out until it ends.
             Held::Section(lent) => lent.holder.close(),
             Held::One(slot, _) => self.slots.at(*slot).seq.begin_change(),
-            Held::Some(held) => held
-                .iter()
-                .for_each(|(slot, _)| self.slots.at(*slot).seq.begin_change()),
+            Held::Some(_) | Held::Grown(_) => self
+                .listed()
+                .for_each(|slot| self.slots.at(slot).seq.begin_change()),
             Held::All { .. } => self.slots.iter().for_each(|slot| slot.seq.begin_change()),
         }
     }
@@ -240,9 +234,9 @@ impl<'a> Locks<'a> {
             | Held::Shared(..)
             | Held::Section(_) => {}
             Held::One(slot, _) => self.slots.at(*slot).seq.end_change(),
-            Held::Some(held) => held
-                .iter()
-                .for_each(|(slot, _)| self.slots.at(*slot).seq.end_change()),
+            Held::Some(_) | Held::Grown(_) => self
+                .listed()
+                .for_each(|slot| self.slots.at(slot).seq.end_change()),
             Held::All { .. } => self.slots.iter().for_each(|slot| slot.seq.end_change()),
         }
     }

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicI16, Ordering::Relaxed};
 
 use crate::store::hashed_key::HashedKey;
-use crate::sync::Bias;
+use crate::sync::{Bias, waiting};
 
 /// Key locks that a shared slot has. Keys of different stripes can be changed at the same time.
 const STRIPES: usize = 128;
@@ -67,8 +67,12 @@ impl Sharing {
     /// Ends sharing, once all writers of single keys are done. The caller has the slot's lock.
     pub(in crate::store) fn end(&self, stripes: &Stripes) {
         self.debt.fetch_max(END_COSTS, Relaxed);
-        self.bias
-            .end(|| stripes.0.iter().for_each(|stripe| drop(stripe.0.lock())));
+        self.bias.end(|| {
+            stripes
+                .0
+                .iter()
+                .for_each(|stripe| drop(waiting::lock(&stripe.0)))
+        });
     }
 }
 

@@ -1,12 +1,13 @@
 //! The slots' locks, and the sequence words of their lock-free readers.
 //!
 //! A slot is locked in all databases at once, so that a command on two databases (MOVE, COPY) needs one lock. Slots
-//! are locked in ascending order; a slot that is added later ([`Locks::try_extend`]) is never waited for.
+//! are locked in ascending order; a slot that is added later ([`Locks::try_extend`]) is not waited for, except by
+//! the thread that has the [right of way](super::several).
 //!
 //! Single keys are read without a lock. Only a run of reads of one slot takes one for reading
 //! ([`Section`](crate::store::Section)), which many threads can have at a time.
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{ReentrantMutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use super::sharing::{Sharing, Stripes};
@@ -14,7 +15,7 @@ use super::{Access, Held, Locks};
 use crate::store::SLOTS;
 use crate::store::hashed_key::HashedKey;
 use crate::sync::primitive::spin_loop;
-use crate::sync::{ReadStamp, SlotSeq, prefetch};
+use crate::sync::{ReadStamp, SlotSeq, prefetch, waiting};
 
 /// How often a reader looks at an odd sequence word before it waits for the lock instead.
 const SPINS_MAX: u32 = 64;
@@ -32,8 +33,9 @@ pub(in crate::store) struct Slot {
 impl Slot {
     /// Locks the slot exclusively.
     #[inline]
-    fn lock<'a>(&'a self, stripes: &Stripes) -> ExclusiveGuard<'a> {
-        let held = self.lock.write();
+    pub(super) fn lock<'a>(&'a self, stripes: &Stripes) -> ExclusiveGuard<'a> {
+        let wait = || waiting::counted(|| self.lock.write());
+        let held = self.lock.try_write().unwrap_or_else(wait);
         self.end_sharing(stripes);
         held
     }
@@ -51,7 +53,7 @@ impl Slot {
 
     /// Locks the slot exclusively if it becomes free in time.
     #[inline]
-    fn try_lock_until<'a>(
+    pub(super) fn try_lock_until<'a>(
         &'a self,
         stripes: &Stripes,
         until: impl FnOnce() -> Instant,
@@ -59,7 +61,7 @@ impl Slot {
         let held = self
             .lock
             .try_write()
-            .or_else(|| self.lock.try_write_until(until()))?;
+            .or_else(|| waiting::counted(|| self.lock.try_write_until(until())))?;
         self.end_sharing(stripes);
         Some(held)
     }
@@ -90,7 +92,7 @@ impl Slot {
         let held = self
             .lock
             .try_read_recursive()
-            .or_else(|| self.lock.try_read_until(until()))?;
+            .or_else(|| waiting::counted(|| self.lock.try_read_until(until())))?;
         if !self.sharing.bias.is_on() {
             return Some(held);
         }
@@ -110,7 +112,7 @@ impl Slot {
     /// Makes the slot shared; `None` if another writer keeps it locked for longer than `wait_max`.
     #[cold]
     pub(in crate::store) fn begin_sharing(&self, wait_max: Duration) -> Option<()> {
-        let _alone = self.lock.try_write_for(wait_max)?;
+        let _alone = waiting::counted(|| self.lock.try_write_for(wait_max))?;
         // The sequence word does not count changes in a shared slot: count one now for all of them.
         self.seq.begin_change();
         self.seq.end_change();
@@ -126,7 +128,7 @@ impl Slot {
             if let Some(stamp) = self.seq.read_begin() {
                 return Some(stamp);
             }
-            drop(self.lock.try_read_until(until)?);
+            drop(waiting::counted(|| self.lock.try_read_until(until))?);
         }
     }
 }
@@ -135,6 +137,7 @@ impl Slot {
 pub(in crate::store) struct Slots {
     each: Box<[Slot]>,
     pub(in crate::store) stripes: Stripes,
+    pub(super) right_of_way: ReentrantMutex<()>,
 }
 
 impl Slots {
@@ -143,6 +146,7 @@ impl Slots {
         Slots {
             each: (0..SLOTS).map(|_| Slot::default()).collect(),
             stripes: Stripes::new(),
+            right_of_way: ReentrantMutex::new(()),
         }
     }
 
@@ -168,14 +172,8 @@ impl Slots {
         let held = match access {
             Access::LockFree => Held::None,
             Access::Slots(&[slot]) => Held::One(slot, self.at(slot).lock(&self.stripes)),
-            Access::Slots(slots) => {
-                assert!(slots.is_sorted_by(|a, b| a < b), "slots ascend");
-                let lock = |slot: &u16| (*slot, self.at(*slot).lock(&self.stripes));
-                Held::Some(slots.iter().map(lock).collect())
-            }
-            Access::All => Held::All {
-                _locks: self.iter().map(|slot| slot.lock(&self.stripes)).collect(),
-            },
+            Access::Slots(slots) => self.lock_several(slots),
+            Access::All => self.lock_all(),
         };
         Locks::new(self, held)
     }
@@ -198,7 +196,7 @@ impl Slots {
                 spin_loop();
             }
             // The writer may have been preempted: sleep until it releases the slot.
-            drop(slot.lock.read());
+            drop(waiting::counted(|| slot.lock.read()));
         }
     }
 
@@ -229,7 +227,8 @@ impl Slots {
                 let until = || Instant::now() + wait_max;
                 Held::One(slot, self.at(slot).try_lock_until(&self.stripes, until)?)
             }
-            many => self.lock_many_within(many, wait_max)?,
+            Access::Slots(slots) => self.lock_several_within(slots, wait_max)?,
+            Access::All => self.lock_all_within(wait_max)?,
         };
         Some(Locks::new(self, held))
     }
@@ -255,37 +254,12 @@ impl Slots {
             let stripe = self.stripes.of(key);
             let stripe = stripe
                 .try_lock()
-                .or_else(|| stripe.try_lock_for(wait_max))?;
+                .or_else(|| waiting::counted(|| stripe.try_lock_for(wait_max)))?;
             if slot.sharing.bias.is_on() {
                 return Some(Locks::new(self, Held::Shared(key.slot(), stripe)));
             }
         }
         self.lock_within(Access::Slots(&[key.slot()]), wait_max)
-    }
-
-    fn lock_many_within(&self, access: Access<'_>, wait_max: Duration) -> Option<Held<'_>> {
-        // The clock is read only if there is something to wait for.
-        let mut until = None;
-        let mut take = |slot: u16| {
-            let until = || *until.get_or_insert_with(|| Instant::now() + wait_max);
-            self.at(slot).try_lock_until(&self.stripes, until)
-        };
-        let held = match access {
-            Access::LockFree => Held::None,
-            Access::Slots(slots) => {
-                assert!(slots.is_sorted_by(|a, b| a < b), "slots ascend");
-                let mut held = Vec::with_capacity(slots.len());
-                for &slot in slots {
-                    held.push((slot, take(slot)?));
-                }
-                Held::Some(held)
-            }
-            Access::All => {
-                let locks: Option<Vec<_>> = (0..SLOTS as u16).map(take).collect();
-                Held::All { _locks: locks? }
-            }
-        };
-        Some(held)
     }
 
     /// Locks a slot for reading; `None` if a writer keeps it for longer than `wait_max`.
