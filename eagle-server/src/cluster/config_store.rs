@@ -3,13 +3,14 @@
 //! The lock shows other servers that the file is in use; Redis uses the same lock. A save writes a new file, locks
 //! it, and renames it over the old one. So at any time the file is complete and locked. The data is always synced
 //! before the rename, because a power cut might otherwise keep the rename and lose the data. The caller decides
-//! whether to sync the rename itself.
+//! whether to sync the rename itself. Between two saves, changes can go to a journal beside the file.
 //!
 //! An extended attribute of the file says until when the other nodes have heard from this one. A node that was
 //! restarted quickly can tell from it that it has not been replaced. Without the attribute (after `cp`, or on some
 //! file systems) the node waits after its start, like Redis.
 
 use super::config_file::{ClusterFile, ParseError};
+use super::config_journal::Journal;
 use crate::whole_file::{Draft, sync_folder};
 use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 use std::fmt;
@@ -33,6 +34,7 @@ pub struct ConfigStore {
     path: PathBuf,
     /// Kept open for its lock.
     locked: File,
+    journal: Journal,
     heard_ms: u64,
 }
 
@@ -87,7 +89,8 @@ impl ConfigStore {
         }
         let mut text = String::new();
         file.read_to_string(&mut text)?;
-        let content = ClusterFile::parse(&text).map_err(OpenError::Corrupted)?;
+        let (journal, newer) = Journal::open(path, &text)?;
+        let content = ClusterFile::parse(&newer.unwrap_or(text)).map_err(OpenError::Corrupted)?;
         let mut heard = [0; 8];
         let is_known = fgetxattr(&file, HEARD, &mut heard) == Ok(heard.len());
         Ok((
@@ -99,6 +102,7 @@ impl ConfigStore {
                     0
                 },
                 locked: file,
+                journal,
             },
             content,
         ))
@@ -116,7 +120,15 @@ impl ConfigStore {
         if fsync {
             sync_folder(&self.path)?;
         }
+        self.journal.clear(text);
         Ok(())
+    }
+
+    /// Keeps a new content without waiting for the disk. It survives the end of the process, but not a power cut.
+    pub fn keep(&mut self, text: &str) -> io::Result<()> {
+        self.journal
+            .append(text)
+            .or_else(|_| self.save(text, false))
     }
 
     /// Until when the other nodes had heard from this one, according to the file; 0 if unknown.

@@ -3,6 +3,7 @@
 pub mod address;
 pub mod bus;
 pub mod config_file;
+mod config_journal;
 pub mod config_store;
 pub mod migrate;
 mod namespace;

@@ -20,8 +20,10 @@ use crate::clock::unix_ms;
 use crate::shared::Shared;
 use arc_swap::Guard;
 use bytes::Bytes;
+use eagle_core::sync::waiting;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -131,6 +133,15 @@ impl Cluster {
         result
     }
 
+    /// Makes all changes so far survive the end of the process, without waiting for the disk. Call it before a client
+    /// is told that its change was made.
+    pub fn keep_changes(&self) {
+        let Inner { state, store, .. } = &mut *waiting::lock(&self.inner);
+        if state.has_unsaved_changes() {
+            write_or_exit(store, |store| store.keep(&state.config_text()));
+        }
+    }
+
     fn tell_clients(&self) {
         let _telling = self.telling.lock();
         loop {
@@ -151,7 +162,7 @@ impl Cluster {
 
     /// The same without telling clients; they hear of it after the next change.
     fn act_quietly<R>(self: &Arc<Self>, change: impl FnOnce(&mut ClusterState, u64) -> R) -> R {
-        let mut inner = self.inner.lock();
+        let mut inner = waiting::lock(&self.inner);
         let Inner {
             state,
             store,
@@ -196,7 +207,7 @@ impl Cluster {
 
     /// Reads the state.
     pub fn look<R>(&self, look: impl FnOnce(&ClusterState) -> R) -> R {
-        look(&self.inner.lock().state)
+        look(&waiting::lock(&self.inner).state)
     }
 
     /// Bytes in a link's queue, for CLUSTER LINKS.
@@ -216,22 +227,7 @@ impl Cluster {
     fn carry_out(self: &Arc<Self>, store: &mut ConfigStore, effect: Effect) {
         match effect {
             Effect::SaveConfig { text, fsync } => {
-                let began = Instant::now();
-                if let Err(error) = store.save(&text, fsync) {
-                    // Continuing would mean promises that a restart forgets.
-                    tracing::error!(
-                        "Fatal: can't update cluster config file {}: {error}",
-                        store.path().display()
-                    );
-                    std::process::exit(1);
-                }
-                let took = began.elapsed();
-                if took >= SLOW_SAVE {
-                    tracing::warn!(
-                        "Writing the cluster config file took {} ms: on such a disk other nodes may take this one for failed",
-                        took.as_millis()
-                    );
-                }
+                write_or_exit(store, |store| store.save(&text, fsync));
             }
             Effect::Topology(topology) => {
                 self.topology.store(topology.clone());
@@ -296,5 +292,24 @@ impl Cluster {
             self.links.close(link);
             self.act(|state, now_ms| state.on_buffer_limit_exceeded(link, now_ms));
         }
+    }
+}
+
+/// Ends the process if `write` fails: continuing would mean promises that a restart forgets.
+fn write_or_exit(store: &mut ConfigStore, write: impl FnOnce(&mut ConfigStore) -> io::Result<()>) {
+    let began = Instant::now();
+    if let Err(error) = write(store) {
+        tracing::error!(
+            "Fatal: can't update cluster config file {}: {error}",
+            store.path().display()
+        );
+        std::process::exit(1);
+    }
+    let took = began.elapsed();
+    if took >= SLOW_SAVE {
+        tracing::warn!(
+            "Writing the cluster config file took {} ms: on such a disk other nodes may take this one for failed",
+            took.as_millis()
+        );
     }
 }

@@ -4,6 +4,7 @@ mod cluster_later;
 mod cluster_replicas;
 mod cross_slot;
 mod differential_cluster;
+mod empty_slots;
 mod failures;
 mod forwarding;
 mod killed_clients;

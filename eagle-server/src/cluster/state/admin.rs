@@ -263,7 +263,6 @@ impl ClusterState {
         }
         let slot = parse_slot(slot)?;
         let is_mine = self.slots.owner(slot) == Some(self.myself);
-        let mut is_claim = false;
         match SetSlot::parse(args)? {
             SetSlot::Migrating(_) if !is_mine => return Err(AdminError::NotOwner(slot)),
             SetSlot::Importing(_) if is_mine => return Err(AdminError::AlreadyOwner(slot)),
@@ -289,13 +288,12 @@ impl ClusterState {
                     return Err(AdminError::SlotHasKeys(slot));
                 }
                 self.give_slot(slot, node, has_keys);
-                is_claim = node == self.myself;
             }
         }
         self.slots_changed();
         // After a power cut, the other nodes tell their slots again, and an interrupted resharding is started again.
         // So only claims of this node need an fsync.
-        self.save(is_claim);
+        self.save(false);
         Ok(())
     }
 
@@ -334,10 +332,24 @@ impl ClusterState {
             );
             self.become_replica_of(node, false);
         }
-        if node == self.myself && self.slots.importing_from.contains_key(&slot) {
-            self.bump_epoch();
-            self.slots.importing_from.remove(&slot);
-            self.broadcast_pong();
+        if node == self.myself {
+            self.claim(slot, has_keys);
+        }
+    }
+
+    /// Saves and announces a slot that an administrator has given to this node. Empty slots come by the hundred, each
+    /// within a millisecond, so all that come between two ticks share one fsync and one broadcast.
+    fn claim(&mut self, slot: u16, has_keys: bool) {
+        let was_imported = self.slots.importing_from.remove(&slot).is_some();
+        let has_new_epoch = was_imported && self.bump_epoch();
+        if has_keys || has_new_epoch {
+            self.save(true);
+            if was_imported {
+                self.broadcast_pong();
+            }
+        } else {
+            self.pending.has_unsaved_claim = true;
+            self.pending.is_broadcast_due |= was_imported;
         }
     }
 

@@ -15,6 +15,9 @@ impl ClusterState {
     pub fn tick(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
         self.write_config();
+        if std::mem::take(&mut self.pending.is_broadcast_due) {
+            self.broadcast_pong();
+        }
         self.blacklist.retain(|_, until_ms| *until_ms > now_ms);
         self.connect_all();
         if self.ticks.is_multiple_of(RANDOM_PING_TICKS) {

@@ -15,7 +15,8 @@
 //!
 //! Invariants:
 //! 1. `current_epoch` never decreases except by `CLUSTER RESET HARD`, and no known `config_epoch` is higher.
-//! 2. A vote, an epoch or a slot claim of this node is sent only after it was saved with fsync.
+//! 2. A vote, an epoch or a slot claim of this node is sent only after it was saved with fsync. The claim of an
+//!    empty slot is used for routing at once, and saved before the next frame or at the next tick.
 //! 3. A slot changes its owner only by a claim with a higher epoch, if its owner no longer claims it, or by a
 //!    command.
 //! 4. Every node key in the slot table, in links, in replica lists and in failure reports belongs to a known node.

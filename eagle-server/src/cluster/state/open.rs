@@ -148,6 +148,10 @@ pub(super) struct Pending {
     pub save: Option<bool>,
     /// Save now whatever must be saved.
     pub is_save_due: bool,
+    /// This node claims a slot that the file does not have yet. No frame may leave before it is saved with fsync.
+    pub has_unsaved_claim: bool,
+    /// The next tick must tell all nodes of this node's slots.
+    pub is_broadcast_due: bool,
     pub health: bool,
     pub topology: bool,
     pub effects: Vec<Effect>,
@@ -329,7 +333,12 @@ impl ClusterState {
         }
         let mut effects = Vec::with_capacity(self.pending.effects.len() + 2);
         let is_due = std::mem::take(&mut self.pending.is_save_due);
+        let is_frame = |effect: &Effect| matches!(effect, Effect::Send { .. });
+        if self.pending.has_unsaved_claim && (is_due || self.pending.effects.iter().any(is_frame)) {
+            self.save(true);
+        }
         if let Some(fsync) = self.pending.save.take_if(|fsync| *fsync || is_due) {
+            self.pending.has_unsaved_claim = false;
             effects.push(Effect::SaveConfig {
                 text: self.config_text(),
                 fsync,
@@ -360,6 +369,11 @@ impl ClusterState {
     /// at once often come in dozens, and each save would wait for the disk.
     pub fn write_config(&mut self) {
         self.pending.is_save_due = true;
+    }
+
+    /// Whether `nodes.conf` lacks a change that a later tick will save.
+    pub fn has_unsaved_changes(&self) -> bool {
+        self.pending.save.is_some()
     }
 
     /// Requests a save: at once with fsync, or some time later. An earlier request with fsync stays valid.

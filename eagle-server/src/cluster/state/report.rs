@@ -183,7 +183,7 @@ impl ClusterState {
     }
 
     /// The content of `nodes.conf`.
-    pub(super) fn config_text(&self) -> String {
+    pub(in crate::cluster) fn config_text(&self) -> String {
         let settled = self
             .names
             .values()

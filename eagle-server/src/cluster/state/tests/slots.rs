@@ -218,6 +218,45 @@ fn the_report_names_the_servers_of_many_ranges_once() {
     assert_eq!(report.servers.len(), 3);
 }
 
+/// Imports a slot from node `a`. Returns whether that was saved with fsync, and how many frames were sent.
+fn import(bench: &mut Bench, slot: &[u8], keys: u64) -> (bool, usize) {
+    let (a, me, now_ms) = (id(b'a'), id(b'm'), bench.now_ms);
+    for words in [[b"importing", &a.as_bytes()[..]], [b"node", me.as_bytes()]] {
+        bench
+            .state
+            .set_slot(slot, &words, |_| keys, now_ms)
+            .unwrap();
+    }
+    let effects = bench.state.drain_effects();
+    (is_synced_first(&effects), sent(&effects).len())
+}
+
+fn is_synced_first(effects: &[Effect]) -> bool {
+    matches!(
+        effects.first(),
+        Some(Effect::SaveConfig { fsync: true, .. })
+    )
+}
+
+#[test]
+fn empty_slots_share_one_fsync_that_comes_before_any_frame() {
+    let mut bench = three_voters();
+    let (is_synced, told) = import(&mut bench, b"120", 0);
+    assert!(is_synced && told > 0, "the first one takes a new epoch");
+    assert_eq!(import(&mut bench, b"121", 0), (false, 0));
+    assert_eq!(import(&mut bench, b"122", 0), (false, 0));
+    bench.state.tick(bench.now_ms);
+    let effects = bench.state.drain_effects();
+    assert!(is_synced_first(&effects) && sent(&effects).len() >= told);
+
+    assert_eq!(import(&mut bench, b"123", 0), (false, 0));
+    let effects = bench.say(1, &ping());
+    assert!(is_synced_first(&effects) && !sent(&effects).is_empty());
+    assert!(!is_synced_first(&bench.say(1, &ping())));
+
+    assert_eq!(import(&mut bench, b"124", 1), (true, told), "it has keys");
+}
+
 #[test]
 fn only_what_this_node_claims_is_saved_before_the_next_tick() {
     let mut bench = three_voters();

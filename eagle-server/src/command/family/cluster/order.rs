@@ -7,6 +7,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
 use crate::command::service::follow;
+use crate::config::Fsync;
 use eagle_core::store::{DATABASES_MAX, View};
 use std::time::Duration;
 
@@ -23,9 +24,20 @@ const fn order(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> 
     ])
 }
 
-/// Replies OK, or why the cluster state refused the change.
+/// Replies OK, or why the cluster state refused the change. The change is as safe as a write: it survives kill -9, and
+/// with `appendfsync always` a power cut.
 fn reply_done(cx: &mut Context<'_>, done: Result<(), AdminError>) -> Outcome {
     done.map_err(refused)?;
+    let (cluster, persistence) = (cluster(cx)?, &cx.config.persistence);
+    if persistence.appendonly && persistence.appendfsync == Fsync::Always {
+        cluster.act(|state, _| {
+            if state.has_unsaved_changes() {
+                state.save_config();
+            }
+        });
+    } else {
+        cluster.keep_changes();
+    }
     cx.reply_ok()
 }
 
