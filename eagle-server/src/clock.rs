@@ -1,5 +1,6 @@
 //! Reading the clocks.
 
+use eagle_core::sync::waiting::waited_ns;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -55,7 +56,8 @@ impl ExpiryClock {
     }
 }
 
-/// A time of the monotonic clock, for measuring commands. It is plain nanoseconds, which cost less than an `Instant`.
+/// A time for measuring commands: the monotonic clock, stopped while this thread waits for a lock of another one. So
+/// only moments of one thread can be compared. It is plain nanoseconds, which cost less than an `Instant`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(u64);
 
@@ -64,7 +66,7 @@ impl Moment {
     #[inline]
     pub fn now() -> Moment {
         let now = clock_gettime(ClockId::Monotonic);
-        Moment(now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64)
+        Moment(now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64 - waited_ns())
     }
 
     /// Nanoseconds from `earlier` until this.

@@ -372,6 +372,8 @@ pub struct Thread {
     asked_for: RefCell<Option<Box<[u8]>>>,
     /// When a request last had to wait for slots that another thread held for too long.
     pub slots_held_at: Cell<Option<Instant>>,
+    /// The part of this thread's waiting for locks that the statistics have, in nanoseconds.
+    pub waited_ns_counted: Cell<u64>,
     /// A slow script keeps this thread busy.
     pub stuck: Arc<AtomicBool>,
     /// The Lua interpreters of scripts and functions.
@@ -518,6 +520,7 @@ impl Thread {
             seen: Seen::default(),
             asked_for: RefCell::default(),
             slots_held_at: Cell::new(None),
+            waited_ns_counted: Cell::new(eagle_core::sync::waiting::waited_ns()),
             stuck: Arc::default(),
             proxy,
             turn: RefCell::default(),

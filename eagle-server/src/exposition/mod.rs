@@ -302,6 +302,12 @@ fn keyspace(page: &mut Exposition, node: &Node) {
         node.keyspace.counters().expired_fields as f64,
     );
     totals(page, node, SHARING);
+    page.value(
+        Kind::Counter,
+        "eagledb_lock_wait_seconds_total",
+        "Time that requests have waited for locks. It is not part of the time of commands.",
+        node.stats.sum(|w| &w.lock_wait_ns) as f64 / 1e9,
+    );
 }
 
 const SHARING: &[Total] = &[
@@ -314,6 +320,11 @@ const SHARING: &[Total] = &[
         "eagledb_shared_changes_refused_total",
         "Of these, those that began again because they needed the slot alone.",
         |w| &w.shared_changes_refused,
+    ),
+    (
+        "eagledb_lock_waits_total",
+        "Requests that had to wait for a lock of another thread.",
+        |w| &w.lock_waits,
     ),
 ];
 

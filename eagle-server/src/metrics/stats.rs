@@ -140,6 +140,10 @@ worker_counters! {
     shared_changes,
     /// Those of them that needed the slot alone, and were started again.
     shared_changes_refused,
+    /// Requests that had to wait for a lock of another thread.
+    lock_waits,
+    /// How long they waited.
+    lock_wait_ns,
 }
 
 /// A worker's counters, and their values at the last reset.

@@ -73,7 +73,7 @@ impl Broker {
     pub fn lock(&self) -> PublishGuard<'_> {
         PublishGuard {
             broker: self,
-            _held: self.publish_lock.lock(),
+            _held: eagle_core::sync::waiting::lock(&self.publish_lock),
         }
     }
 

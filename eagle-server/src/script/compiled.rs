@@ -5,9 +5,17 @@
 
 use super::source::{Sha, Source, sha_text};
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use mlua::RegistryKey;
 use std::hash::BuildHasher;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// How much an interpreter keeps compiled, in bytes of text. Compiled scripts count for its memory limit, and the
+/// node's cache may grow without a limit.
+const KEPT_BYTES_MAX: usize = 32 << 20;
+
+/// What a script counts besides its text.
+const SCRIPT_BYTES: usize = 512;
 
 /// A script, compiled by the interpreter that will run it.
 #[derive(Debug)]
@@ -15,11 +23,11 @@ pub struct Compiled {
     sha: Sha,
     name: Box<str>,
     source: Arc<Source>,
-    pub(super) function: mlua::Function,
+    pub(super) function: RegistryKey,
 }
 
 impl Compiled {
-    pub(super) fn new(sha: Sha, source: Arc<Source>, function: mlua::Function) -> Compiled {
+    pub(super) fn new(sha: Sha, source: Arc<Source>, function: RegistryKey) -> Compiled {
         Compiled {
             sha,
             name: sha_text(&sha).into(),
@@ -45,6 +53,7 @@ pub(super) struct Scripts {
     by_sha: HashMap<Sha, Rc<Compiled>>,
     by_text: HashTable<Rc<Compiled>>,
     hasher: DefaultHashBuilder,
+    bytes: usize,
 }
 
 impl Scripts {
@@ -60,11 +69,17 @@ impl Scripts {
         self.by_sha.get(sha)
     }
 
+    /// Whether the interpreter should drop its scripts before it compiles another one.
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes > KEPT_BYTES_MAX
+    }
+
     /// Adds a script, unless there is one with the same SHA1.
     pub(super) fn insert(&mut self, script: &Rc<Compiled>) {
         if self.by_sha.contains_key(&script.sha) {
             return;
         }
+        self.bytes += SCRIPT_BYTES + script.source.body().len();
         let hasher = &self.hasher;
         let hash = |script: &Rc<Compiled>| hasher.hash_one(script.source.body());
         self.by_text
@@ -87,6 +102,7 @@ mod tests {
             let body = text.as_bytes();
             let source = Arc::new(Source::new(body).unwrap());
             let function = lua.load(text).into_function().unwrap();
+            let function = lua.create_registry_value(function).unwrap();
             let script = Rc::new(Compiled::new(sha1_hex(body), source, function));
             scripts.insert(&script);
             scripts.insert(&script);

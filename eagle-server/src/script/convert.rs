@@ -11,8 +11,8 @@ use mlua::{Function, IntoLua, Lua, Table, Value};
 /// The most nested arrays in a command's reply.
 const REPLY_DEPTH_MAX: usize = 128;
 
-/// The deepest nesting of a script's result.
-const RESULT_DEPTH_MAX: usize = 7980;
+/// The most Lua values to hold for the open arrays and maps of a script's result. This limits its nesting.
+const HANDLES_MAX: usize = 7980;
 
 const DEPTH_REACHED: &[u8] = b"ERR reached lua stack limit";
 
@@ -146,9 +146,11 @@ pub(super) fn write_reply(
         protocol,
         errors: Vec::new(),
         open: Vec::new(),
+        handles: 0,
     };
     writing.value(value);
     while let Some(open) = writing.open.pop() {
+        writing.handles -= open.handles();
         writing.go_on(open);
     }
     writing.errors
@@ -177,6 +179,17 @@ enum Open {
     },
 }
 
+impl Open {
+    /// The most Lua values that it holds.
+    fn handles(&self) -> usize {
+        match self {
+            Open::Array { .. } => 1,
+            Open::Map { value, .. } => 2 + usize::from(value.is_some()),
+            Open::Set { .. } => 2,
+        }
+    }
+}
+
 /// Writes without recursion, because scripts may nest tables deeper than the thread's stack allows.
 struct Writing<'a> {
     out: &'a mut Writer,
@@ -184,12 +197,14 @@ struct Writing<'a> {
     protocol: Protocol,
     errors: ReplyErrors,
     open: Vec<Open>,
+    /// The Lua values that `open` holds.
+    handles: usize,
 }
 
 impl Writing<'_> {
     /// Writes a value. Of an array or map, writes only the beginning and remembers the rest.
     fn value(&mut self, value: Value) {
-        if self.open.len() >= RESULT_DEPTH_MAX {
+        if self.handles >= HANDLES_MAX {
             self.error(DEPTH_REACHED.to_vec(), false);
             return;
         }
@@ -202,6 +217,11 @@ impl Writing<'_> {
             Value::Table(table) => self.table(table),
             _ => self.out.null(),
         }
+    }
+
+    fn keep_open(&mut self, open: Open) {
+        self.handles += open.handles();
+        self.open.push(open);
     }
 
     fn error(&mut self, mut text: Vec<u8>, counted: bool) {
@@ -271,7 +291,7 @@ impl Writing<'_> {
                 written: 0,
             }
         };
-        self.open.push(open);
+        self.keep_open(open);
     }
 
     /// The pair after the one with `key` in a table.
@@ -302,7 +322,7 @@ impl Writing<'_> {
                     }
                     written += 1;
                     if element.is_table() {
-                        self.open.push(Open::Array {
+                        self.keep_open(Open::Array {
                             table,
                             header,
                             written,
@@ -320,7 +340,7 @@ impl Writing<'_> {
                 written,
             } => {
                 if let Some(value) = value {
-                    self.open.push(Open::Map {
+                    self.keep_open(Open::Map {
                         table,
                         header,
                         key,
@@ -332,7 +352,7 @@ impl Writing<'_> {
                 match self.next(&table, key) {
                     None => self.out.finish_map(header, written),
                     Some((key, value)) => {
-                        self.open.push(Open::Map {
+                        self.keep_open(Open::Map {
                             table,
                             header,
                             key: key.clone(),
@@ -351,7 +371,7 @@ impl Writing<'_> {
             } => match self.next(&table, key) {
                 None => self.out.finish_set(header, written),
                 Some((key, _)) => {
-                    self.open.push(Open::Set {
+                    self.keep_open(Open::Set {
                         table,
                         header,
                         key: key.clone(),

@@ -1,35 +1,20 @@
-//! An interpreter: creates it with its globals, runs scripts or functions in it, and can stop them.
+//! An interpreter: creates it with its globals, and runs scripts or functions in it.
 //!
-//! As in Redis, there is one interpreter for scripts (EVAL) and one for functions (FCALL), but here each thread has
-//! its own two. They are created when first needed. A thread compiles a script when it first runs it, and loads a
-//! library when it first calls one of its functions. So each thread has its own copy of a library's variables.
-//!
-//! **Stopping.** A hook runs every [`STEPS`] instructions. To stop a script, the hook raises an error and is then set
-//! to run at every instruction, where it raises the error again. So a script that catches the error still cannot
-//! continue.
+//! **Handles.** Each Lua value that Rust holds takes a place on one Lua stack of 8,000 places. The arguments of a call
+//! need them. So whatever is kept in any number, such as compiled scripts and callbacks, is kept in Lua's registry.
 
-use super::compiled::{Compiled, Scripts};
 use super::error::ScriptError;
-use super::functions::{Function, Library};
 use super::host::{self, Host};
-use super::library::{self, Arguments, Random};
-use super::raise::{self, Raised};
-use super::source::{self, Source, sha1_hex};
-use super::{Shared, convert, sandbox, shebang};
-use crate::script::ReplyErrors;
+use super::state::{self, Registered, State};
+use super::{ReplyErrors, convert, library, raise, sandbox};
 use bstr::BStr;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::c_string::c_string;
-use mlua::{Error, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Value, VmState};
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
-use std::rc::Rc;
+use mlua::{Error, Lua, LuaOptions, RegistryKey, StdLib, Value};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
-
-/// Check the time and the kill flag after this many instructions.
-const STEPS: u32 = 100_000;
+use std::time::Instant;
 
 /// Collect garbage once the interpreter has grown by this many bytes, in addition to Lua's own collection, which
 /// alone would let it grow to twice the size it needs. A collection visits everything in use, so this must not be too
@@ -48,17 +33,11 @@ const MEMORY_BYTES_MAX: usize = 1 << 30;
 /// Up to this size, data is converted to Lua values [without the memory limit](unbounded).
 const UNBOUNDED_BYTES_MAX: usize = 1 << 20;
 
-/// The time limit for a library to register its functions, when a client loads it.
-const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
-
-/// The largest reply buffer to keep between calls.
-const BUFFER_BYTES_KEPT: usize = 64 * 1024;
-
 /// Memory used by all interpreters of a node.
 #[derive(Default)]
 pub struct Memory {
-    scripts: AtomicUsize,
-    functions: AtomicUsize,
+    scripts: Arc<AtomicUsize>,
+    functions: Arc<AtomicUsize>,
 }
 
 impl Memory {
@@ -92,131 +71,6 @@ pub(super) fn unbounded<T>(lua: &Lua, bytes: usize, make: impl FnOnce() -> T) ->
         Unbounded(lua)
     });
     make()
-}
-
-/// State shared by an engine and the functions that the server offers to scripts.
-pub(super) struct State {
-    pub(super) random: Random,
-    loading: RefCell<Option<Loading>>,
-    /// Set if the script must end, whatever errors it catches.
-    stopping: RefCell<Option<Raised>>,
-    buffer: Cell<Vec<u8>>,
-}
-
-/// A library being loaded.
-struct Loading {
-    registered: Vec<Registered>,
-    until: Option<Instant>,
-}
-
-/// A function that a library has registered.
-pub(super) struct Registered {
-    pub(super) function: Function,
-    pub(super) callback: mlua::Function,
-}
-
-impl State {
-    fn new() -> State {
-        State {
-            random: Random::new(),
-            loading: RefCell::default(),
-            stopping: RefCell::default(),
-            buffer: Cell::default(),
-        }
-    }
-
-    /// Whether a script is running.
-    pub(super) fn has_host(&self) -> bool {
-        host::with(|_| ()).is_some()
-    }
-
-    pub(super) fn is_loading(&self) -> bool {
-        self.loading.borrow().is_some()
-    }
-
-    pub(super) fn register(&self, registered: Registered) -> Result<(), &'static str> {
-        let mut loading = self.loading.borrow_mut();
-        let functions = &mut loading.as_mut().ok_or("not loading")?.registered;
-        let name = &registered.function.name;
-        if functions.iter().any(|known| known.function.name == *name) {
-            return Err("Function already exists in the library");
-        }
-        functions.push(registered);
-        Ok(())
-    }
-
-    /// An empty buffer for a reply.
-    pub(super) fn take_buffer(&self) -> Vec<u8> {
-        self.buffer.take()
-    }
-
-    pub(super) fn give_back(&self, mut buffer: Vec<u8>) {
-        if buffer.capacity() <= BUFFER_BYTES_KEPT {
-            buffer.clear();
-            self.buffer.set(buffer);
-        }
-    }
-
-    /// Ends the script. The host knows the reason.
-    pub(super) fn stop(self: &State, lua: &Lua) -> Error {
-        self.stop_with(
-            lua,
-            Raised::Table {
-                err: b"ERR Script stopped".to_vec(),
-                counted: true,
-            },
-        )
-    }
-
-    fn stop_with(&self, lua: &Lua, why: Raised) -> Error {
-        let error = Error::external(why.clone());
-        *self.stopping.borrow_mut() = Some(why);
-        // The hook itself cannot be replaced here, only called more often.
-        let _ = lua.set_global_hook(HookTriggers::new().every_nth_instruction(1), always_stop);
-        error
-    }
-
-    /// The function called by the hook.
-    fn interrupt(&self, lua: &Lua) -> mlua::Result<VmState> {
-        if let Some(why) = self.stopping.borrow().clone() {
-            return Err(Error::external(why));
-        }
-        let late = self
-            .loading
-            .borrow()
-            .as_ref()
-            .is_some_and(|loading| loading.until.is_some_and(|until| Instant::now() > until));
-        if late {
-            let err = b"ERR FUNCTION LOAD timeout".to_vec();
-            return Err(self.stop_with(
-                lua,
-                Raised::Table {
-                    err,
-                    counted: false,
-                },
-            ));
-        }
-        match host::with(|host| host.interrupt()).flatten() {
-            None => Ok(VmState::Continue),
-            Some(err) => Err(self.stop_with(
-                lua,
-                Raised::Table {
-                    err,
-                    counted: false,
-                },
-            )),
-        }
-    }
-}
-
-/// The hook while a script is being stopped.
-fn always_stop(lua: &Lua, _: &mlua::debug::Debug<'_>) -> mlua::Result<VmState> {
-    let state = lua.app_data_ref::<Rc<State>>().map(|state| state.clone());
-    let why = state.and_then(|state| state.stopping.borrow().clone());
-    match why {
-        Some(why) => Err(Error::external(why)),
-        None => Ok(VmState::Continue),
-    }
 }
 
 /// The arguments of a script: KEYS and ARGV.
@@ -253,236 +107,80 @@ pub struct Failure {
     pub counted: bool,
 }
 
-/// A compiled script, with the engine that compiled it.
-pub struct Script {
-    engine: Rc<Engine>,
-    compiled: Rc<Compiled>,
-}
-
-impl std::ops::Deref for Script {
-    type Target = Compiled;
-
-    fn deref(&self) -> &Compiled {
-        &self.compiled
-    }
-}
-
-/// The engines of one thread.
-#[derive(Default)]
-pub struct Engines {
-    eval: RefCell<Option<(u64, Rc<Engine>)>>,
-    functions: RefCell<Option<Rc<Engine>>>,
-}
-
-impl Engines {
-    fn eval(&self, shared: &Shared) -> Result<Rc<Engine>, ScriptError> {
-        let generation = shared.sources.generation();
-        let mut eval = self.eval.borrow_mut();
-        match &*eval {
-            Some((made_at, engine)) if *made_at == generation => Ok(engine.clone()),
-            _ => {
-                let engine = Rc::new(Engine::new(Mode::Eval).map_err(unavailable)?);
-                let old = eval.replace((generation, engine.clone()));
-                if let Some((_, old)) = old {
-                    let noted = old.noted.get();
-                    shared.memory.scripts.fetch_sub(noted, Ordering::Relaxed);
-                }
-                Ok(engine)
-            }
-        }
-    }
-
-    fn functions(&self) -> Result<Rc<Engine>, ScriptError> {
-        let mut functions = self.functions.borrow_mut();
-        if let Some(engine) = &*functions {
-            return Ok(engine.clone());
-        }
-        let engine = Rc::new(Engine::new(Mode::Functions).map_err(unavailable)?);
-        *functions = Some(engine.clone());
-        Ok(engine)
-    }
-
-    /// The script with this text. Adds it to the node's cache if necessary. The error is the reply's text.
-    pub fn script(&self, shared: &Shared, body: &[u8]) -> Result<Script, ScriptError> {
-        // As long as the engine is current, the node's cache has all scripts that the engine has.
-        let engine = self.eval(shared)?;
-        if let Some(compiled) = engine.scripts.borrow().with_text(body) {
-            let compiled = compiled.clone();
-            return Ok(Script {
-                engine: engine.clone(),
-                compiled,
-            });
-        }
-        let sha = sha1_hex(body);
-        let (source, is_new) = match shared.sources.get(&sha) {
-            Some(source) => (source, false),
-            None => (Arc::new(Source::new(body)?), true),
-        };
-        let compiled = engine.compile(sha, source)?;
-        if is_new {
-            shared.sources.insert(sha, compiled.source().clone());
-        }
-        engine.scripts.borrow_mut().insert(&compiled);
-        Ok(Script { engine, compiled })
-    }
-
-    /// The script with this SHA1 in the node's cache, if there is one.
-    pub fn script_named(&self, shared: &Shared, sha: &[u8]) -> Result<Option<Script>, ScriptError> {
-        let Some(sha) = source::lower(sha) else {
-            return Ok(None);
-        };
-        let engine = self.eval(shared)?;
-        if let Some(compiled) = engine.scripts.borrow().with_sha(&sha) {
-            let compiled = compiled.clone();
-            return Ok(Some(Script {
-                engine: engine.clone(),
-                compiled,
-            }));
-        }
-        let Some(source) = shared.sources.get(&sha) else {
-            return Ok(None);
-        };
-        let compiled = engine.compile(sha, source)?;
-        engine.scripts.borrow_mut().insert(&compiled);
-        Ok(Some(Script { engine, compiled }))
-    }
-
-    /// Runs a script.
-    pub fn run_script(
-        &self,
-        shared: &Shared,
-        script: &Script,
-        given: Given<'_>,
-        host: &mut (dyn Host + '_),
-    ) -> Finished {
-        let Script { engine, compiled } = script;
-        let finished = engine.run(&compiled.function, compiled.name(), given, host);
-        engine.note_memory(&shared.memory.scripts);
-        finished
-    }
-
-    /// Loads a library; returns the functions that it registers. The error is the reply's text.
-    pub fn load_library(
-        &self,
-        shared: &Shared,
-        code: &[u8],
-        is_bounded: bool,
-    ) -> Result<Library, ScriptError> {
-        let (name, script) = shebang::of_library(code)?;
-        let engine = self.functions()?;
-        let until = is_bounded.then(|| Instant::now() + LOAD_TIME_MAX);
-        let registered = engine.load(script, until)?;
-        engine.note_memory(&shared.memory.functions);
-        if registered.is_empty() {
-            return Err("ERR No functions registered".to_owned().into());
-        }
-        let functions = registered
-            .into_iter()
-            .map(|registered| registered.function)
-            .collect();
-        Ok(Library {
-            name,
-            code: code.into(),
-            functions,
-        })
-    }
-
-    /// Calls a function of a library.
-    pub fn run_function(
-        &self,
-        shared: &Shared,
-        library: &Arc<Library>,
-        function: &Function,
-        given: Given<'_>,
-        host: &mut (dyn Host + '_),
-    ) -> Result<Finished, ScriptError> {
-        let engine = self.functions()?;
-        let callback = engine.callback(library, &function.name)?;
-        let finished = engine.run(&callback, &function.name, given, host);
-        engine.note_memory(&shared.memory.functions);
-        Ok(finished)
-    }
-
-    /// Drops loaded libraries that no longer exist.
-    pub fn retain_libraries(&self, is_current: impl Fn(&Arc<Library>) -> bool) {
-        if let Some(engine) = &*self.functions.borrow() {
-            let mut loaded = engine.libraries.borrow_mut();
-            loaded.retain(|_, (library, _)| is_current(library));
-        }
-    }
-}
-
-fn unavailable(error: Error) -> ScriptError {
-    format!("ERR Can't start the Lua interpreter: {error}").into()
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Eval,
     Functions,
 }
 
-/// The callbacks of a library's functions, by name.
-type Callbacks = HashMap<String, mlua::Function>;
-
 /// An interpreter.
-struct Engine {
+pub(super) struct Engine {
     lua: Lua,
     mode: Mode,
-    state: Rc<State>,
     sandbox: sandbox::Sandbox,
     next: mlua::Function,
-    loadstring: mlua::Function,
-    scripts: RefCell<Scripts>,
-    libraries: RefCell<HashMap<String, (Arc<Library>, Callbacks)>>,
-    /// The memory use that was last added to [`Memory`].
+    /// The sum in [`Memory`] that this interpreter is a part of.
+    total: Arc<AtomicUsize>,
+    /// The memory use that was last added to `total`.
     noted: Cell<usize>,
     /// Collect garbage once more bytes than this are in use.
     collect_at: Cell<usize>,
+    loadstring: RegistryKey,
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.noted.get(), Ordering::Relaxed);
+    }
 }
 
 impl Engine {
-    fn new(mode: Mode) -> mlua::Result<Engine> {
+    /// The error is the reply's text.
+    pub(super) fn new(mode: Mode, memory: &Memory) -> Result<Engine, ScriptError> {
+        Engine::make(mode, memory)
+            .map_err(|error| format!("ERR Can't start the Lua interpreter: {error}").into())
+    }
+
+    fn make(mode: Mode, memory: &Memory) -> mlua::Result<Engine> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let options = LuaOptions::new().catch_rust_panics(false);
         let lua = Lua::new_with(libraries, options)?;
-        let state = Rc::new(State::new());
-        lua.set_app_data(state.clone());
+        State::install(&lua);
         let next = lua.globals().get("next")?;
         let loadstring = lua.globals().get("loadstring")?;
-        let sandbox = sandbox::make(&lua, &state, mode)?;
+        let sandbox = sandbox::make(&lua, mode)?;
         lua.set_memory_limit(MEMORY_BYTES_MAX)?;
-        let engine = Engine {
+        state::arm(&lua)?;
+        Ok(Engine {
             lua,
             mode,
-            state,
             sandbox,
             next,
-            loadstring,
-            scripts: RefCell::default(),
-            libraries: RefCell::default(),
+            total: match mode {
+                Mode::Eval => memory.scripts.clone(),
+                Mode::Functions => memory.functions.clone(),
+            },
             noted: Cell::new(0),
             collect_at: Cell::new(0),
-        };
-        engine.arm()?;
-        Ok(engine)
-    }
-
-    /// Installs the hook.
-    fn arm(&self) -> mlua::Result<()> {
-        let state = self.state.clone();
-        let triggers = HookTriggers::new().every_nth_instruction(STEPS);
-        self.lua
-            .set_global_hook(triggers, move |lua, _| state.interrupt(lua))
+            loadstring,
+        })
     }
 
     /// Prepares the engine for the next script.
     fn rearm(&self) {
-        if self.state.stopping.take().is_some() {
-            let _ = self.arm();
+        if State::of(&self.lua).take_stopped() {
+            let _ = state::arm(&self.lua);
             // The stopped script may have left much memory behind.
             let _ = self.lua.gc_collect();
         }
+    }
+
+    /// Frees the functions whose keys were dropped, and all that only they have used.
+    pub(super) fn free_dropped(&self) {
+        self.lua.expire_registry_values();
+        let _ = self.lua.gc_collect();
+        self.collect_at.set(0);
+        self.note_memory();
     }
 
     fn chunk_name(&self) -> &'static str {
@@ -509,34 +207,44 @@ impl Engine {
     /// Lua's message for code that does not compile. It may quote any bytes of the code.
     fn complaint(&self, code: &[u8]) -> Option<Vec<u8>> {
         let code = self.lua.create_string(code).ok()?;
-        let outcome = self.loadstring.call((code, self.chunk_name()));
-        match outcome {
+        let loadstring: mlua::Function = self.lua.registry_value(&self.loadstring).ok()?;
+        match loadstring.call((code, self.chunk_name())) {
             Ok((Value::Nil, Value::String(text))) => Some(text.as_bytes().to_vec()),
             _ => None,
         }
     }
 
-    fn compile(&self, sha: source::Sha, source: Arc<Source>) -> Result<Rc<Compiled>, ScriptError> {
-        let function = self
-            .parse(source.code())
-            .map_err(|error| error.behind("ERR Error compiling script (new function): "))?;
-        Ok(Rc::new(Compiled::new(sha, source, function)))
+    /// Compiles a script. The error is the reply's text.
+    pub(super) fn compile(&self, code: &[u8]) -> Result<RegistryKey, ScriptError> {
+        let keep = |function| self.lua.create_registry_value(function);
+        self.parse(code)
+            .and_then(|function| keep(function).map_err(|error| error.to_string().into()))
+            .map_err(|error| error.behind("ERR Error compiling script (new function): "))
     }
 
-    fn load(&self, script: &[u8], until: Option<Instant>) -> Result<Vec<Registered>, ScriptError> {
-        let function = self
-            .parse(script)
-            .map_err(|error| error.behind("ERR Error compiling function: "))?;
-        *self.state.loading.borrow_mut() = Some(Loading {
-            registered: Vec::new(),
-            until,
-        });
-        let outcome = self.sandbox.load(&self.lua, &function);
-        let loading = self.state.loading.take();
+    /// Compiles the code of a library, without its first line. The error is the reply's text.
+    pub(super) fn compile_library(&self, code: &[u8]) -> Result<mlua::Function, ScriptError> {
+        self.parse(code)
+            .map_err(|error| error.behind("ERR Error compiling function: "))
+    }
+
+    /// Runs the code of a library, at most until this time. The error is the reply's text.
+    pub(super) fn load(
+        &self,
+        chunk: &mlua::Function,
+        until: Option<Instant>,
+    ) -> Result<Vec<Registered>, ScriptError> {
+        self.lua.expire_registry_values();
+        // The hook counts from zero, so that what ran before has no part in whether the time is checked.
+        let _ = state::arm(&self.lua);
+        State::of(&self.lua).begin_load(until);
+        let outcome = self.sandbox.load(&self.lua, chunk);
+        let registered = State::of(&self.lua).end_load();
         self.rearm();
-        self.sandbox.end_load();
+        self.sandbox.end_load(&self.lua);
+        self.note_memory();
         match outcome {
-            Ok((true, _)) => Ok(loading.map_or_else(Vec::new, |loading| loading.registered)),
+            Ok((true, _)) => Ok(registered),
             Ok((false, error)) => {
                 let failure = self.failure_of(&error);
                 let text = match failure {
@@ -547,26 +255,6 @@ impl Engine {
             }
             Err(error) => Err(format!("ERR Error registering functions: {error}").into()),
         }
-    }
-
-    fn callback(&self, library: &Arc<Library>, name: &str) -> Result<mlua::Function, ScriptError> {
-        const GONE: &str = "ERR Function not found";
-        if let Some((loaded, callbacks)) = self.libraries.borrow().get(&library.name)
-            && Arc::ptr_eq(loaded, library)
-        {
-            return callbacks.get(name).cloned().ok_or(GONE.to_owned().into());
-        }
-        let (_, script) = shebang::of_library(&library.code)?;
-        let callbacks: Callbacks = self
-            .load(script, None)?
-            .into_iter()
-            .map(|registered| (registered.function.name, registered.callback))
-            .collect();
-        let callback = callbacks.get(name).cloned();
-        self.libraries
-            .borrow_mut()
-            .insert(library.name.clone(), (library.clone(), callbacks));
-        callback.ok_or(GONE.to_owned().into())
     }
 
     /// The text of an error value that is a table or string, and whether it has been counted.
@@ -585,9 +273,10 @@ impl Engine {
         }
     }
 
-    fn run(
+    /// Runs a script or function. `name` is for error messages.
+    pub(super) fn run(
         &self,
-        function: &mlua::Function,
+        function: &RegistryKey,
         name: &str,
         given: Given<'_>,
         host: &mut (dyn Host + '_),
@@ -612,12 +301,13 @@ impl Engine {
             }
         };
         self.rearm();
+        self.note_memory();
         finished
     }
 
     fn call(
         &self,
-        function: &mlua::Function,
+        function: &RegistryKey,
         given: Given<'_>,
         host: &mut (dyn Host + '_),
     ) -> mlua::Result<(bool, Value)> {
@@ -675,7 +365,7 @@ impl Engine {
     }
 
     /// Updates the memory statistics after a script. Collects some garbage first, if there is much.
-    fn note_memory(&self, total: &AtomicUsize) {
+    fn note_memory(&self) {
         let mut used = self.lua.used_memory();
         if used > self.collect_at.get() {
             // Errors in finalizers concern nobody.
@@ -689,32 +379,10 @@ impl Engine {
         }
         let before = self.noted.replace(used);
         if used != before {
-            total.fetch_add(used.wrapping_sub(before), Ordering::Relaxed);
+            let change = used.wrapping_sub(before);
+            self.total.fetch_add(change, Ordering::Relaxed);
         }
     }
-}
-
-/// Functions in Rust that need the engine's state.
-pub(super) fn random(
-    lua: &Lua,
-    state: &Rc<State>,
-) -> mlua::Result<(mlua::Function, mlua::Function)> {
-    let of = state.clone();
-    let random = lua.create_function(move |lua, args: MultiValue| {
-        of.random.random(lua, &Arguments::new(lua, args))
-    })?;
-    let of = state.clone();
-    let seed = lua.create_function(move |lua, args: MultiValue| {
-        of.random.randomseed(lua, &Arguments::new(lua, args))
-    })?;
-    Ok((random, seed))
-}
-
-/// The libraries available in an engine.
-pub(super) fn libraries(lua: &Lua, state: &Rc<State>, mode: Mode) -> mlua::Result<mlua::Table> {
-    let libraries = library::all(lua)?;
-    libraries.raw_set("redis", library::api(lua, state, mode == Mode::Eval)?)?;
-    Ok(libraries)
 }
 
 #[cfg(test)]
@@ -723,7 +391,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_but_for_small_values() {
-        let engine = Engine::new(Mode::Eval).unwrap();
+        let engine = Engine::new(Mode::Eval, &Memory::default()).unwrap();
         let bound = || {
             let bound = engine.lua.set_memory_limit(MEMORY_BYTES_MAX).unwrap();
             engine.lua.set_memory_limit(bound).unwrap();

@@ -5,8 +5,9 @@
 use super::error::ScriptError;
 use super::shebang::{self, ScriptFlags};
 use parking_lot::RwLock;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// A function, as registered by its library.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct Library {
     /// The complete code, including the first line.
     pub code: Box<[u8]>,
     pub functions: Vec<Function>,
+    /// A call may leave something behind that a later call sees.
+    pub has_variables: bool,
 }
 
 impl Library {
@@ -53,8 +56,8 @@ pub enum Policy {
 #[derive(Clone, Debug, Default)]
 pub struct Libraries {
     by_name: BTreeMap<String, Arc<Library>>,
-    /// Libraries by function name in lower case, because function names ignore case.
-    by_function: HashMap<String, Arc<Library>>,
+    /// Each function's library and its index there, by name in lower case, because function names ignore case.
+    by_function: HashMap<String, (Arc<Library>, usize)>,
 }
 
 impl Libraries {
@@ -80,8 +83,14 @@ impl Libraries {
 
     /// The library with this function.
     pub fn with_function(&self, name: &[u8]) -> Option<&Arc<Library>> {
+        self.function(name).map(|(library, _)| library)
+    }
+
+    /// The function with this name, and its library.
+    pub fn function(&self, name: &[u8]) -> Option<(&Arc<Library>, &Function)> {
         let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
-        self.by_function.get(&name)
+        let (library, index) = self.by_function.get(&name)?;
+        Some((library, &library.functions[*index]))
     }
 
     /// Removes a library; returns whether it existed.
@@ -106,30 +115,40 @@ impl Libraries {
     }
 
     fn join_all(&mut self, new: Vec<Arc<Library>>, policy: Policy) -> Result<(), String> {
-        let mut joined = match policy {
-            Policy::Flush => Libraries::default(),
-            Policy::Append | Policy::Replace => self.clone(),
-        };
+        self.check(&new, policy)?;
+        if policy == Policy::Flush {
+            *self = Libraries::default();
+        }
         for library in &new {
-            if joined.by_name.contains_key(&library.name) {
-                if policy != Policy::Replace {
-                    return Err(format!("ERR Library {} already exists", library.name));
-                }
-                joined.remove(&library.name);
-            }
+            self.remove(&library.name);
         }
         for library in new {
-            for function in &library.functions {
-                let name = &function.name;
-                let lower = name.to_ascii_lowercase();
-                let known = joined.by_function.insert(lower, library.clone());
-                if known.is_some() {
-                    return Err(format!("ERR Function {name} already exists"));
-                }
+            for (index, function) in library.functions.iter().enumerate() {
+                let name = function.name.to_ascii_lowercase();
+                self.by_function.insert(name, (library.clone(), index));
             }
-            joined.by_name.insert(library.name.clone(), library);
+            self.by_name.insert(library.name.clone(), library);
         }
-        *self = joined;
+        Ok(())
+    }
+
+    /// Whether the names of the new libraries and of their functions are free.
+    fn check(&self, new: &[Arc<Library>], policy: Policy) -> Result<(), String> {
+        let exists = |library: &&Arc<Library>| self.by_name.contains_key(&library.name);
+        if let (Policy::Append, Some(library)) = (policy, new.iter().find(exists)) {
+            return Err(format!("ERR Library {} already exists", library.name));
+        }
+        let replaced: HashSet<&String> = new.iter().map(|library| &library.name).collect();
+        let stays =
+            |library: &Arc<Library>| policy != Policy::Flush && !replaced.contains(&library.name);
+        let mut added = HashSet::new();
+        for function in new.iter().flat_map(|library| &library.functions) {
+            let name = &function.name;
+            let is_taken = self.with_function(name.as_bytes()).is_some_and(stays);
+            if is_taken || !added.insert(name.to_ascii_lowercase()) {
+                return Err(format!("ERR Function {name} already exists"));
+            }
+        }
         Ok(())
     }
 
@@ -146,17 +165,35 @@ impl Libraries {
 
 /// The libraries of a node; readers take a snapshot.
 #[derive(Default)]
-pub struct Registry(RwLock<Arc<Libraries>>);
+pub struct Registry {
+    libraries: RwLock<Arc<Libraries>>,
+    /// Counts the replacements.
+    generation: AtomicU64,
+    have_variables: AtomicBool,
+}
 
 impl Registry {
     pub fn snapshot(&self) -> Arc<Libraries> {
-        self.0.read().clone()
+        self.libraries.read().clone()
     }
 
     /// Replaces all libraries. The caller has all slots locked, or no client is served yet.
     pub fn replace(&self, libraries: Libraries) {
-        let old = std::mem::replace(&mut *self.0.write(), Arc::new(libraries));
+        let have_variables = libraries.iter().any(|library| library.has_variables);
+        let old = std::mem::replace(&mut *self.libraries.write(), Arc::new(libraries));
+        self.have_variables.store(have_variables, Ordering::Release);
+        self.generation.fetch_add(1, Ordering::Release);
         drop(old);
+    }
+
+    /// Whether any library has variables.
+    #[inline]
+    pub fn have_variables(&self) -> bool {
+        self.have_variables.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 }
 
@@ -174,6 +211,7 @@ mod tests {
             name: name.to_owned(),
             code: Box::default(),
             functions: functions.collect(),
+            has_variables: false,
         }
     }
 

@@ -41,6 +41,11 @@ pub(super) fn enter<T>(host: &mut (dyn Host + '_), body: impl FnOnce() -> T) -> 
     HOST.set(host, body)
 }
 
+/// Whether a script is running.
+pub(super) fn is_set() -> bool {
+    HOST.is_set()
+}
+
 /// Calls the host, if a script is running.
 pub(super) fn with<T>(call: impl FnOnce(&mut (dyn Host + '_)) -> T) -> Option<T> {
     if HOST.is_set() {

@@ -1,11 +1,13 @@
-//! Scripting: Lua 5.1 as in Redis 7.0, with one interpreter per thread.
+//! Scripting: Lua 5.1 as in Redis 7.0, with interpreters for each thread.
 //!
 //! ```text
 //!   shebang    flags in a script's first line          source      SHA1 -> script, shared by all threads
 //!   sandbox    the globals that a script sees          functions   function libraries, also shared
 //!   library/   cjson, cmsgpack, struct, bit, redis     running     slow scripts; killing them
 //!   convert    replies to Lua values and back          host        interface from scripts to the server
-//!   engine     an interpreter: compile, run, stop      compiled    scripts compiled by an interpreter
+//!   engine     an interpreter: compile, run            compiled    scripts compiled by an interpreter
+//!   state      loading a library; stopping a script    variables   whether a library keeps anything
+//!   engines    which interpreter runs what
 //! ```
 //!
 //! The interpreter is the standard one. `sandbox` restricts it: the tables that scripts share are read-only proxies
@@ -15,6 +17,7 @@
 mod compiled;
 mod convert;
 mod engine;
+mod engines;
 mod error;
 mod functions;
 mod host;
@@ -24,15 +27,18 @@ mod running;
 mod sandbox;
 mod shebang;
 mod source;
+mod state;
+mod variables;
 
 use std::sync::atomic::AtomicBool;
 
 pub use convert::ReplyErrors;
-pub use engine::{Engines, Failure, Finished, Given, Returned, Script};
+pub use engine::{Failure, Finished, Given, Returned};
+pub use engines::{CommonEngine, CommonGuard, Engines, Script};
 pub use error::ScriptError;
 pub use functions::{Function, Libraries, Library, Policy, Registry};
 pub use host::{Host, Refusal};
-pub use running::{Busy, KillError, Run, Running};
+pub use running::{Busy, KillError, Present, Run, Running};
 pub use shebang::ScriptFlags;
 pub use source::{Sha, Source, Sources, sha_text, sha1_hex};
 
@@ -41,11 +47,21 @@ pub use source::{Sha, Source, Sources, sha_text, sha1_hex};
 pub struct Shared {
     pub sources: Sources,
     pub functions: Registry,
+    pub common: CommonEngine,
     pub running: Running,
     /// For test suites: scripts may call commands that are normally forbidden in them.
     pub unrestricted: AtomicBool,
     /// The memory used by all interpreters.
     pub memory: engine::Memory,
+}
+
+impl Shared {
+    /// Replaces all libraries, and frees the variables of those that go. The caller has all slots locked, or no client
+    /// is served yet.
+    pub fn replace_libraries(&self, libraries: Libraries) {
+        self.functions.replace(libraries);
+        self.common.drop_replaced(&self.functions);
+    }
 }
 
 /// The Redis version reported to scripts and by INFO.

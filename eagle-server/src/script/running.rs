@@ -4,10 +4,13 @@
 //! Redis runs one script at a time and serves nobody meanwhile. Here several scripts can run on different threads,
 //! and other clients are served until a script becomes slow. From then until it ends, the node is *busy* as in Redis:
 //! most commands are refused.
+//!
+//! In Redis, a command that asks about the running script is read only when the script has ended or has become slow.
+//! Here such a command waits for the same moment. For that, each thread shows when its present script [`Began`].
 
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 /// A slow script.
@@ -73,9 +76,26 @@ pub enum KillError {
     Other(Busy),
 }
 
-/// The slow scripts of a node.
+/// When a thread began its present script; 0 if it runs none. On a cache line of its own, since each script writes it.
+#[derive(Default)]
+#[repr(align(64))]
+pub(super) struct Began(AtomicU64);
+
+/// Shows that a script runs, until it is dropped.
+pub struct Present<'a>(&'a Began);
+
+impl Drop for Present<'_> {
+    fn drop(&mut self) {
+        self.0.0.store(0, Ordering::Release);
+    }
+}
+
+/// The running scripts of a node.
 #[derive(Default)]
 pub struct Running {
+    threads: Mutex<Vec<Weak<Began>>>,
+    /// The time from which [`Began`] counts: the first one that was needed.
+    origin: OnceLock<Instant>,
     /// The length of `slow`, checked for every command.
     count: AtomicUsize,
     slow: Mutex<Vec<Arc<Run>>>,
@@ -84,6 +104,34 @@ pub struct Running {
 }
 
 impl Running {
+    /// Adds a thread that runs scripts.
+    pub(super) fn add_thread(&self) -> Arc<Began> {
+        let began = Arc::default();
+        let mut threads = self.threads.lock();
+        threads.retain(|other| other.strong_count() > 0);
+        threads.push(Arc::downgrade(&began));
+        began
+    }
+
+    pub(super) fn begin<'t>(&self, thread: &'t Began, now: Instant) -> Present<'t> {
+        thread.0.store(self.stamp(now), Ordering::Release);
+        Present(thread)
+    }
+
+    /// Whether a script that began no later than `time` is still running.
+    pub fn runs_since(&self, time: Instant) -> bool {
+        let stamps = 1..=self.stamp(time);
+        let threads = self.threads.lock();
+        let mut threads = threads.iter().filter_map(Weak::upgrade);
+        threads.any(|began| stamps.contains(&began.0.load(Ordering::Acquire)))
+    }
+
+    /// Nanoseconds since the origin, starting at 1.
+    fn stamp(&self, time: Instant) -> u64 {
+        let origin = *self.origin.get_or_init(|| time);
+        time.saturating_duration_since(origin).as_nanos() as u64 + 1
+    }
+
     /// Whether commands must be refused.
     #[inline]
     pub fn is_busy(&self) -> bool {
@@ -180,6 +228,20 @@ mod tests {
         assert!(running.is_busy() && !writer.is_killed());
         running.leave(&writer);
         assert_eq!(running.busy(), None);
+    }
+
+    /// Otherwise a steady flow of short scripts would keep SCRIPT KILL waiting for ever.
+    #[test]
+    fn scripts_that_begin_later_are_not_waited_for() {
+        let running = Running::default();
+        let (thread, start) = (running.add_thread(), Instant::now());
+        let at = |ms| start + std::time::Duration::from_millis(ms);
+        let first = running.begin(&thread, at(0));
+        assert!(running.runs_since(at(1)));
+        drop(first);
+        assert!(!running.runs_since(at(1)));
+        let _second = running.begin(&thread, at(2));
+        assert!(!running.runs_since(at(1)) && running.runs_since(at(3)));
     }
 
     /// SCRIPT KILL at the moment of a write must either fail, or prevent the write.

@@ -294,6 +294,8 @@ for _, name in G.ipairs({ "string", "table", "math", "coroutine", "cjson", "cmsg
   faces[name] = protect(G[name])
 end
 for name, face in pairs(faces) do G[name] = face end
+-- Valkey's name for it.
+G.server = G.redis
 
 local strings = getmetatable("")
 strings.__index = reals[G.string]
@@ -305,6 +307,7 @@ setmetatable(G, { __index = undeclared, __metatable = false })
 -- What a library sees while it is being loaded: only what registers functions.
 local loading = setmetatable({}, { __index = undeclared, __metatable = false })
 rawset(loading, "redis", protect(setmetatable(native.loading, { __index = undeclared, __metatable = false }), undeclared_meta))
+rawset(loading, "server", loading.redis)
 
 local globals = { __index = G, __newindex = readonly, __metatable = false }
 local face = setmetatable({}, globals)

@@ -1,10 +1,10 @@
 //! Creates the globals of an interpreter, from `sandbox.lua` and the functions that it needs from here.
 
-use super::engine::{self, Mode, State};
+use super::engine::Mode;
 use super::library::{self, Arguments};
 use super::raise;
-use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
-use std::rc::Rc;
+use super::state::State;
+use mlua::{Function, Lua, LuaString, MultiValue, RegistryKey, Table, Value};
 
 const CODE: &str = include_str!("sandbox.lua");
 
@@ -20,7 +20,7 @@ pub(super) struct Sandbox {
     keys: LuaString,
     args: LuaString,
     /// Switches between the normal globals and those for loading a library.
-    set_loading: Function,
+    set_loading: RegistryKey,
 }
 
 impl Sandbox {
@@ -31,14 +31,14 @@ impl Sandbox {
     }
 
     /// Runs a script. Returns whether it succeeded, and its result or error.
-    pub(super) fn run_script(&self, script: &Function) -> mlua::Result<(bool, Value)> {
+    pub(super) fn run_script(&self, script: &RegistryKey) -> mlua::Result<(bool, Value)> {
         self.xpcall.call((script, &self.handle))
     }
 
     /// Runs a function of a library.
     pub(super) fn run_function(
         &self,
-        function: &Function,
+        function: &RegistryKey,
         keys: Table,
         args: Table,
     ) -> mlua::Result<(bool, Value)> {
@@ -48,19 +48,24 @@ impl Sandbox {
 
     /// Runs the code of a library. Call `end_load` afterwards.
     pub(super) fn load(&self, lua: &Lua, chunk: &Function) -> mlua::Result<(bool, Value)> {
-        self.set_loading.call::<()>(true)?;
+        self.set_loading(lua, true)?;
         // No handler, because the error must not contain a position.
         let same = lua.create_function(|lua, value: Value| raise::caught(lua, value))?;
         self.xpcall.call((chunk, same))
     }
 
     /// Ends the loading. Call it when the hook is quiet again.
-    pub(super) fn end_load(&self) {
-        let _ = self.set_loading.call::<()>(false);
+    pub(super) fn end_load(&self, lua: &Lua) {
+        let _ = self.set_loading(lua, false);
+    }
+
+    fn set_loading(&self, lua: &Lua, is_loading: bool) -> mlua::Result<()> {
+        let set_loading: Function = lua.registry_value(&self.set_loading)?;
+        set_loading.call(is_loading)
     }
 }
 
-pub(super) fn make(lua: &Lua, state: &Rc<State>, mode: Mode) -> mlua::Result<Sandbox> {
+pub(super) fn make(lua: &Lua, mode: Mode) -> mlua::Result<Sandbox> {
     let native = lua.create_table()?;
     let real = lua.globals();
     native.raw_set("globals", &real)?;
@@ -88,11 +93,22 @@ pub(super) fn make(lua: &Lua, state: &Rc<State>, mode: Mode) -> mlua::Result<San
     native.raw_set("undeclared", undeclared(lua)?)?;
     let number = lua.create_function(|lua, value: Value| Ok(library::as_number(lua, &value)))?;
     native.raw_set("number", number)?;
-    let (random, randomseed) = engine::random(lua, state)?;
+    let random = lua.create_function(|lua, args: MultiValue| {
+        State::of(lua)
+            .random
+            .random(lua, &Arguments::new(lua, args))
+    })?;
     native.raw_set("random", random)?;
+    let randomseed = lua.create_function(|lua, args: MultiValue| {
+        State::of(lua)
+            .random
+            .randomseed(lua, &Arguments::new(lua, args))
+    })?;
     native.raw_set("randomseed", randomseed)?;
-    native.raw_set("libraries", engine::libraries(lua, state, mode)?)?;
-    native.raw_set("loading", library::loading(lua, state)?)?;
+    let libraries = library::all(lua)?;
+    libraries.raw_set("redis", library::api(lua, mode == Mode::Eval)?)?;
+    native.raw_set("libraries", libraries)?;
+    native.raw_set("loading", library::loading(lua)?)?;
 
     let chunk = lua
         .load(CODE)
@@ -110,7 +126,7 @@ pub(super) fn make(lua: &Lua, state: &Rc<State>, mode: Mode) -> mlua::Result<San
         globals: real,
         keys: lua.create_string("KEYS")?,
         args: lua.create_string("ARGV")?,
-        set_loading,
+        set_loading: lua.create_registry_value(set_loading)?,
     })
 }
 

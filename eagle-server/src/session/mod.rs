@@ -4,6 +4,7 @@ mod blocked;
 mod caching;
 mod handover;
 mod hangup;
+mod lock_wait;
 mod memory;
 mod monitors;
 mod multi;
@@ -19,6 +20,7 @@ pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waite
 pub use caching::{Caching, CachingFlags};
 pub use handover::{Handover, Taker, Words};
 pub use hangup::{has_hung_up, hung_up};
+pub use lock_wait::LockWait;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
 pub use multi::{Multi, Queued};
@@ -43,6 +45,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Instant;
 
 /// Which replies a client wants (`CLIENT REPLY`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -119,6 +122,10 @@ pub struct Session {
     pub awaits_end: bool,
     /// The client asked for the Lua debugger, which would roll back what scripts write.
     pub wants_debugger: bool,
+    /// When the present request came, if it waits for a script that has just begun.
+    pub asks_of_script_since: Cell<Option<Instant>>,
+    /// How long the present request has waited for locks, if it was put off.
+    pub lock_wait: LockWait,
     /// Who gets the bytes of the request being run, if anybody does.
     pub handover: Handover,
     /// Positions of secret arguments in the request being run. Logs show a placeholder for them, and the bytes are
@@ -161,6 +168,8 @@ impl Session {
             closing: false,
             awaits_end: false,
             wants_debugger: false,
+            asks_of_script_since: Cell::new(None),
+            lock_wait: LockWait::default(),
             handover: Handover::default(),
             redacted: SmallVec::new(),
             held_secrets: false,

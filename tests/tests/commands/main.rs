@@ -22,6 +22,8 @@ mod order;
 mod output_limits;
 mod pubsub;
 mod script_commands;
+mod script_counts;
+mod script_threads;
 mod scripting;
 mod secrets;
 mod server_commands;

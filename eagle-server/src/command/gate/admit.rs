@@ -1,5 +1,6 @@
 //! The checks (gates) that a request must pass before it runs or is queued, in order.
 
+use super::young_script;
 use crate::cluster::route::Route;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
@@ -28,7 +29,7 @@ pub(in crate::command) enum Verdict {
     Refuse(Option<&'static Entry>, CommandError),
     /// An HTTP request: a web page may have made a browser send it. Nothing more from this connection may run.
     HangUp,
-    /// Clients are paused: try the same request again later.
+    /// Clients are paused, or a script has just begun: try the same request again later.
     Wait(Flow),
 }
 
@@ -107,6 +108,11 @@ pub(in crate::command) fn admit(batch: &Batch<'_>, session: &Session, argv: &[&[
             true => Verdict::Pass(entry),
             false => Verdict::Refuse(Some(entry), error),
         };
+    }
+    if request.flags.has(Flags::ALLOW_BUSY)
+        && let Some(flow) = young_script::wait(&batch.thread.node, session, entry)
+    {
+        return Verdict::Wait(flow);
     }
     match pause(batch, session, entry, request.flags) {
         Some(flow) => Verdict::Wait(flow),

@@ -3,6 +3,7 @@
 pub(in crate::command) mod admit;
 pub(in crate::command) mod perform;
 pub(in crate::command) mod slot_usage;
+mod young_script;
 
 pub use perform::run;
 pub use slot_usage::{Counted, counted};

@@ -5,6 +5,7 @@ use super::admit::{Verdict, admit, has_room};
 use crate::cluster::Namespace;
 use crate::cluster::proxy::is_outage;
 use crate::cluster::route::Route;
+use crate::command::notify::lock_wait;
 use crate::command::request::context::Flow;
 use crate::command::request::namespace as names;
 use crate::command::request::spec::Flags;
@@ -127,6 +128,8 @@ fn perform(
         }
         Verdict::Refuse(entry, error) => {
             hold_secrets(session, entry);
+            // An earlier attempt may have been put off.
+            lock_wait::account(batch.thread, session, &None);
             session
                 .info
                 .set_active(entry.map(|entry| entry.id), batch.now_ms);

@@ -6,4 +6,5 @@ pub(in crate::command) mod clock;
 pub(in crate::command) mod deliver;
 pub(in crate::command) mod end;
 pub(in crate::command) mod expired;
+pub(in crate::command) mod lock_wait;
 pub(in crate::command) mod monitor;

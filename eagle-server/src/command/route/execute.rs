@@ -1,6 +1,7 @@
 //! Running a command that has passed the gates: here or, in a cluster, where its keys are.
 
 use super::in_cluster;
+use crate::command::notify::lock_wait;
 use crate::command::request::context::Flow;
 use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
@@ -27,6 +28,7 @@ pub(in crate::command) fn execute(
         }
         Some(cluster) => in_cluster::execute_in(cluster, batch, session, out, entry, argv),
     };
+    lock_wait::account(thread, session, &flow);
     if !batch.ready.is_empty() {
         // No client was known to wait when the request got its locks.
         thread.node.blocked.post(batch.ready.drain(..));

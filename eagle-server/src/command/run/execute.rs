@@ -6,6 +6,7 @@
 
 use super::batch::{Batch, refuse};
 use super::invoke::invoke;
+use super::late_slots;
 use super::pause::pause_since;
 use super::placement::{self, Elsewhere};
 use super::plan::{Known, Plan, writes};
@@ -22,6 +23,7 @@ use crate::command::notify::expired::remove_expired;
 use crate::command::request::context::{Again, Context, Flow, Hold, SLOTS_WAIT_MAX};
 use crate::command::request::keys::Slots;
 use crate::command::request::table::Entry;
+use crate::node::Thread;
 use crate::session::Session;
 use eagle_core::resp::Writer;
 use eagle_core::store::View;
@@ -54,13 +56,17 @@ pub(in crate::command) fn execute_as(
         _ => SLOTS_WAIT_MAX,
     };
     let request = (entry, argv);
+    let _right_of_way = match late_slots::needs_right_of_way(node, session, entry, argv) {
+        false => None,
+        true => match late_slots::take_right_of_way(batch, wait_max) {
+            None => return Some(waited_in_vain(thread, session, wait_max)),
+            right => right,
+        },
+    };
     let slot = section::slot_in_run(batch, plan, known, request);
     let wanted = (plan, known, slot);
     let Some(locked) = section::lock(batch, session, request, wanted, &worker, wait_max) else {
-        if !wait_max.is_zero() {
-            thread.slots_held_at.set(Some(Instant::now()));
-        }
-        return Some(HELD);
+        return Some(waited_in_vain(thread, session, wait_max));
     };
     let mut section = None;
     let mut locks = match locked {
@@ -141,6 +147,7 @@ pub(in crate::command) fn execute_as(
         Err(unwound) => {
             out.truncate(mark);
             let (Unwound::SlotShared, Some(slots)) = (unwound, plan.slots()) else {
+                session.lock_wait.put_off();
                 return Some(HELD);
             };
             drop(worker);
@@ -255,6 +262,16 @@ pub(in crate::command) fn in_context<'a, T>(
         std::mem::forget(cx.view);
     }
     (result, None)
+}
+
+/// Puts off a request that did not get its locks within `wait_max`.
+#[cold]
+fn waited_in_vain(thread: &Thread, session: &mut Session, wait_max: Duration) -> Flow {
+    if !wait_max.is_zero() {
+        thread.slots_held_at.set(Some(Instant::now()));
+    }
+    session.lock_wait.put_off();
+    HELD
 }
 
 /// For how long a thread does not wait for slots at all, after it has waited in vain.

@@ -5,6 +5,7 @@ pub(in crate::command) mod batch;
 pub mod bulk;
 pub(in crate::command) mod execute;
 pub(in crate::command) mod invoke;
+mod late_slots;
 pub(in crate::command) mod pause;
 pub(in crate::command) mod placement;
 pub(in crate::command) mod plan;

@@ -3,9 +3,10 @@
 //! A script runs inside the view of its EVAL or FCALL, so that others see all of it or nothing, and so does a restart
 //! after a crash. Locked are the slots of the keys it declared, or any one slot if there are none. A call that needs another
 //! slot locks it if nobody else holds it; otherwise the script is undone and begins again with all slots locked. Nobody has
-//! seen the first run.
+//! seen the first run. Transactions and functions with variables cannot be undone: see [`late_slots`].
 
 use super::invoke::invoke;
+use super::late_slots;
 use super::plan::names_patterns;
 use super::redirect;
 use super::routing;
@@ -74,8 +75,8 @@ fn flags_of_script(node: &Node, entry: &Entry, argv: &[&[u8]]) -> Flags {
         }
         "fcall" | "fcall_ro" => {
             let libraries = scripts.functions.snapshot();
-            let library = libraries.with_function(argv[1]);
-            library.and_then(|library| library.function(argv[1]).map(|function| function.flags))
+            let found = libraries.function(argv[1]);
+            found.map(|(_, function)| function.flags)
         }
         _ => None,
     };
@@ -106,6 +107,8 @@ pub(in crate::command) struct Script<'s> {
     pub(in crate::command) name: Cow<'s, str>,
     pub(in crate::command) flags: ScriptFlags,
     pub(in crate::command) is_eval: bool,
+    /// It is a function of a library with variables.
+    pub(in crate::command) has_variables: bool,
 }
 
 /// Keys and arguments behind the number of keys, which is the next word.
@@ -147,6 +150,8 @@ pub(in crate::command) fn execute(
 
     let (db, entry, may_block) = (cx.session.db, cx.entry, cx.may_block);
     let stream = cx.stream.mark();
+    let (thread, started) = (cx.thread, Instant::now());
+    let _present = thread.engines.begin(&cx.node.scripts.running, started);
     let mut host = ScriptHost {
         out_of_memory: out_of_memory && !(declares && script.flags.has(ScriptFlags::ALLOW_OOM)),
         cross_slot: !declares
@@ -163,8 +168,8 @@ pub(in crate::command) fn execute(
         scratch: Writer::new(Protocol::Resp2),
         wrote: false,
         replication: REPLICATION_ALL,
-        started: Instant::now(),
-        served: Instant::now(),
+        started,
+        served: started,
         run: None,
         rollback: false,
         entry,
@@ -272,9 +277,6 @@ const REPLICATION_ALL: u8 = 3;
 
 /// How often others are served on the thread of a slow script.
 const SERVE_EVERY: Duration = Duration::from_millis(10);
-
-/// How long a script inside a transaction waits for a slot it did not declare.
-const SLOT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The server as a running script sees it.
 struct ScriptHost<'h, 'x> {
@@ -488,21 +490,7 @@ impl<'x> ScriptHost<'_, 'x> {
     }
 
     fn extend(&mut self, slot: Option<u16>) -> bool {
-        if slot.is_some_and(|slot| self.cx.view.covers(slot)) || self.cx.view.try_extend(slot) {
-            return true;
-        }
-        if !self.cx.session.in_exec {
-            return false;
-        }
-        // A transaction does not begin again. Waiting a while cannot deadlock.
-        let until = Instant::now() + SLOT_WAIT_MAX;
-        while Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(1));
-            if self.cx.view.try_extend(slot) {
-                return true;
-            }
-        }
-        false
+        late_slots::extend(self.cx, slot, self.script.has_variables)
     }
 
     /// Counts a call that did not run, as the client's own would be.

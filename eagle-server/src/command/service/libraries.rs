@@ -14,7 +14,7 @@ pub fn load_libraries(node: &Node) {
         .view(&mut worker, &guard, Access::LockFree, unix_ms());
     let bytes = view.catalogue();
     if bytes.is_empty() {
-        node.scripts.functions.replace(Default::default());
+        node.scripts.replace_libraries(Default::default());
         return;
     }
     let codes = match function::each(bytes, 0).collect::<Result<Vec<_>, _>>() {
@@ -36,5 +36,5 @@ pub fn load_libraries(node: &Node) {
             tracing::error!("A function library of the pool can't be loaded: {error}");
         }
     }
-    node.scripts.functions.replace(libraries);
+    node.scripts.replace_libraries(libraries);
 }

@@ -358,6 +358,6 @@ pub fn clear(node: &Node) -> Result<(), String> {
         .and_then(|()| view.set_catalogue(b""))
         .map_err(|error| LoadError::Store(error).to_string())?;
     view.commit();
-    node.scripts.functions.replace(Default::default());
+    node.scripts.replace_libraries(Default::default());
     Ok(())
 }

@@ -5,8 +5,9 @@ use super::json_decode::decode;
 use super::json_encode::encode;
 use eagle_core::text::c_string::c_string;
 use mlua::{IntoLuaMulti, LightUserData, Lua, MultiValue, Table, Value};
+use parking_lot::ReentrantMutex;
 use std::cell::Cell;
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// What to do with numbers that JSON cannot represent.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,12 +100,13 @@ const FUNCTIONS: &[(&str, Function)] = &[
 
 /// Creates a module table with its own settings.
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
-    let settings = Rc::new(Settings::default());
+    // The interpreter may move to another thread.
+    let settings = Arc::new(ReentrantMutex::new(Settings::default()));
     let table = lua.create_table()?;
     for (name, function) in FUNCTIONS {
         let (name, function, settings) = (*name, *function, settings.clone());
         let closure = lua.create_function(move |lua, args: MultiValue| {
-            function(lua, &settings, &Arguments::new(lua, args))
+            function(lua, &settings.lock(), &Arguments::new(lua, args))
         })?;
         table.raw_set(name, closure)?;
     }

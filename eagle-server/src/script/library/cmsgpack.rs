@@ -198,7 +198,7 @@ fn unpack(lua: &Lua, args: &Arguments, limit: i64, offset: i64) -> mlua::Result<
     let mut unpacker = Unpacker { lua, rest };
     let mut values = Vec::new();
     while !unpacker.rest.is_empty() && (values.len() as i64) < limit {
-        if values.len() >= RESULTS_MAX {
+        if args.len() + values.len() >= RESULTS_MAX {
             let text = "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)";
             return Err(raise::text(lua, text));
         }

@@ -1,19 +1,20 @@
 //! `redis`: the server's API for scripts, and the smaller one for libraries while they are being loaded.
 
-use super::super::engine::{Registered, State, unbounded};
+use super::super::engine::unbounded;
 use super::super::functions::Function;
 use super::super::shebang::{BAD_NAME, ScriptFlags, is_name};
 use super::super::source::sha1_hex;
+use super::super::state::{Registered, State};
 use super::super::{REDIS_VERSION, convert, host, raise};
 use super::args::{Arguments, as_number, as_string, to_integer};
 use crate::script::Refusal;
 use eagle_core::resp::Protocol;
 use eagle_core::text::double::DoubleText;
-use mlua::{BorrowedBytes, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value};
+use mlua::{BorrowedBytes, IntoLuaMulti, Lua, LuaString, MultiValue, RegistryKey, Table, Value};
 use smallvec::SmallVec;
-use std::rc::Rc;
+use std::cell::Cell;
 
-type ApiFunction = fn(&Lua, &State, &Arguments) -> mlua::Result<MultiValue>;
+type ApiFunction = fn(&Lua, &Arguments) -> mlua::Result<MultiValue>;
 
 const API: &[(&str, ApiFunction)] = &[
     ("setresp", setresp),
@@ -26,51 +27,53 @@ const API: &[(&str, ApiFunction)] = &[
 
 /// Functions for scripts (EVAL) only, not for function libraries. There is no debugger.
 const API_OF_SCRIPTS: &[(&str, ApiFunction)] = &[
-    ("breakpoint", |lua, _, _| false.into_lua_multi(lua)),
-    ("debug", |lua, _, _| ().into_lua_multi(lua)),
-    ("replicate_commands", |lua, _, _| true.into_lua_multi(lua)),
+    ("breakpoint", |lua, _| false.into_lua_multi(lua)),
+    ("debug", |lua, _| ().into_lua_multi(lua)),
+    ("replicate_commands", |lua, _| true.into_lua_multi(lua)),
 ];
+
+/// The largest reply buffer to keep between calls.
+const BUFFER_BYTES_KEPT: usize = 64 * 1024;
+
+thread_local! {
+    /// An empty buffer for the reply of a call.
+    static REPLY_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 const REPL_AOF: i64 = 1;
 const REPL_REPLICA: i64 = 2;
 
 /// The table `redis`.
-pub(crate) fn api(lua: &Lua, state: &Rc<State>, is_eval: bool) -> mlua::Result<Table> {
+pub(crate) fn api(lua: &Lua, is_eval: bool) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     for (name, on_error) in [("call", OnError::Raise), ("pcall", OnError::Return)] {
-        let state = state.clone();
-        let closure = lua
-            .create_function(move |lua, args: MultiValue| command(lua, &state, &args, on_error))?;
+        let closure =
+            lua.create_function(move |lua, args: MultiValue| command(lua, &args, on_error))?;
         table.raw_set(name, closure)?;
     }
-    register(lua, &table, state, API)?;
+    register(lua, &table, API)?;
     if is_eval {
-        register(lua, &table, state, API_OF_SCRIPTS)?;
+        register(lua, &table, API_OF_SCRIPTS)?;
     }
     table.raw_set("REPL_NONE", 0)?;
     table.raw_set("REPL_AOF", REPL_AOF)?;
     table.raw_set("REPL_SLAVE", REPL_REPLICA)?;
     table.raw_set("REPL_REPLICA", REPL_REPLICA)?;
     table.raw_set("REPL_ALL", REPL_AOF | REPL_REPLICA)?;
-    common(lua, &table, state)?;
+    common(lua, &table)?;
     Ok(table)
 }
 
 /// The table `redis` while a library is being loaded.
-pub(crate) fn loading(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
+pub(crate) fn loading(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    register(
-        lua,
-        &table,
-        state,
-        &[("register_function", register_function)],
-    )?;
-    common(lua, &table, state)?;
+    register(lua, &table, &[("register_function", register_function)])?;
+    common(lua, &table)?;
     Ok(table)
 }
 
-fn common(lua: &Lua, table: &Table, state: &Rc<State>) -> mlua::Result<()> {
-    register(lua, table, state, &[("log", log)])?;
+fn common(lua: &Lua, table: &Table) -> mlua::Result<()> {
+    register(lua, table, &[("log", log)])?;
     for (level, name) in ["DEBUG", "VERBOSE", "NOTICE", "WARNING"].iter().enumerate() {
         table.raw_set(format!("LOG_{name}"), level)?;
     }
@@ -89,13 +92,12 @@ fn version_number() -> u32 {
 fn register(
     lua: &Lua,
     table: &Table,
-    state: &Rc<State>,
     functions: &[(&'static str, ApiFunction)],
 ) -> mlua::Result<()> {
     for (name, function) in functions {
-        let (name, function, state) = (*name, *function, state.clone());
+        let (name, function) = (*name, *function);
         let closure = lua.create_function(move |lua, args: MultiValue| {
-            function(lua, &state, &Arguments::new(lua, args))
+            function(lua, &Arguments::new(lua, args))
         })?;
         table.raw_set(name, closure)?;
     }
@@ -155,8 +157,8 @@ fn argv(words: &Words) -> SmallVec<[&[u8]; 6]> {
 }
 
 /// Implements `redis.call` and `redis.pcall`.
-fn command(lua: &Lua, state: &State, args: &MultiValue, on_error: OnError) -> mlua::Result<Value> {
-    if !state.has_host() {
+fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Value> {
+    if !host::is_set() {
         return Err(raise::table(
             b"redis.call/pcall can only be called inside a script invocation",
         ));
@@ -175,7 +177,7 @@ fn command(lua: &Lua, state: &State, args: &MultiValue, on_error: OnError) -> ml
     if let Err(text) = words(args.iter(), &mut given) {
         return refuse(text, false);
     }
-    let mut reply = state.take_buffer();
+    let mut reply = REPLY_BUFFER.take();
     let called = host::with(|host| host.call(&argv(&given), &mut reply));
     drop(given);
     let value = match called {
@@ -190,14 +192,17 @@ fn command(lua: &Lua, state: &State, args: &MultiValue, on_error: OnError) -> ml
             None => unbounded(lua, reply.len(), || convert::reply_to_lua(lua, &reply)),
         },
         Some(Err(Refusal::Told(text))) => refuse(&text, true),
-        Some(Err(Refusal::Stop)) | None => Err(state.stop(lua)),
+        Some(Err(Refusal::Stop)) | None => Err(State::of(lua).stop(lua)),
     };
-    state.give_back(reply);
+    if reply.capacity() <= BUFFER_BYTES_KEPT {
+        reply.clear();
+        REPLY_BUFFER.set(reply);
+    }
     value
 }
 
-fn setresp(lua: &Lua, state: &State, args: &Arguments) -> mlua::Result<MultiValue> {
-    if !state.has_host() {
+fn setresp(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+    if !host::is_set() {
         return Err(raise::table(
             b"redis.setresp can only be called inside a script invocation",
         ));
@@ -220,7 +225,7 @@ fn lenient_integer(lua: &Lua, args: &Arguments, index: usize) -> i64 {
     number.map_or(0, to_integer)
 }
 
-fn sha1hex(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiValue> {
+fn sha1hex(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     if args.len() != 1 {
         return Err(raise::table(b"wrong number of arguments"));
     }
@@ -244,7 +249,7 @@ fn wrong_arguments(lua: &Lua) -> mlua::Result<MultiValue> {
     raise::error_table(lua, text, false)?.into_lua_multi(lua)
 }
 
-fn error_reply(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiValue> {
+fn error_reply(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     let Some(text) = only_string(args) else {
         return wrong_arguments(lua);
     };
@@ -255,7 +260,7 @@ fn error_reply(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiValu
     raise::error_table(lua, &err, false)?.into_lua_multi(lua)
 }
 
-fn status_reply(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiValue> {
+fn status_reply(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     let Some(text) = only_string(args) else {
         return wrong_arguments(lua);
     };
@@ -264,8 +269,8 @@ fn status_reply(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiVal
     table.into_lua_multi(lua)
 }
 
-fn set_repl(lua: &Lua, state: &State, args: &Arguments) -> mlua::Result<MultiValue> {
-    if !state.has_host() {
+fn set_repl(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+    if !host::is_set() {
         return Err(raise::table(
             b"redis.set_repl can only be called inside a script invocation",
         ));
@@ -283,8 +288,8 @@ fn set_repl(lua: &Lua, state: &State, args: &Arguments) -> mlua::Result<MultiVal
     ().into_lua_multi(lua)
 }
 
-fn acl_check_cmd(lua: &Lua, state: &State, args: &Arguments) -> mlua::Result<MultiValue> {
-    if !state.has_host() {
+fn acl_check_cmd(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+    if !host::is_set() {
         return Err(raise::table(
             b"redis.acl_check_cmd can only be called inside a script invocation",
         ));
@@ -300,7 +305,7 @@ fn acl_check_cmd(lua: &Lua, state: &State, args: &Arguments) -> mlua::Result<Mul
     }
 }
 
-fn log(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiValue> {
+fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     if args.len() < 2 {
         return Err(raise::table(b"redis.log() requires two arguments or more."));
     }
@@ -326,7 +331,8 @@ fn log(lua: &Lua, _: &State, args: &Arguments) -> mlua::Result<MultiValue> {
     ().into_lua_multi(lua)
 }
 
-fn register_function(lua: &Lua, state: &State, args: &Arguments) -> mlua::Result<MultiValue> {
+fn register_function(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+    let state = State::of(lua);
     if !state.is_loading() {
         return Err(raise::table(
             b"redis.register_function can only be called on FUNCTION LOAD command",
@@ -352,6 +358,11 @@ fn name_of(text: &LuaString) -> Result<String, &'static str> {
     Ok(String::from_utf8_lossy(&text.as_bytes()).into_owned())
 }
 
+fn kept(lua: &Lua, callback: &mlua::Function) -> Result<RegistryKey, &'static str> {
+    let key = lua.create_registry_value(callback);
+    key.map_err(|_| raise::NOT_ENOUGH_MEMORY)
+}
+
 fn positional(lua: &Lua, args: &Arguments) -> Result<Registered, &'static str> {
     let name = args.get(1).and_then(|value| as_string(lua, value));
     let name = name.ok_or("first argument to redis.register_function must be a string")?;
@@ -364,7 +375,7 @@ fn positional(lua: &Lua, args: &Arguments) -> Result<Registered, &'static str> {
             description: None,
             flags: ScriptFlags::default(),
         },
-        callback: callback.clone(),
+        callback: kept(lua, callback)?,
     })
 }
 
@@ -419,7 +430,7 @@ fn named(lua: &Lua, args: &Arguments) -> Result<Registered, &'static str> {
             description: description.map(|text| text.as_bytes().to_vec()),
             flags,
         },
-        callback,
+        callback: kept(lua, &callback)?,
     })
 }
 

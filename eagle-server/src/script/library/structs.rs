@@ -226,7 +226,7 @@ fn unpack(lua: &Lua, args: Arguments) -> mlua::Result<MultiValue> {
     while let Some((option, mut size, padding)) = format.next(at)? {
         at = at.saturating_add(padding);
         let bytes = take(at, size)?;
-        if results.len() >= RESULTS_MAX {
+        if args.len() + results.len() >= RESULTS_MAX {
             return Err(raise::text(lua, "stack overflow (too many results)"));
         }
         let little = format.little;
@@ -275,8 +275,8 @@ fn unpack(lua: &Lua, args: Arguments) -> mlua::Result<MultiValue> {
     Ok(MultiValue::from_vec(results))
 }
 
-/// The most values that a call can return.
-pub(super) const RESULTS_MAX: usize = 7000;
+/// The most arguments and results of a call together: Lua gives a function 8,000 places on its stack.
+pub(super) const RESULTS_MAX: usize = 7998;
 
 /// `struct.size(format)`.
 fn size(lua: &Lua, args: Arguments) -> mlua::Result<MultiValue> {

@@ -307,6 +307,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     report.field("pool_medium", opened.medium);
     let status = pool_file::loss(cx.node).map_or("ok".to_owned(), |loss| loss.to_string());
     report.field("pool_status", status.replace(['\r', '\n'], "?"));
+    let stats = &cx.node.stats;
     report.fields(&[
         ("pool_capacity_bytes", usage.capacity),
         ("pool_mapped_bytes", usage.mapped),
@@ -316,5 +317,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_created", u64::from(opened.created)),
         ("pool_recovered", u64::from(opened.recovered)),
         ("pool_open_usec", took.as_micros() as u64),
+        ("lock_waits", stats.sum(|w| &w.lock_waits)),
+        ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
     ]);
 }

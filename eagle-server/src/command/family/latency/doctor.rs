@@ -17,6 +17,11 @@ const ADVICE: &[(&str, &str)] = &[
          shortage of cores (worker-threads) or a slow medium under the pool.",
     ),
     (
+        "lock-wait",
+        "Requests waited for keys that another thread had locked. SLOWLOG GET names the command that kept them; if it \
+         names none, that thread had no core (worker-threads).",
+    ),
+    (
         "expire-cycle",
         "Many keys expired at the same moment. Spread their times to live.",
     ),

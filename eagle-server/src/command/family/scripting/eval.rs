@@ -122,6 +122,7 @@ fn run(cx: &mut Context<'_>, argv: &[&[u8]], compiled: &Compiled, given: Given<'
         name: compiled.name().into(),
         flags: compiled.source().flags,
         is_eval: true,
+        has_variables: false,
     };
     let said;
     let given = match cx.session.namespace() {

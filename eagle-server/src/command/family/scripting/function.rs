@@ -57,10 +57,7 @@ fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
     let argv = args.argv();
     let libraries = cx.node.scripts.functions.snapshot();
-    let found = libraries
-        .with_function(name)
-        .and_then(|library| Some((library, library.function(name)?)));
-    let Some((library, function)) = found else {
+    let Some((library, function)) = libraries.function(name) else {
         return Err(CommandError::new("ERR Function not found"));
     };
     let given = given(&mut args, |word| {
@@ -70,6 +67,7 @@ fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         name: function.name.as_str().into(),
         flags: function.flags,
         is_eval: false,
+        has_variables: library.has_variables,
     };
     let said;
     let given = match cx.session.namespace() {
@@ -83,8 +81,9 @@ fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
     };
     let thread = cx.thread.clone();
+    let scripts = &thread.node.scripts;
+    let _common = library.has_variables.then(|| scripts.common.lock());
     execute(cx, argv, &script, |host| {
-        let scripts = &thread.node.scripts;
         let engines = &thread.engines;
         engines.run_function(scripts, library, function, given, host)
     })

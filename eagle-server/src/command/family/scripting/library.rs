@@ -40,7 +40,7 @@ fn replace(cx: &mut Context<'_>, libraries: Libraries) -> Result<(), CommandErro
         function::write(&mut bytes, &library.code, Compression::Off);
     }
     cx.view.set_catalogue(&bytes)?;
-    cx.node.scripts.functions.replace(libraries);
+    cx.node.scripts.replace_libraries(libraries);
     Ok(())
 }
 

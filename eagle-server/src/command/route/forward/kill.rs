@@ -89,6 +89,8 @@ async fn ask(
     request: &[u8],
 ) -> Bytes {
     let config = thread.node.config.snapshot();
+    // A node whose script has just begun answers when that is slow. Its threshold is taken to be ours.
+    let threshold = Duration::from_millis(config.process.busy_reply_threshold.min(u32::MAX.into()));
     let config = &config.cluster;
     let until = Instant::now() + Duration::from_millis(config.cluster_proxy_timeout);
     let in_use_max = config.cluster_proxy_dedicated_connections as usize;
@@ -101,7 +103,7 @@ async fn ask(
         Err(error) => return failed(Fate::NotRun, &error.to_string()),
     };
     thread.stats.forwards.add(1);
-    let reply = timeout_at(until, async {
+    let reply = timeout_at(until + threshold, async {
         link.send(request).await?;
         link.receive().await
     });

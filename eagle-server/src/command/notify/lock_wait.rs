@@ -1,0 +1,37 @@
+//! Recording how long requests have waited for locks. That time is not part of a command's own
+//! ([`Moment`](crate::clock::Moment)), so it is shown apart: in INFO, and as an event of the latency monitor.
+
+use crate::clock::unix_ms;
+use crate::command::request::context::Flow;
+use crate::node::Thread;
+use crate::session::Session;
+use eagle_core::sync::waiting::waited_ns;
+
+/// Call it after each attempt to run a request. Reads no clock unless the request has waited.
+#[inline]
+pub(in crate::command) fn account(thread: &Thread, session: &mut Session, flow: &Option<Flow>) {
+    if waited_ns() != thread.waited_ns_counted.get() || session.lock_wait.is_on() {
+        note(thread, session, matches!(flow, Some(Flow::Paused(_))));
+    }
+}
+
+#[cold]
+fn note(thread: &Thread, session: &mut Session, is_put_off: bool) {
+    let blocked_ns = waited_ns() - thread.waited_ns_counted.replace(waited_ns());
+    if is_put_off {
+        return session.lock_wait.note_blocked(blocked_ns);
+    }
+    let nanos = session.lock_wait.end() + blocked_ns;
+    thread.stats.lock_waits.add(1);
+    thread.stats.lock_wait_ns.add(nanos);
+    let threshold_ms = thread.with_config(|config| config.monitoring.latency_monitor_threshold);
+    if threshold_ms != 0 {
+        let latency = &thread.node.latency;
+        latency.record(
+            "lock-wait",
+            unix_ms() / 1000,
+            nanos / 1_000_000,
+            threshold_ms,
+        );
+    }
+}

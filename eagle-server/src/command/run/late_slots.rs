@@ -1,0 +1,102 @@
+//! Slots that a script needs but has not declared.
+//!
+//! A script locks such a slot if it is free. If not, the script is normally undone and begins again with all slots.
+//! Two kinds of scripts wait for the slot instead:
+//!
+//! - One inside a transaction, since a transaction does not begin again.
+//! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
+//!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and whoever
+//!   holds the slot that one of them needs does not wait for it in turn.
+
+use super::batch::Batch;
+use super::plan::queue_to_run;
+use crate::command::request::context::Context;
+use crate::command::request::table::{Entry, queued_entry};
+use crate::node::Node;
+use crate::session::{Queued, Session};
+use eagle_core::store::{RightOfWay, SLOTS};
+use eagle_core::sync::waiting;
+use std::time::{Duration, Instant};
+
+/// How long a script inside a transaction waits for a slot. Then its call fails.
+const IN_EXEC_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// How long a function with variables waits for a slot. Then it begins again, with its variables as they are.
+const WITH_VARIABLES_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The pause between two attempts to lock a slot.
+const PAUSE: Duration = Duration::from_micros(20);
+
+/// Whether the request calls a function of a library with variables, by itself or in its transaction.
+#[inline]
+pub(super) fn needs_right_of_way(
+    node: &Node,
+    session: &Session,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> bool {
+    node.scripts.functions.have_variables() && uses_variables(node, session, entry, argv)
+}
+
+#[inline(never)]
+fn uses_variables(node: &Node, session: &Session, entry: &Entry, argv: &[&[u8]]) -> bool {
+    let is_call = |entry: &Entry| matches!(entry.command.name, "fcall" | "fcall_ro");
+    let has_variables = |name: &[u8]| {
+        let libraries = node.scripts.functions.snapshot();
+        let library = libraries.with_function(name);
+        library.is_some_and(|library| library.has_variables)
+    };
+    match queue_to_run(entry, session) {
+        None => is_call(entry) && has_variables(argv[1]),
+        Some(queue) => queue
+            .iter()
+            .any(|one: &Queued| is_call(queued_entry(one)) && has_variables(one.words()[1])),
+    }
+}
+
+/// Takes the right of way; `None` if another thread keeps it for longer than `wait_max`.
+#[inline(never)]
+pub(super) fn take_right_of_way<'a>(
+    batch: &mut Batch<'a>,
+    wait_max: Duration,
+) -> Option<RightOfWay<'a>> {
+    let keyspace = &batch.thread.node.keyspace;
+    if batch.section.is_some() {
+        if let Some(right) = keyspace.try_right_of_way(Duration::ZERO) {
+            return Some(right);
+        }
+        // The thread that has it may need this slot.
+        batch.end_section();
+    }
+    keyspace.try_right_of_way(wait_max)
+}
+
+/// Locks `slot` for the running script, or all slots if it is `None`; returns whether they are locked now.
+#[inline]
+pub(super) fn extend(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
+    if slot.is_some_and(|slot| cx.view.covers(slot)) || cx.view.try_extend(slot) {
+        return true;
+    }
+    if has_variables {
+        // Slot by slot: under load there may be no moment at which all are free.
+        let mut slots = slot.map_or(0..=SLOTS as u16 - 1, |slot| slot..=slot);
+        let until = Instant::now() + WITH_VARIABLES_WAIT_MAX;
+        // If a slow script has the slot, this thread must go back to its other clients: one may want to kill it.
+        let running = &cx.node.scripts.running;
+        let was_busy = running.is_busy();
+        let gives_up = || running.is_busy() && !was_busy || Instant::now() >= until;
+        return slots.all(|slot| wait_for(cx, Some(slot), gives_up));
+    }
+    let until = Instant::now() + IN_EXEC_WAIT_MAX;
+    cx.session.in_exec && wait_for(cx, slot, || Instant::now() >= until)
+}
+
+fn wait_for(cx: &mut Context<'_>, slot: Option<u16>, gives_up: impl Fn() -> bool) -> bool {
+    while !cx.view.try_extend(slot) {
+        if gives_up() {
+            return false;
+        }
+        waiting::counted(|| std::thread::sleep(PAUSE));
+    }
+    true
+}
