@@ -6,6 +6,7 @@ use crate::command::append_log;
 use crate::command::blocking::post_ready;
 use crate::command::evict::{Evictor, Room};
 use crate::command::follow::{expire_own, follow_cluster};
+use crate::command::health;
 use crate::command::pool_file;
 use crate::command::publish_expired;
 use crate::command::replication::Rounds;
@@ -164,8 +165,8 @@ const HELD_SHARE: u64 = 8;
 /// What a background thread does until it is told to stop.
 type Job = fn(&Arc<Node>, &AtomicBool);
 
-/// The keyspace's background threads: one for active expiry, eviction and freeing deleted data, [`give_back`] and
-/// [`read_ahead`], which soon ends.
+/// The keyspace's background threads: one for active expiry, eviction and freeing deleted data, [`give_back`],
+/// [`health::watch`] and [`read_ahead`], which soon ends.
 pub struct Background {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -177,9 +178,10 @@ impl Background {
             stop: Arc::new(AtomicBool::new(false)),
             threads: Vec::new(),
         };
-        let jobs: [(&str, Job); 3] = [
+        let jobs: [(&str, Job); 4] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
+            ("health", |node, stop| health::watch(node, stop)),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         for (name, run) in jobs {

@@ -12,6 +12,7 @@ use crate::debug_sleep::DebugSleep;
 use crate::eviction::Candidates;
 use crate::memory_release::MemoryRelease;
 use crate::metrics::DefragStats;
+use crate::metrics::health::Signs;
 use crate::metrics::{
     Counter, ErrorStats, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats, WorkerStats,
 };
@@ -74,6 +75,8 @@ pub struct Node {
     pub migrate_sockets_kept: Arc<AtomicUsize>,
     pub stats: Stats,
     pub errors: ErrorStats,
+    /// What the judgement of its health goes by.
+    pub health: Signs,
     /// Objects freed in the background on request, as by UNLINK (INFO `lazyfreed_objects`).
     pub lazyfreed: Counter,
     /// Active defragmentation.
@@ -202,6 +205,7 @@ impl Node {
     /// Logs that writes fail because the pool cannot grow. At most every 30 s, as clients keep trying.
     pub fn tell_of_full_pool(&self, now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;
+        self.health.pool_refusals.note(now_ms);
         let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
         if now_ms.saturating_sub(before_ms) >= PERIOD_MS
             && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms

@@ -5,6 +5,7 @@
 //!   worker-N        connections and their commands                          (one runtime each)
 //!   metrics         the pages for monitoring, if asked for                  (a runtime of its own)
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
+//!   health          measures disks, and judges once a second                (no runtime)
 //! ```
 
 use crate::acl::{Acl, Declaration};
@@ -653,6 +654,7 @@ impl Node {
             transfer_threads: tokio::sync::Semaphore::new(bulk::THREADS_MAX),
             stats: Stats::new(command::table().entries().len()),
             errors: Default::default(),
+            health: Default::default(),
             lazyfreed: Default::default(),
             defrag: Default::default(),
             migrate_sockets_kept: Default::default(),

@@ -3,6 +3,10 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use crate::port::Port;
+use crate::replicas::LONG;
+use crate::{Launch, Server, wait_for, wait_until};
+
 /// The complete response to a GET request.
 #[track_caller]
 pub fn page(port: u16, path: &str) -> String {
@@ -17,7 +21,7 @@ pub fn page(port: u16, path: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// The value of a metric without labels.
+/// The value of a metric; `name` includes its labels.
 #[track_caller]
 pub fn metric(port: u16, name: &str) -> f64 {
     let page = page(port, "/metrics");
@@ -26,4 +30,94 @@ pub fn metric(port: u16, name: &str) -> f64 {
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     let value = sample.unwrap_or_else(|| panic!("no {name} in\n{page}"));
     value.parse().expect("a number")
+}
+
+/// A server with its monitoring pages.
+#[derive(Debug)]
+pub struct Watched {
+    pub server: Server,
+    port: Port,
+}
+
+impl Watched {
+    pub fn start(launch: Launch) -> Watched {
+        let port = Port::claim();
+        let server = launch.option("metrics-port", &port.number().to_string());
+        Watched {
+            server: server.start(),
+            port,
+        }
+    }
+
+    /// The port of the pages.
+    pub fn port(&self) -> u16 {
+        self.port.number()
+    }
+
+    /// See [`wait_finding`].
+    #[track_caller]
+    pub fn wait_finding(&self, reason: &str, level: &str, is_ready: bool) -> String {
+        wait_finding(&self.server, self.port(), reason, (level, is_ready))
+    }
+
+    /// See [`wait_well`].
+    #[track_caller]
+    pub fn wait_well(&self) {
+        wait_well(&self.server, self.port());
+    }
+}
+
+/// Waits until INFO, the metrics and `/readyz` all show `reason` at this level, and agree whether the server is ready.
+/// Returns the finding's line of `/readyz`.
+#[track_caller]
+pub fn wait_finding(
+    server: &Server,
+    port: u16,
+    reason: &str,
+    (level, is_ready): (&str, bool),
+) -> String {
+    let mut client = server.client();
+    let number = if level == "warning" { 1.0 } else { 2.0 };
+    wait_for(
+        &format!("{reason} to be {level}, and ready to be {is_ready}"),
+        LONG,
+        || {
+            let info = client.call(&["INFO", "health"]).text();
+            let (_, rest) = info.split_once(&format!("finding_{reason}:level={level},"))?;
+            let summary = rest
+                .split(',')
+                .find_map(|part| part.strip_prefix("summary="))?;
+            let readyz = page(port, "/readyz");
+            let line = readyz
+                .lines()
+                .find(|line| line.starts_with(&format!("{level}: {summary}. ")))?;
+            let agree = info.contains(&format!("health_ready:{}", u8::from(is_ready)))
+                && readyz.starts_with(if is_ready {
+                    "HTTP/1.1 200"
+                } else {
+                    "HTTP/1.1 503"
+                })
+                && metric(
+                    port,
+                    &format!("eagledb_health_finding{{reason=\"{reason}\"}}"),
+                ) == number
+                && metric(port, "eagledb_health_level") >= number
+                && metric(port, "eagledb_ready") == f64::from(u8::from(is_ready));
+            agree.then(|| line.to_owned())
+        },
+    )
+}
+
+/// Waits until INFO, the metrics and `/readyz` all find nothing.
+#[track_caller]
+pub fn wait_well(server: &Server, port: u16) {
+    let mut client = server.client();
+    wait_until("all to be well", LONG, || {
+        client
+            .call(&["INFO", "health"])
+            .text()
+            .contains("health_status:ok")
+            && page(port, "/readyz").ends_with("\r\n\r\nready\n")
+            && metric(port, "eagledb_health_level") == 0.0
+    });
 }

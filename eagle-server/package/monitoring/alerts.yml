@@ -1,4 +1,7 @@
 # Prometheus rules for EagleDB; scrape each node's metrics-port as the job "eagledb".
+#
+# The server judges itself: eagledb_health_finding is 1 for a warning and 2 for what is critical. Its page, /readyz and
+# INFO health have the names and figures. Some reasons have an alert of their own; the last two rules are for all others.
 groups:
   - name: eagledb
     rules:
@@ -7,36 +10,40 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} does not answer"}
+      - alert: EagledbRefusesWrites
+        expr: eagledb_health_finding{reason=~"pool_full|maxmemory_reached|snapshot_failed|too_few_replicas"} == 2
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} refuses writes: {{ $labels.reason }}"}
       - alert: EagledbClusterDown
-        expr: eagledb_cluster_enabled == 1 and eagledb_cluster_state_ok == 0
+        expr: eagledb_health_finding{reason=~"cluster_down|slots_unserved"} > 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} finds slots without a node that serves them"}
       - alert: EagledbReplicaCutOff
-        expr: eagledb_replica == 1 and eagledb_primary_link_up == 0
+        expr: eagledb_health_finding{reason="primary_lost"} > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is not connected to its primary"}
       - alert: EagledbReplicaBehind
-        expr: eagledb_replica_lag_bytes > 64e6
+        expr: eagledb_health_finding{reason="replica_behind"} > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.replica }} has not confirmed {{ $value | humanize1024 }}B of {{ $labels.instance }}"}
+        annotations: {summary: "A replica of {{ $labels.instance }} is behind"}
       - alert: EagledbPoolNearlyFull
-        expr: eagledb_pool_free_bytes / eagledb_pool_capacity_bytes < 0.1
-        for: 10m
+        expr: eagledb_health_finding{reason=~"pool_nearly_full|disk_nearly_full|maxmemory_near"} > 0
+        for: 2m
         labels: {severity: warning}
-        annotations: {summary: "The pool of {{ $labels.instance }} has {{ $value | humanizePercentage }} left"}
+        annotations: {summary: "{{ $labels.instance }} runs out of room: {{ $labels.reason }}"}
       - alert: EagledbPoolLost
-        expr: eagledb_pool_ok == 0
+        expr: eagledb_health_finding{reason="pool_lost"} > 0
         labels: {severity: critical}
         annotations: {summary: "The next start of {{ $labels.instance }} may not find its data: see its log"}
       - alert: EagledbSnapshotFailed
-        expr: eagledb_snapshot_last_ok == 0
+        expr: eagledb_health_finding{reason="snapshot_failed"} > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} could not write its last snapshot"}
       - alert: EagledbAppendOnlyFileFailing
-        expr: eagledb_aof_last_write_ok == 0 or eagledb_aof_last_rewrite_ok == 0
+        expr: eagledb_health_finding{reason="aof_failing"} > 0
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} cannot write its append-only files"}
       - alert: EagledbRefusesClients
@@ -44,3 +51,15 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refuses connections"}
+      - alert: EagledbCritical
+        expr: >-
+          eagledb_health_finding{reason!~"pool_(full|lost)|maxmemory_reached|snapshot_failed|too_few_replicas|cluster_down|slots_unserved|aof_failing"} == 2
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }}: {{ $labels.reason }}"}
+      - alert: EagledbWarning
+        expr: >-
+          eagledb_health_finding{reason!~"primary_lost|replica_behind|(pool|disk)_nearly_full|maxmemory_near|snapshot_failed|aof_failing"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }}: {{ $labels.reason }}"}

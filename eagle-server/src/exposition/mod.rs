@@ -1,6 +1,7 @@
 //! The content of the monitoring pages, computed from this node's counters at every request.
 
 mod durability;
+mod health;
 mod replication;
 
 use crate::cluster::SLOT_COUNT;
@@ -32,7 +33,7 @@ pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Monitoring
     let pages = Pages {
         metrics: Box::new(move || scrape(node_of(&measured).as_deref()).encode()),
         nodes: Box::new(move || nodes(node_of(&known).as_deref())),
-        unready: Box::new(move || unready(node_of(&judged).as_deref())),
+        health: Box::new(move || health::judge(node_of(&judged).as_deref())),
     };
     Monitoring::start(address, port, pages)
         .map(Some)
@@ -50,19 +51,6 @@ fn nodes(node: Option<&Node>) -> String {
     })
 }
 
-/// Why clients should not be sent to this node now.
-fn unready(node: Option<&Node>) -> Option<&'static str> {
-    let Some(node) = node.filter(|node| node.is_serving.load(Ordering::Acquire)) else {
-        return Some("starting");
-    };
-    if node.shutdown.is_requested() {
-        return Some("shutting down");
-    }
-    let cluster = node.cluster.as_ref()?;
-    let needs_all = node.config.load().cluster.cluster_require_full_coverage;
-    (needs_all && !cluster.topology().is_ok()).then_some("the cluster is down")
-}
-
 /// The parts of `/metrics`, in the order of the page.
 const TOPICS: &[fn(&mut Exposition, &Node)] = &[
     server,
@@ -71,6 +59,7 @@ const TOPICS: &[fn(&mut Exposition, &Node)] = &[
     commands,
     keyspace,
     pool,
+    health::disks,
     durability::memory,
     durability::snapshots,
     durability::append_log,
@@ -90,6 +79,7 @@ fn scrape(node: Option<&Node>) -> Exposition {
         ],
     );
     process(&mut page);
+    health::judgement(&mut page, &health::judge(node));
     if let Some(node) = node {
         TOPICS.iter().for_each(|topic| topic(&mut page, node));
     }
@@ -325,6 +315,7 @@ fn pool(page: &mut Exposition, node: &Node) {
         &[("medium", &report.medium.to_string())],
     );
     let usage = node.keyspace.usage();
+    let room = command::health::pool_room(node, &command::health::measured(node));
     for (name, help, bytes) in [
         (
             "eagledb_pool_used_bytes",
@@ -333,12 +324,12 @@ fn pool(page: &mut Exposition, node: &Node) {
         ),
         (
             "eagledb_pool_free_bytes",
-            "Pool space that is left.",
-            usage.capacity.saturating_sub(usage.used),
+            "Pool space that is left, within pool-size and within what its disk has free.",
+            room.left(),
         ),
         (
             "eagledb_pool_capacity_bytes",
-            "What the pool can hold.",
+            "What the pool could hold if it had its disk for itself.",
             usage.capacity,
         ),
         (
@@ -491,7 +482,7 @@ mod tests {
     fn before_there_is_a_node_the_pages_say_so() {
         let observed = Observed::default();
         assert!(node_of(&observed).is_none());
-        assert_eq!(unready(None), Some("starting"));
+        assert_eq!(health::judge(None).unready().unwrap().name(), "starting");
         let text = String::from_utf8(scrape(None).encode()).unwrap();
         assert!(text.contains("eagledb_build_info{version="), "{text}");
         assert!(

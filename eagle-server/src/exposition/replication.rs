@@ -4,6 +4,7 @@ use crate::clock::unix_ms;
 use crate::metrics::export::{Exposition, Kind};
 use crate::node::Node;
 use crate::repl::{Phase, Replica};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn replication(page: &mut Exposition, node: &Node) {
@@ -17,8 +18,15 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
     let written = node.keyspace.ring_head();
     page.value(
         Kind::Counter,
-        "eagledb_replication_offset_bytes",
+        "eagledb_replication_offset_bytes_total",
         "Bytes of the stream of changes that this node has written, or applied.",
+        written as f64,
+    );
+    // As a counter it would be the same family as the one above, for parsers that drop or add `_total`.
+    page.value(
+        Kind::Gauge,
+        "eagledb_replication_offset_bytes",
+        "The same by its older name.",
         written as f64,
     );
     if let Some(link) = link {
@@ -42,15 +50,15 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
         "Replicas that follow this node.",
         replicas.len() as f64,
     );
-    let name = |replica: &Arc<Replica>| format!("{}:{}", replica.address(), replica.offer.port);
+    let named = || names(&replicas).into_iter().zip(&replicas);
     page.labelled(
         Kind::Gauge,
         "eagledb_replica_online",
         "Whether a replica has the whole dataset.",
         "replica",
-        replicas.iter().map(|replica| {
+        named().map(|(name, replica)| {
             let online = replica.phase() == Phase::Online;
-            (name(replica), f64::from(u8::from(online)))
+            (name, f64::from(u8::from(online)))
         }),
     );
     page.labelled(
@@ -58,11 +66,22 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
         "eagledb_replica_lag_bytes",
         "Bytes of the stream that a replica has not confirmed yet.",
         "replica",
-        replicas.iter().map(|replica| {
-            (
-                name(replica),
-                written.saturating_sub(replica.acked()) as f64,
-            )
-        }),
+        named().map(|(name, replica)| (name, written.saturating_sub(replica.acked()) as f64)),
     );
+}
+
+/// A name for each replica. Behind NAT several have the same address and port, and a label must not occur twice: later
+/// ones get `#2`, `#3` and so on.
+pub(super) fn names(replicas: &[Arc<Replica>]) -> Vec<String> {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let named = replicas.iter().map(|replica| {
+        let name = format!("{}:{}", replica.address(), replica.offer.port);
+        let count = counts.entry(name.clone()).or_default();
+        *count += 1;
+        match *count {
+            1 => name,
+            count => format!("{name}#{count}"),
+        }
+    });
+    named.collect()
 }

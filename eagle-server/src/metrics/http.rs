@@ -5,6 +5,7 @@
 
 use super::bounded::BoundedListener;
 use super::export::CONTENT_TYPE;
+use super::health::Judgement;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, header};
@@ -25,8 +26,8 @@ pub struct Pages {
     pub metrics: Box<dyn Fn() -> Vec<u8> + Send + Sync>,
     /// The text of `/nodes`: CLUSTER NODES; empty without a cluster.
     pub nodes: Box<dyn Fn() -> String + Send + Sync>,
-    /// Why clients should not be sent to this server now; `None` if they can be.
-    pub unready: Box<dyn Fn() -> Option<&'static str> + Send + Sync>,
+    /// What is wrong with this server, for `/readyz`.
+    pub health: Box<dyn Fn() -> Judgement + Send + Sync>,
 }
 
 /// The thread that serves the pages.
@@ -106,17 +107,25 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], (pages.metrics)())
 }
 
+/// A line for each finding, and the answer in the last one.
 async fn readyz(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
-    match (pages.unready)() {
-        None => (StatusCode::OK, "ready\n".to_owned()),
-        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
-    }
+    let judgement = (pages.health)();
+    let lines = judgement.findings.iter().map(|found| {
+        let (level, summary) = (found.level.name(), found.reason.summary());
+        format!("{level}: {summary}. {}\n", found.detail)
+    });
+    let (status, answer) = match judgement.unready() {
+        None => (StatusCode::OK, "ready"),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason.summary()),
+    };
+    (status, format!("{}{answer}\n", lines.collect::<String>()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::metrics::bounded::CONNECTIONS_MAX;
+    use crate::metrics::health::{Finding, Reason};
     use eagledb_tests::port::Port;
     use std::io::{Read, Write};
     use std::net::TcpStream;
@@ -147,7 +156,11 @@ mod tests {
         let pages = Pages {
             metrics: Box::new(|| b"eagledb_up 1\n".to_vec()),
             nodes: Box::new(|| "a line\n".to_owned()),
-            unready: Box::new(move || (!is_ready.load(Ordering::Relaxed)).then_some("starting")),
+            health: Box::new(move || {
+                let starting = Finding::warning(Reason::Starting, "");
+                let findings = vec![starting.sending_away(!is_ready.load(Ordering::Relaxed))];
+                Judgement { findings }
+            }),
         };
         let claim = Port::claim();
         let port = claim.number();

@@ -5,6 +5,7 @@ mod defrag;
 mod distribution;
 mod errorstats;
 pub mod export;
+pub mod health;
 pub mod http;
 pub mod info;
 mod latency;

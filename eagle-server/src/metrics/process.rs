@@ -38,6 +38,29 @@ pub fn machine_bytes() -> u64 {
     info.totalram * u64::from(info.mem_unit)
 }
 
+/// Memory that this process can still get, in bytes: of the machine, or less if its container has a limit.
+pub fn available_bytes() -> Option<u64> {
+    let read = |path: &str| std::fs::read_to_string(path).ok();
+    let machine = number_behind(&read("/proc/meminfo")?, "MemAvailable:")? * 1024;
+    let container = || {
+        // Without a limit the file says "max". Cached files count for the limit, but give way.
+        let limit: u64 = read("/sys/fs/cgroup/memory.max")?.trim().parse().ok()?;
+        let stat = read("/sys/fs/cgroup/memory.stat")?;
+        let held = number_behind(&stat, "anon")? + number_behind(&stat, "shmem")?;
+        Some(limit.saturating_sub(held))
+    };
+    Some(container().map_or(machine, |left| left.min(machine)))
+}
+
+/// The second word of the line whose first word is `name`.
+fn number_behind(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| {
+        let mut words = line.split_ascii_whitespace();
+        words.next().filter(|first| *first == name)?;
+        words.next()?.parse().ok()
+    })
+}
+
 fn times_in(path: &str) -> CpuTimes {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     parse_times(&text, rustix::param::clock_ticks_per_second()).unwrap_or_default()
@@ -83,5 +106,7 @@ mod tests {
     fn this_process_has_memory() {
         assert!(resident_bytes() > 0);
         assert!(machine_bytes() > resident_bytes());
+        assert!(available_bytes().is_some_and(|bytes| bytes > 0));
+        assert_eq!(number_behind("anon_thp 1\nanon 2\n", "anon"), Some(2));
     }
 }

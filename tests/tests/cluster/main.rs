@@ -6,6 +6,7 @@ mod cross_slot;
 mod differential_cluster;
 mod failures;
 mod forwarding;
+mod health;
 mod killed_clients;
 mod late_requests;
 mod local_cluster;

@@ -12,6 +12,7 @@ mod failing_disk;
 mod following;
 mod full_disk;
 mod handover;
+mod health;
 mod histories;
 mod in_step;
 mod kill9;

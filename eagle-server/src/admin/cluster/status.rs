@@ -1,11 +1,13 @@
-//! `eagledb cluster status`: the nodes of a running cluster, each primary with its replicas, and what they do.
+//! `eagledb cluster status`: the nodes of a running cluster, each primary with its replicas, what they do,
+//! and what they find wrong.
 
 use super::super::client::Client;
 use super::form::{SLOTS, field};
 use crate::cluster::NodeFlags;
 use crate::cluster::config_file::{ClusterFile, NodeLine};
+use crate::metrics::health::listed;
 use clap::Args;
-use eagle_core::resp::Reply;
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io;
 
@@ -22,12 +24,18 @@ pub struct Status {
     password: Option<String>,
 }
 
+/// How many nodes are asked at once. One that hangs takes seconds.
+const ASKED_AT_ONCE: usize = 32;
+
 /// What a node reports about itself.
 struct Load {
     keys: u64,
     memory: String,
     requests_per_s: String,
-    link: Option<String>,
+    /// `health_status`. A redis-server has none, and is judged by the link to its primary.
+    state: String,
+    /// Each with its level, which sorts the worst first.
+    findings: Vec<String>,
 }
 
 impl Status {
@@ -45,14 +53,29 @@ impl Status {
             &mut text,
             ["", "role", "slots", "keys", "memory", "requests/s", "state"],
         );
-        let mut primaries: Vec<&NodeLine> = nodes.iter().filter(|node| !is_replica(node)).collect();
-        primaries.sort_by_key(|node| node.slots.iter().next().unwrap_or(SLOTS));
-        for primary in primaries {
-            self.tell(&mut text, primary);
-            let follows = |node: &&NodeLine| is_replica(node) && node.primary == Some(primary.id);
-            for replica in nodes.iter().filter(follows) {
-                self.tell(&mut text, replica);
+        // Each finding, and the nodes that report it.
+        let mut findings: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for nodes in by_shard(&nodes).chunks(ASKED_AT_ONCE) {
+            for (node, load) in nodes.iter().zip(self.loads(nodes)) {
+                let name = format!("{}:{}", self.ip_of(node), node.port);
+                tell(&mut text, &name, node, &load);
+                let silence = || vec!["warning: a node cannot be asked from here.".to_owned()];
+                let found = match load {
+                    Err(_) if node.flags.contains(NodeFlags::FAIL) => Vec::new(),
+                    load => load.map_or_else(|_| silence(), |load| load.findings),
+                };
+                for finding in found {
+                    findings.entry(finding).or_default().push(name.clone());
+                }
             }
+        }
+        text += if findings.is_empty() {
+            "\nall well\n"
+        } else {
+            "\n"
+        };
+        for (finding, nodes) in findings {
+            text += &format!("{finding}\n    at {}\n", listed(&nodes));
         }
         Ok(text)
     }
@@ -66,59 +89,99 @@ impl Status {
         Ok(client)
     }
 
-    fn tell(&self, text: &mut String, node: &NodeLine) {
-        // A node without an address is the one that was asked: it does not know its own.
-        let ip = match node.ip.as_str() {
+    /// A node without an address is the one that was asked: it does not know its own.
+    fn ip_of<'a>(&'a self, node: &'a NodeLine) -> &'a str {
+        match node.ip.as_str() {
             "" => &self.host,
             ip => ip,
-        };
-        let load = self.load(ip, node.port);
-        let (role, indent) = match is_replica(node) {
-            true => ("replica", "  "),
-            false => ("primary", ""),
-        };
-        let state = match &load {
-            _ if node.flags.contains(NodeFlags::FAIL) => "failed".to_owned(),
-            Err(error) => format!("no answer: {error}"),
-            Ok(load) => match &load.link {
-                Some(link) if link != "up" => "not connected to its primary".to_owned(),
-                _ => "ok".to_owned(),
-            },
-        };
-        let slots = match node.slots.len() {
-            0 => String::new(),
-            count => count.to_string(),
-        };
-        let [keys, memory, requests] = match load {
-            Ok(load) => [load.keys.to_string(), load.memory, load.requests_per_s],
-            Err(_) => Default::default(),
-        };
-        let name = format!("{indent}{ip}:{}", node.port);
-        row(
-            text,
-            [&name, role, &slots, &keys, &memory, &requests, &state],
-        );
+        }
     }
 
-    fn load(&self, host: &str, port: u16) -> io::Result<Load> {
-        let mut client = self.connect(host, port)?;
-        let info = client.text(&["INFO"])?;
-        let text = |name: &str| {
-            info.lines()
-                .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-                .map(|value| value.trim().to_owned())
-        };
-        let keys = match client.call(&["DBSIZE"])? {
-            Reply::Integer(keys) => keys as u64,
-            _ => 0,
-        };
-        Ok(Load {
-            keys,
-            memory: text("used_memory_human").unwrap_or_default(),
-            requests_per_s: text("instantaneous_ops_per_sec").unwrap_or_default(),
-            link: text("master_link_status"),
+    fn loads(&self, nodes: &[&NodeLine]) -> Vec<io::Result<Load>> {
+        std::thread::scope(|scope| {
+            let ask = |node| scope.spawn(move || self.load(node));
+            let asked: Vec<_> = nodes.iter().copied().map(ask).collect();
+            let answers = asked.into_iter().map(|thread| thread.join());
+            answers
+                .map(|load| load.expect("asking does not panic"))
+                .collect()
         })
     }
+
+    fn load(&self, node: &NodeLine) -> io::Result<Load> {
+        let mut client = self.connect(self.ip_of(node), node.port)?;
+        // A node that forwards answers DBSIZE and `INFO keyspace` for the whole cluster, but this for itself.
+        let info = client.text(&["INFO"])? + &client.text(&["INFO", "health"])?;
+        let fields = || info.lines().filter_map(|line| line.split_once(':'));
+        let text = |name: &str| fields().find(|field| field.0 == name).map(|field| field.1);
+        let values = |prefix: &'static str| {
+            fields().filter_map(move |(name, value)| name.starts_with(prefix).then_some(value))
+        };
+        let finding = |value: &str| {
+            let (level, summary) = (part(value, "level")?, part(value, "summary")?);
+            let detail = part(value, "detail")?.replace(';', ",");
+            Some(format!("{level}: {summary}. {detail}"))
+        };
+        let mut findings: Vec<String> = values("finding_").filter_map(finding).collect();
+        let state = match (text("health_status"), text("master_link_status")) {
+            (Some(level), _) => level,
+            (None, None | Some("up")) => "ok",
+            (None, Some(_)) => {
+                findings.push("critical: the primary is not connected.".to_owned());
+                "critical"
+            }
+        };
+        let keys = values("db").filter_map(|value| part(value, "keys")?.parse::<u64>().ok());
+        Ok(Load {
+            keys: keys.sum(),
+            memory: text("used_memory_human").unwrap_or_default().to_owned(),
+            requests_per_s: text("instantaneous_ops_per_sec")
+                .unwrap_or_default()
+                .to_owned(),
+            state: state.to_owned(),
+            findings,
+        })
+    }
+}
+
+/// One part of a value of INFO such as `keys=1,expires=0`.
+fn part<'a>(value: &'a str, name: &str) -> Option<&'a str> {
+    let mut parts = value.split(',');
+    parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Primaries by their first slot, each with its replicas; at the end replicas whose primary is not among them.
+fn by_shard(nodes: &[NodeLine]) -> Vec<&NodeLine> {
+    let mut sorted: Vec<&NodeLine> = nodes.iter().collect();
+    sorted.sort_by_cached_key(|node| {
+        let followed = nodes.iter().find(|other| node.primary == Some(other.id));
+        let leader = followed.unwrap_or(node);
+        let first = leader.slots.iter().next().unwrap_or(SLOTS);
+        (is_replica(leader), first, leader.id, is_replica(node))
+    });
+    sorted
+}
+
+fn tell(text: &mut String, name: &str, node: &NodeLine, load: &io::Result<Load>) {
+    let (role, indent) = match is_replica(node) {
+        true => ("replica", "  "),
+        false => ("primary", ""),
+    };
+    let state = match load {
+        _ if node.flags.contains(NodeFlags::FAIL) => "failed".to_owned(),
+        Err(error) => format!("no answer: {error}"),
+        Ok(load) => load.state.clone(),
+    };
+    let slots = match node.slots.len() {
+        0 => String::new(),
+        count => count.to_string(),
+    };
+    let (keys, memory, requests) = match load {
+        Ok(load) => (load.keys.to_string(), &*load.memory, &*load.requests_per_s),
+        Err(_) => Default::default(),
+    };
+    let name = format!("{indent}{name}");
+    row(text, [&name, role, &slots, &keys, memory, requests, &state]);
 }
 
 fn is_replica(node: &NodeLine) -> bool {

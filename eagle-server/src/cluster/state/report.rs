@@ -232,6 +232,19 @@ impl ClusterState {
         }
     }
 
+    /// The nodes that have sent nothing since `at_ms`, and take no connection or owe the answer to a ping since then.
+    pub fn unanswered_since(&self, at_ms: u64) -> Vec<NodeId> {
+        // A link has its own address once it is connected.
+        let is_open = |link| !self.links[&link].local_ip.as_str().is_empty();
+        let silent = self.nodes.iter().filter(|(key, node)| {
+            let is_late = (1..=at_ms).contains(&node.ping_sent_ms);
+            **key != self.myself
+                && node.data_received_ms <= at_ms
+                && (is_late || !node.outbound.is_some_and(is_open))
+        });
+        silent.map(|(_, node)| node.id).collect()
+    }
+
     /// `CLUSTER INFO`.
     pub fn info_text(&self) -> String {
         let count = |test: fn(&Node) -> bool| -> usize {

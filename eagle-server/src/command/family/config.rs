@@ -187,6 +187,7 @@ const RESETSTAT: Command = admin(
 fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.node.stats.reset();
     cx.node.errors.reset();
+    cx.node.health.replicas.lock().forget();
     cx.node.defrag.reset();
     cx.node.rates.reset();
     cx.node.lazyfreed.reset();

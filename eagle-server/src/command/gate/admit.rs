@@ -294,6 +294,7 @@ fn memory_within_limit(request: &GateRequest<'_, '_>) -> Result<(), CommandError
     };
     let room = evictor.make_room(&batch.config, batch.now_ms);
     if room == Room::None && denies_oom(request) {
+        thread.node.health.maxmemory_refusals.note(batch.now_ms);
         return Err(errors::OUT_OF_MEMORY);
     }
     Ok(())

@@ -3,7 +3,7 @@
 use crate::cluster::{Topology, TopologyNode};
 use crate::command::family::within;
 use crate::command::request::context::Context;
-use crate::command::service::pool_file;
+use crate::command::service::{health, pool_file};
 use crate::metrics::info::Report;
 use crate::persist::aof::{Figures, Mode};
 use crate::persist::loading;
@@ -298,9 +298,10 @@ fn ttl_mean_ms(cx: &Context<'_>, db: u8) -> u64 {
     sum_ms.checked_div(count).unwrap_or(0) as u64
 }
 
-/// The section that only EagleDB has.
+/// A section that only EagleDB has.
 pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let usage = cx.node.keyspace.usage();
+    let room = health::pool_room(cx.node, &health::measured(cx.node));
     let (opened, took) = &cx.node.opened;
     let path = &cx.config.pool.pool_path;
     report.field("pool_path", path.replace(['\r', '\n'], "?"));
@@ -311,7 +312,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_capacity_bytes", usage.capacity),
         ("pool_mapped_bytes", usage.mapped),
         ("pool_used_bytes", usage.used),
-        ("pool_free_bytes", usage.capacity.saturating_sub(usage.used)),
+        ("pool_free_bytes", room.left()),
         ("pool_retired_bytes", usage.retired),
         ("pool_created", u64::from(opened.created)),
         ("pool_recovered", u64::from(opened.recovered)),

@@ -5,6 +5,7 @@
 
 mod activity;
 pub(super) mod data;
+mod health;
 pub(super) mod process;
 
 use crate::command::request::args::Args;
@@ -119,6 +120,7 @@ const SECTIONS: &[Section] = &[
     section("cluster", "Cluster", Width::Default, data::cluster),
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
     section("pool", "Pool", Width::Everything, data::pool),
+    section("health", "Health", Width::Everything, health::health),
 ];
 
 fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

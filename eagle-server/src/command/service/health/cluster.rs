@@ -1,0 +1,115 @@
+//! Checks of the cluster, as this node sees it.
+
+use super::Case;
+use crate::cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
+use crate::metrics::health::{Finding, Reason, listed};
+use std::collections::BTreeSet;
+
+/// A node's name for people.
+pub fn address_of(node: &TopologyNode) -> String {
+    match node.ip.as_str() {
+        // A node learns its own address from others, and forgets that of one whose place another has taken.
+        "" => format!("node {:.8}", node.id.to_string()),
+        ip => format!("{ip}:{}", node.port),
+    }
+}
+
+fn has_failed(node: &TopologyNode) -> bool {
+    node.flags.contains(NodeFlags::FAIL)
+}
+
+fn is_unreachable(node: &TopologyNode) -> bool {
+    node.flags
+        .intersects(NodeFlags::FAIL.with(NodeFlags::PFAIL))
+}
+
+/// The nodes that `is_meant`, as a list for a sentence; `None` if there are none.
+fn named(
+    topology: &Topology,
+    is_meant: impl Fn(NodeIndex, &TopologyNode) -> bool,
+) -> Option<String> {
+    let meant = topology
+        .nodes()
+        .filter(|(index, node)| is_meant(*index, node));
+    let mut names: Vec<String> = meant.map(|(_, node)| address_of(node)).collect();
+    names.sort();
+    (!names.is_empty()).then(|| listed(&names))
+}
+
+/// If slots have no working owner, every node refuses the same commands, and clients gain nothing by going to another.
+/// They do if this node is alone with its view: it is cut off, new, or has just come back.
+pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
+    let topology = case.node.cluster.as_ref()?.topology();
+    let needs_all = case.config.cluster.cluster_require_full_coverage;
+    let serving = topology.serving();
+    let is_served = |slot: &u16| {
+        let owner = topology.owner(*slot);
+        owner.is_some_and(|owner| !has_failed(topology.node(owner)))
+    };
+    if topology.is_ok() && needs_all {
+        return None;
+    }
+    let unserved = (0..SLOT_COUNT).filter(|slot| !is_served(slot)).count();
+    let slots = format!("{unserved} of {SLOT_COUNT} slots have no working primary");
+    if topology.is_ok() {
+        let detail = format!("{slots}. Commands for their keys are refused.");
+        return (unserved > 0).then(|| Finding::critical(Reason::SlotsUnserved, detail));
+    }
+    let owners = serving.iter().map(|index| topology.node(*index));
+    let reached = owners.filter(|node| !is_unreachable(node)).count();
+    let (cause, is_own) = if serving.is_empty() {
+        ("no slot has been assigned yet".to_owned(), needs_all)
+    } else if reached <= serving.len() / 2 {
+        let primaries = serving.len();
+        (
+            format!("this node reaches only {reached} of {primaries} primaries"),
+            true,
+        )
+    } else if needs_all && unserved > 0 {
+        (slots, false)
+    } else {
+        ("this node waits for news from the others".to_owned(), true)
+    };
+    let detail = format!("Commands are refused with CLUSTERDOWN: {cause}.");
+    Some(Finding::critical(Reason::ClusterDown, detail).sending_away(is_own))
+}
+
+pub(super) fn failed(case: &Case<'_>) -> Option<Finding> {
+    let topology = case.node.cluster.as_ref()?.topology();
+    let names = named(&topology, |_, node| has_failed(node))?;
+    let detail = format!("The cluster has given up on {names}.");
+    Some(Finding::warning(Reason::NodeFailed, detail))
+}
+
+pub(super) fn silent(case: &Case<'_>) -> Option<Finding> {
+    let topology = case.node.cluster.as_ref()?.topology();
+    let unanswered = &case.measured.silent_nodes;
+    let names = named(&topology, |_, node| {
+        let is_late = unanswered
+            .iter()
+            .any(|id| id.as_bytes() == node.id.as_bytes());
+        !has_failed(node) && (is_unreachable(node) || is_late)
+    })?;
+    let detail = format!("This node has no answer from {names}.");
+    Some(Finding::warning(Reason::NodeSilent, detail))
+}
+
+/// A cluster that was built without any replicas lacks none.
+pub(super) fn bare_shards(case: &Case<'_>) -> Option<Finding> {
+    let topology = case.node.cluster.as_ref()?.topology();
+    let serving: BTreeSet<NodeIndex> = topology.serving().into_iter().collect();
+    // A primary that was replaced counts as one until it comes back.
+    let has_replicas = topology.nodes().any(|(index, node)| {
+        node.primary.is_some() || (has_failed(node) && !serving.contains(&index))
+    });
+    if !has_replicas {
+        return None;
+    }
+    let working = topology.nodes().filter(|(_, node)| !is_unreachable(node));
+    let followed: BTreeSet<NodeIndex> = working.filter_map(|(_, node)| node.primary).collect();
+    let names = named(&topology, |index, node| {
+        serving.contains(&index) && !has_failed(node) && !followed.contains(&index)
+    })?;
+    let detail = format!("No replica can take over from {names}.");
+    Some(Finding::warning(Reason::ShardWithoutReplica, detail))
+}

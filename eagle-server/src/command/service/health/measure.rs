@@ -1,0 +1,93 @@
+//! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
+
+use super::judge;
+use crate::clock::unix_ms;
+use crate::command::service::pool_file;
+use crate::metrics::health::{DiskSpace, Measured, Reason};
+use crate::metrics::process;
+use crate::node::Node;
+use crate::persist::aof::Mode;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// How soon the thread notices that it must end.
+const STEP: Duration = Duration::from_millis(50);
+/// A node that has not answered for so long is named, though the cluster waits for `cluster-node-timeout`.
+const SILENT_MS: u64 = 3000;
+/// No other part of the server logs these.
+const LOGGED: [Reason; 2] = [Reason::DiskNearlyFull, Reason::PoolNearlyFull];
+
+/// Measures and judges once a second, until `stop` is set. So a finding has its true date when somebody asks.
+pub fn watch(node: &Node, stop: &AtomicBool) {
+    let mut measured_at = Instant::now();
+    let mut is_logged = [false; LOGGED.len()];
+    while !stop.load(Ordering::Acquire) {
+        std::thread::sleep(STEP);
+        if measured_at.elapsed() < PERIOD {
+            continue;
+        }
+        measured_at = Instant::now();
+        let measured = measure(node);
+        *node.health.measured.lock() = Some(measured);
+        let judgement = judge(node);
+        for (reason, is_logged) in LOGGED.into_iter().zip(&mut is_logged) {
+            let found = judgement.find(reason);
+            if let Some(found) = found.filter(|_| !*is_logged) {
+                tracing::warn!("Room runs out, {}. {}", reason.summary(), found.detail);
+            }
+            *is_logged = found.is_some();
+        }
+    }
+}
+
+/// The last measurement. In the first second of the server there is none, and the caller makes one.
+pub fn measured(node: &Node) -> Measured {
+    let last = node.health.measured.lock().clone();
+    last.unwrap_or_else(|| measure(node))
+}
+
+fn measure(node: &Node) -> Measured {
+    let config = node.config.snapshot();
+    let (dir, persistence) = (Path::new(&config.process.dir), &config.persistence);
+    let snapshot = dir.join(&persistence.dbfilename).metadata().ok();
+    let log = node.append_log.figures();
+    let (saves, logs) = (!persistence.save.is_empty(), log.mode != Mode::Off);
+    let snapshot_bytes = snapshot
+        .as_ref()
+        .filter(|_| saves)
+        .map_or(0, |file| file.len());
+    let pool = node.opened.0.path.as_ref();
+    let pool_disk = pool.and_then(|pool| disk_of(pool.parent()?));
+    let pool_bytes_max = match pool {
+        Some(pool) => pool.metadata().ok().zip(pool_disk).map(|(file, disk)| {
+            // The file is sparse. What it has beyond the heap holds no keys.
+            (file.blocks() * 512).min(node.keyspace.usage().mapped) + disk.free
+        }),
+        None => process::available_bytes().map(|free| node.keyspace.usage().pages + free),
+    };
+    let silent_nodes = node.cluster.iter().flat_map(|cluster| {
+        cluster.look(|state| state.unanswered_since(unix_ms().saturating_sub(SILENT_MS)))
+    });
+    Measured {
+        pool_bytes_max,
+        pool_disk,
+        files_disk: (saves || logs).then(|| disk_of(dir)).flatten(),
+        next_file_bytes: snapshot_bytes.max(if logs { log.base_bytes } else { 0 }),
+        snapshot_at_s: snapshot.and_then(|file| u64::try_from(file.mtime()).ok()),
+        pool_loss: pool_file::loss(node).map(|loss| loss.to_string()),
+        silent_nodes: silent_nodes.map(|id| id.to_string()).collect(),
+    }
+}
+
+/// `None` if the file system does not tell its size, as ramfs and a tmpfs without a limit.
+fn disk_of(folder: &Path) -> Option<DiskSpace> {
+    let is_here = folder.as_os_str().is_empty();
+    let stat = rustix::fs::statvfs(if is_here { Path::new(".") } else { folder }).ok()?;
+    (stat.f_blocks != 0).then(|| DiskSpace {
+        free: stat.f_bavail.saturating_mul(stat.f_frsize),
+        size: stat.f_blocks.saturating_mul(stat.f_frsize),
+    })
+}

@@ -1,0 +1,153 @@
+//! The one judgement of this server's health, which every report shows.
+//!
+//! [`judge`] reads only what is in memory and takes no lock that is held for long, so it answers while a disk hangs or
+//! a script has all slots. What needs the system or the cluster's state is measured by a thread of its own: [`watch`].
+
+mod cluster;
+mod measure;
+mod replication;
+mod room;
+
+pub use cluster::address_of;
+pub use measure::{measured, watch};
+pub use room::{PoolRoom, pool_room};
+
+use crate::clock::unix_ms;
+use crate::config::Config;
+use crate::metrics::health::{Finding, Judgement, Measured, Reason};
+use crate::node::Node;
+use crate::session::PausedBy;
+use std::sync::atomic::Ordering;
+
+/// What the checks look at.
+struct Case<'a> {
+    node: &'a Node,
+    config: &'a Config,
+    measured: Measured,
+    now_ms: u64,
+}
+
+/// Each check finds reasons that no other does.
+const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
+    ending,
+    loading,
+    script,
+    snapshots,
+    append_log,
+    pool_file,
+    clients,
+    pause,
+    room::pool_full,
+    room::pool,
+    room::disk,
+    room::maxmemory,
+    replication::primary,
+    replication::too_few,
+    replication::lost,
+    replication::behind,
+    cluster::state,
+    cluster::failed,
+    cluster::silent,
+    cluster::bare_shards,
+];
+
+/// What is wrong with `node` now.
+pub fn judge(node: &Node) -> Judgement {
+    let now_ms = unix_ms();
+    let findings = match node.is_serving.load(Ordering::Acquire) {
+        false => vec![starting(Some(node))],
+        true => {
+            let case = Case {
+                node,
+                config: &node.config.load(),
+                measured: measured(node),
+                now_ms,
+            };
+            CHECKS.iter().filter_map(|check| check(&case)).collect()
+        }
+    };
+    node.health.conclude(findings, now_ms / 1000)
+}
+
+/// The only finding until clients are served. There is no node while the pool is being opened.
+pub fn starting(node: Option<&Node>) -> Finding {
+    let detail = match node.and_then(|node| node.loading.current()) {
+        Some(progress) => format!("It has loaded {:.0} % of its files.", progress.percent()),
+        None => "It does not serve clients yet.".to_owned(),
+    };
+    Finding::warning(Reason::Starting, detail).sending_away(true)
+}
+
+fn ending(case: &Case<'_>) -> Option<Finding> {
+    let detail = "It was told to end, and takes no more writes.";
+    let is_ending = case.node.shutdown.is_scheduled();
+    is_ending.then(|| Finding::warning(Reason::ShuttingDown, detail).sending_away(true))
+}
+
+fn loading(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Commands are refused with LOADING until it is done.";
+    let is_loading = case.node.loading.is_shown();
+    is_loading.then(|| Finding::warning(Reason::Loading, detail).sending_away(true))
+}
+
+fn script(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Commands are refused with BUSY. SCRIPT KILL or FUNCTION KILL ends a script that has not written.";
+    let is_busy = case.node.scripts.running.is_busy();
+    is_busy.then(|| Finding::critical(Reason::ScriptBusy, detail).sending_away(true))
+}
+
+fn snapshots(case: &Case<'_>) -> Option<Finding> {
+    if !case.node.saving.has_failed() {
+        return None;
+    }
+    let persistence = &case.config.persistence;
+    let refuses = persistence.stop_writes_on_bgsave_error && !persistence.save.is_empty();
+    Some(match refuses {
+        true => Finding::critical(
+            Reason::SnapshotFailed,
+            "Writes are refused with MISCONF until a snapshot succeeds. The log has the cause.",
+        ),
+        false => Finding::warning(Reason::SnapshotFailed, "The log has the cause."),
+    })
+}
+
+fn append_log(case: &Case<'_>) -> Option<Finding> {
+    let log = &case.node.append_log;
+    if let Some(error) = log.failure() {
+        let detail = format!("Writes are refused with MISCONF: {error}.");
+        return Some(Finding::critical(Reason::AofFailing, detail));
+    }
+    let detail = "The last rewrite failed. The log has the cause.";
+    let has_failed = case.config.persistence.appendonly && log.figures().past.has_failed;
+    has_failed.then(|| Finding::warning(Reason::AofFailing, detail))
+}
+
+fn pool_file(case: &Case<'_>) -> Option<Finding> {
+    let loss = case.measured.pool_loss.as_ref()?;
+    let detail = format!("The next start may not find the data: {loss}. BGSAVE writes a snapshot.");
+    Some(Finding::critical(Reason::PoolLost, detail))
+}
+
+fn clients(case: &Case<'_>) -> Option<Finding> {
+    let count = case.node.clients.len() as u64;
+    let max = u64::from(case.config.clients.maxclients);
+    if count >= max {
+        let detail = format!("New connections are refused: maxclients is {max}.");
+        return Some(Finding::critical(Reason::MaxclientsNear, detail));
+    }
+    is_nearly_gone(max - count, max).then(|| {
+        let detail = format!("{count} are connected, and maxclients is {max}.");
+        Finding::warning(Reason::MaxclientsNear, detail)
+    })
+}
+
+fn pause(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Commands wait because of CLIENT PAUSE.";
+    let is_paused = case.node.pause.is_asked_by(PausedBy::Client, case.now_ms);
+    is_paused.then(|| Finding::warning(Reason::Paused, detail))
+}
+
+/// Whether less than a tenth is left.
+fn is_nearly_gone(left: u64, whole: u64) -> bool {
+    left.saturating_mul(10) < whole
+}

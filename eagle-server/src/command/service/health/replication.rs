@@ -1,0 +1,99 @@
+//! Checks of replication: the primary of this node, and its replicas.
+
+use super::Case;
+use crate::command::service::replication::lacks_replicas;
+use crate::metrics::health::{Finding, Reason, listed};
+use crate::repl::{LinkPhase, Phase, Replica};
+use eagle_core::text::human_bytes::human_bytes;
+
+/// A replica is behind if it has not confirmed so many bytes,
+const BEHIND_BYTES: u64 = 64 << 20;
+/// or has said nothing for so long. It reports once a second.
+const BEHIND_S: u64 = 10;
+
+pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
+    let link = case.node.following.link()?;
+    let replication = &case.config.replication;
+    let primary = format!("{}:{}", link.primary.host, link.primary.port);
+    if link.is_up() {
+        // The link is given up only after `repl-timeout`. A primary that lives pings.
+        let silent_s = link.silent_s(case.now_ms / 1000);
+        let is_silent = silent_s > 2 * u64::from(replication.repl_ping_replica_period) + BEHIND_S;
+        let detail = || format!("{primary} has sent nothing for {silent_s} s.");
+        return is_silent.then(|| Finding::warning(Reason::PrimaryLost, detail()));
+    }
+    let has_copy = link.data_age_ms(case.now_ms).is_some();
+    let reads = match (has_copy, replication.replica_serve_stale_data) {
+        (_, false) => "Reads are refused with MASTERDOWN",
+        (true, true) => "Reads get old data",
+        (false, true) => "This replica has no whole copy of its data",
+    };
+    let finding = match link.phase() {
+        LinkPhase::Sync => {
+            let detail = format!("{primary} is sending a snapshot. {reads}.");
+            Finding::warning(Reason::PrimaryLost, detail)
+        }
+        _ => {
+            let detail = format!("There is no link to {primary}. {reads}.");
+            Finding::critical(Reason::PrimaryLost, detail)
+        }
+    };
+    // If the primary is dead, all its replicas have old data. Together they are better than none.
+    Some(finding.sending_away(!has_copy || !replication.replica_serve_stale_data))
+}
+
+pub(super) fn too_few(case: &Case<'_>) -> Option<Finding> {
+    lacks_replicas(case.node, case.config).then(|| {
+        let wanted = case.config.replication.min_replicas_to_write;
+        let detail =
+            format!("Writes are refused with NOREPLICAS: min-replicas-to-write is {wanted}.");
+        Finding::critical(Reason::TooFewReplicas, detail)
+    })
+}
+
+/// Tools that take a snapshot or read the stream name no port.
+fn is_server(replica: &Replica) -> bool {
+    replica.acknowledges && replica.offer.port != 0
+}
+
+pub(super) fn lost(case: &Case<'_>) -> Option<Finding> {
+    let node = case.node;
+    let mut known = node.health.replicas.lock();
+    // A cluster knows its replicas without this.
+    if node.cluster.is_some() || node.following.is_replica() {
+        known.forget();
+        return None;
+    }
+    let replicas = node.replicas.all().into_iter();
+    let online = replicas.filter(|replica| is_server(replica) && replica.phase() == Phase::Online);
+    let names = known.follow(
+        online.map(|replica| replica.name()).collect(),
+        case.now_ms / 1000,
+    );
+    (!names.is_empty()).then(|| {
+        let detail = format!(
+            "{} left within the last hour. If that was meant, CONFIG RESETSTAT forgets it.",
+            listed(&names)
+        );
+        Finding::warning(Reason::ReplicaLost, detail)
+    })
+}
+
+pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
+    let written = case.node.keyspace.ring_head();
+    let replicas = case.node.replicas.all();
+    let servers = replicas.iter().filter(|replica| is_server(replica));
+    let behind = servers.filter_map(|replica| {
+        let bytes = written.saturating_sub(replica.acked());
+        let silent_s = replica.lag_s(case.now_ms / 1000);
+        let how = match replica.phase() {
+            Phase::Online if silent_s > BEHIND_S => format!("has said nothing for {silent_s} s"),
+            Phase::Online if bytes > BEHIND_BYTES => format!("lacks {}", human_bytes(bytes)),
+            Phase::Online => return None,
+            _ => "needs a whole snapshot".to_owned(),
+        };
+        Some(format!("{} {how}", replica.name()))
+    });
+    let behind: Vec<String> = behind.collect();
+    (!behind.is_empty()).then(|| Finding::warning(Reason::ReplicaBehind, listed(&behind) + "."))
+}

@@ -1,0 +1,324 @@
+//! The words for a server's health: what can be wrong, how bad it is, and what the server remembers to find it out.
+//!
+//! `command/service/health` judges. The page, `/readyz`, INFO, the metrics and `eagledb cluster status` all show that
+//! one [`Judgement`].
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// How bad something is. The number is the value of the metrics.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Level {
+    Ok = 0,
+    /// Clients are served, but a reserve is gone or nearly gone.
+    Warning = 1,
+    /// Commands are refused, or data is in danger.
+    Critical = 2,
+}
+
+impl Level {
+    pub fn name(self) -> &'static str {
+        match self {
+            Level::Ok => "ok",
+            Level::Warning => "warning",
+            Level::Critical => "critical",
+        }
+    }
+}
+
+macro_rules! reasons {
+    ($($variant:ident $name:literal $summary:literal,)+) => {
+        /// What can be wrong. Causes stand before their effects.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Reason {
+            $(#[doc = $summary] $variant,)+
+        }
+
+        impl Reason {
+            pub const ALL: &[Reason] = &[$(Reason::$variant,)+];
+
+            /// Its name for programs. Alerts depend on it, so it never changes.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Reason::$variant => $name,)+
+                }
+            }
+
+            /// A few words for people.
+            pub fn summary(self) -> &'static str {
+                match self {
+                    $(Reason::$variant => $summary,)+
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    Starting "starting" "starting",
+    ShuttingDown "shutting_down" "shutting down",
+    Loading "loading" "loading a dataset",
+    ScriptBusy "script_busy" "a script blocks the server",
+    ClusterDown "cluster_down" "the cluster is down",
+    SlotsUnserved "slots_unserved" "slots are not served",
+    PrimaryLost "primary_lost" "the primary is not connected",
+    PoolFull "pool_full" "the pool is full",
+    MaxmemoryReached "maxmemory_reached" "maxmemory is reached",
+    SnapshotFailed "snapshot_failed" "the last snapshot failed",
+    AofFailing "aof_failing" "the append-only file fails",
+    TooFewReplicas "too_few_replicas" "too few replicas to write",
+    PoolLost "pool_lost" "the pool's file is in danger",
+    DiskNearlyFull "disk_nearly_full" "the disk is nearly full",
+    PoolNearlyFull "pool_nearly_full" "the pool is nearly full",
+    MaxmemoryNear "maxmemory_near" "maxmemory is nearly reached",
+    MaxclientsNear "maxclients_near" "too many clients",
+    NodeFailed "node_failed" "a node has failed",
+    NodeSilent "node_silent" "a node does not answer",
+    ShardWithoutReplica "shard_without_replica" "a shard has no replica",
+    ReplicaLost "replica_lost" "a replica is gone",
+    ReplicaBehind "replica_behind" "a replica is behind",
+    Paused "paused" "clients are paused",
+}
+
+/// One thing that is wrong now.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    pub reason: Reason,
+    pub level: Level,
+    /// Sentences with the names and figures, in one line.
+    pub detail: String,
+    /// This node refuses reads too, for a cause that other nodes need not have. So clients should go elsewhere.
+    pub sends_away: bool,
+    /// Since when the reason has been found without a break: Unix seconds.
+    pub since_s: u64,
+}
+
+impl Finding {
+    pub fn new(reason: Reason, level: Level, detail: impl Into<String>) -> Finding {
+        Finding {
+            reason,
+            level,
+            // Paths and announced addresses are in it, and INFO has a line for each field.
+            detail: detail.into().replace(char::is_control, "?"),
+            sends_away: false,
+            since_s: 0,
+        }
+    }
+
+    pub fn warning(reason: Reason, detail: impl Into<String>) -> Finding {
+        Finding::new(reason, Level::Warning, detail)
+    }
+
+    pub fn critical(reason: Reason, detail: impl Into<String>) -> Finding {
+        Finding::new(reason, Level::Critical, detail)
+    }
+
+    pub fn sending_away(self, sends_away: bool) -> Finding {
+        Finding { sends_away, ..self }
+    }
+}
+
+/// All that is wrong with a server: at most one finding for each reason, the worst first.
+#[derive(Clone, Debug, Default)]
+pub struct Judgement {
+    pub findings: Vec<Finding>,
+}
+
+impl Judgement {
+    pub fn level(&self) -> Level {
+        self.findings.first().map_or(Level::Ok, |worst| worst.level)
+    }
+
+    pub fn find(&self, reason: Reason) -> Option<&Finding> {
+        self.findings.iter().find(|found| found.reason == reason)
+    }
+
+    /// Why clients should be sent to another node; `None` if that would not help them.
+    pub fn unready(&self) -> Option<Reason> {
+        let away = self.findings.iter().filter(|found| found.sends_away);
+        away.map(|found| found.reason).min()
+    }
+}
+
+/// When writes were last refused for one cause.
+#[derive(Default, Debug)]
+pub struct Refusals {
+    at_s: AtomicU64,
+}
+
+impl Refusals {
+    /// How long a refusal counts. Whether the next write would fit is known only when it comes.
+    pub const RECENT_S: u64 = 15;
+
+    pub fn note(&self, now_ms: u64) {
+        // All threads may be refusing, so they write at most once a second.
+        if self.at_s.load(Relaxed) != now_ms / 1000 {
+            self.at_s.store(now_ms / 1000, Relaxed);
+        }
+    }
+
+    pub fn are_recent(&self, now_ms: u64) -> bool {
+        self.at_s.load(Relaxed).abs_diff(now_ms / 1000) <= Self::RECENT_S
+    }
+}
+
+/// A file system, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// What a user without privileges may still write.
+    pub free: u64,
+    pub size: u64,
+}
+
+/// What is too slow to ask for at every judgement. A thread measures it once a second.
+#[derive(Clone, Debug, Default)]
+pub struct Measured {
+    /// The most bytes that the pool can get from its disk, or from the machine's memory: those that it has, and those
+    /// that are free there.
+    pub pool_bytes_max: Option<u64>,
+    /// The disk of the pool's file.
+    pub pool_disk: Option<DiskSpace>,
+    /// The disk of snapshots and append-only files, if the server writes any by itself.
+    pub files_disk: Option<DiskSpace>,
+    /// What the next snapshot or rewrite will need beside the present files.
+    pub next_file_bytes: u64,
+    /// When the snapshot file was written, also by an earlier process: Unix seconds.
+    pub snapshot_at_s: Option<u64>,
+    /// Why the next start may not find the pool.
+    pub pool_loss: Option<String>,
+    /// IDs of the nodes of the cluster that have not answered for some seconds.
+    pub silent_nodes: Vec<String>,
+}
+
+/// The replicas of a server that is not in a cluster, by their addresses.
+#[derive(Default, Debug)]
+pub struct KnownReplicas {
+    online: Vec<String>,
+    /// Those that have left and that no other has replaced, and when: Unix seconds.
+    lost: Vec<(String, u64)>,
+}
+
+impl KnownReplicas {
+    /// How long a replica that has left is missed.
+    const MISSED_S: u64 = 3600;
+
+    /// Notes who is `online` now. Returns who is missed.
+    pub fn follow(&mut self, online: Vec<String>, now_s: u64) -> Vec<String> {
+        let lost = &mut self.lost;
+        let left = self.online.iter().filter(|name| !online.contains(name));
+        lost.extend(left.map(|name| (name.clone(), now_s)));
+        for name in online.iter().filter(|name| !self.online.contains(name)) {
+            // A replica may come back with another address.
+            let replaced = lost.iter().position(|(gone, _)| gone == name).unwrap_or(0);
+            if replaced < lost.len() {
+                lost.remove(replaced);
+            }
+        }
+        lost.retain(|(_, at_s)| now_s.saturating_sub(*at_s) < Self::MISSED_S);
+        self.online = online;
+        lost.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    pub fn forget(&mut self) {
+        *self = KnownReplicas::default();
+    }
+}
+
+/// What a node remembers for its judgements.
+#[derive(Default, Debug)]
+pub struct Signs {
+    pub pool_refusals: Refusals,
+    pub maxmemory_refusals: Refusals,
+    /// `None` until the first measurement.
+    pub measured: Mutex<Option<Measured>>,
+    pub replicas: Mutex<KnownReplicas>,
+    /// The reasons of the last judgement, and since when each holds.
+    since_s: Mutex<Vec<(Reason, u64)>>,
+}
+
+impl Signs {
+    /// Orders `findings`, and dates them by the judgements before.
+    pub fn conclude(&self, mut findings: Vec<Finding>, now_s: u64) -> Judgement {
+        findings.sort_by_key(|found| (std::cmp::Reverse(found.level), found.reason));
+        let mut since_s = self.since_s.lock();
+        for found in &mut findings {
+            let known = since_s.iter().find(|(reason, _)| *reason == found.reason);
+            found.since_s = known.map_or(now_s, |(_, at_s)| *at_s);
+        }
+        let dates = findings.iter().map(|found| (found.reason, found.since_s));
+        *since_s = dates.collect();
+        Judgement { findings }
+    }
+}
+
+/// `a`, `a and b`, `a, b and c`, `a, b, c and 7 more`.
+pub fn listed(names: &[String]) -> String {
+    const NAMED_MAX: usize = 3;
+    match names {
+        [] => String::new(),
+        [only] => only.clone(),
+        [first @ .., last] if names.len() <= NAMED_MAX => {
+            format!("{} and {last}", first.join(", "))
+        }
+        _ => {
+            let more = names.len() - NAMED_MAX;
+            format!("{} and {more} more", names[..NAMED_MAX].join(", "))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_worst_comes_first_and_a_reason_keeps_its_date_while_it_holds() {
+        let signs = Signs::default();
+        let paused = || Finding::warning(Reason::Paused, "a\r\nb");
+        let full = || Finding::critical(Reason::PoolFull, "");
+        assert_eq!(
+            signs.conclude(vec![paused()], 10).findings[0].detail,
+            "a??b"
+        );
+        let judgement = signs.conclude(vec![paused(), full()], 20);
+        let dated = judgement.findings.iter().map(|f| (f.reason, f.since_s));
+        assert!(dated.eq([(Reason::PoolFull, 20), (Reason::Paused, 10)]));
+        assert_eq!(judgement.level(), Level::Critical);
+        assert_eq!(judgement.unready(), None);
+        assert_eq!(signs.conclude(vec![], 30).level(), Level::Ok);
+        assert_eq!(signs.conclude(vec![paused()], 40).findings[0].since_s, 40);
+    }
+
+    #[test]
+    fn a_replica_is_missed_until_one_comes_or_an_hour_has_passed() {
+        let mut known = KnownReplicas::default();
+        let mut follow = |online: &[&str], now_s| {
+            known.follow(online.iter().map(|name| name.to_string()).collect(), now_s)
+        };
+        assert!(follow(&["a", "b", "c"], 0).is_empty());
+        assert_eq!(follow(&[], 1), ["a", "b", "c"]);
+        assert_eq!(follow(&["b"], 2), ["a", "c"]);
+        assert_eq!(follow(&["b", "d"], 3600), ["c"]);
+        assert!(follow(&["b", "d"], 3601).is_empty());
+    }
+
+    #[test]
+    fn long_lists_are_cut() {
+        let names = ["a", "b", "c", "d", "e"].map(String::from);
+        let texts = [1, 2, 3, 5].map(|count| listed(&names[..count]));
+        assert_eq!(texts, ["a", "a and b", "a, b and c", "a, b, c and 2 more"]);
+    }
+
+    #[test]
+    fn every_reason_is_in_the_manual() {
+        let manual = include_str!("../../docs/monitoring.md");
+        for reason in Reason::ALL {
+            assert!(
+                manual.contains(&format!("`{}`", reason.name())),
+                "{reason:?}"
+            );
+        }
+    }
+}

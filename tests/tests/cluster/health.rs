@@ -1,0 +1,104 @@
+//! What the nodes of a cluster find wrong, and what `eagledb cluster status` shows of it.
+
+use eagledb_tests::monitoring::{wait_finding, wait_well};
+use eagledb_tests::port::Port;
+use eagledb_tests::replicas::{LONG, wait_online};
+use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, binary, tool, wait_until};
+
+fn status(node: &Server) -> String {
+    let words = ["cluster", "status", "--port", &node.port().to_string()];
+    tool::run(binary::eagledb(), &words, "", LONG).success()
+}
+
+/// Three primaries, of which the first has its pages at `port`.
+fn cluster_with_pages(port: u16) -> Cluster {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let watched = launch.clone().option("metrics-port", &port.to_string());
+    Cluster::create(vec![watched, launch.clone(), launch])
+}
+
+#[test]
+fn a_node_sends_clients_away_when_it_is_cut_off_and_not_when_all_are_down() {
+    let claim = Port::claim();
+    let port = claim.number();
+    let mut cluster = cluster_with_pages(port);
+    let finding =
+        |cluster: &Cluster, reason, state| wait_finding(&cluster.nodes[0], port, reason, state);
+    // A cluster without any replicas lacks none.
+    wait_well(&cluster.nodes[0], port);
+    wait_until("the status to be well", LONG, || {
+        status(&cluster.nodes[0]).ends_with("\nall well\n")
+    });
+
+    cluster.nodes[2].kill9();
+    let line = finding(&cluster, "node_failed", ("warning", true));
+    assert!(line.contains(&cluster.nodes[2].address()), "{line}");
+    let line = finding(&cluster, "cluster_down", ("critical", true));
+    assert!(line.contains("5461 of 16384 slots"), "{line}");
+    let shown = status(&cluster.nodes[0]);
+    assert!(
+        shown.contains(&line) && !shown.contains("all well"),
+        "{shown}"
+    );
+
+    let partial = ["CONFIG", "SET", "cluster-require-full-coverage", "no"];
+    cluster.nodes[0].client().call(&partial).ok();
+    finding(&cluster, "slots_unserved", ("critical", true));
+
+    // No majority is left that could call this one failed.
+    cluster.nodes[1].kill9();
+    let line = finding(&cluster, "cluster_down", ("critical", false));
+    assert!(line.contains("only 1 of 3 primaries"), "{line}");
+    finding(&cluster, "node_silent", ("warning", false));
+
+    cluster.nodes[1..].iter_mut().for_each(Server::start);
+    wait_well(&cluster.nodes[0], port);
+}
+
+#[test]
+fn a_shard_lacks_its_replica_after_a_failover_until_the_old_primary_is_back() {
+    let claim = Port::claim();
+    let port = claim.number();
+    let mut cluster = cluster_with_pages(port);
+    let replica = cluster.add_replica(Launch::eagledb(), 2);
+    wait_online(&cluster.nodes[2]);
+    let names_successor = |cluster: &Cluster| {
+        let line = wait_finding(
+            &cluster.nodes[0],
+            port,
+            "shard_without_replica",
+            ("warning", true),
+        );
+        assert!(line.contains(&cluster.nodes[1].address()), "{line}");
+        line.contains(&cluster.nodes[replica].address())
+    };
+    assert!(!names_successor(&cluster));
+    cluster.nodes[2].kill9();
+    wait_until("the successor to be named", LONG, || {
+        names_successor(&cluster)
+    });
+    cluster.nodes[2].start();
+    wait_until("the successor to be followed", LONG, || {
+        !names_successor(&cluster)
+    });
+}
+
+#[test]
+fn status_counts_each_nodes_own_keys_where_nodes_forward() {
+    let cluster = Cluster::forwarding().without_failures();
+    let mut client = cluster.nodes[0].client();
+    for (count, key) in (1..).zip(KEYS_OF_ALL) {
+        for number in 0..count {
+            client
+                .call(&["SET", &format!("{{{key}}}{number}"), "x"])
+                .ok();
+        }
+    }
+    assert_eq!(client.call(&["DBSIZE"]).int(), 6);
+    let shown = status(&cluster.nodes[0]);
+    let rows = shown.lines().filter(|line| line.contains(" primary "));
+    let keys: Vec<&str> = rows
+        .filter_map(|row| row.split_whitespace().nth(3))
+        .collect();
+    assert_eq!(keys, ["1", "2", "3"], "{shown}");
+}
