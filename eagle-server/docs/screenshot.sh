@@ -1,39 +1,86 @@
 #!/usr/bin/env bash
-# Looks at the page for monitoring in Chromium: whether it shows a cluster as it is, and a picture of it for these pages.
+# Looks at the page for monitoring in Chromium: whether it shows a primary that is lost, is replaced and comes back, and
+# makes a picture of it for these pages. Takes about two minutes.
 #
 # usage: eagle-server/docs/screenshot.sh [PICTURE]     (default: page.png beside this script)
 #   EAGLEDB_BIN  the server (default: target/release/eagledb)
+#   PORT         the first of the 16 ports that it uses (default: 17500)
 set -euo pipefail
 here=$(dirname "$0")
 picture=${1:-$here/page.png}
 binary=$(realpath "${EAGLEDB_BIN:-$here/../../target/release/eagledb}")
-port=17500 page=17510
+port=${PORT:-17500}
+page=http://127.0.0.1:$((port + 10))
 work=$(mktemp -d)
 # As root Chromium does not start without this.
 sandbox=()
 ((EUID != 0)) || sandbox=(--no-sandbox)
 
-"$binary" cluster start --replicas 1 --dir "$work/cluster" --base-port $port --metrics-port $page >"$work/log" &
-cluster=$!
-trap 'kill $cluster; wait $cluster || true; rm -rf "$work"' EXIT
-for _ in {1..600}; do
-  grep -q 'Ctrl-C' "$work/log" && break
-  sleep 0.1
-done
-redis-benchmark --cluster -p $port -t set,get -n 300000 -r 100000 -c 20 -q >/dev/null &
+# wait_for WORDS COMMAND...: until the command prints the words.
+wait_for() {
+  for _ in {1..120}; do
+    [[ $("${@:2}") != *"$1"* ]] || return 0
+    sleep 0.5
+  done
+  echo "${*:2} does not say '$1'" >&2
+  return 1
+}
+
+# A few dozen commands a second for so many seconds, at the first node: {b} is one of its slots.
+use() {
+  local end=$((SECONDS + $1))
+  while ((SECONDS < end)); do
+    curl -s "$page/status.json" >/dev/null
+    for ((left = 40 + RANDOM % 25; left > 0; left--)); do
+      user=$((RANDOM % (1 + RANDOM % 12) ** 3))
+      echo "GET {b}:user:$user"
+      ((left % 3)) || echo "SET {b}:user:$user $RANDOM"
+      ((left % 5)) || echo "ZINCRBY {b}:scores 1 player:$RANDOM"
+      ((left % 7)) || echo "RPUSH {b}:jobs job:$RANDOM"
+    done | redis-cli -p "$port" >/dev/null
+    sleep 1
+  done
+}
 
 look() {
   chromium --headless "${sandbox[@]}" --disable-gpu --disable-quic --no-first-run --disable-background-networking \
-    --disable-component-update --disable-sync --user-data-dir="$work/browser" --window-size=1100,1000 \
-    --virtual-time-budget=9000 "$@" "http://127.0.0.1:$page/" 2>"$work/errors"
+    --disable-component-update --disable-sync --user-data-dir="$work/browser" --window-size=1280,1130 --hide-scrollbars \
+    --virtual-time-budget=1500 "$@" "$page/" 2>"$work/errors"
 }
-look --dump-dom >"$work/dom"
-for words in 'all well' "127.0.0.1:$port (this node)" "replica of 127.0.0.1:$port" '5461: 0–5460'; do
-  grep -qF "$words" "$work/dom" || {
-    echo "the page does not say '$words'" >&2
-    exit 1
-  }
-done
+
+# says WORDS...: the page has all of them.
+says() {
+  look --dump-dom >"$work/dom"
+  for words; do
+    grep -qF "$words" "$work/dom" || {
+      echo "the page does not say '$words'" >&2
+      return 1
+    }
+  done
+}
+
+"$binary" cluster start --replicas 1 --dir "$work/cluster" --base-port "$port" --metrics-port $((port + 10)) \
+  -- --cluster-node-timeout 8000 --maxmemory 64mb >"$work/log" &
+cluster=$! lost=
+trap '[[ -z $lost ]] || kill -CONT $lost; kill $cluster; wait $cluster || true; rm -rf "$work"' EXIT
+wait_for Ctrl-C cat "$work/log"
+wait_for health_status:ok redis-cli -p "$port" info health
+use 15
+redis-cli -p "$port" bgsave >/dev/null
+use 15
+says '>All well<' "127.0.0.1:$port" 'primary, this node' '0–5460' '{b}:scores' 'Snapshot written'
+
+lost=$(redis-cli -p $((port + 1)) info server | sed -n 's/^process_id:\([0-9]*\).*/\1/p')
+kill -STOP "$lost"
+use 20
+wait_for 'took over' curl -s "$page/timeline.json"
+use 10
+says '>Warning<' 'A node has failed' 'no replica' "took over from 127.0.0.1:$((port + 1))"
+
+kill -CONT "$lost"
+use 15
+wait_for health_status:ok redis-cli -p "$port" info health
+use 10
+says '>All well<' "Back: 127.0.0.1:$((port + 1))"
 look --screenshot="$picture" >/dev/null
-wait %2 || true
 echo "$picture"

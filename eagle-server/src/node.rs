@@ -13,6 +13,7 @@ use crate::eviction::Candidates;
 use crate::memory_release::MemoryRelease;
 use crate::metrics::DefragStats;
 use crate::metrics::health::Signs;
+use crate::metrics::tap::Tap;
 use crate::metrics::{
     Counter, ErrorStats, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats, WorkerStats,
 };
@@ -84,6 +85,8 @@ pub struct Node {
     pub slowlog: Slowlog,
     /// Counters of each slot, if they are enabled.
     pub slot_stats: SlotStats,
+    /// Whether requests are looked at, for these counters or for samples of their keys.
+    pub tap: Tap,
     pub latency: LatencyMonitor,
     pub scripts: script::Shared,
     pub rates: Rates,
@@ -205,7 +208,6 @@ impl Node {
     /// Logs that writes fail because the pool cannot grow. At most every 30 s, as clients keep trying.
     pub fn tell_of_full_pool(&self, now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;
-        self.health.pool_refusals.note(now_ms);
         let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
         if now_ms.saturating_sub(before_ms) >= PERIOD_MS
             && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms
@@ -216,6 +218,7 @@ impl Node {
                 usage.mapped
             );
         }
+        self.health.pool_refusals.note(now_ms);
     }
 
     /// Turns tracking on for `client`, or changes its options. Returns false if the slots are not locked

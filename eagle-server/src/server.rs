@@ -4,6 +4,7 @@
 //!   main thread     listeners, signals, client cron, cluster bus            (one runtime)
 //!   worker-N        connections and their commands                          (one runtime each)
 //!   metrics         the pages for monitoring, if asked for                  (a runtime of its own)
+//!   timeline        records what the page for people shows                  (no runtime)
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
 //!   health          measures disks, and judges once a second                (no runtime)
 //! ```
@@ -369,6 +370,17 @@ fn follow_config(node: &Arc<Node>) {
             }
             Ok(())
         });
+    node.tap
+        .keep_open(node.config.load().cluster.cluster_slot_stats_enabled);
+    let counts = Arc::downgrade(node);
+    node.config
+        .on_apply(&["cluster-slot-stats-enabled"], move |change| {
+            if let Some(node) = counts.upgrade() {
+                node.tap
+                    .keep_open(change.new.cluster.cluster_slot_stats_enabled);
+            }
+            Ok(())
+        });
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());
@@ -660,6 +672,7 @@ impl Node {
             migrate_sockets_kept: Default::default(),
             slowlog: Default::default(),
             slot_stats: SlotStats::new(eagle_core::store::SLOTS),
+            tap: Default::default(),
             latency: Default::default(),
             scripts: Default::default(),
             rates: Default::default(),

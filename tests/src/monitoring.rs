@@ -10,15 +10,45 @@ use crate::{Launch, Server, wait_for, wait_until};
 /// The complete response to a GET request.
 #[track_caller]
 pub fn page(port: u16, path: &str) -> String {
+    page_with(port, path, "Host: localhost")
+}
+
+/// The same with these lines in the request's head.
+#[track_caller]
+pub fn page_with(port: u16, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the metrics port is open");
     // The server may close the connection in the middle of the request, once it has read enough.
     let _ = write!(
         stream,
-        "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+        "GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n"
     );
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
     String::from_utf8_lossy(&answer).into_owned()
+}
+
+/// A document that the page for people draws.
+#[track_caller]
+pub fn document(port: u16, path: &str) -> serde_json::Value {
+    let answer = page(port, path);
+    let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
+    serde_json::from_str(body).unwrap_or_else(|error| panic!("{error} in\n{answer}"))
+}
+
+/// Waits until the timeline has a mark with `words` in it. Returns all marks.
+#[track_caller]
+pub fn wait_mark(port: u16, words: &str) -> Vec<String> {
+    wait_for(&format!("a mark with '{words}'"), LONG, || {
+        let timeline = document(port, "/timeline.json?span=3600");
+        let marks = timeline["marks"].as_array()?.iter();
+        let texts: Vec<String> = marks
+            .filter_map(|mark| Some(mark["text"].as_str()?.to_owned()))
+            .collect();
+        texts
+            .iter()
+            .any(|text| text.contains(words))
+            .then_some(texts)
+    })
 }
 
 /// The value of a metric; `name` includes its labels.
@@ -67,7 +97,7 @@ impl Watched {
     }
 }
 
-/// Waits until INFO, the metrics and `/readyz` all show `reason` at this level, and agree whether the server is ready.
+/// Waits until INFO, the metrics, the page and `/readyz` all show `reason` at this level, and agree whether the server is ready.
 /// Returns the finding's line of `/readyz`.
 #[track_caller]
 pub fn wait_finding(
@@ -91,7 +121,11 @@ pub fn wait_finding(
             let line = readyz
                 .lines()
                 .find(|line| line.starts_with(&format!("{level}: {summary}. ")))?;
-            let agree = info.contains(&format!("health_ready:{}", u8::from(is_ready)))
+            let status = document(port, "/status.json");
+            let mut findings = status["findings"].as_array()?.iter();
+            findings.find(|found| found["reason"] == reason && found["level"] == level)?;
+            let agree = status["ready"] == is_ready
+                && info.contains(&format!("health_ready:{}", u8::from(is_ready)))
                 && readyz.starts_with(if is_ready {
                     "HTTP/1.1 200"
                 } else {
@@ -108,7 +142,7 @@ pub fn wait_finding(
     )
 }
 
-/// Waits until INFO, the metrics and `/readyz` all find nothing.
+/// Waits until INFO, the metrics, the page and `/readyz` all find nothing.
 #[track_caller]
 pub fn wait_well(server: &Server, port: u16) {
     let mut client = server.client();
@@ -119,5 +153,6 @@ pub fn wait_well(server: &Server, port: u16) {
             .contains("health_status:ok")
             && page(port, "/readyz").ends_with("\r\n\r\nready\n")
             && metric(port, "eagledb_health_level") == 0.0
+            && document(port, "/status.json")["level"] == "ok"
     });
 }

@@ -2,6 +2,7 @@
 
 mod durability;
 mod health;
+mod page;
 mod replication;
 
 use crate::cluster::SLOT_COUNT;
@@ -20,8 +21,22 @@ use std::sync::{Arc, OnceLock, Weak};
 /// The node to report on, once it exists. The pages are served even while its pool is being recovered.
 pub type Observed = Arc<OnceLock<Weak<Node>>>;
 
+/// The threads that serve the pages and record their content.
+pub struct Exposed {
+    monitoring: Monitoring,
+    recorder: page::Recorder,
+}
+
+impl Exposed {
+    /// Ends them. Then they hold the node no more.
+    pub fn join(self) {
+        self.monitoring.join();
+        self.recorder.join();
+    }
+}
+
 /// Starts to serve the pages, if `metrics-port` is set.
-pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Monitoring>, String> {
+pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Exposed>, String> {
     let (address, port) = (
         &settings.network.metrics_bind,
         settings.network.metrics_port,
@@ -30,14 +45,18 @@ pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Monitoring
         return Ok(None);
     }
     let (measured, known, judged) = (observed.clone(), observed.clone(), observed.clone());
+    let records = Arc::new(page::Records::new(observed.clone()));
     let pages = Pages {
+        content: records.clone(),
         metrics: Box::new(move || scrape(node_of(&measured).as_deref()).encode()),
         nodes: Box::new(move || nodes(node_of(&known).as_deref())),
         health: Box::new(move || health::judge(node_of(&judged).as_deref())),
     };
-    Monitoring::start(address, port, pages)
-        .map(Some)
-        .map_err(|error| format!("Can't serve metrics on {address} port {port}: {error}"))
+    let failed = |error| format!("Can't serve metrics on {address} port {port}: {error}");
+    Ok(Some(Exposed {
+        monitoring: Monitoring::start(address, port, pages).map_err(failed)?,
+        recorder: page::Recorder::start(records).map_err(failed)?,
+    }))
 }
 
 fn node_of(observed: &Observed) -> Option<Arc<Node>> {
@@ -404,27 +423,32 @@ fn cluster(page: &mut Exposition, node: &Node) {
     );
 }
 
-/// The slots that use the most resources, if `cluster-slot-stats-enabled` is set.
 fn hot_slots(page: &mut Exposition, node: &Node) {
-    const SHOWN: usize = 16;
     if node.cluster.is_none() {
         return;
     }
-    let mut slots: Vec<(u64, u16)> = (0..SLOT_COUNT)
-        .map(|slot| (node.slot_stats.of(slot).cpu_ns, slot))
-        .filter(|(cpu_ns, _)| *cpu_ns > 0)
-        .collect();
-    slots.sort_unstable_by_key(|slot| std::cmp::Reverse(*slot));
-    slots.truncate(SHOWN);
+    let slots = busiest_slots(node).into_iter();
     page.labelled(
         Kind::Counter,
         "eagledb_slot_cpu_seconds_total",
         "Time spent running commands on the slots that took most of it.",
         "slot",
-        slots
-            .into_iter()
-            .map(|(cpu_ns, slot)| (slot.to_string(), cpu_ns as f64 / 1e9)),
+        slots.map(|(slot, seconds)| (slot.to_string(), seconds)),
     );
+}
+
+/// The slots that took most processor time, with the seconds, if `cluster-slot-stats-enabled` is set.
+fn busiest_slots(node: &Node) -> Vec<(u16, f64)> {
+    const SHOWN: usize = 16;
+    let mut slots: Vec<(u64, u16)> = (0..SLOT_COUNT)
+        .map(|slot| (node.slot_stats.of(slot).cpu_ns, slot))
+        .filter(|(cpu_ns, _)| *cpu_ns > 0)
+        .collect();
+    slots.sort_unstable_by_key(|slot| std::cmp::Reverse(*slot));
+    let busiest = slots.into_iter().take(SHOWN);
+    busiest
+        .map(|(cpu_ns, slot)| (slot, cpu_ns as f64 / 1e9))
+        .collect()
 }
 
 /// Fields of CLUSTER INFO that become gauges.

@@ -1,4 +1,4 @@
-//! The monitoring pages: `/metrics`, `/nodes`, `/healthz`, `/readyz`, and `/`, which shows the first two to people.
+//! The monitoring pages: `/metrics`, `/nodes`, `/healthz`, `/readyz`, and the [page for people](super::page).
 //!
 //! They have their own thread and runtime. So a slow scraper does not slow down clients, and a busy server can still
 //! say that it is alive. The content comes from [`Pages`]; this module knows only HTTP.
@@ -6,10 +6,11 @@
 use super::bounded::BoundedListener;
 use super::export::CONTENT_TYPE;
 use super::health::Judgement;
+use super::page::Content;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, header};
-use axum::response::{Html, IntoResponse};
+use axum::response::IntoResponse;
 use axum::routing::get;
 use std::io;
 use std::net::{TcpListener, ToSocketAddrs};
@@ -28,6 +29,8 @@ pub struct Pages {
     pub nodes: Box<dyn Fn() -> String + Send + Sync>,
     /// What is wrong with this server, for `/readyz`.
     pub health: Box<dyn Fn() -> Judgement + Send + Sync>,
+    /// What the page for people shows.
+    pub content: Arc<dyn Content>,
 }
 
 /// The thread that serves the pages.
@@ -75,28 +78,13 @@ async fn serve(listener: TcpListener, pages: Pages, stop: CancellationToken) -> 
 }
 
 fn router(pages: Arc<Pages>) -> Router {
-    Router::new()
-        .route("/", get(page))
-        .route("/page.js", get(script))
+    super::page::routes()
         .route("/metrics", get(metrics))
         .route("/nodes", get(nodes))
         .route("/healthz", get(async || "alive\n"))
         .route("/readyz", get(readyz))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(pages)
-}
-
-/// Pages may load and run only what this server serves.
-const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'unsafe-inline'; frame-ancestors 'none'";
-
-async fn page() -> impl IntoResponse {
-    let page = Html(include_str!("page/page.html"));
-    ([(header::CONTENT_SECURITY_POLICY, POLICY)], page)
-}
-
-async fn script() -> impl IntoResponse {
-    let kind = [(header::CONTENT_TYPE, "text/javascript; charset=utf-8")];
-    (kind, include_str!("page/page.js"))
 }
 
 async fn nodes(State(pages): State<Arc<Pages>>) -> String {
@@ -132,6 +120,18 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::time::{Duration, Instant};
 
+    struct Echo;
+
+    impl Content for Echo {
+        fn status(&self, is_local: bool) -> String {
+            is_local.to_string()
+        }
+
+        fn timeline(&self, span_s: u64) -> String {
+            span_s.to_string()
+        }
+    }
+
     fn ask(port: u16, request: &[u8]) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         // The server may reset the connection once it has read enough, before the end of the request or after its
@@ -156,6 +156,7 @@ mod tests {
         let pages = Pages {
             metrics: Box::new(|| b"eagledb_up 1\n".to_vec()),
             nodes: Box::new(|| "a line\n".to_owned()),
+            content: Arc::new(Echo),
             health: Box::new(move || {
                 let starting = Finding::warning(Reason::Starting, "");
                 let findings = vec![starting.sending_away(!is_ready.load(Ordering::Relaxed))];
@@ -180,6 +181,9 @@ mod tests {
         assert!(page(port, "/nodes").ends_with("\r\n\r\na line\n"));
         assert!(page(port, "/").contains("<!doctype html>"));
         assert!(page(port, "/page.js").contains("text/javascript"));
+        assert!(page(port, "/status.json").ends_with("false"));
+        assert!(page(port, "/timeline.json?span=900").ends_with("900"));
+        assert!(page(port, "/timeline.json?span=-1").ends_with("3600"));
         assert!(page(port, "/elsewhere").starts_with("HTTP/1.1 404"));
 
         let long = format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(1 << 20));

@@ -9,11 +9,14 @@ pub mod health;
 pub mod http;
 pub mod info;
 mod latency;
+pub mod page;
 pub mod process;
 mod rates;
 mod slots;
 mod slowlog;
 mod stats;
+pub mod tap;
+pub mod timeline;
 
 pub use defrag::DefragStats;
 pub use distribution::{Distribution, Latencies};

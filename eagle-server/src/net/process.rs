@@ -95,7 +95,10 @@ impl Connection {
             };
             self.out.set_bytes_max(self.output_bytes_left(batch));
             let authenticated = self.session.authenticated;
-            let counted = command::counted(batch, &self.session, argv, self.out.len());
+            let counted = match self.thread.node.tap.is_open() {
+                true => command::counted(batch, &self.session, argv, self.out.len()),
+                false => None,
+            };
             self.session.handover.offer();
             batch.take_over_section(argv.last().copied().unwrap_or_default());
             let flow = command::run(batch, &mut self.session, &mut self.out, argv);

@@ -50,7 +50,7 @@ impl Addresses {
     /// The node at an address such as `10.77.0.1:11000@21000`. All ports are different.
     pub fn find(&self, address: &str) -> Option<Node> {
         let (_, port) = address.split('@').next()?.rsplit_once(':')?;
-        let port = port.parse().ok()?;
+        let port = port.parse::<u16>().ok()?;
         self.nodes.iter().position(|node| node.port() == port)
     }
 }

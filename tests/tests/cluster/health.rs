@@ -1,6 +1,6 @@
 //! What the nodes of a cluster find wrong, and what `eagledb cluster status` shows of it.
 
-use eagledb_tests::monitoring::{wait_finding, wait_well};
+use eagledb_tests::monitoring::{wait_finding, wait_mark, wait_well};
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, wait_online};
 use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, binary, tool, wait_until};
@@ -77,7 +77,11 @@ fn a_shard_lacks_its_replica_after_a_failover_until_the_old_primary_is_back() {
     wait_until("the successor to be named", LONG, || {
         names_successor(&cluster)
     });
+    let (old, new) = (cluster.nodes[2].address(), cluster.nodes[replica].address());
+    wait_mark(port, &format!("Failover: {new} took over from {old}"));
     cluster.nodes[2].start();
+    wait_mark(port, &format!("Back: {old}"));
+    wait_mark(port, &format!("{old} follows {new}"));
     wait_until("the successor to be followed", LONG, || {
         !names_successor(&cluster)
     });

@@ -20,6 +20,7 @@ mod many_connections;
 mod one_order;
 mod order;
 mod output_limits;
+mod page;
 mod pubsub;
 mod script_commands;
 mod scripting;

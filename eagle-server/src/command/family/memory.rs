@@ -162,6 +162,24 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
     HEADER_BYTES + nodes + groups.sum::<u64>()
 }
 
+/// About how many bytes a key and its value take. Its slot must be locked.
+pub fn key_bytes(view: &View<'_>, db: u8, entry: &Entry<'_>) -> Option<u64> {
+    const SAMPLES: usize = 32;
+    /// The exact size of a list takes a look at each of its chunks.
+    const LONG_LIST: u64 = 100_000;
+    if let Ok(Some(list)) = view.list(db, entry.key())
+        && list.len() > LONG_LIST
+    {
+        let places = (0..list.len())
+            .step_by(list.len() as usize / SAMPLES)
+            .take(SAMPLES);
+        // Each element has its length before and behind it.
+        let sampled = places.filter_map(|at| Some(list.get(at as i64)?.len() as u64 + 2));
+        return Some(sampled.sum::<u64>() * list.len() / SAMPLES as u64);
+    }
+    Some(entry.bytes() + table_bytes(view, db, entry, SAMPLES).ok()?)
+}
+
 /// MEMORY STATS -- details of the memory usage.
 const STATS: Command = Command::new(
     "stats",

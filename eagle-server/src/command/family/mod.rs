@@ -42,6 +42,8 @@ mod wait;
 mod within;
 mod zset;
 
+pub use memory::key_bytes;
+
 /// All command families of this server. A command that is not in the list of a family does not exist.
 pub const FAMILIES: &[&Family] = &[
     &generic::FAMILY,

@@ -2,12 +2,16 @@
 //!
 //! Counted are the bytes of the request, the time of its command, and the bytes of its reply, even if the client was
 //! blocked before. Not counted are messages to subscribers of shard channels, and data for other nodes.
+//!
+//! The page's samples of hot keys are taken here too, so that a request has one check for both: the node's tap.
 
 use crate::clock::Moment;
-use crate::command::request::keys;
 use crate::command::request::table::{Lookup, queued_entry, table};
+use crate::command::request::{keys, namespace};
 use crate::command::run::batch::Batch;
+use crate::metrics::tap::KeyName;
 use crate::session::Session;
+use rand::seq::IndexedRandom;
 use smallvec::SmallVec;
 
 /// A request that is being counted.
@@ -21,21 +25,47 @@ pub struct Counted {
 }
 
 /// Starts counting a request, if that is enabled and this node serves the request's slot. EXEC counts for the slot of
-/// its queue.
-#[inline]
+/// its queue. Call it only while the tap is open.
+#[inline(never)]
 pub fn counted(
     batch: &Batch<'_>,
     session: &Session,
     argv: &[&[u8]],
     out_bytes: usize,
 ) -> Option<Counted> {
+    /// Of the requests in a window of the tap, one in so many is sampled. Neighbours in a pipeline are often alike.
+    const ONE_IN: u32 = 8;
+    if batch.thread.node.tap.pass() && rand::random_ratio(1, ONE_IN) {
+        sample(batch, session, argv);
+    }
     if !batch.config.cluster.cluster_slot_stats_enabled {
         return None;
     }
     counted_for_slot(batch, session, argv, out_bytes)
 }
 
-#[inline(never)]
+/// Leaves one key of the request at the tap.
+#[cold]
+fn sample(batch: &Batch<'_>, session: &Session, argv: &[&[u8]]) {
+    let node = &batch.thread.node;
+    let Lookup::Found(entry) = table().lookup(argv) else {
+        return;
+    };
+    let is_known = session.authenticated || node.acl.default_user().is_open();
+    if !is_known || !entry.command.accepts(argv.len()) {
+        return;
+    }
+    if let Some(key) = keys::find(entry, argv).choose(&mut rand::rng()) {
+        let kept = session
+            .namespace()
+            .map(|space| namespace::kept(space, entry, argv));
+        let name = kept
+            .as_ref()
+            .map_or(argv[key.position], |words| &words[key.position]);
+        node.tap.add(KeyName::new(session.db, name));
+    }
+}
+
 fn counted_for_slot(
     batch: &Batch<'_>,
     session: &Session,

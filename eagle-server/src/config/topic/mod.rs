@@ -21,7 +21,7 @@ pub use debug::{Debug, PropagationError};
 pub use encoding::Encoding;
 pub use inert::Inert;
 pub use memory::{EvictionPolicy, Memory};
-pub use monitoring::Monitoring;
+pub use monitoring::{Monitoring, ShowKeys};
 pub use network::Network;
 pub use persistence::{Fsync, Persistence};
 pub use pool::{POOL_NAME, Pool, PoolLog, SNAPSHOT_NAME, pool_beside};

@@ -1,8 +1,18 @@
 //! Slow log, latency records and keyspace events.
 
 use crate::config::directive::topic;
-use crate::config::kind::{LONG_MAX, YesNo, int};
+use crate::config::kind::{LONG_MAX, OneOf, YesNo, choices, int};
 use crate::config::special::{EventClasses, EventLetters, Percentiles};
+
+choices! {
+    /// Whether the page for people has names of keys and arguments of commands.
+    pub enum ShowKeys {
+        /// Only for a reader who could as well connect to the server and ask for them.
+        Auto = "auto",
+        Yes = "yes",
+        No = "no",
+    }
+}
 
 topic! {
     /// Slow log, latency records and keyspace events.
@@ -19,6 +29,8 @@ topic! {
     /// Percentiles shown by INFO latencystats.
     latency_tracking_info_percentiles: Vec<f64> = vec![50.0, 99.0, 99.9],
         "latency-tracking-info-percentiles", Percentiles;
+    /// Whether the page on `metrics-port` has names of keys and arguments of commands.
+    metrics_show_keys: ShowKeys = ShowKeys::Auto, "metrics-show-keys", OneOf, OWN;
     /// Which keyspace events are published.
     notify_keyspace_events: EventClasses = EventClasses::default(), "notify-keyspace-events", EventLetters;
 }

@@ -1,0 +1,227 @@
+//! Finds what has happened, by comparing the node with how it was a second ago. So no other part of the server needs to
+//! know of the timeline.
+
+use crate::cluster::{NodeFlags, NodeId, Topology};
+use crate::command::health::address_of;
+use crate::config::Config;
+use crate::config::directive::{self, Flags};
+use crate::metrics::health::{Judgement, Level, Reason, listed};
+use crate::metrics::timeline::Tone;
+use crate::node::Node;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+type Event = (Tone, String);
+
+/// Other events say these better.
+const UNMARKED: [Reason; 3] = [Reason::Starting, Reason::ShuttingDown, Reason::NodeFailed];
+
+/// The first reason of a pair may end because the second has taken its place. That is no good news.
+const WORSE: [(Reason, Reason); 6] = [
+    (Reason::NodeSilent, Reason::NodeFailed),
+    (Reason::MaxmemoryNear, Reason::MaxmemoryReached),
+    (Reason::ReplicaBehind, Reason::ReplicaLost),
+    (Reason::SlotsUnserved, Reason::ClusterDown),
+    (Reason::ShardWithoutReplica, Reason::ClusterDown),
+    (Reason::ShardWithoutReplica, Reason::SlotsUnserved),
+];
+
+pub(super) fn start(node: &Node) -> Event {
+    let started = concat!("Started, version ", env!("CARGO_PKG_VERSION"));
+    match &node.opened.0 {
+        report if report.quarantined.is_some() => (
+            Tone::Warning,
+            format!("{started}. The pool could not be trusted and was set aside"),
+        ),
+        report if report.recovered => (
+            Tone::Warning,
+            format!("{started}, after a crash or kill. The pool was recovered"),
+        ),
+        _ => (Tone::Note, started.to_owned()),
+    }
+}
+
+/// The node as it was last seen.
+pub(super) struct Events {
+    judgement: Judgement,
+    config: Arc<Config>,
+    members: Members,
+    primary: Option<String>,
+    saves: u64,
+}
+
+impl Events {
+    pub(super) fn new(node: &Node) -> Events {
+        let link = node.following.link();
+        let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
+        Events {
+            judgement: Judgement::default(),
+            config: node.config.snapshot(),
+            members: topology.map_or_else(Members::new, |topology| members(&topology)),
+            primary: link.map(|link| format!("{}:{}", link.primary.host, link.primary.port)),
+            saves: node.saving.past().saves,
+        }
+    }
+
+    pub(super) fn since_last(&mut self, node: &Node, judgement: &Judgement) -> Vec<Event> {
+        let now = Events {
+            judgement: judgement.clone(),
+            ..Events::new(node)
+        };
+        let mut events = Vec::new();
+        events.extend(settings(&self.config, &now.config));
+        events.extend(cluster(&self.members, &now.members));
+        if node.cluster.is_none() && now.primary != self.primary {
+            events.push(match &now.primary {
+                Some(primary) => (Tone::Note, format!("Now a replica of {primary}")),
+                None => (Tone::Note, "Now a primary".to_owned()),
+            });
+        }
+        if now.saves > self.saves {
+            events.push((Tone::Routine, "Snapshot written".to_owned()));
+        }
+        events.extend(health(&self.judgement, judgement));
+        *self = now;
+        events
+    }
+}
+
+fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
+    let was_ill = before
+        .findings
+        .iter()
+        .any(|found| found.reason != Reason::Starting);
+    if now.level() == Level::Ok && was_ill {
+        return vec![(Tone::Good, "All well again".to_owned())];
+    }
+    let is_marked = |reason| !UNMARKED.contains(&reason);
+    let has_ended = |reason| {
+        let is_worse =
+            |(first, second): &(Reason, Reason)| *first == reason && now.find(*second).is_some();
+        is_marked(reason) && now.find(reason).is_none() && !WORSE.iter().any(is_worse)
+    };
+    let ended = before
+        .findings
+        .iter()
+        .filter(|found| has_ended(found.reason));
+    let ended = ended.map(|found| (Tone::Good, format!("Over: {}", found.reason.summary())));
+    let begun = now.findings.iter().filter(|found| {
+        let was = before.find(found.reason).map(|was| was.level);
+        is_marked(found.reason) && was != Some(found.level)
+    });
+    let begun = begun.map(|found| {
+        let tone = if found.level == Level::Critical {
+            Tone::Critical
+        } else {
+            Tone::Warning
+        };
+        (
+            tone,
+            format!("{}. {}", found.reason.summary(), found.detail),
+        )
+    });
+    ended.chain(begun).collect()
+}
+
+/// Anybody may read the page, so of the values it has only numbers, `yes` and `no`, and none of a secret.
+fn settings(before: &Arc<Config>, now: &Arc<Config>) -> Option<Event> {
+    if Arc::ptr_eq(before, now) {
+        return None;
+    }
+    let changed =
+        directive::all().filter(|row| row.name != "replicaof" && !row.is_same(before, now));
+    let changed = changed.map(|row| {
+        // A secret is not even copied: the copy would not be wiped.
+        let value = (!row.flags.has(Flags::SENSITIVE)).then(|| row.show(now));
+        let value = String::from_utf8(value.unwrap_or_default()).unwrap_or_default();
+        match value == "yes" || value == "no" || value.parse::<i64>().is_ok() {
+            true => format!("{} {value}", row.name),
+            false => row.name.to_owned(),
+        }
+    });
+    let changed: Vec<String> = changed.collect();
+    (!changed.is_empty()).then(|| (Tone::Note, format!("Setting changed: {}", listed(&changed))))
+}
+
+/// A node of the cluster.
+struct Member {
+    address: String,
+    has_failed: bool,
+    serves: bool,
+    primary: Option<NodeId>,
+}
+
+type Members = BTreeMap<NodeId, Member>;
+
+fn members(topology: &Topology) -> Members {
+    let serving = topology.serving();
+    let members = topology.nodes().map(|(index, node)| {
+        let member = Member {
+            address: address_of(node),
+            has_failed: node.flags.contains(NodeFlags::FAIL),
+            serves: serving.binary_search(&index).is_ok(),
+            primary: node.primary.map(|primary| topology.node(primary).id),
+        };
+        (node.id, member)
+    });
+    members.collect()
+}
+
+/// One event for each kind of change, however many nodes it concerns.
+fn cluster(before: &Members, now: &Members) -> Vec<Event> {
+    const KINDS: [(Tone, &str); 7] = [
+        (Tone::Note, "Joined the cluster"),
+        (Tone::Note, "Left the cluster"),
+        (Tone::Critical, "Primary failed"),
+        (Tone::Warning, "Node failed"),
+        (Tone::Warning, "Failover"),
+        (Tone::Good, "Back"),
+        (Tone::Note, "New replica"),
+    ];
+    let mut names: [Vec<String>; KINDS.len()] = Default::default();
+    let [
+        joined,
+        left,
+        primaries_failed,
+        others_failed,
+        failovers,
+        back,
+        replicas,
+    ] = &mut names;
+    let address = |id: NodeId| {
+        now.get(&id)
+            .or(before.get(&id))
+            .map_or("?", |member| &member.address)
+    };
+    let gone = before.iter().filter(|(id, _)| !now.contains_key(id));
+    left.extend(gone.map(|(_, member)| member.address.clone()));
+    for (id, is) in now {
+        let name = is.address.clone();
+        let Some(was) = before.get(id) else {
+            joined.push(name);
+            continue;
+        };
+        match (was.primary, is.primary) {
+            (Some(old), None) if is.serves => {
+                failovers.push(format!("{name} took over from {}", address(old)))
+            }
+            (old, Some(new)) if old != Some(new) => {
+                replicas.push(format!("{name} follows {}", address(new)))
+            }
+            _ => {}
+        }
+        match (was.has_failed, is.has_failed) {
+            (false, true) if was.serves => primaries_failed.push(name),
+            (false, true) => others_failed.push(name),
+            (true, false) => back.push(name),
+            _ => {}
+        }
+    }
+    let happened = KINDS
+        .into_iter()
+        .zip(names)
+        .filter(|(_, names)| !names.is_empty());
+    happened
+        .map(|((tone, kind), names)| (tone, format!("{kind}: {}", listed(&names))))
+        .collect()
+}

@@ -1,0 +1,200 @@
+//! Turns the node's counters into rates and times: one sample for the timeline, and the commands of the last minute.
+
+use crate::command::{self, health};
+use crate::metrics::health::{Level, Measured};
+use crate::metrics::timeline::{self, Figures};
+use crate::metrics::{BUCKETS, CommandTotals, bucket_bound_us};
+use crate::node::Node;
+use crate::repl::Phase;
+use serde::Serialize;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
+
+/// Readings that are kept: those of a minute.
+const READINGS_MAX: usize = 60 / timeline::SAMPLE_S as usize;
+
+/// The last sample.
+#[derive(Clone)]
+pub(super) struct Latest {
+    pub figures: Figures,
+    /// Those that ran in the last minute.
+    pub commands: Vec<CommandUse>,
+}
+
+impl Default for Latest {
+    fn default() -> Latest {
+        Latest {
+            figures: timeline::names().map(|_| f32::NAN),
+            commands: Vec::new(),
+        }
+    }
+}
+
+/// How often a command ran, and for how many seconds.
+#[derive(Clone, Serialize)]
+pub(super) struct CommandUse {
+    name: &'static str,
+    per_s: f32,
+    mean: f32,
+    p99: f32,
+}
+
+/// The counters at one time.
+struct Reading {
+    at: Instant,
+    errors: u64,
+    evictions: u64,
+    /// Only those that were ever called.
+    commands: BTreeMap<&'static str, CommandTotals>,
+}
+
+impl Reading {
+    fn of(node: &Node) -> Reading {
+        let entries = command::table().entries().iter();
+        let used = entries.filter(|entry| node.stats.sum(|w| &w.commands[entry.id].calls) > 0);
+        let commands = used.map(|entry| (entry.full_name.as_str(), node.stats.command(entry.id)));
+        Reading {
+            at: Instant::now(),
+            errors: node.stats.sum(|worker| &worker.error_replies),
+            evictions: node.stats.evicted_keys.value(),
+            commands: commands.collect(),
+        }
+    }
+
+    /// What each command has added since `before`, if it was called.
+    fn commands_since(&self, before: &Reading) -> Vec<(&'static str, CommandTotals)> {
+        let none = CommandTotals::default();
+        let added = self.commands.iter().map(|(name, now)| {
+            // After CONFIG RESETSTAT all that is there is new.
+            let then = before
+                .commands
+                .get(name)
+                .filter(|then| then.calls <= now.calls);
+            let then = then.unwrap_or(&none);
+            let added = CommandTotals {
+                calls: now.calls - then.calls,
+                nanos: now.nanos.saturating_sub(then.nanos),
+                buckets: std::array::from_fn(|i| now.buckets[i].saturating_sub(then.buckets[i])),
+                ..CommandTotals::default()
+            };
+            (*name, added)
+        });
+        added.filter(|(_, added)| added.calls > 0).collect()
+    }
+}
+
+pub(super) struct Meter {
+    /// Oldest first, and never empty.
+    readings: VecDeque<Reading>,
+}
+
+impl Meter {
+    pub(super) fn new(node: &Node) -> Meter {
+        Meter {
+            readings: [Reading::of(node)].into(),
+        }
+    }
+
+    pub(super) fn read(&mut self, node: &Node, level: Level) -> Latest {
+        let now = Reading::of(node);
+        let (oldest, last) = (&self.readings[0], &self.readings[self.readings.len() - 1]);
+        let rate = |count: u64, since: &Reading| count as f32 / (now.at - since.at).as_secs_f32();
+        let (mut calls, mut buckets) = (0, [0; BUCKETS]);
+        for (_, added) in now.commands_since(last) {
+            calls += added.calls;
+            buckets
+                .iter_mut()
+                .zip(added.buckets)
+                .for_each(|(sum, count)| *sum += count);
+        }
+        let measured = health::measured(node);
+        let disks = [measured.pool_disk, measured.files_disk]
+            .into_iter()
+            .flatten();
+        let known = |bytes: Option<u64>| bytes.map_or(f32::NAN, |bytes| bytes as f32);
+        // In the order of `timeline::names`.
+        let figures = [
+            rate(calls, last),
+            quantile_s(&buckets, 0.5),
+            quantile_s(&buckets, 0.99),
+            rate(now.errors.saturating_sub(last.errors), last),
+            node.bounded_bytes() as f32,
+            memory_limit(node, &measured).0 as f32,
+            known(disks.map(|disk| disk.free).min()),
+            known(lag_bytes(node)),
+            rate(now.evictions.saturating_sub(last.evictions), last),
+            node.clients.len() as f32,
+            f32::from(level as u8),
+        ];
+        let commands = now
+            .commands_since(oldest)
+            .into_iter()
+            .map(|(name, added)| CommandUse {
+                name,
+                per_s: rate(added.calls, oldest),
+                mean: added.nanos as f32 / added.calls as f32 / 1e9,
+                p99: quantile_s(&added.buckets, 0.99),
+            });
+        let commands = commands.collect();
+        if self.readings.len() == READINGS_MAX {
+            self.readings.pop_front();
+        }
+        self.readings.push_back(now);
+        Latest { figures, commands }
+    }
+}
+
+/// The limit that the data meets first, in bytes, and its name.
+pub(super) fn memory_limit(node: &Node, measured: &Measured) -> (u64, &'static str) {
+    let room = health::pool_room(node, measured);
+    match node.config.load().memory.maxmemory {
+        max if max != 0 && max <= room.limit => (max, "maxmemory"),
+        _ => (room.limit, room.bound),
+    }
+}
+
+/// How far the slowest replica is behind; `None` without one.
+fn lag_bytes(node: &Node) -> Option<u64> {
+    let written = node.keyspace.ring_head();
+    let replicas = node.replicas.all();
+    // One that has just come online has confirmed nothing yet.
+    let online = replicas
+        .iter()
+        .filter(|replica| replica.phase() == Phase::Online);
+    let lag = |acked| {
+        if acked == 0 {
+            0
+        } else {
+            written.saturating_sub(acked)
+        }
+    };
+    online.map(|replica| lag(replica.acked())).max()
+}
+
+/// The time within which this `part` of the calls ended, if they are spread evenly in each bucket; NaN without calls.
+fn quantile_s(buckets: &[u64; BUCKETS], part: f64) -> f32 {
+    let mut rank = buckets.iter().sum::<u64>() as f64 * part;
+    for (index, count) in buckets.iter().map(|count| *count as f64).enumerate() {
+        if count > 0.0 && rank <= count {
+            let high_us = bucket_bound_us(index) as f64;
+            let low_us = if index == 0 { 0.0 } else { high_us / 2.0 };
+            return ((low_us + (high_us - low_us) * rank / count) / 1e6) as f32;
+        }
+        rank -= count;
+    }
+    f32::NAN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quantile_lies_in_the_bucket_of_its_call() {
+        let mut buckets = [0; BUCKETS];
+        assert!(quantile_s(&buckets, 0.5).is_nan());
+        (buckets[0], buckets[10]) = (98, 2);
+        assert!(quantile_s(&buckets, 0.5) <= 1e-6);
+        assert!((quantile_s(&buckets, 0.99) - 768e-6).abs() < 1e-9);
+    }
+}

@@ -1,0 +1,50 @@
+//! What the page for people shows. A thread records it ([`Recorder`]); a request only reads what is there.
+
+mod events;
+mod figures;
+mod keys;
+mod recorder;
+mod status;
+
+pub(super) use recorder::Recorder;
+
+use super::{Observed, node_of};
+use crate::clock::unix_ms;
+use crate::metrics::page::Content;
+use crate::metrics::timeline::Timeline;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// What the recorder shares with requests. No lock here is held during a system call.
+#[derive(Default)]
+pub(super) struct Records {
+    observed: Observed,
+    timeline: Mutex<Timeline>,
+    /// Changes with each new mark, so that the page knows when to ask for the timeline.
+    marks: AtomicU64,
+    latest: Mutex<figures::Latest>,
+    keys: Mutex<keys::Ranking>,
+    /// When the page last asked: Unix seconds.
+    viewed_at_s: AtomicU64,
+}
+
+impl Records {
+    pub(super) fn new(observed: Observed) -> Records {
+        Records {
+            observed,
+            ..Records::default()
+        }
+    }
+}
+
+impl Content for Records {
+    fn status(&self, is_local: bool) -> String {
+        self.viewed_at_s.store(unix_ms() / 1000, Relaxed);
+        status::status(self, node_of(&self.observed).as_deref(), is_local).to_string()
+    }
+
+    fn timeline(&self, span_s: u64) -> String {
+        let excerpt = self.timeline.lock().excerpt(unix_ms() / 1000, span_s);
+        serde_json::to_string(&excerpt).expect("it has only numbers, texts and lists")
+    }
+}

@@ -1,0 +1,146 @@
+//! The thread that keeps the timeline, and ranks keys while somebody looks at the page.
+
+use super::events::Events;
+use super::figures::Meter;
+use super::keys::Survey;
+use super::{Records, node_of};
+use crate::clock::unix_ms;
+use crate::command::health;
+use crate::metrics::timeline::{Change, SAMPLE_S, TimelineFile, Tone};
+use crate::node::Node;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+const TICK: Duration = Duration::from_millis(100);
+
+/// For how long after a request of the page keys are still ranked.
+const VIEWED_S: u64 = 60;
+
+pub(in crate::exposition) struct Recorder {
+    /// Nothing is sent. The thread ends when this is dropped.
+    alive: Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Recorder {
+    pub(in crate::exposition) fn start(records: Arc<Records>) -> io::Result<Recorder> {
+        let (alive, ended) = mpsc::channel();
+        let thread = std::thread::Builder::new().name("timeline".into());
+        let thread = thread.spawn(move || run(&records, &ended))?;
+        Ok(Recorder { alive, thread })
+    }
+
+    pub(in crate::exposition) fn join(self) {
+        drop(self.alive);
+        let _ = self.thread.join();
+    }
+}
+
+fn run(records: &Records, ended: &Receiver<()>) {
+    let goes_on = || ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout);
+    // Once there is a node, it has the lock of its pool, and so no other server uses the file beside that.
+    let node = loop {
+        match node_of(&records.observed) {
+            Some(node) => break node,
+            None if goes_on() => {}
+            None => return,
+        }
+    };
+    let mut keeper = Keeper::open(records, &node);
+    let (mut events, mut meter) = (Events::new(&node), Meter::new(&node));
+    let (tone, text) = super::events::start(&node);
+    keeper.mark(tone, &text);
+    let (mut survey, mut is_sound) = (None, true);
+    let mut before_s = unix_ms() / 1000;
+    while goes_on() {
+        let now_s = unix_ms() / 1000;
+        let is_viewed = records.viewed_at_s.load(Ordering::Relaxed).abs_diff(now_s) <= VIEWED_S;
+        if is_viewed && is_sound && node.is_serving.load(Ordering::Acquire) {
+            let survey = survey.get_or_insert_with(|| Survey::new(&node));
+            // A damaged value makes its reader panic. Then the timeline matters all the more.
+            let stepped = catch_unwind(AssertUnwindSafe(|| {
+                survey.step(&node);
+                if now_s != before_s {
+                    *records.keys.lock() = survey.rank(&node);
+                }
+            }));
+            is_sound = stepped.is_ok();
+        } else if survey.take().is_some() {
+            *records.keys.lock() = Default::default();
+        }
+        if now_s == before_s {
+            continue;
+        }
+        let judgement = health::judge(&node);
+        for (tone, text) in events.since_last(&node, &judgement) {
+            keeper.mark(tone, &text);
+        }
+        if now_s / SAMPLE_S != before_s / SAMPLE_S {
+            let latest = meter.read(&node, judgement.level());
+            let changes = records.timeline.lock().add(now_s, &latest.figures);
+            changes.iter().for_each(|change| keeper.store(change));
+            *records.latest.lock() = latest;
+        }
+        before_s = now_s;
+    }
+    keeper.mark(Tone::Note, "Shut down");
+}
+
+/// Writes to the timeline and its file. The page works without the file, so a failure is only logged, once.
+struct Keeper<'a> {
+    records: &'a Records,
+    file: Option<TimelineFile>,
+    has_failed: bool,
+}
+
+impl<'a> Keeper<'a> {
+    /// The file lies beside the pool. A server without a pool file leaves no other behind either.
+    fn open(records: &'a Records, node: &Node) -> Keeper<'a> {
+        let mut keeper = Keeper {
+            records,
+            file: None,
+            has_failed: false,
+        };
+        let path = node.opened.0.path.as_ref();
+        let path: Option<PathBuf> = path.map(|pool| pool.with_added_extension("timeline"));
+        match path.as_deref().map(TimelineFile::open) {
+            None => {}
+            Some(Err(error)) => keeper.fail(&error),
+            Some(Ok((file, timeline))) => {
+                *records.timeline.lock() = timeline;
+                keeper.file = Some(file);
+            }
+        }
+        keeper
+    }
+
+    fn mark(&mut self, tone: Tone, text: &str) {
+        let change = self
+            .records
+            .timeline
+            .lock()
+            .mark(unix_ms() / 1000, tone, text);
+        self.store(&change);
+        self.records.marks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn store(&mut self, change: &Change) {
+        if let Some(Err(error)) = self.file.as_ref().map(|file| file.write(change)) {
+            self.fail(&error);
+        }
+    }
+
+    fn fail(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.has_failed, true) {
+            tracing::warn!(
+                "Can't write the .timeline file beside the pool, so the page loses its charts at a restart: {error}"
+            );
+        }
+    }
+}

@@ -1,0 +1,125 @@
+// The cluster: the slots by owner, and a box for each shard. Shards with trouble come first.
+
+import { counted, element, fill, find, say, seconds, shape, whole } from "./text.js";
+
+const SLOTS = 16384;
+const COLOURS = 6;
+const SHARDS_SHOWN = 6;
+const TONES = ["critical", "warning", "ok"];
+
+let shards = [];
+let showsAll = false;
+
+// A line of CLUSTER NODES.
+function parseNode(line, silent) {
+  const [id, address, flagList, primary, , , , , ...slots] = line.split(" ");
+  const flags = flagList.split(",");
+  const ranges = slots.filter((range) => !range.startsWith("[")).map((range) => {
+    const [first, last] = range.split("-").map(Number);
+    return [first, last ?? first];
+  });
+  const [place, name] = address.split(",");
+  const [state, tone] =
+    flags.includes("fail") ? ["failed", "critical"]
+    : flags.includes("handshake") ? ["joining", "ok"]
+    : flags.includes("fail?") || silent.includes(id) ? ["no answer", "warning"]
+    : ["up", "ok"];
+  return {
+    id, primary, ranges, name, state, tone,
+    address: place.startsWith(":") ? `node ${id.slice(0, 8)}` : place.split("@")[0],
+    isMe: flags.includes("myself"),
+    isReplica: flags.includes("slave"),
+    slots: ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0),
+    moving: slots.filter((slot) => slot.startsWith("[")),
+  };
+}
+
+export const parseNodes = (cluster) => cluster.nodes.split("\n").filter(Boolean).map((line) => parseNode(line, cluster.silent));
+
+// Each owner of slots with its replicas, by their first slot; at the end, together, all other nodes.
+function group(nodes, missesReplicas) {
+  const owners = nodes.filter((node) => node.slots).sort((a, b) => a.ranges[0][0] - b.ranges[0][0]);
+  const grouped = owners.map((owner, index) => {
+    const replicas = nodes.filter((node) => node.primary === owner.id);
+    const isBare = missesReplicas && owner.tone === "ok" && !replicas.length;
+    const isWeak = isBare || replicas.some((node) => node.tone !== "ok");
+    return {
+      owner, isBare, nodes: [owner, ...replicas],
+      // With many shards a colour names none of them, and would only hide those with trouble.
+      colour: `owner-${owner.tone !== "ok" ? owner.tone : owners.length > COLOURS ? "many" : index}`,
+      tone: owner.tone === "ok" && isWeak ? "warning" : owner.tone,
+    };
+  });
+  const others = nodes.filter((node) => !grouped.some((shard) => shard.nodes.includes(node)));
+  if (others.length) grouped.push({ nodes: others, tone: others.some((node) => node.tone !== "ok") ? "warning" : "ok" });
+  return grouped;
+}
+
+function drawSlots() {
+  const owning = shards.filter((shard) => shard.owner);
+  const blocks = owning.map(({ owner, colour }) => {
+    const d = owner.ranges.map(([first, last]) => `M${first},0H${last + 1}V1H${first}Z`).join("");
+    return shape("path", { d, class: colour }, shape("title", {}, `${owner.address}: ${counted(owner.slots, "slot")}`));
+  });
+  // Lines between very many ranges would cover them.
+  const starts = owning.flatMap(({ owner }) => owner.ranges.map(([first]) => first)).filter(Boolean);
+  const lines = starts.length > 128 ? [] : starts.map((x) => shape("line", { x1: x, x2: x, y1: 0, y2: 1 }));
+  find("slots").replaceChildren(shape("svg", { viewBox: `0 0 ${SLOTS} 1`, preserveAspectRatio: "none" }, ...blocks, ...lines));
+}
+
+function box({ owner, nodes, colour, tone, isBare }) {
+  const ranges = owner?.ranges.slice(0, 2).map(([first, last]) => (first === last ? `${first}` : `${first}–${last}`));
+  const title = owner
+    ? [element("i", colour), element("span", "", ranges.join(", "), owner.ranges.length > 2 && ", …"), element("span", "", counted(owner.slots, "slot"))]
+    : [element("span", "", "Without slots")];
+  const rows = nodes.map((node) => {
+    const notes = [node.isReplica ? "replica" : "primary", node.isMe && "this node"].filter(Boolean);
+    return element("div", "node", element("span", "", node.address), element("small", "", notes.join(", ")),
+      element("span", `state ${node.tone}`, node.state), node.name && element("small", "host", node.name));
+  });
+  return element("li", tone, element("h3", "", ...title), ...rows, isBare && element("div", "node", element("span", "state warning", "no replica")));
+}
+
+// A long list is cut, but never before a shard with trouble, or before that of this node.
+function listShards() {
+  const isMine = (shard) => shard.nodes.some((node) => node.isMe);
+  const isLong = shards.length > SHARDS_SHOWN;
+  const rank = (shard) => 2 * TONES.indexOf(shard.tone) + (isLong && !isMine(shard) ? 1 : 0);
+  const sorted = [...shards].sort((a, b) => rank(a) - rank(b));
+  const few = Math.max(SHARDS_SHOWN, shards.filter((shard) => shard.tone !== "ok" || isMine(shard)).length);
+  fill(find("shards"), ...(showsAll ? sorted : sorted.slice(0, few)).map(box));
+  const more = shards.length - few;
+  say("more-shards", more <= 0 ? "" : showsAll ? "Show fewer" : `Show ${more} more, all up`);
+}
+
+function sayMoves(nodes) {
+  const moves = nodes.flatMap((node) => node.moving);
+  const named = moves.slice(0, 4).map((move) => {
+    const [, slot, way, id] = /^\[(\d+)-([<>])-(\w+)\]$/.exec(move) ?? [];
+    return `slot ${slot} ${way === ">" ? "to" : "from"} ${nodes.find((node) => node.id === id)?.address ?? "another node"}`;
+  });
+  if (moves.length > named.length) named.push(`${moves.length - named.length} more`);
+  say("moving", moves.length ? `Moving now: ${named.join(", ")}` : "");
+}
+
+export function showCluster(nodes, status) {
+  find("cluster").hidden = !nodes.length;
+  if (!nodes.length) return;
+  shards = group(nodes, status.findings.some((found) => found.reason === "shard_without_replica"));
+  drawSlots();
+  listShards();
+  sayMoves(nodes);
+  const inState = (state) => nodes.filter((node) => node.state === state).length;
+  const troubles = [[inState("failed"), "failed"], [inState("no answer"), "without answer"]].filter(([number]) => number);
+  const census = [counted(shards.filter((shard) => shard.owner).length, "shard"), counted(nodes.length, "node")];
+  say("census", [...census, ...troubles.map((trouble) => trouble.join(" "))].join(", "));
+  const unowned = nodes.reduce((left, node) => left - node.slots, SLOTS);
+  say("unowned", unowned ? `Slots without an owner: ${whole(unowned)}` : "");
+  const busiest = status.node.cluster.busiest.slice(0, 6).map(([slot, time]) => `slot ${slot} (${seconds(time)})`);
+  say("busiest", busiest.length ? `Most processor time: ${busiest.join(", ")}` : "");
+}
+
+find("more-shards").addEventListener("click", () => {
+  showsAll = !showsAll;
+  listShards();
+});

@@ -1,0 +1,85 @@
+//! The routes of the page for people: its files, and the two documents that it draws.
+
+use super::http::Pages;
+use axum::Router;
+use axum::extract::{RawQuery, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, header};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// What the page shows, as JSON.
+pub trait Content: Send + Sync {
+    /// How the server is now. `is_local`: the browser takes the server for one on its own machine.
+    fn status(&self, is_local: bool) -> String;
+    /// The figures and marks of the last `span_s` seconds.
+    fn timeline(&self, span_s: u64) -> String;
+}
+
+/// The page may load and run only what this server serves.
+const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; img-src data:; frame-ancestors 'none'";
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+const JSON: &str = "application/json";
+
+/// Path, type and content.
+const FILES: &[(&str, &str, &str)] = &[
+    ("/", "text/html; charset=utf-8", include_str!("page.html")),
+    (
+        "/page.css",
+        "text/css; charset=utf-8",
+        include_str!("page.css"),
+    ),
+    ("/page.js", SCRIPT, include_str!("page.js")),
+    ("/charts.js", SCRIPT, include_str!("charts.js")),
+    ("/cluster.js", SCRIPT, include_str!("cluster.js")),
+    ("/tables.js", SCRIPT, include_str!("tables.js")),
+    ("/text.js", SCRIPT, include_str!("text.js")),
+];
+
+pub(super) fn routes() -> Router<Arc<Pages>> {
+    let documents = Router::new()
+        .route("/status.json", get(status))
+        .route("/timeline.json", get(timeline));
+    FILES.iter().fold(documents, |router, &(path, kind, text)| {
+        router.route(path, get(async move || reply(kind, text)))
+    })
+}
+
+fn reply(kind: &'static str, body: impl IntoResponse) -> impl IntoResponse {
+    let headers = [
+        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (headers, body)
+}
+
+async fn status(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> impl IntoResponse {
+    reply(JSON, pages.content.status(is_local(&headers)))
+}
+
+async fn timeline(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> impl IntoResponse {
+    let span_s = query.and_then(|query| query.strip_prefix("span=")?.parse().ok());
+    reply(JSON, pages.content.timeline(span_s.unwrap_or(3600)))
+}
+
+/// Whether the request names this machine and has passed no proxy. The address that it comes from does not tell: a
+/// foreign site can point its own name at 127.0.0.1, and a proxy here may serve the world.
+fn is_local(headers: &HeaderMap) -> bool {
+    let host = headers
+        .get(header::HOST)
+        .map(|host| Authority::try_from(host.as_bytes()));
+    let proxies = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+    host.is_some_and(|host| host.is_ok_and(|host| is_loopback(host.host())))
+        && !proxies.iter().any(|name| headers.contains_key(*name))
+}
+
+/// Whether a name or an address means this machine, whatever DNS says.
+pub fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+}

@@ -1,0 +1,60 @@
+// The tables: replicas, commands, keys, the slow log.
+
+import { age, bytes, clock, count, element, fill, find, say, seconds, whole } from "./text.js";
+
+const ROWS = 8;
+
+// A cell is a text, or a list of its classes and what it has. `remark` stands below the rows, or in their place.
+function table(id, heads, rows, remark) {
+  const cell = (name) => (content) => (Array.isArray(content) ? element(name, ...content) : element(name, "", content));
+  const head = element("tr", "", ...(rows.length ? heads : heads.slice(0, 1)).map(cell("th")));
+  const body = rows.map((cells) => element("tr", "", ...cells.map(cell("td"))));
+  fill(find(id), element("table", "", element("thead", "", head), element("tbody", "", ...body)),
+    remark && element("p", rows.length ? "remark" : "empty", remark));
+}
+
+function showReplicas(replicas) {
+  find("replication").hidden = !replicas.length;
+  table("replicas", ["Address", "Last heard", "Behind"], replicas.map(({ name, online, lag, silent_s }) =>
+    (online ? [name, `${age(silent_s)} ago`, bytes(lag)] : [name, "", ["warning", "gets a snapshot"]])));
+}
+
+function showCommands(commands) {
+  const first = (figure) => [...commands].sort((a, b) => b[figure] - a[figure]).slice(0, ROWS);
+  const name = (command) => ["name", command.name.replace("|", " ").toUpperCase()];
+  const none = !commands.length && "No command has run.";
+  table("frequent", ["Most frequent", "Per second", "Mean"],
+    first("per_s").map((command) => [name(command), count(command.per_s), seconds(command.mean)]), none);
+  table("slowest", ["Slowest", "99 % within", "Mean"],
+    first("p99").map((command) => [name(command), seconds(command.p99), seconds(command.mean)]), none);
+}
+
+function showKeys({ ranking, keys, shows_keys }) {
+  find("withheld").hidden = shows_keys;
+  const name = (key) => ["", key.name === null ? element("small", "", "name withheld") : element("span", "name", key.name || '""'),
+    key.db > 0 && element("small", "", ` in db ${key.db}`)];
+  const { hot = [], largest = [], samples = 0, seen = 0 } = ranking ?? {};
+  const share = (part) => (100 * part >= samples ? `${Math.round((100 * part) / samples)} %` : "< 1 %");
+  table("hot", ["Hot", "Slot", "Of requests"], hot.map((row) => [name(row.key), `${row.key.slot}`, share(row.samples)]),
+    !ranking ? "Sampling begins…" : !samples ? "No request for a key so far." : `${hot.length ? "From" : "No key stands out in"} ${whole(samples)} sampled requests.`);
+  table("largest", ["Largest", "Slot", "Type", "Size"], largest.map((row) => [name(row.key), `${row.key.slot}`, row.type, bytes(row.bytes)]),
+    !ranking ? "Sampling begins…" : !keys ? "There are no keys."
+      : seen === null ? "All keys were looked at." : `${whole(Math.min(seen, keys))} of ${whole(keys)} keys looked at so far.`);
+}
+
+function showSlowlog({ slowlog, slow_from_us, shows_keys }, now) {
+  say("slow-from", slow_from_us < 0 ? "turned off" : `the latest of ${seconds(slow_from_us / 1e6)} or more`);
+  const short = (word) => ([...word].length > 64 ? `${[...word].slice(0, 60).join("")}…` : word);
+  const rows = slowlog.map((entry) => [
+    ["name", entry.command.replace("|", " ").toUpperCase(), element("small", "", ...(entry.arguments ?? []).map((word) => ` ${short(word)}`))],
+    ["optional", entry.client], clock(entry.at_s, now), seconds(entry.seconds),
+  ]);
+  table("slowlog", ["Command", ["optional", shows_keys && "Client"], "At", "Took"], rows, !rows.length && "None so far.");
+}
+
+export function showTables({ node, now_s }) {
+  showReplicas(node.replicas);
+  showCommands(node.commands);
+  showKeys(node);
+  showSlowlog(node, now_s);
+}
