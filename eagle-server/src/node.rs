@@ -12,6 +12,8 @@ use crate::debug_sleep::DebugSleep;
 use crate::eviction::Candidates;
 use crate::memory_release::MemoryRelease;
 use crate::metrics::DefragStats;
+use crate::metrics::health::Signs;
+use crate::metrics::tap::Tap;
 use crate::metrics::{
     Counter, ErrorStats, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats, WorkerStats,
 };
@@ -74,6 +76,8 @@ pub struct Node {
     pub migrate_sockets_kept: Arc<AtomicUsize>,
     pub stats: Stats,
     pub errors: ErrorStats,
+    /// What the judgement of its health goes by.
+    pub health: Signs,
     /// Objects freed in the background on request, as by UNLINK (INFO `lazyfreed_objects`).
     pub lazyfreed: Counter,
     /// Active defragmentation.
@@ -81,6 +85,8 @@ pub struct Node {
     pub slowlog: Slowlog,
     /// Counters of each slot, if they are enabled.
     pub slot_stats: SlotStats,
+    /// Whether requests are looked at, for these counters or for samples of their keys.
+    pub tap: Tap,
     pub latency: LatencyMonitor,
     pub scripts: script::Shared,
     pub rates: Rates,
@@ -212,6 +218,7 @@ impl Node {
                 usage.mapped
             );
         }
+        self.health.pool_refusals.note(now_ms);
     }
 
     /// Turns tracking on for `client`, or changes its options. Returns false if the slots are not locked

@@ -5,14 +5,18 @@ mod defrag;
 mod distribution;
 mod errorstats;
 pub mod export;
+pub mod health;
 pub mod http;
 pub mod info;
 mod latency;
+pub mod page;
 pub mod process;
 mod rates;
 mod slots;
 mod slowlog;
 mod stats;
+pub mod tap;
+pub mod timeline;
 
 pub use defrag::DefragStats;
 pub use distribution::{Distribution, Latencies};

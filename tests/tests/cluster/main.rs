@@ -7,6 +7,7 @@ mod differential_cluster;
 mod empty_slots;
 mod failures;
 mod forwarding;
+mod health;
 mod killed_clients;
 mod late_requests;
 mod local_cluster;
