@@ -5,6 +5,7 @@
 //! instead, a test shows that it expects nothing that Redis does not do.
 #![forbid(unsafe_code)]
 
+pub mod admin;
 pub mod binary;
 pub mod client;
 pub mod cluster;
@@ -22,6 +23,7 @@ pub mod linearizable;
 pub mod memory;
 pub mod monitoring;
 pub mod one_order;
+pub mod pages;
 pub mod port;
 pub mod replicas;
 pub mod reply;

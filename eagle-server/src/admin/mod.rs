@@ -1,14 +1,27 @@
-//! Administrative commands of the binary: `eagledb cluster ...`, `eagledb pool ...`, system checks.
+//! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `move` and `pool`, and system checks.
+//!
+//! Those that talk to servers stand on `layout` (a cluster), `peer` (one server), `access` (signing in, TLS) and
+//! `client` (the connection). `waiting` handles Ctrl-C, and `outcome` messages and exit codes.
 
+mod access;
+mod address;
+mod backup;
 mod client;
 mod cluster;
 mod diagnose;
+mod layout;
+mod moving;
+mod outcome;
+mod peer;
 mod pool;
+mod snapshot;
 mod system;
+mod waiting;
 
 pub use system::{check_system, test_memory};
 
 use clap::{Parser, Subcommand};
+use outcome::Failure;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -22,9 +35,12 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Topic {
-    /// Run a cluster on this machine.
+    /// Run a cluster on this machine; look at any cluster, or upgrade it.
     #[command(subcommand)]
     Cluster(cluster::Action),
+    Backup(backup::Backup),
+    Restore(backup::Restore),
+    Move(moving::Move),
     /// Look at the pool file of a node that is not running.
     #[command(subcommand)]
     Pool(pool::Action),
@@ -32,13 +48,29 @@ enum Topic {
 
 /// Whether `word`, the first argument, is an administrative command and not the name of a configuration file.
 pub fn is_subcommand(word: &[u8]) -> bool {
-    matches!(word, b"cluster" | b"pool")
+    matches!(
+        word,
+        b"cluster" | b"backup" | b"restore" | b"move" | b"pool"
+    )
 }
 
 /// Runs the administrative command in `args`, which include the program's name.
 pub fn run(args: &[OsString]) -> ExitCode {
-    match Cli::parse_from(args).command {
-        Topic::Cluster(action) => cluster::run(action),
+    let command = Cli::parse_from(args).command;
+    outcome::program();
+    access::hide_passwords(args);
+    match command {
+        Topic::Cluster(action) => interruptibly(|| cluster::run(&action)),
+        Topic::Backup(backup) => interruptibly(|| backup.run()),
+        Topic::Restore(restore) => interruptibly(|| restore.run()),
+        Topic::Move(options) => interruptibly(|| moving::run(&options)),
         Topic::Pool(action) => pool::run(action),
+    }
+}
+
+fn interruptibly(command: impl FnOnce() -> Result<(), Failure>) -> ExitCode {
+    match waiting::watch_signals().and_then(|()| command()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
     }
 }

@@ -120,7 +120,7 @@ pub fn help_text(program: &str) -> String {
          \x20      {program} -h, --help\n\
          \x20      {program} --test-memory <megabytes>\n\
          \x20      {program} --check-system\n\
-         \x20      {program} cluster|pool --help    administration\n\
+         \x20      {program} cluster|backup|restore|move|pool --help    administration\n\
          \n\
          Every directive of the configuration file is an option: --name value ...\n\
          \n\

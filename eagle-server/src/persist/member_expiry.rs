@@ -11,8 +11,10 @@ use eagle_core::text::integer::parse_u64;
 use super::load::{LoadError, Options};
 use super::rdb::reader::Key;
 
-const MEMBER: &[u8] = b"keydb-subexpire-key";
-const TIME: &[u8] = b"keydb-subexpire-when";
+/// The note with the name of a member.
+pub const MEMBER: &[u8] = b"keydb-subexpire-key";
+/// The note with the time at which that member expires.
+pub const TIME: &[u8] = b"keydb-subexpire-when";
 
 /// Collects these notes while a file is read.
 #[derive(Default)]

@@ -5,7 +5,7 @@ pub mod encoder;
 pub mod lineage;
 pub mod load;
 pub mod loading;
-mod member_expiry;
+pub(crate) mod member_expiry;
 mod pace;
 pub mod rdb;
 pub mod saving;

@@ -1,74 +1,54 @@
 //! `eagledb cluster start` from the view of somebody who tries it out.
 
-use std::io::{BufRead, BufReader};
+use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::port::Port;
-use eagledb_tests::{Client, RoutedClient, binary, wait_for, wait_until};
+use eagledb_tests::{Client, KEYS_OF_ALL, RoutedClient, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 const LONG: Duration = Duration::from_secs(60);
-
-fn command(dir: &Path, options: &[&str]) -> Command {
-    let mut command = Command::new("setpriv");
-    command
-        .args(["--pdeathsig", "KILL", "--"])
-        // The process that runs the tests may ignore SIGHUP, which its children would inherit.
-        .args(["env", "--default-signal=HUP"])
-        .arg(binary::eagledb())
-        .args(["cluster", "start", "--dir"])
-        .arg(dir)
-        .args(options)
-        .stdin(Stdio::null());
-    command
-}
+const PAGE: Page = Page("clusters.md");
 
 /// A cluster that runs in the foreground.
-struct LocalCluster {
-    child: Child,
-    output: BufReader<ChildStdout>,
-}
+struct LocalCluster(Running);
 
 impl LocalCluster {
     fn start(dir: &Path, base: u16, options: &[&str]) -> LocalCluster {
-        let mut child = command(dir, options)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let mut local = LocalCluster { child, output };
+        let line = [
+            &["cluster", "start", "--dir", dir.to_str().unwrap()],
+            options,
+        ]
+        .concat();
+        let mut local = LocalCluster(Running::start(&line));
         local.wait_said(&format!("redis-cli -c -p {base}"));
         local.wait_said("Ctrl-C stops the cluster");
         local
     }
 
     fn wait_said(&mut self, words: &str) {
-        let mut said = String::new();
-        while !said.contains(words) {
-            let read = self.output.read_line(&mut said).unwrap();
-            assert!(read > 0, "it ended without a word of {words:?}:\n{said}");
-        }
+        self.0.wait_said(words);
     }
 
-    fn stop_by(mut self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-        let status = wait_for("the cluster to stop", LONG, || {
-            self.child.try_wait().unwrap()
-        });
-        assert!(status.success(), "{status}");
+    fn stop_by(self, signal: Signal) -> String {
+        self.0.signal(signal);
+        self.0.finish().success()
     }
 }
 
-impl Drop for LocalCluster {
-    fn drop(&mut self) {
-        // Already gone after a signal.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Runs `eagledb cluster ORDER --dir DIR`.
+fn order(dir: &Path, order: &[&str]) -> eagledb_tests::tool::Finished {
+    admin::run(&[&["cluster"], order, &["--dir", dir.to_str().unwrap()]].concat())
+}
+
+fn process_of(client: &mut Client) -> Pid {
+    Pid::from_raw(client.info("process_id").parse().unwrap()).unwrap()
 }
 
 fn assert_all_ended(ports: &[Port]) {
@@ -123,8 +103,7 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
     routed.call(&["SET", "bar", "kept"]).unwrap();
     let mut first = Client::connect(base).unwrap();
     assert_eq!(first.call(&["WAIT", "1", "60000"]).int(), 1);
-    let id = first.info("process_id").parse().unwrap();
-    kill_process(Pid::from_raw(id).unwrap(), Signal::KILL).unwrap();
+    order(dir.path(), &["stop", &port, "--kill"]).success();
     local.wait_said("The others go on");
     let successor = ports[3].number();
     wait_until("the replica to take over", LONG, || {
@@ -137,11 +116,7 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
 
     // The killed node must come back as a replica.
     let local = LocalCluster::start(dir.path(), base, &[]);
-    let status = Command::new(binary::eagledb())
-        .args(["cluster", "status", "--port", &port])
-        .output()
-        .unwrap();
-    let status = String::from_utf8(status.stdout).unwrap();
+    let status = admin::run(&["cluster", "status", "--port", &port]).success();
     assert!(status.starts_with("cluster_state:ok, 16384 of 16384 slots served"));
     let nodes = |role: &str| status.lines().filter(|line| line.contains(role)).count();
     assert_eq!((nodes(" primary "), nodes(" replica ")), (3, 3), "{status}");
@@ -154,9 +129,15 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
 }
 
 fn refusal(dir: &Path, options: &[&str]) -> String {
-    let Output { status, stderr, .. } = command(dir, options).output().unwrap();
-    assert_eq!(status.code(), Some(1));
-    String::from_utf8(stderr).unwrap()
+    let finished = admin::run(
+        &[
+            &["cluster", "start", "--dir", dir.to_str().unwrap()],
+            options,
+        ]
+        .concat(),
+    );
+    assert_eq!(finished.code, 1, "{}", finished.text);
+    finished.text
 }
 
 #[test]
@@ -186,4 +167,266 @@ fn what_stands_in_the_way_is_named_and_leaves_nothing_behind() {
     assert!(said.contains("holds a cluster of 2 nodes"), "{said}");
     local.stop_by(Signal::INT);
     drop(taken);
+}
+
+#[test]
+fn nodes_with_a_password_form_a_cluster_and_never_show_it() {
+    const PASSWORD: &str = "open \"sesame\"";
+    let ports = Port::claim_row(2);
+    let (base, dir) = (ports[0].number(), TempDir::new().unwrap());
+    let port = base.to_string();
+    let shape = [
+        "--nodes",
+        "1",
+        "--replicas",
+        "1",
+        "--base-port",
+        &port,
+        "--",
+    ];
+    let options = ["--requirepass", PASSWORD, "--set-proc-title", "no"];
+    let local = LocalCluster::start(dir.path(), base, &[&shape[..], &options].concat());
+    let mut processes = vec![local.0.pid()];
+    for port in &ports {
+        let mut client = Client::connect(port.number()).unwrap();
+        assert!(client.call(&["PING"]).expect_error().starts_with("NOAUTH"));
+        client.call(&["AUTH", PASSWORD]).ok();
+        assert!(port.number() == base || client.info("master_link_status") == "up");
+        processes.push(process_of(&mut client));
+    }
+    for process in processes {
+        let line =
+            fs::read_to_string(format!("/proc/{}/cmdline", process.as_raw_nonzero())).unwrap();
+        assert!(
+            line.contains("eagledb") && !line.contains("sesame"),
+            "{line}"
+        );
+    }
+    let status = ["cluster", "status", "-p", &port];
+    assert!(admin::run(&status).failure().contains("REDISCLI_AUTH"));
+    admin::run(&[&status[..], &["--password", PASSWORD]].concat()).success();
+    assert!(!local.stop_by(Signal::INT).contains("sesame"));
+
+    // A login that this command cannot know ends the start at once, with the way out.
+    let users = [
+        "--", "--user", "default", "on", ">other", "~*", "&*", "+@all",
+    ];
+    assert!(refusal(dir.path(), &users).contains("REDISCLI_AUTH or --pass"));
+    assert_all_ended(&ports);
+    LocalCluster::start(
+        dir.path(),
+        base,
+        &[&["--pass", "other"], &users[..]].concat(),
+    )
+    .stop_by(Signal::INT);
+    let said = refusal(dir.path(), &["--", "--requirepass", "two", "sesames"]);
+    assert!(
+        said.contains("--requirepass") && !said.contains("sesame"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_node_that_ends_takes_no_other_along_and_comes_back() {
+    let ports = Port::claim_row(3);
+    let (base, dir) = (ports[0].number(), TempDir::new().unwrap());
+    // Longer than the path of a socket may be.
+    let dir = &dir.path().join("long name ".repeat(12));
+    let (first, second) = (base.to_string(), (base + 1).to_string());
+    let mut local = LocalCluster::start(dir, base, &["--base-port", &first]);
+    let connect = |port| Client::connect(port).unwrap();
+    let has_its_key = || {
+        let mut client = RoutedClient::new(base);
+        assert_eq!(
+            client.call(&["GET", KEYS_OF_ALL[1]]).unwrap().text(),
+            "kept"
+        );
+    };
+    connect(base + 1)
+        .call(&["SET", KEYS_OF_ALL[1], "kept"])
+        .ok();
+    let others = [base, base + 2].map(|port| process_of(&mut connect(port)));
+
+    kill_process(process_of(&mut connect(base + 1)), Signal::KILL).unwrap();
+    local.wait_said(&format!("{second} has ended (signal: 9"));
+    local.wait_said(&format!("{second} is up again"));
+    has_its_key();
+
+    let _ = connect(base + 1).try_call(&["SHUTDOWN"]);
+    local.wait_said(&format!("cluster restart {second}"));
+    assert_all_ended(&ports[1..2]);
+    order(dir, &["restart", &second]).success();
+    has_its_key();
+
+    // It cannot start while its nodes.conf is damaged.
+    let nodes_conf = dir.join(&second).join("nodes.conf");
+    let process = process_of(&mut connect(base + 1));
+    kill_process(process, Signal::STOP).unwrap();
+    fs::rename(&nodes_conf, dir.join("kept.conf")).unwrap();
+    fs::write(&nodes_conf, "damaged\n").unwrap();
+    kill_process(process, Signal::KILL).unwrap();
+    local.wait_said("corrupted cluster config file");
+    local.wait_said("It is left down");
+    assert!(
+        order(dir, &["restart", &second])
+            .failure()
+            .contains("corrupted cluster config file")
+    );
+    assert!(
+        order(dir, &["restart", "1"])
+            .failure()
+            .contains("no node at port 1")
+    );
+    assert_eq!(
+        [base, base + 2].map(|port| process_of(&mut connect(port))),
+        others
+    );
+    order(dir, &["stop"]).success();
+    assert_all_ended(&ports);
+    local.0.finish().success();
+    assert!(
+        order(dir, &["stop"])
+            .failure()
+            .contains("no `cluster start` is running")
+    );
+
+    let local = LocalCluster::start(dir, base, &[]);
+    fs::rename(dir.join("kept.conf"), &nodes_conf).unwrap();
+    order(dir, &["restart", &second]).success();
+    has_its_key();
+    assert!(
+        local
+            .stop_by(Signal::TERM)
+            .contains("runs WITHOUT 1 of its 3 nodes")
+    );
+}
+
+#[test]
+fn nodes_that_a_killed_start_has_left_are_found() {
+    let reader = Reader::new(&["7000"], &[]);
+    let (base, dir) = (reader.ports[0].number(), reader.path());
+    let local = LocalCluster::start(
+        dir,
+        base,
+        &["--nodes", "1", "--base-port", &base.to_string()],
+    );
+    let node = process_of(&mut Client::connect(base).unwrap());
+    local.0.signal(Signal::KILL);
+    drop(local);
+    let said = refusal(dir, &[]);
+    assert!(
+        said.contains(&format!("`kill {}` ends it", node.as_raw_nonzero())),
+        "{said}"
+    );
+}
+
+/// Writes new keys through any node that answers, until `stop`. Returns those that were acknowledged.
+fn write_keys(ports: &[Port], stop: &AtomicBool) -> Vec<String> {
+    let mut acknowledged = Vec::new();
+    let mut seeds = ports
+        .iter()
+        .cycle()
+        .map(|port| RoutedClient::new(port.number()));
+    let mut client = seeds.next().unwrap();
+    for key in (0..)
+        .map(|index| format!("key:{index}"))
+        .take_while(|_| !stop.load(Ordering::Relaxed))
+    {
+        match client.call(&["SET", &key, "1"]) {
+            Ok(reply) => {
+                reply.ok();
+                acknowledged.push(key);
+            }
+            Err(_) => client = seeds.next().unwrap(),
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    acknowledged
+}
+
+#[test]
+fn the_page_on_clusters_is_followed_and_an_upgrade_loses_nothing() {
+    let ports = Port::claim_row(6);
+    let base = ports[0].number();
+    let mut reader = Reader::new(&[], &[]);
+    reader.replace("7000", base);
+    reader.replace("7003", base + 3);
+    let (start, port) = (PAGE.block("start a local cluster"), base.to_string());
+    let words = start[0]
+        .split_whitespace()
+        .skip(3)
+        .take_while(|word| *word != "#");
+    let options: Vec<&str> = words.chain(["--base-port", &port]).collect();
+    let local = LocalCluster::start(&reader.path().join("eagledb-cluster"), base, &options);
+    reader.follow(&PAGE.block("look at a cluster"));
+    let of_each = |field: &str| -> Vec<String> {
+        let info = |port: &Port| Client::connect(port.number()).unwrap().info(field);
+        ports.iter().map(info).collect()
+    };
+    let (runs, roles) = (of_each("run_id"), of_each("role"));
+
+    let upgrade = ["cluster", "upgrade", "-p", &port, "--restart", "exit 7"];
+    let said = admin::run(&upgrade).failure();
+    assert!(
+        said.contains("exit status: 7") && said.contains("after 0 of 6 nodes"),
+        "{said}"
+    );
+    let version = of_each("eagledb_version").remove(0);
+    let said = admin::run(&[&upgrade[..], &["--to-version", &version]].concat()).success();
+    assert!(said.contains("restarted 0 nodes"), "{said}");
+
+    let stop = AtomicBool::new(false);
+    let keys = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| write_keys(&ports, &stop));
+        let upgraded = scope
+            .spawn(|| reader.follow(&PAGE.block("upgrade a local cluster")))
+            .join();
+        stop.store(true, Ordering::Relaxed);
+        upgraded.unwrap();
+        writer.join().unwrap()
+    });
+    assert!(of_each("run_id").iter().all(|run| !runs.contains(run)));
+    assert_eq!(of_each("role"), roles);
+    let mut client = RoutedClient::new(base);
+    assert!(!keys.is_empty());
+    for key in &keys {
+        assert_eq!(client.call(&["EXISTS", key]).unwrap().int(), 1, "{key}");
+    }
+
+    reader.follow(&PAGE.block("fail over"));
+    wait_until("the replica to take over", LONG, || {
+        of_each("role")[3] == "master"
+    });
+    reader.follow(&PAGE.block("stop and restart a node"));
+    local.stop_by(Signal::INT);
+    assert_all_ended(&ports);
+}
+
+#[test]
+fn a_primary_without_a_replica_is_upgraded_only_if_gaps_are_allowed() {
+    let ports = Port::claim_row(1);
+    let (base, dir) = (ports[0].number(), TempDir::new().unwrap());
+    let port = base.to_string();
+    let local = LocalCluster::start(dir.path(), base, &["--nodes", "1", "--base-port", &port]);
+    RoutedClient::new(base)
+        .call(&["SET", "key", "kept"])
+        .unwrap()
+        .ok();
+    assert!(
+        admin::run(&["cluster", "upgrade", "-p", &port])
+            .failure()
+            .contains("--allow-gaps")
+    );
+    let mut upgrade = Running::start(&["cluster", "upgrade", "-p", &port, "--allow-gaps"]);
+    upgrade.wait_said(&format!("restart 127.0.0.1:{port} now"));
+    order(dir.path(), &["restart", &port]).success();
+    upgrade.finish().success();
+    assert_eq!(
+        RoutedClient::new(base)
+            .call(&["GET", "key"])
+            .unwrap()
+            .text(),
+        "kept"
+    );
+    local.stop_by(Signal::INT);
 }

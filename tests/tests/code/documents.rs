@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::code::sources::{files_with_ending, sources};
+use eagledb_tests::pages::{CHECKED_PAGES, Mark};
 
 /// Folders in which a path of a document may begin: crates and their sources are left out where the context names them.
 const BASES: [&str; 8] = [
@@ -80,6 +81,31 @@ fn exists(file: &Path, name: &str) -> bool {
         .collect();
     let bases = BASES.iter().map(|base| workspace().join(base));
     bases.chain(beside).any(|base| base.join(name).exists())
+}
+
+#[test]
+fn each_command_of_the_manual_is_run_or_marked() {
+    let read = |file| std::fs::read_to_string(file).expect("readable");
+    let tests: String = files_with_ending(&workspace().join("tests/tests"), "rs")
+        .into_iter()
+        .map(read)
+        .collect();
+    let mut faults = Vec::new();
+    for page in CHECKED_PAGES {
+        for block in page.blocks() {
+            let fault = match &block.mark {
+                Mark::RunAs(name) if !tests.contains(&format!(".block({name:?})")) => {
+                    "no test runs it"
+                }
+                Mark::None => {
+                    "it needs `<!-- run as: NAME -->` or `<!-- not run: WHY -->` before it"
+                }
+                _ => continue,
+            };
+            faults.push(format!("{}: {}: {fault}", page.0, block.lines.join("; ")));
+        }
+    }
+    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod ageing;
 mod append_only;
 mod append_only_read;
+mod backups;
 mod brought_files;
 mod busy_machine;
 mod copied_pools;
@@ -19,6 +20,7 @@ mod kill9_commands;
 mod loading;
 mod log_ring;
 mod long_transfers;
+mod move_command;
 mod moving;
 mod one_history;
 mod operations;

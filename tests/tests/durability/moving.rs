@@ -1,132 +1,13 @@
 //! Runs the commands of `eagle-server/docs/moving.md` as written there, except that ports and folders are replaced.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use std::time::{Duration, Instant};
 
+use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Cluster, Kind, Launch, binary, tool, wait_for, wait_until};
-use tempfile::TempDir;
+use eagledb_tests::{Client, Cluster, Kind, Launch, admin, tool, wait_for, wait_until};
 
-const PAGE: &str = include_str!("../../../eagle-server/docs/moving.md");
-
-/// The blocks of commands below a heading.
-fn blocks(heading: &str) -> Vec<Vec<&'static str>> {
-    let section = PAGE
-        .split("\n## ")
-        .find(|section| section.starts_with(heading))
-        .expect("the page has this section");
-    let inside = section.split("```").skip(1).step_by(2);
-    inside
-        .map(|block| block.lines().skip(1).collect())
-        .collect()
-}
-
-/// A user who follows the page with other ports and folders.
-struct Reader {
-    dir: TempDir,
-    /// Ports and folders in the page, each with its replacement.
-    places: Vec<(&'static str, String)>,
-    ports: Vec<Port>,
-}
-
-impl Reader {
-    fn new(ports: &[&'static str], folders: &[&'static str]) -> Reader {
-        let dir = TempDir::new().unwrap();
-        fs::create_dir(dir.path().join("bin")).unwrap();
-        let program = dir.path().join("bin/eagledb");
-        let server = binary::eagledb();
-        let text = format!(
-            "#!/bin/sh\nexec {} \"$@\" --enable-debug-command yes --bind 127.0.0.1\n",
-            server.display()
-        );
-        fs::write(&program, text).unwrap();
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-        let claimed: Vec<Port> = ports.iter().map(|_| Port::claim()).collect();
-        let mut places: Vec<_> = ports
-            .iter()
-            .copied()
-            .zip(claimed.iter().map(number))
-            .collect();
-        for folder in folders {
-            let own = dir.path().join(folder.rsplit('/').next().unwrap());
-            fs::create_dir(&own).unwrap();
-            places.push((folder, own.display().to_string()));
-        }
-        // Longer ones first, because one may be the beginning of another.
-        places.sort_by_key(|(there, _)| std::cmp::Reverse(there.len()));
-        Reader {
-            dir,
-            places,
-            ports: claimed,
-        }
-    }
-
-    fn path(&self) -> &Path {
-        self.dir.path()
-    }
-
-    /// Runs the lines of a block. A line with `# until it says ...` is repeated until its output has these words.
-    fn follow(&self, block: &[&str]) {
-        for line in block {
-            let line = self.placed(line);
-            let wanted = line.split_once("# until it says ").map(|(_, words)| words);
-            let deadline = Instant::now() + LONG;
-            loop {
-                let said = self.run(&line);
-                if wanted.is_none_or(|words| said.contains(words)) {
-                    break;
-                }
-                assert!(Instant::now() < deadline, "{line}\n{said}");
-                std::thread::sleep(Duration::from_millis(100));
-            }
-        }
-    }
-
-    /// The line with all ports and folders replaced.
-    fn placed(&self, mut line: &str) -> String {
-        let mut placed = String::new();
-        while let Some(next) = line.chars().next() {
-            let place = self.places.iter().find(|place| line.starts_with(place.0));
-            match place {
-                Some((there, here)) => {
-                    placed.push_str(here);
-                    line = &line[there.len()..];
-                }
-                None => {
-                    placed.push(next);
-                    line = &line[next.len_utf8()..];
-                }
-            }
-        }
-        placed
-    }
-
-    fn run(&self, line: &str) -> String {
-        let path = std::env::var("PATH").unwrap();
-        let script = format!("PATH={}/bin:{path}; {line}", self.path().display());
-        let finished = tool::run("bash", &["-euc", &script], "yes\n", 5 * LONG);
-        assert_eq!(finished.code, 0, "{line}\n{}", finished.text);
-        finished.text
-    }
-}
-
-/// Stops the servers that were started in the background.
-impl Drop for Reader {
-    fn drop(&mut self) {
-        for port in &self.ports {
-            if let Ok(mut client) = Client::connect(port.number()) {
-                let _ = client.try_call(&["SHUTDOWN", "NOSAVE", "FORCE"]);
-            }
-        }
-    }
-}
-
-fn number(port: &Port) -> String {
-    port.number().to_string()
-}
+const PAGE: Page = Page("moving.md");
 
 fn ready(port: u16) -> Client {
     wait_for("the server to serve", LONG, || {
@@ -163,7 +44,7 @@ fn is_eagledb(client: &mut Client) -> bool {
 #[test]
 fn by_file() {
     for appendonly in ["no", "yes"] {
-        let reader = Reader::new(&["6379"], &[]);
+        let mut reader = Reader::new(&["6379"], &[]);
         let port = reader.ports[0].number();
         let config = reader.path().join("redis.conf");
         let text = format!(
@@ -171,20 +52,9 @@ fn by_file() {
             reader.path().display()
         );
         fs::write(&config, text).unwrap();
-        let config = config.display().to_string();
-        let own = |block: &[&str]| -> Vec<String> {
-            let place = |line: &&str| line.replace("/etc/redis/redis.conf", &config);
-            block.iter().map(place).collect()
-        };
-        let follow = |block: &[&str]| {
-            let lines = own(block);
-            reader.follow(&lines.iter().map(String::as_str).collect::<Vec<_>>());
-        };
-        let blocks = blocks("By file");
-        let [there, back] = &blocks[..] else {
-            panic!("there and back")
-        };
-        follow(&back[1..]);
+        reader.replace("/etc/redis/redis.conf", config.display());
+        let (there, back) = (&PAGE.block("by file"), &PAGE.block("by file back"));
+        reader.follow(&back[1..]);
         fill(&mut ready(port));
         // In the second round, there is a pool from the first one.
         for round in 0..2 {
@@ -193,7 +63,7 @@ fn by_file() {
                 client.call(&["INCR", "moves"]);
                 let before = digest(&mut client);
                 drop(client);
-                follow(block);
+                reader.follow(block);
                 let mut client = ready(port);
                 assert_eq!(is_eagledb(&mut client), ours);
                 assert_eq!(digest(&mut client), before, "{appendonly} {round} {ours}");
@@ -216,8 +86,11 @@ fn by_replica() {
     let mut old = ready(ports[0]);
     fill(&mut old);
     let before = digest(&mut old);
-    for (block, at) in blocks("By replica").iter().zip([1, 0]) {
-        reader.follow(block);
+    for (block, at) in [
+        (PAGE.block("by replica"), 1),
+        (PAGE.block("by replica back"), 0),
+    ] {
+        reader.follow(&block);
         let mut client = ready(ports[at]);
         assert_eq!(is_eagledb(&mut client), at == 1);
         assert_eq!(digest(&mut client), before);
@@ -234,16 +107,15 @@ fn by_slot() {
         &["/var/lib/eagledb", "/var/lib/eagledb-2"],
     );
     for (there, node) in ["7000", "7001"].into_iter().zip(&cluster.nodes) {
-        reader.places.push((there, node.port().to_string()));
+        reader.replace(there, node.port());
     }
     let mut client = cluster.client();
     for index in 0..2000 {
         let key = format!("key:{index}");
         client.call(&["SET", &key, &index.to_string()]).unwrap();
     }
-    for block in &blocks("By slot") {
-        reader.follow(block);
-    }
+    reader.follow(&PAGE.block("by slot"));
+    reader.follow(&PAGE.block("by slot empty"));
     // The commands have removed the first node.
     drop(cluster.nodes.remove(0));
     let seed = reader.ports[0].number();
@@ -260,4 +132,113 @@ fn by_slot() {
         let mut client = ready(port.number());
         assert!(client.call(&["DBSIZE"]).int() > 0);
     }
+}
+
+#[test]
+fn with_one_command() {
+    let old = Launch::redis()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let mut reader = Reader::new(&["6380"], &["/var/lib/eagledb"]);
+    reader.replace("6379", old.port());
+    fill(&mut old.client());
+    let before = digest(&mut old.client());
+    let moves = [
+        (PAGE.block("move a server"), reader.ports[0].number()),
+        (PAGE.block("move a server back"), old.port()),
+    ];
+    for (block, port) in moves {
+        reader.follow(&block);
+        let mut client = ready(port);
+        assert_eq!(client.info("role"), "master");
+        assert_eq!(digest(&mut client), before);
+    }
+}
+
+#[test]
+fn a_cluster_with_one_command_while_clients_write() {
+    let at_once = |launch: Launch| launch.option("repl-diskless-sync-delay", "0");
+    let cluster = Cluster::create(vec![at_once(Launch::redis()); 3]).without_failures();
+    let new = [(); 3].map(|()| at_once(Launch::eagledb()).cluster_node(15_000).start());
+    let mut reader = Reader::new(&[], &[]);
+    let names = ["7000", "7001", "7002", "7003", "7004", "7005"];
+    for (there, node) in names.into_iter().zip(cluster.nodes.iter().chain(&new)) {
+        reader.replace(there, node.port());
+    }
+    let too_few = admin::run(&[
+        "move",
+        "--from",
+        &cluster.nodes[0].address(),
+        "--to",
+        &new[0].address(),
+    ]);
+    assert!(
+        too_few
+            .failure()
+            .contains("a new node for each of the 3 primaries")
+    );
+    cluster.while_writing(|| {
+        let moves = [
+            (PAGE.block("move a cluster"), &new[..], &cluster.nodes[..]),
+            (
+                PAGE.block("move a cluster back"),
+                &cluster.nodes[..],
+                &new[..],
+            ),
+        ];
+        for (block, primaries, replicas) in moves {
+            let said = reader.follow(&block);
+            assert!(
+                primaries
+                    .iter()
+                    .all(|node| node.client().info("role") == "master")
+            );
+            for node in replicas {
+                assert_eq!(node.client().info("role"), "slave");
+                let id = node.client().call(&["CLUSTER", "MYID"]).text();
+                assert!(
+                    said.contains(&format!("del-node {} {id}", primaries[0].address())),
+                    "{said}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn from_the_folders_of_debian() {
+    let mut reader = Reader::new(&["6379"], &[]);
+    let root = reader.path().display().to_string();
+    for folder in ["/etc", "/run", "/var/lib", "/var/log"] {
+        for owner in ["redis", "eagledb"] {
+            fs::create_dir_all(format!("{root}{folder}/{owner}")).unwrap();
+        }
+    }
+    for there in [" /var/lib/", " /etc/"] {
+        reader.replace(there, format!(" {root}{}", there.trim_start()));
+    }
+    let port = reader.ports[0].number();
+    let config = format!(
+        "port {port}\nbind 127.0.0.1\ndaemonize yes\nenable-debug-command yes\ndir {root}/var/lib/redis\n\
+         pidfile {root}/run/redis/redis-server.pid\nlogfile {root}/var/log/redis/redis-server.log\n\
+         aclfile {root}/etc/redis/users.acl\n"
+    );
+    fs::write(format!("{root}/etc/redis/redis.conf"), config).unwrap();
+    fs::write(
+        format!("{root}/etc/redis/users.acl"),
+        "user shop on nopass\n",
+    )
+    .unwrap();
+    reader.run(&format!("redis-server {root}/etc/redis/redis.conf"));
+    fill(&mut ready(port));
+    let before = digest(&mut ready(port));
+    reader.run(&format!("redis-cli -p {port} shutdown save"));
+    reader.follow(&PAGE.block("copy from Debian's folders"));
+    // The new service may use none of the old folders.
+    reader.run(&format!("rm -r {root}/{{etc,run,var/lib,var/log}}/redis"));
+    reader.run(&format!("eagledb {root}/etc/eagledb/eagledb.conf"));
+    let mut client = ready(port);
+    assert_eq!(digest(&mut client), before);
+    assert_eq!(client.call(&["ACL", "USERS"]).items().len(), 2);
+    assert!(fs::exists(format!("{root}/var/log/eagledb/eagledb.log")).unwrap());
 }

@@ -1,5 +1,6 @@
 //! `eagledb cluster status`: the nodes of a running cluster, each primary with its replicas, and what they do.
 
+use super::super::access::Access;
 use super::super::client::Client;
 use super::form::{SLOTS, field};
 use crate::cluster::NodeFlags;
@@ -17,9 +18,8 @@ pub struct Status {
     /// Port of that node.
     #[arg(long, short, default_value_t = 7000)]
     port: u16,
-    /// The nodes' password; otherwise that in the environment variable REDISCLI_AUTH.
-    #[arg(long, short = 'a')]
-    password: Option<String>,
+    #[command(flatten)]
+    access: Access,
 }
 
 /// What a node reports about itself.
@@ -58,12 +58,7 @@ impl Status {
     }
 
     fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
-        let mut client = Client::connect_to(host, port)?;
-        let known = std::env::var("REDISCLI_AUTH").ok();
-        if let Some(password) = self.password.as_ref().or(known.as_ref()) {
-            client.call(&["AUTH", password])?;
-        }
-        Ok(client)
+        self.access.connect(host, port)
     }
 
     fn tell(&self, text: &mut String, node: &NodeLine) {

@@ -91,10 +91,7 @@ pub fn form_name(payload: &[u8]) -> &'static str {
 
 /// Ends a payload with the version that its type needs, and the checksum.
 pub fn seal(mut out: Vec<u8>) -> Vec<u8> {
-    let version = match out.first() {
-        Some(&(HASH_TIMED | HASH_LISTPACK_TIMED)) => VERSION_TIMED,
-        _ => VERSION,
-    };
+    let version = out.first().map_or(VERSION, |&kind| version_of(kind));
     out.extend_from_slice(&version.to_le_bytes());
     let checksum = crc64::checksum(&out);
     out.extend_from_slice(&checksum.to_le_bytes());

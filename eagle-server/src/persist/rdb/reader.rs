@@ -53,6 +53,10 @@ pub struct Key<'a> {
     pub expires_at_ms: Option<u64>,
     pub last_use: Use,
     pub value: Value<'a>,
+    /// The type byte of the value.
+    pub kind: u8,
+    /// The value as it is in the file. After its type byte, that is the body of a DUMP payload.
+    pub encoded: &'a [u8],
 }
 
 /// A file being read.
@@ -307,6 +311,7 @@ fn parse<'a>(cursor: &mut Cursor<'a>, db: &mut u64) -> Result<Parsed<'a>, Decode
                 if MODULE_TYPES.contains(&kind) {
                     return Ok(Parsed::Module(length::read_plain(cursor)?, Some(key)));
                 }
+                let mut at_value = cursor.clone();
                 let value = match stream::Form::of(kind) {
                     Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
                     None => Value::read_as(kind, cursor),
@@ -318,6 +323,9 @@ fn parse<'a>(cursor: &mut Cursor<'a>, db: &mut u64) -> Result<Parsed<'a>, Decode
                         expires_at_ms,
                         last_use,
                         value,
+                        kind,
+                        encoded: at_value
+                            .take((at_value.remaining() - cursor.remaining()) as u64)?,
                     }))),
                     Err(DecodeError::EmptyCollection) => {
                         Ok(Parsed::Record(Record::Empty { db: *db, key }))

@@ -17,7 +17,8 @@ pub enum Length {
 }
 
 impl Length {
-    fn parse(line: &[u8]) -> Option<Length> {
+    /// Reads the line before a snapshot.
+    pub fn parse(line: &[u8]) -> Option<Length> {
         let text = line.strip_prefix(b"$")?;
         if let Some(mark) = text.strip_prefix(b"EOF:") {
             return mark.try_into().ok().map(Length::Marked);

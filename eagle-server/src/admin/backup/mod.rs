@@ -1,0 +1,14 @@
+//! `eagledb backup` and `eagledb restore`.
+//!
+//! A backup is a folder with one RDB file for each shard, and a manifest that names them with their checksums. The
+//! manifest is written last: a folder without one is no backup.
+
+mod feed;
+mod folder;
+mod manifest;
+mod restore;
+mod stored;
+mod take;
+
+pub use restore::Restore;
+pub use take::Backup;

@@ -1,0 +1,207 @@
+//! What stands in the way of one server following another, found before anything is changed.
+
+use crate::admin::outcome::{Failure, counted, fail, say, warn};
+use crate::admin::peer::{Info, Peer, items_of, part, text_of};
+use crate::admin::snapshot::{self, Tally};
+use crate::admin::waiting;
+use crate::cluster::SlotSet;
+use eagle_core::resp::Reply;
+use eagle_core::text::human_bytes::human_bytes;
+use std::io;
+
+/// All findings are told at once, so that they can be put right at once.
+#[derive(Default)]
+pub struct Findings {
+    obstacles: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Findings {
+    pub fn obstacle(&mut self, text: String) {
+        self.obstacles.push(text);
+    }
+
+    /// The nodes of a cluster often have the same to say.
+    pub fn warning(&mut self, text: String) {
+        if !self.warnings.contains(&text) {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Prints the warnings, and fails if there are obstacles.
+    pub fn tell(self) -> Result<(), Failure> {
+        self.warnings.iter().for_each(|text| warn(text));
+        match self.obstacles.is_empty() {
+            true => Ok(()),
+            false => fail(format!(
+                "it cannot be moved like this:\n- {}",
+                self.obstacles.join("\n- ")
+            )),
+        }
+    }
+
+    /// Checks that `new` can follow `old`, and serve its clients afterwards.
+    pub fn check_pair(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        let (old_info, new_info) = (old.info()?, new.info()?);
+        self.check_replication(old)?;
+        self.check_commands(old, new)?;
+        self.check_users(old, new)?;
+        let last_db = old_info.numbered("db").map(|(db, _)| db).max().unwrap_or(0);
+        if !new.has_database(last_db)? {
+            let directive = if new_info.is_cluster() {
+                "cluster-databases"
+            } else {
+                "databases"
+            };
+            self.obstacle(format!(
+                "{} has keys in database {last_db}, which {} does not have; raise `{directive}` there",
+                old.address, new.address
+            ));
+        }
+        let (used, limit) = (old_info.number("used_memory"), new_info.number("maxmemory"));
+        if limit != 0 && limit < used {
+            self.warning(format!(
+                "{} uses {}, and maxmemory of {} is {}: after the handover it may evict keys or refuse writes.",
+                old.address,
+                human_bytes(used),
+                new.address,
+                human_bytes(limit)
+            ));
+        }
+        for name in ["maxmemory-policy", "appendonly", "notify-keyspace-events"] {
+            if let (Some(before), Some(after)) = (old.setting(name)?, new.setting(name)?)
+                && before != after
+            {
+                let (before, after) = (before.escape_ascii(), after.escape_ascii());
+                self.warning(format!(
+                    "{name} is \"{before}\" at the old server and \"{after}\" at the new one."
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_replication(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
+        let address = old.address.clone();
+        let is_allowed = old.try_call(&["REPLCONF"])?.is_ok();
+        if !is_allowed || matches!(flags_of(old, "psync")?, Known::No) {
+            self.obstacle(format!(
+                "{address} lets no replica follow: the user needs +psync +replconf, and neither may be renamed. Managed \
+                 services forbid them; take an RDB file from there, and use `restore`"
+            ));
+        }
+        if let Ok(modules) = old.try_call(&["MODULE", "LIST"])? {
+            let names = items_of(&modules)
+                .iter()
+                .filter_map(|module| items_of(module).get(1));
+            // Redis 8 and Valkey 9 list parts of themselves. Their commands are found if they were used.
+            let is_loaded = |name: &String| !["vectorset", "lua"].contains(&name.as_str());
+            let names: Vec<String> = names.map(text_of).filter(is_loaded).collect();
+            if !names.is_empty() {
+                self.warning(format!(
+                    "the old server has modules ({}). EagleDB has none, and cannot follow if they have data.",
+                    names.join(", ")
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A replica leaves out a write that it does not know, so such commands must not be in use.
+    fn check_commands(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        let (mut writes, mut others) = (Vec::new(), Vec::new());
+        for (field, value) in old.section("commandstats")?.fields() {
+            let Some(name) = field
+                .strip_prefix("cmdstat_")
+                .filter(|_| part(value, "calls") != "0")
+            else {
+                continue;
+            };
+            if !matches!(flags_of(new, name)?, Known::No) {
+                continue;
+            }
+            let shown = name.to_uppercase().replace('|', " ");
+            match flags_of(old, name)? {
+                Known::Yes(flags) if flags.iter().any(|flag| flag == "write") => writes.push(shown),
+                Known::Yes(flags) if !flags.iter().any(|flag| flag == "admin") => {
+                    others.push(shown)
+                }
+                _ => {}
+            }
+        }
+        if !writes.is_empty() {
+            self.obstacle(format!(
+                "clients of {} write with {}, which {} does not know. If they no longer do, CONFIG RESETSTAT at the old \
+                 server says so",
+                old.address,
+                writes.join(", "),
+                new.address
+            ));
+        }
+        if !others.is_empty() {
+            self.warning(format!(
+                "clients have used {}, which the new server does not know.",
+                others.join(", ")
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_users(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        if old.has_password() && !new.has_password() {
+            self.warning("the old server has a password, and the new one has none.".to_owned());
+        }
+        if let (Ok(before), Ok(after)) = (
+            old.try_call(&["ACL", "USERS"])?,
+            new.try_call(&["ACL", "USERS"])?,
+        ) {
+            let missing = items_of(&before)
+                .iter()
+                .filter(|user| !items_of(&after).contains(user));
+            let missing: Vec<String> = missing.map(text_of).collect();
+            if !missing.is_empty() {
+                self.warning(format!(
+                    "users are not moved, and the new server lacks: {}.",
+                    missing.join(", ")
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a server has a command.
+pub enum Known {
+    /// With these flags.
+    Yes(Vec<String>),
+    No,
+    NotTold,
+}
+
+pub fn flags_of(peer: &mut Peer<'_>, command: &str) -> Result<Known, Failure> {
+    let Ok(reply) = peer.try_call(&["COMMAND", "INFO", command])? else {
+        return Ok(Known::NotTold);
+    };
+    Ok(match items_of(&reply).first() {
+        Some(Reply::Array(row)) if row.len() > 2 => {
+            Known::Yes(items_of(&row[2]).iter().map(text_of).collect())
+        }
+        _ => Known::No,
+    })
+}
+
+/// Reads a whole snapshot of the server as EagleDB would load it, and keeps nothing.
+pub fn read_all_data(old: &mut Peer<'_>) -> Result<u64, Failure> {
+    let (keys, tally) = (old.section("keyspace")?.keys(), Tally::default());
+    let read = || snapshot::fetch(old, &SlotSet::full(), io::sink(), &tally);
+    Ok(waiting::showing(|| tally.line(keys), read)?.keys)
+}
+
+pub fn introduce(role: &str, peer: &Peer<'_>, info: &Info) {
+    let ((product, version), keys) = (info.product(), counted(info.keys(), "key"));
+    let memory = human_bytes(info.number("used_memory"));
+    say(&format!(
+        "{role} {}: {product} {version}, {keys}, {memory}",
+        peer.address
+    ));
+}

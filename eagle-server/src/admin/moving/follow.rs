@@ -1,0 +1,199 @@
+//! Watching a new replica until it has all that its primary has.
+
+use super::checks;
+use crate::admin::access::Access;
+use crate::admin::outcome::{Failure, Progress, fail, percent};
+use crate::admin::peer::{Info, Peer, part};
+use crate::admin::waiting::{self, wait_for};
+use crate::config::Secret;
+use eagle_core::text::human_bytes::human_bytes;
+use std::time::{Duration, Instant};
+
+/// How long the new server may show no sign of having reached the old one.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(20);
+/// A replica that has asked for this many snapshots will not get on with the next.
+const SNAPSHOTS_MAX: u64 = 3;
+
+/// Directives that were changed, with their values before.
+#[derive(Default)]
+pub struct Changed(Vec<(&'static str, Vec<u8>)>);
+
+impl Changed {
+    /// Sets a directive, unless it has this value. One that the server does not show counts as empty.
+    pub fn set(
+        &mut self,
+        peer: &mut Peer<'_>,
+        name: &'static str,
+        value: &[u8],
+    ) -> Result<(), Failure> {
+        let before = peer.setting(name)?.unwrap_or_default();
+        if before != value {
+            self.0.push((name, before));
+            peer.set(name, value)?;
+        }
+        Ok(())
+    }
+
+    /// Lets `replica` sign in to its primary as this command does; `None` if that needs no password.
+    pub fn give_login(
+        &mut self,
+        replica: &mut Peer<'_>,
+        login: Option<&Access>,
+    ) -> Result<(), Failure> {
+        let user = login
+            .and_then(|login| login.user.as_deref())
+            .unwrap_or_default();
+        let password = login.and_then(Access::password);
+        self.set(replica, "masteruser", user.as_bytes())?;
+        self.set(
+            replica,
+            "masterauth",
+            password.as_ref().map_or(&[], Secret::as_bytes),
+        )
+    }
+
+    pub fn undo(self, peer: &mut Peer<'_>) -> Result<(), Failure> {
+        self.0
+            .iter()
+            .rev()
+            .try_for_each(|(name, value)| peer.set(name, value))
+    }
+}
+
+/// How a replica has to sign in to this server.
+pub fn login_at<'a>(primary: &Peer<'a>) -> Option<&'a Access> {
+    primary.has_password().then_some(primary.access)
+}
+
+/// Waits until `new` has the snapshot of `old`, for as long as it gets on.
+pub fn wait_until_linked(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    let first = old.info()?;
+    let (mut contact_at, mut progress) = (Instant::now(), Progress::begin());
+    loop {
+        let (primary, replica) = (old.info()?, new.info()?);
+        if replica.is_linked() && replica.text("master_replid") == primary.text("master_replid") {
+            return Ok(());
+        }
+        if replica.is_primary() {
+            return fail(format!(
+                "{} follows no more: it was restarted, or told so",
+                new.address
+            ));
+        }
+        let snapshots = primary
+            .number("sync_full")
+            .saturating_sub(first.number("sync_full"));
+        let is_receiving =
+            replica.number("master_sync_in_progress") + replica.number("loading") > 0;
+        let is_awaited = primary
+            .numbered("slave")
+            .any(|(_, line)| part(line, "state") != "online");
+        if is_receiving || is_awaited {
+            contact_at = Instant::now();
+        }
+        let is_silent = contact_at.elapsed() > CONTACT_TIMEOUT;
+        let of_others = primary.number("connected_slaves").saturating_sub(1);
+        if snapshots >= SNAPSHOTS_MAX + of_others || (is_silent && snapshots > 0) {
+            drop(progress);
+            return Err(why_not_loaded(old, new));
+        }
+        if is_silent {
+            return fail(format!(
+                "{} does not reach the old server at {}; its log says why. Look at `bind`, `protected-mode`, \
+                 `tls-replication` and firewalls",
+                new.address,
+                replica.primary()
+            ));
+        }
+        progress.show(|| format!("{}: {}", new.address, state_of(&replica, &first)));
+        (0..4).try_for_each(|_| waiting::pause())?;
+    }
+}
+
+fn state_of(replica: &Info, primary: &Info) -> String {
+    let (read, total) = (
+        replica.number("master_sync_read_bytes"),
+        replica.number("master_sync_total_bytes"),
+    );
+    let (keys, memory) = (primary.keys(), replica.text("used_memory_human"));
+    match (read, total) {
+        _ if replica.number("loading_total_bytes") > 0 && replica.number("loading") > 0 => {
+            format!(
+                "loading {keys} keys, {} %",
+                replica.text("loading_loaded_perc")
+            )
+        }
+        (0, _) => "waiting for the snapshot of the old server".to_owned(),
+        (_, 0) => format!(
+            "receiving {keys} keys, {} so far, {memory} in memory",
+            human_bytes(read)
+        ),
+        _ => format!(
+            "receiving {keys} keys, {} of {}",
+            percent(read, total),
+            human_bytes(total)
+        ),
+    }
+}
+
+/// The replica says why only in its log, so the snapshot is read here too.
+fn why_not_loaded(old: &mut Peer<'_>, new: &Peer<'_>) -> Failure {
+    let address = &new.address;
+    match checks::read_all_data(old) {
+        Err(failure) => failure.and(format!("So {address} cannot follow it.")),
+        Ok(_) => Failure::from(format!(
+            "{address} begins to synchronise again and again; its log says why. It may lack room, or \
+             `client-output-buffer-limit replica` of {} may be too small for the writes that come meanwhile",
+            old.address
+        )),
+    }
+}
+
+/// Waits until `new` is only a moment behind `old`. Fails if it has left out writes.
+pub fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    const MOMENT: Duration = Duration::from_secs(1);
+    const LIMIT: Duration = Duration::from_secs(300);
+    wait_for(&format!("{} to catch up", new.address), LIMIT, || {
+        let offset = old.section("replication")?.number("master_repl_offset");
+        wait_for_offset(new, offset, MOMENT)?;
+        match new.section("replication")?.is_linked() {
+            true => Ok(()),
+            false => fail("it has lost its connection to the old server"),
+        }
+    })?;
+    check_nothing_refused(new)
+}
+
+/// Waits until the replica has applied the stream up to `offset`.
+pub fn wait_for_offset(
+    replica: &mut Peer<'_>,
+    offset: u64,
+    limit: Duration,
+) -> Result<(), Failure> {
+    let begun = Instant::now();
+    loop {
+        let is_last = begun.elapsed() > limit;
+        match offset.saturating_sub(replica.section("replication")?.number("slave_repl_offset")) {
+            0 => return Ok(()),
+            behind if is_last => {
+                return fail(format!(
+                    "{} is {} behind",
+                    replica.address,
+                    human_bytes(behind)
+                ));
+            }
+            _ => std::thread::sleep(Duration::from_millis(5)),
+        }
+    }
+}
+
+pub fn check_nothing_refused(new: &mut Peer<'_>) -> Result<(), Failure> {
+    match new.section("stats")?.number("unexpected_error_replies") {
+        0 => Ok(()),
+        count => fail(format!(
+            "{} has refused {count} of the old server's writes, so its data differ; its log names them. When clients \
+             send no more of those, start the new server afresh with an empty folder",
+            new.address
+        )),
+    }
+}

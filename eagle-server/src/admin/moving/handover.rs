@@ -1,0 +1,195 @@
+//! Exchanging the roles of a single server and its replica, without losing an acknowledged write.
+//!
+//! Since Redis 6.2 the servers do that by themselves (FAILOVER). For others this command does it, in an order in which
+//! at most one of the two takes writes, wherever it is cut short:
+//!
+//! ```text
+//!   1. old: refuse writes, by min-slaves-to-write       3. old: SLAVEOF nowhere; its offset is final now
+//!   2. new: catches up                                  4. new: has that offset? SLAVEOF NO ONE     5. old: SLAVEOF new
+//! ```
+//! Step 1 alone would not do: scripts of old versions write in spite of it.
+
+use super::checks::{Known, flags_of};
+use super::follow::{self, Changed};
+use crate::admin::address::Address;
+use crate::admin::outcome::{Failure, fail, warn};
+use crate::admin::peer::{Peer, part};
+use crate::admin::waiting::wait_for;
+use std::time::Duration;
+
+/// How long writers may be held up, or refused.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The port of a primary that is nowhere.
+const NO_PORT: u16 = 0;
+const FENCE: &str = "min-slaves-to-write";
+const FENCE_REPLICAS: &[u8] = b"1000000";
+
+/// Makes `new` the primary, and `old` its replica. It ends within a time limit, and must not be interrupted.
+pub fn exchange(old: &mut Peer<'_>, new: &mut Peer<'_>, old_at: &Address) -> Result<(), Failure> {
+    let new_at = wait_for("the old server to know its replica", PAUSE_MAX, || {
+        address_of_replica(old, new)
+    })?;
+    let has_failover = matches!(flags_of(old, "failover")?, Known::Yes(_));
+    let mut changed = Changed::default();
+    let mut prepare = || {
+        changed.give_login(old, follow::login_at(new))?;
+        // What clients wrote there afterwards would be acknowledged, and lost.
+        match old.setting("slave-read-only")? {
+            Some(_) => changed.set(old, "slave-read-only", b"yes"),
+            None => Ok(()),
+        }
+    };
+    let outcome = prepare().and_then(|()| match has_failover {
+        true => by_failover(old, new, &new_at),
+        false => by_hand(old, new, &new_at),
+    });
+    let Err(failure) = outcome else {
+        return Ok(());
+    };
+    let is_primary = |peer: &mut Peer<'_>| {
+        peer.section("replication")
+            .ok()
+            .map(|info| info.is_primary())
+    };
+    match (is_primary(old), is_primary(new)) {
+        // Only a reply was lost.
+        (Some(false), Some(true)) => {
+            warn(&failure.to_string());
+            replicate(old, &new_at)
+        }
+        (Some(true), new_is_primary) => {
+            let _ = changed.undo(old);
+            if new_is_primary == Some(true) {
+                replicate(new, old_at)?;
+            }
+            Err(failure.and(format!("Not handed over: {} is still the primary.", old.address)))
+        }
+        _ => Err(failure.and(format!(
+            "It is not known how far the handover has come. Ask both servers for their ROLE. If neither is `master`, \
+             {}",
+            way_out(&old.address)
+        ))),
+    }
+}
+
+/// What to do if the old server refuses writes, and the new one has not taken over.
+pub fn way_out(old: &Address) -> String {
+    let cli = old.redis_cli();
+    format!(
+        "`{cli} slaveof no one` and `{cli} config set {FENCE} 0` let the old one take writes again."
+    )
+}
+
+/// Whether a handover was cut short while this server refused writes.
+pub fn is_fenced(old: &mut Peer<'_>) -> Result<bool, Failure> {
+    Ok(old.setting(FENCE)?.as_deref() == Some(FENCE_REPLICAS))
+}
+
+pub fn replicate(replica: &mut Peer<'_>, primary: &Address) -> Result<(), Failure> {
+    replica
+        .call(&["SLAVEOF", &primary.host, &primary.port.to_string()])
+        .map(drop)
+}
+
+/// The address under which `old` knows `new`.
+fn address_of_replica(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Address, Failure> {
+    let uses_tls = new
+        .setting("tls-replication")?
+        .is_some_and(|value| value == b"yes");
+    let port = match new.number_setting("slave-announce-port")? {
+        Some(port @ 1..) => port,
+        _ => new
+            .number_setting(if uses_tls { "tls-port" } else { "port" })?
+            .unwrap_or(new.address.port.into()),
+    };
+    let info = old.section("replication")?;
+    let lines = info.numbered("slave").map(|(_, line)| line);
+    let mut lines: Vec<&str> = lines
+        .filter(|line| part(line, "port") == port.to_string())
+        .collect();
+    if lines.len() > 1 {
+        let mut names: Vec<String> = new.address.ips().iter().map(ToString::to_string).collect();
+        names.extend(
+            new.setting("slave-announce-ip")?
+                .map(|name| String::from_utf8_lossy(&name).into_owned()),
+        );
+        lines.retain(|line| names.iter().any(|name| name == part(line, "ip")));
+    }
+    match lines[..] {
+        [line] if part(line, "state") == "online" => {
+            Ok(Address::new(part(line, "ip"), port as u16))
+        }
+        _ => fail(format!(
+            "{} does not show which of its replicas is {}; set `replica-announce-ip` there",
+            old.address, new.address
+        )),
+    }
+}
+
+fn by_failover(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(), Failure> {
+    let (port, timeout_ms) = (new_at.port.to_string(), PAUSE_MAX.as_millis().to_string());
+    old.call(&[
+        "FAILOVER",
+        "TO",
+        &new_at.host,
+        &port,
+        "TIMEOUT",
+        &timeout_ms,
+    ])?;
+    let ended = wait_for("the handover", PAUSE_MAX + Duration::from_secs(5), || {
+        let info = old.section("replication")?;
+        match info.text("master_failover_state") {
+            "no-failover" => Ok(info),
+            _ => fail(format!("{} does not reach {new_at}", old.address)),
+        }
+    });
+    match ended {
+        Ok(info) if info.is_primary() => fail(format!(
+            "{} has not caught up in time, or has refused to take over; the log of {} says which",
+            new.address, old.address
+        )),
+        Ok(_) if new.section("replication")?.is_primary() => Ok(()),
+        Ok(_) => fail(format!("{} has not become the primary", new.address)),
+        Err(failure) => {
+            // The old server would hold its writers for ever.
+            if !new
+                .section("replication")
+                .is_ok_and(|info| info.is_primary())
+            {
+                let _ = old.try_call(&["FAILOVER", "ABORT"]);
+            }
+            Err(failure)
+        }
+    }
+}
+
+fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(), Failure> {
+    let mut fence = Changed::default();
+    let mut stop_writes = || {
+        if old.number_setting("min-slaves-max-lag")? == Some(0) {
+            fence.set(old, "min-slaves-max-lag", b"10")?;
+        }
+        fence.set(old, FENCE, FENCE_REPLICAS)?;
+        let offset = old.section("replication")?.number("master_repl_offset");
+        follow::wait_for_offset(new, offset, PAUSE_MAX)?;
+        // Not of the new server yet: if that lacked something, a full synchronisation would take it from the old one too.
+        replicate(old, &Address::local(NO_PORT))?;
+        let offset = old.section("replication")?.number("master_repl_offset");
+        follow::wait_for_offset(new, offset, Duration::from_secs(2))?;
+        follow::check_nothing_refused(new)
+    };
+    if let Err(failure) = stop_writes() {
+        let undone = old
+            .call(&["SLAVEOF", "NO", "ONE"])
+            .and_then(|_| fence.undo(old));
+        return Err(match undone {
+            Ok(()) => failure,
+            Err(_) => failure.and(way_out(&old.address)),
+        });
+    }
+    // From here on there is no way back by itself: the new server may have become the primary, whatever is heard of it.
+    let promoted = new.call(&["SLAVEOF", "NO", "ONE"]);
+    let unfenced = fence.undo(old);
+    promoted.and(unfenced)?;
+    replicate(old, new_at)
+}

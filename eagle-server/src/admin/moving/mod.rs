@@ -1,0 +1,39 @@
+//! `eagledb move`: a new server follows an old one as its replica, and takes its place when the operator agrees.
+//!
+//! Nothing is remembered between two runs: each finds out from the servers how far the move is, and goes on from there.
+//! The way back is a move in the other direction, which finds the old server following already.
+
+mod checks;
+mod cluster;
+mod command;
+mod follow;
+mod handover;
+mod single;
+
+pub use command::Move;
+
+use super::outcome::{Failure, fail};
+use super::peer::Peer;
+
+pub fn run(options: &Move) -> Result<(), Failure> {
+    let to_access = options.to_access();
+    let mut old = Peer::new(&options.from, &options.access);
+    match (old.info()?.is_cluster(), &options.to[..]) {
+        (true, _) if to_access.is_some() => {
+            fail("all nodes of a cluster need the same user and password")
+        }
+        (true, _) if options.replace || options.follow.is_some() => fail(
+            "--replace and --follow are for single servers; new nodes of a cluster must be empty",
+        ),
+        (true, _) => cluster::run(options, old),
+        (false, [to]) => single::run(
+            options,
+            old,
+            Peer::new(to, to_access.as_ref().unwrap_or(&options.access)),
+        ),
+        (false, _) => fail(format!(
+            "{} is a single server, so --to is one server; `backup` and `restore` bring its keys into a cluster",
+            options.from
+        )),
+    }
+}

@@ -1,0 +1,245 @@
+//! A server that an administrative command talks to. Every failure names it.
+
+use super::access::Access;
+use super::address::Address;
+use super::client::Client;
+use super::outcome::{Failure, fail};
+use super::waiting;
+use eagle_core::resp::Reply;
+use std::io;
+use std::time::Duration;
+
+/// How long a server may take to reply. It may be busy with just what the command has asked of it.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// It connects when it is first used, and again after its connection was lost. No request is sent twice.
+pub struct Peer<'a> {
+    pub address: Address,
+    pub access: &'a Access,
+    client: Option<Client>,
+    /// The server took a password.
+    has_password: bool,
+    /// The server did not let this client in.
+    is_denied: bool,
+}
+
+impl<'a> Peer<'a> {
+    pub fn new(address: &Address, access: &'a Access) -> Peer<'a> {
+        Peer {
+            address: address.clone(),
+            access,
+            client: None,
+            has_password: false,
+            is_denied: false,
+        }
+    }
+
+    /// Runs `work` on the connection. After an error that is closed, as a reply may still be under way.
+    pub fn with<T>(
+        &mut self,
+        work: impl FnOnce(&mut Client) -> io::Result<T>,
+    ) -> Result<T, Failure> {
+        let client = self.client.take().map_or_else(|| self.connect(), Ok);
+        let outcome = client.and_then(|mut client| {
+            let done = work(&mut client)?;
+            self.client = Some(client);
+            Ok(done)
+        });
+        outcome.or_else(|error| {
+            waiting::go_on()?;
+            fail(format!("{}: {error}", self.address))
+        })
+    }
+
+    fn connect(&mut self) -> io::Result<Client> {
+        let mut client = self.access.open(&self.address.host, self.address.port)?;
+        client.set_timeout(TIMEOUT);
+        let signed = self.access.sign_in(&mut client);
+        self.is_denied =
+            matches!(&signed, Err(error) if error.kind() == io::ErrorKind::PermissionDenied);
+        self.has_password = signed?;
+        Ok(client)
+    }
+
+    /// Closes the connection, which the server might do during a long pause.
+    pub fn close(&mut self) {
+        self.client = None;
+    }
+
+    /// Whether the server took a password at the last connection.
+    pub fn has_password(&self) -> bool {
+        self.has_password
+    }
+
+    /// Whether the last connection failed because the server did not let this client in.
+    pub fn is_denied(&self) -> bool {
+        self.is_denied
+    }
+
+    /// Runs a command that the server may refuse: the inner error is its reply.
+    pub fn try_call(
+        &mut self,
+        words: &[impl AsRef<[u8]>],
+    ) -> Result<Result<Reply, String>, Failure> {
+        Ok(match self.with(|client| client.request(words))? {
+            Reply::Error(text) => Err(String::from_utf8_lossy(&text).into_owned()),
+            reply => Ok(reply),
+        })
+    }
+
+    pub fn call(&mut self, words: &[&str]) -> Result<Reply, Failure> {
+        self.try_call(words)?.or_else(|refusal| {
+            let name = words[..words.len().min(2)].join(" ");
+            fail(format!("{} refuses {name}: {refusal}", self.address))
+        })
+    }
+
+    pub fn text(&mut self, words: &[&str]) -> Result<String, Failure> {
+        self.call(words).map(|reply| text_of(&reply))
+    }
+
+    /// The default sections of INFO.
+    pub fn info(&mut self) -> Result<Info, Failure> {
+        self.text(&["INFO"]).map(Info)
+    }
+
+    /// One section of INFO.
+    pub fn section(&mut self, name: &str) -> Result<Info, Failure> {
+        self.text(&["INFO", name]).map(Info)
+    }
+
+    pub fn cluster_info(&mut self) -> Result<Info, Failure> {
+        self.text(&["CLUSTER", "INFO"]).map(Info)
+    }
+
+    /// The value of a directive; `None` if the server does not know it, or does not tell.
+    pub fn setting(&mut self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
+        Ok(match self.try_call(&["CONFIG", "GET", name])? {
+            Ok(Reply::Array(pair)) => match pair.into_iter().nth(1) {
+                Some(Reply::Bulk(value)) => Some(value),
+                // Old versions, for a password that is not set.
+                Some(Reply::Null) => Some(Vec::new()),
+                _ => None,
+            },
+            _ => None,
+        })
+    }
+
+    pub fn number_setting(&mut self, name: &str) -> Result<Option<u64>, Failure> {
+        let value = self.setting(name)?;
+        Ok(value.and_then(|value| eagle_core::text::integer::parse_u64(&value)))
+    }
+
+    /// Sets a directive. The reply is not shown: it may quote the value, and that may be a password.
+    pub fn set(&mut self, name: &str, value: &[u8]) -> Result<(), Failure> {
+        match self.try_call(&[b"CONFIG", &b"SET"[..], name.as_bytes(), value])? {
+            Ok(_) => Ok(()),
+            Err(_) => fail(format!("{} refuses CONFIG SET {name}", self.address)),
+        }
+    }
+
+    /// Whether the server has a database with this number. The first one is selected afterwards.
+    pub fn has_database(&mut self, db: u64) -> Result<bool, Failure> {
+        if db == 0 {
+            return Ok(true);
+        }
+        let has_it = self.try_call(&["SELECT", &db.to_string()])?.is_ok();
+        if has_it {
+            self.call(&["SELECT", "0"])?;
+        }
+        Ok(has_it)
+    }
+}
+
+/// The text of a string reply; empty for any other.
+pub fn text_of(reply: &Reply) -> String {
+    match reply {
+        Reply::Bulk(text) | Reply::Simple(text) => String::from_utf8_lossy(text).into_owned(),
+        _ => String::new(),
+    }
+}
+
+/// The elements of an array reply; none for any other.
+pub fn items_of(reply: &Reply) -> &[Reply] {
+    match reply {
+        Reply::Array(items) => items,
+        _ => &[],
+    }
+}
+
+/// The lines `name:value` of INFO or CLUSTER INFO.
+pub struct Info(String);
+
+impl Info {
+    pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.lines().filter_map(|line| line.split_once(':'))
+    }
+
+    /// Empty if there is no such field.
+    pub fn text(&self, name: &str) -> &str {
+        let found = self.fields().find(|(known, _)| *known == name);
+        found.map_or("", |(_, value)| value.trim())
+    }
+
+    /// 0 if there is no such field.
+    pub fn number(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    /// The fields whose name is `prefix` and a number, such as `db0` or `slave1`.
+    pub fn numbered(&self, prefix: &str) -> impl Iterator<Item = (u64, &str)> {
+        self.fields().filter_map(move |(name, value)| {
+            Some((name.strip_prefix(prefix)?.parse().ok()?, value))
+        })
+    }
+
+    /// The keys of all databases.
+    pub fn keys(&self) -> u64 {
+        let counts = self.numbered("db").map(|(_, value)| part(value, "keys"));
+        counts.filter_map(|count| count.parse::<u64>().ok()).sum()
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.text("cluster_enabled") == "1"
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.text("role") == "master"
+    }
+
+    /// It is a replica that has its primary's data and gets its stream.
+    pub fn is_linked(&self) -> bool {
+        self.text("master_link_status") == "up"
+    }
+
+    /// Whom a replica follows.
+    pub fn primary(&self) -> Address {
+        let port = self.text("master_port").parse().unwrap_or(0);
+        Address::new(self.text("master_host"), port)
+    }
+
+    /// The kind of server and its own version.
+    pub fn product(&self) -> (&'static str, &str) {
+        let known = [("EagleDB", "eagledb_version"), ("Valkey", "valkey_version")];
+        let versions = known.map(|(product, field)| (product, self.text(field)));
+        let found = versions
+            .into_iter()
+            .find(|(_, version)| !version.is_empty());
+        let is_keydb = self.0.contains("# KeyDB");
+        found.unwrap_or((
+            if is_keydb { "KeyDB" } else { "Redis" },
+            self.text("redis_version"),
+        ))
+    }
+}
+
+/// The value of `name` in a field of the form `a=1,b=2`; empty if it is not there.
+pub fn part<'v>(value: &'v str, name: &str) -> &'v str {
+    let mut pairs = value
+        .trim()
+        .split(',')
+        .filter_map(|pair| pair.split_once('='));
+    pairs
+        .find(|(known, _)| *known == name)
+        .map_or("", |(_, value)| value)
+}

@@ -1,0 +1,241 @@
+//! Snapshots: fetching one from a running server as a replica does, and reading one through to learn what it holds.
+
+use super::client::Client;
+use super::outcome::{Failure, percent};
+use super::peer::Peer;
+use super::waiting;
+use crate::cluster::SlotSet;
+use crate::persist::load::LoadError;
+use crate::persist::member_expiry;
+use crate::persist::rdb::Value;
+use crate::persist::rdb::reader::{Reader, Record};
+use crate::repl::follow::Length;
+use eagle_core::store::key_slot;
+use eagle_core::text::human_bytes::human_bytes;
+use sha2::{Digest, Sha256};
+use std::io::{self, Read, Write};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// What a snapshot holds.
+#[derive(Default)]
+pub struct Contents {
+    /// Keys of the slots that were asked for. A node may still have a few of slots that it has given away.
+    pub keys: u64,
+    pub last_db: u64,
+    /// The longest encoded value.
+    pub value_bytes_max: u64,
+    /// The code of each function library.
+    pub functions: Vec<Vec<u8>>,
+    pub bytes: u64,
+    /// Of the whole file, in hex digits.
+    pub sha256: String,
+}
+
+/// How far the reading of some snapshots is.
+#[derive(Default)]
+pub struct Tally {
+    pub keys: AtomicU64,
+    pub bytes: AtomicU64,
+    /// Set it to make all of them fail.
+    pub is_cancelled: AtomicBool,
+}
+
+impl Tally {
+    /// The progress of fetching.
+    pub fn line(&self, keys_expected: u64) -> String {
+        match (self.keys.load(Relaxed), self.bytes.load(Relaxed)) {
+            (_, 0) => "Waiting for the snapshot to begin (repl-diskless-sync-delay)".to_owned(),
+            (keys, bytes) => format!(
+                "{}: {keys} of about {keys_expected} keys, {}",
+                percent(keys, keys_expected),
+                human_bytes(bytes)
+            ),
+        }
+    }
+}
+
+/// Asks a server for a snapshot, and checks it while it is written to `copy`.
+pub fn fetch(
+    peer: &mut Peer<'_>,
+    slots: &SlotSet,
+    copy: impl Write,
+    tally: &Tally,
+) -> Result<Contents, Failure> {
+    let contents = peer.with(|client| {
+        let download = Download::begin(client, tally)?;
+        let bytes = match download.length {
+            Length::Counted(bytes) => bytes,
+            Length::Marked(_) => u64::MAX,
+        };
+        survey(download, bytes, slots, copy, tally)
+    });
+    // The connection is that of a replica now.
+    peer.close();
+    contents
+}
+
+/// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.
+pub fn survey(
+    input: impl Read,
+    bytes: u64,
+    slots: &SlotSet,
+    copy: impl Write,
+    tally: &Tally,
+) -> io::Result<Contents> {
+    let mut input = Tee {
+        input,
+        copy,
+        hash: Sha256::new(),
+        bytes: 0,
+        tally,
+    };
+    let mut surveyor = Surveyor::default();
+    let mut reader = Reader::begin(&mut input, bytes, true).map_err(io::Error::other)?;
+    while let Some(is_key) = reader
+        .next(|record| surveyor.take(record, slots))
+        .map_err(io::Error::other)?
+    {
+        tally.keys.fetch_add(is_key?.into(), Relaxed);
+    }
+    let end = reader.position();
+    if input.read(&mut [0])? > 0 || input.bytes > end {
+        return Err(io::Error::other(format!(
+            "more bytes follow the end of the snapshot at {end}"
+        )));
+    }
+    let digest = input.hash.finalize();
+    Ok(Contents {
+        bytes: input.bytes,
+        sha256: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+        ..surveyor.contents
+    })
+}
+
+#[derive(Default)]
+struct Surveyor {
+    contents: Contents,
+    /// The last key, unless it is a hash.
+    other_key: Option<Vec<u8>>,
+}
+
+impl Surveyor {
+    /// Returns whether the record is a key that counts.
+    fn take(&mut self, record: Record<'_>, slots: &SlotSet) -> io::Result<bool> {
+        let contents = &mut self.contents;
+        match record {
+            Record::Key(key) if slots.contains(key_slot(&key.key)) => {
+                contents.keys += 1;
+                contents.last_db = contents.last_db.max(key.db);
+                contents.value_bytes_max = contents.value_bytes_max.max(key.encoded.len() as u64);
+                let is_hash = matches!(key.value, Value::Hash(_) | Value::PackedHash(_));
+                self.other_key = (!is_hash).then(|| key.key.into_owned());
+                return Ok(true);
+            }
+            Record::Key(_) | Record::Empty { .. } => self.other_key = None,
+            Record::Function(code) => contents.functions.push(code.into_owned()),
+            Record::Note(name, member) if *name == *member_expiry::MEMBER => {
+                if let Some(key) = self.other_key.take() {
+                    let member = member.into_owned();
+                    return Err(io::Error::other(LoadError::MemberExpiry { key, member }));
+                }
+            }
+            Record::Note(..) => {}
+        }
+        Ok(false)
+    }
+}
+
+/// Copies, counts and hashes what is read through it.
+struct Tee<'t, R, W> {
+    input: R,
+    copy: W,
+    hash: Sha256,
+    bytes: u64,
+    tally: &'t Tally,
+}
+
+impl<R: Read, W: Write> Read for Tee<'_, R, W> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        go_on(self.tally)?;
+        let count = self.input.read(into)?;
+        self.copy.write_all(&into[..count]).map_err(|error| {
+            io::Error::other(format!("its snapshot can't be written here: {error}"))
+        })?;
+        self.hash.update(&into[..count]);
+        self.bytes += count as u64;
+        self.tally.bytes.fetch_add(count as u64, Relaxed);
+        Ok(count)
+    }
+}
+
+fn go_on(tally: &Tally) -> io::Result<()> {
+    match tally.is_cancelled.load(Relaxed) || waiting::is_interrupted() {
+        true => Err(io::Error::other("interrupted")),
+        false => Ok(()),
+    }
+}
+
+/// The snapshot that a server sends after SYNC.
+struct Download<'c> {
+    client: &'c mut Client,
+    /// If it is counted: what is left.
+    length: Length,
+}
+
+impl<'c> Download<'c> {
+    fn begin(client: &'c mut Client, tally: &Tally) -> io::Result<Download<'c>> {
+        const LINE_BYTES_MAX: usize = 64 << 10;
+        // Old servers know neither. They write a file first, and send their stream after it.
+        client.request(&["REPLCONF", "capa", "eof"])?;
+        client.request(&["REPLCONF", "rdb-only", "1"])?;
+        client.send(b"*1\r\n$4\r\nSYNC\r\n")?;
+        loop {
+            go_on(tally)?;
+            let Some(end) = memchr::memchr(b'\n', client.received()) else {
+                if client.received().len() > LINE_BYTES_MAX {
+                    return Err(io::Error::other("it sends a line without end"));
+                }
+                client.read_more()?;
+                continue;
+            };
+            let line = client.received()[..end].trim_ascii().to_vec();
+            client.pass(end + 1);
+            if let Some(length) = Length::parse(&line) {
+                return Ok(Download { client, length });
+            }
+            // Empty lines come while it prepares the snapshot.
+            if !line.is_empty() {
+                return Err(io::Error::other(format!(
+                    "it gives no snapshot (SYNC): {}",
+                    String::from_utf8_lossy(&line).trim_start_matches('-')
+                )));
+            }
+        }
+    }
+}
+
+impl Read for Download<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let received = self.client.received();
+            let ready = match &self.length {
+                Length::Counted(0) => return Ok(0),
+                Length::Counted(left) => (received.len() as u64).min(*left) as usize,
+                // Nothing follows the mark, as long as the snapshot is not confirmed.
+                Length::Marked(mark) if received == mark => return Ok(0),
+                Length::Marked(mark) => received.len().saturating_sub(mark.len()),
+            };
+            if ready == 0 {
+                self.client.read_more()?;
+                continue;
+            }
+            let count = ready.min(into.len());
+            into[..count].copy_from_slice(&received[..count]);
+            self.client.pass(count);
+            if let Length::Counted(left) = &mut self.length {
+                *left -= count as u64;
+            }
+            return Ok(count);
+        }
+    }
+}

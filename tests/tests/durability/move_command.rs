@@ -1,0 +1,251 @@
+//! `eagledb move` for single servers: under load, with obstacles, and cut short. `moving.rs` runs its page.
+
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::replicas::{LONG, assert_same, fill, follow};
+use eagledb_tests::tool::Finished;
+use eagledb_tests::{Client, Launch, Line, Reply, Server, wait_until};
+use rustix::process::Signal;
+
+fn old_server() -> Launch {
+    Launch::redis().option("repl-diskless-sync-delay", "0")
+}
+
+fn run(from: &Server, to: &Server, options: &[&str]) -> Finished {
+    admin::run(
+        &[
+            &["move", "--from", &from.address(), "--to", &to.address()],
+            options,
+        ]
+        .concat(),
+    )
+}
+
+/// Starts a move, and waits for its question.
+fn until_asked(from: &Server, to: &Server, options: &[&str]) -> Running {
+    let mut running = Running::start(
+        &[
+            &["move", "--from", &from.address(), "--to", &to.address()],
+            options,
+        ]
+        .concat(),
+    );
+    running.wait_said("Type yes");
+    running
+}
+
+fn signed_in(server: &Server, password: &str) -> Client {
+    let mut client = server.client();
+    client.call(&["AUTH", password]).ok();
+    client
+}
+
+/// Counts up until the server refuses. Returns the last number that it has acknowledged.
+fn count_up(mut client: Client) -> i64 {
+    let mut acknowledged = 0;
+    loop {
+        match client.try_call(&["INCR", "counter"]) {
+            Ok(Reply::Int(number)) => acknowledged = number,
+            _ => return acknowledged,
+        }
+        std::thread::sleep(std::time::Duration::from_micros(200));
+    }
+}
+
+#[test]
+fn no_acknowledged_write_is_lost_there_or_back() {
+    // The second is as a server before 6.2, and would go on taking writes as a replica.
+    let without_failover =
+        old_server().config_file("rename-command FAILOVER \"\"\nreplica-read-only no\n");
+    for launch in [old_server(), without_failover] {
+        let old = (
+            launch.option("requirepass", "old-secret").start(),
+            "old-secret",
+        );
+        let new = (
+            Launch::eagledb()
+                .option("requirepass", "new-secret")
+                .start(),
+            "new-secret",
+        );
+        for ((from, from_password), (to, to_password)) in [(&old, &new), (&new, &old)] {
+            let mut client = signed_in(from, from_password);
+            let counted = client.call(&["INCR", "counter"]).int();
+            let writer = signed_in(from, from_password);
+            let writer = std::thread::spawn(move || count_up(writer));
+            let mut running = until_asked(
+                from,
+                to,
+                &["--pass", from_password, "--to-pass", to_password],
+            );
+            let line = std::fs::read_to_string(format!(
+                "/proc/{}/cmdline",
+                running.pid().as_raw_nonzero()
+            ))
+            .unwrap();
+            assert!(
+                line.contains("move --from") && !line.contains("secret"),
+                "{line}"
+            );
+            wait_until("the writer", LONG, || {
+                client.call(&["INCRBY", "counter", "0"]).int() > counted
+            });
+            running.answer("yes");
+            let said = running.finish().success();
+            let way_back = format!("move --from {} --to {}", to.address(), from.address());
+            assert!(
+                said.contains(&way_back) && !said.contains("secret"),
+                "{said}"
+            );
+            let acknowledged = writer.join().unwrap();
+            assert_eq!(
+                signed_in(to, to_password)
+                    .call(&["INCRBY", "counter", "0"])
+                    .int(),
+                acknowledged
+            );
+            assert_eq!(client.info("master_link_status"), "up");
+        }
+    }
+}
+
+#[test]
+fn a_move_that_is_cut_short_goes_on_where_it_was() {
+    let (old, new) = (old_server().start(), Launch::eagledb().start());
+    fill(&old);
+    run(&old, &new, &["--check"]).success();
+    assert_eq!(new.client().info("role"), "master");
+    let snapshots = || old.client().info_number("stats", "sync_full").unwrap();
+    let before = snapshots();
+    // The end of the input is no answer.
+    let declined = run(&old, &new, &[]);
+    assert!(
+        declined.code == 3 && declined.text.contains("goes on following"),
+        "{declined:?}"
+    );
+    let running = until_asked(&old, &new, &[]);
+    running.signal(Signal::INT);
+    assert_eq!(running.finish().code, 130);
+    assert_same(&old, &new);
+    run(&old, &new, &["--yes"]).success();
+    assert_eq!(snapshots(), before + 1);
+    assert!(
+        run(&old, &new, &["--yes"])
+            .success()
+            .contains("made already")
+    );
+    assert_same(&new, &old);
+}
+
+#[test]
+fn all_obstacles_are_named_and_nothing_is_changed() {
+    let old = old_server().start();
+    fill(&old);
+    let mut client = old.client();
+    client
+        .call(&[
+            "ACL",
+            "SETUSER",
+            "shop",
+            "on",
+            "nopass",
+            "+@all",
+            "-psync",
+            "-replconf",
+        ])
+        .ok();
+    let mut sentinel = old.client();
+    sentinel.call(&["SUBSCRIBE", "__sentinel__:hello"]);
+    let new = Launch::eagledb()
+        .option("databases", "1")
+        .config_file("rename-command RPUSH \"\"\n")
+        .start();
+    new.client().call(&["SET", "own", "1"]).ok();
+    let said = run(
+        &old,
+        &new,
+        &["--yes", "--user", "shop", "--to-user", "default"],
+    )
+    .failure();
+    let causes = [
+        "sentinels",
+        "has 1 key",
+        "lets no replica follow",
+        "write with RPUSH",
+        "database 1",
+        "lacks: shop",
+    ];
+    for cause in causes {
+        assert!(said.contains(cause), "{cause}\n{said}");
+    }
+    assert_eq!(new.client().call(&["GET", "own"]).text(), "1");
+    assert_eq!(client.info("sync_full"), "0");
+    assert!(run(&old, &old, &[]).failure().contains("the same server"));
+    let replica = Launch::eagledb().start();
+    follow(&replica, &old);
+    assert!(
+        run(&replica, &new, &["--replace"])
+            .failure()
+            .contains("is a replica")
+    );
+}
+
+#[test]
+fn there_is_no_handover_to_a_server_that_has_left_out_a_write() {
+    let old = old_server().start();
+    let new = Launch::eagledb()
+        .config_file("rename-command RPUSH \"\"\n")
+        .start();
+    let mut running = until_asked(&old, &new, &[]);
+    old.client().call(&["RPUSH", "list", "lost"]);
+    running.answer("yes");
+    assert!(
+        running
+            .finish()
+            .failure()
+            .contains("has refused 1 of the old server's writes")
+    );
+    assert_eq!(old.client().info("role"), "master");
+}
+
+#[test]
+fn the_old_server_stays_the_primary_if_it_cannot_reach_the_new_one() {
+    let old = old_server().start();
+    let line = Line::to(old.port());
+    let nowhere = eagledb_tests::port::Port::claim();
+    let new = Launch::eagledb()
+        .option("replica-announce-port", &nowhere.number().to_string())
+        .option("requirepass", "secret")
+        .start();
+    let options = [
+        "--yes",
+        "--to-pass",
+        "secret",
+        "--follow",
+        &line.port().to_string(),
+    ];
+    let said = run(&old, &new, &options).failure();
+    assert!(said.contains("is still the primary"), "{said}");
+    let mut client = old.client();
+    client.call(&["SET", "taken", "again"]).ok();
+    assert_eq!(
+        client.call(&["CONFIG", "GET", "masterauth"]).items()[1].text(),
+        ""
+    );
+    let mut replica = signed_in(&new, "secret");
+    assert_eq!(replica.info("master_port"), line.port().to_string());
+}
+
+#[test]
+fn a_server_that_ends_before_the_handover_changes_no_role() {
+    let (old, mut new) = (old_server().start(), Launch::eagledb().start());
+    let mut running = until_asked(&old, &new, &[]);
+    new.kill9();
+    running.answer("yes");
+    assert!(
+        running
+            .finish()
+            .failure()
+            .contains("The old server was not changed")
+    );
+    old.client().call(&["SET", "still", "taken"]).ok();
+}
