@@ -11,7 +11,7 @@ _eagledb() {
       local command=("${COMP_WORDS[1]}")
       [[ ${COMP_WORDS[1]} != cluster ]] || command+=("${COMP_WORDS[2]}")
       if [[ $word == -* ]]; then
-        COMPREPLY=($(compgen -W "$("${COMP_WORDS[0]}" "${command[@]}" -h 2>/dev/null | grep -oE -- '--[a-z][a-z-]+' | sort -u)" -- "$word"))
+        COMPREPLY=($(compgen -W "$("${COMP_WORDS[0]}" "${command[@]}" --help 2>/dev/null | grep -oE -- '--[a-z][a-z-]+' | sort -u)" -- "$word"))
       else
         COMPREPLY=($(compgen -f -- "$word"))
       fi

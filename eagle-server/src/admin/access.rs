@@ -3,7 +3,7 @@
 use super::client::Client;
 use super::outcome::shell_word;
 use crate::config::Secret;
-use clap::Args;
+use clap::{ArgAction, Args};
 use eagle_core::process::title::TitleArea;
 use eagle_core::resp::Reply;
 use std::convert::Infallible;
@@ -20,6 +20,15 @@ pub struct Access {
     /// The password; otherwise that in the environment variable REDISCLI_AUTH, which is safer.
     #[arg(long, short = 'a', alias = "password", value_name = "PASSWORD", value_parser = secret, allow_hyphen_values = true)]
     pub pass: Option<Secret>,
+}
+
+/// For commands whose `-h` is the host, as that of redis-cli. Otherwise `backup -h db1 ...` would print its help, do
+/// nothing, and succeed.
+#[derive(Args)]
+pub struct LongHelp {
+    /// Print help.
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
 }
 
 pub fn secret(text: &str) -> Result<Secret, Infallible> {

@@ -1,6 +1,5 @@
 //! The address of a server.
 
-use super::outcome::shell_word;
 use std::fmt;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::str::FromStr;
@@ -32,11 +31,6 @@ impl Address {
 
     pub fn is_loopback(&self) -> bool {
         self.ips().iter().any(IpAddr::is_loopback)
-    }
-
-    /// The beginning of a command line that talks to this server.
-    pub fn redis_cli(&self) -> String {
-        format!("redis-cli -h {} -p {}", shell_word(&self.host), self.port)
     }
 }
 

@@ -7,6 +7,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
+/// The error at the end of the connection.
+pub const CLOSED: &str = "it has closed the connection";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time to block on the socket at once, so that Ctrl-C is noticed.
 const LOOK: Duration = Duration::from_millis(100);
@@ -116,10 +118,7 @@ impl Client {
     pub fn read_more(&mut self) -> io::Result<()> {
         let mut chunk = [0; READ_BYTES];
         match patiently(self.timeout, || self.stream.read(&mut chunk))? {
-            0 => Err(io::Error::new(
-                ErrorKind::UnexpectedEof,
-                "it has closed the connection",
-            )),
+            0 => Err(io::Error::new(ErrorKind::UnexpectedEof, CLOSED)),
             count => {
                 self.received.extend_from_slice(&chunk[..count]);
                 Ok(())

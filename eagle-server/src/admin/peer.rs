@@ -3,7 +3,7 @@
 use super::access::Access;
 use super::address::Address;
 use super::client::Client;
-use super::outcome::{Failure, fail};
+use super::outcome::{Failure, fail, shell_word};
 use super::waiting;
 use eagle_core::resp::Reply;
 use std::io;
@@ -59,6 +59,15 @@ impl<'a> Peer<'a> {
             matches!(&signed, Err(error) if error.kind() == io::ErrorKind::PermissionDenied);
         self.has_password = signed?;
         Ok(client)
+    }
+
+    /// The beginning of a command line that talks to this server.
+    pub fn redis_cli(&self) -> String {
+        let (host, options) = (
+            shell_word(&self.address.host),
+            self.access.options_to_type(),
+        );
+        format!("redis-cli -h {host} -p {}{options}", self.address.port)
     }
 
     /// Closes the connection, which the server might do during a long pause.

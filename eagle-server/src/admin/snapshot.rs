@@ -1,6 +1,6 @@
 //! Snapshots: fetching one from a running server as a replica does, and reading one through to learn what it holds.
 
-use super::client::Client;
+use super::client::{self, Client};
 use super::outcome::{Failure, percent};
 use super::peer::Peer;
 use super::waiting;
@@ -61,6 +61,8 @@ pub fn fetch(
     copy: impl Write,
     tally: &Tally,
 ) -> Result<Contents, Failure> {
+    let server = peer.section("server");
+    let is_valkey = server.is_ok_and(|info| info.product().0 == "Valkey");
     let contents = peer.with(|client| {
         let download = Download::begin(client, tally)?;
         let bytes = match download.length {
@@ -71,7 +73,12 @@ pub fn fetch(
     });
     // The connection is that of a replica now.
     peer.close();
-    contents
+    contents.map_err(|failure| match is_valkey && failure.to_string().ends_with(client::CLOSED) {
+        true => failure.and(
+            "Valkey 9 does that if it has hashes whose fields expire: EagleDB cannot read its form of them.",
+        ),
+        false => failure,
+    })
 }
 
 /// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.

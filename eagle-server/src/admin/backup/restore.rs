@@ -2,7 +2,7 @@
 
 use super::feed::{Feed, Target};
 use super::stored::Stored;
-use crate::admin::access::Access;
+use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
 use crate::admin::layout::Layout;
 use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
@@ -23,12 +23,12 @@ use std::path::PathBuf;
 ///
 /// A user who lives in a namespace (user-namespaces) restores into that, and leaves all other keys alone.
 #[derive(Args)]
-#[command(after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
+#[command(disable_help_flag = true, after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
 pub struct Restore {
     /// The folder that `eagledb backup` has written, or a single RDB file.
     backup: PathBuf,
     /// Address of the server, or of any node of the cluster.
-    #[arg(long, default_value = "127.0.0.1")]
+    #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
     /// Its port.
     #[arg(long, short, default_value_t = 6379)]
@@ -39,6 +39,8 @@ pub struct Restore {
     /// Keep the keys and functions that are there, but overwrite those that the backup has too.
     #[arg(long)]
     merge: bool,
+    #[command(flatten)]
+    help: LongHelp,
     #[command(flatten)]
     access: Access,
 }
@@ -102,6 +104,13 @@ impl Restore {
         // This comes first: a connection that asks about the cluster leaves its namespace.
         let namespace = match seed.try_call(&["CLIENT", "NAMESPACE"])? {
             Ok(name @ Reply::Bulk(_)) => Some(text_of(&name)),
+            Err(refusal)
+                if refusal.starts_with("NOPERM") && seed.info()?.product().0 == "EagleDB" =>
+            {
+                return fail(format!(
+                    "can't tell whether the user lives in a namespace: {refusal}"
+                ));
+            }
             _ => None,
         };
         let mut targets = match namespace.is_none() && seed.info()?.is_cluster() {

@@ -3,7 +3,7 @@
 use super::folder::{Folder, file_name};
 use super::manifest::{Entry, Manifest};
 use super::stored::Stored;
-use crate::admin::access::Access;
+use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
 use crate::admin::layout::Layout;
 use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, program, say, shell_word};
@@ -28,12 +28,12 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Each file is of one instant, but the shards of a cluster are not of the same one. While slots move there is no
 /// backup. Users and the configuration are not in it. If the command fails, it leaves no file behind.
 #[derive(Args)]
-#[command(after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
+#[command(disable_help_flag = true, after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
 pub struct Backup {
     /// A new or empty folder.
     folder: PathBuf,
     /// Address of the server, or of any node of the cluster.
-    #[arg(long, default_value = "127.0.0.1")]
+    #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
     /// Its port.
     #[arg(long, short, default_value_t = 6379)]
@@ -41,6 +41,8 @@ pub struct Backup {
     /// Take no backup; check that the one in the folder is whole.
     #[arg(long)]
     check: bool,
+    #[command(flatten)]
+    help: LongHelp,
     #[command(flatten)]
     access: Access,
 }

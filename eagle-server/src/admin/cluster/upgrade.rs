@@ -1,6 +1,6 @@
 //! `eagledb cluster upgrade`: restarts the nodes of a cluster one by one, each while it is a replica.
 
-use crate::admin::access::Access;
+use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
 use crate::admin::layout::{AGREE_TIMEOUT, Layout, Member};
 use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, say};
@@ -17,13 +17,13 @@ use std::time::Duration;
 /// is lost. The next node's turn comes only when the whole cluster is healthy again. At the first failure the command
 /// stops, and the cluster goes on serving.
 #[derive(Args)]
-#[command(after_help = format!(
+#[command(disable_help_flag = true, after_help = format!(
     "Example: eagledb cluster upgrade --host db1 --port 6379 --to-version 0.2.0 \\\n           \
      --restart 'ssh \"$NODE_HOST\" sudo apt-get install --yes eagledb=0.2.0'\n{EXIT_CODES}"
 ))]
 pub struct Upgrade {
     /// Address of any of its nodes.
-    #[arg(long, default_value = "127.0.0.1")]
+    #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
     /// Port of that node.
     #[arg(long, short, default_value_t = 7000)]
@@ -42,6 +42,8 @@ pub struct Upgrade {
     /// How long a node may take to come back, and again to catch up with its primary.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u32,
+    #[command(flatten)]
+    help: LongHelp,
     #[command(flatten)]
     access: Access,
 }

@@ -13,7 +13,7 @@ use super::checks::{Known, flags_of};
 use super::follow::{self, Changed};
 use crate::admin::address::Address;
 use crate::admin::outcome::{Failure, fail, warn};
-use crate::admin::peer::{Peer, part};
+use crate::admin::peer::{Info, Peer, part};
 use crate::admin::waiting::wait_for;
 use std::time::Duration;
 
@@ -67,13 +67,13 @@ pub fn exchange(old: &mut Peer<'_>, new: &mut Peer<'_>, old_at: &Address) -> Res
         _ => Err(failure.and(format!(
             "It is not known how far the handover has come. Ask both servers for their ROLE. If neither is `master`, \
              {}",
-            way_out(&old.address)
+            way_out(old)
         ))),
     }
 }
 
 /// What to do if the old server refuses writes, and the new one has not taken over.
-pub fn way_out(old: &Address) -> String {
+pub fn way_out(old: &Peer<'_>) -> String {
     let cli = old.redis_cli();
     format!(
         "`{cli} slaveof no one` and `{cli} config set {FENCE} 0` let the old one take writes again."
@@ -81,8 +81,9 @@ pub fn way_out(old: &Address) -> String {
 }
 
 /// Whether a handover was cut short while this server refused writes.
-pub fn is_fenced(old: &mut Peer<'_>) -> Result<bool, Failure> {
-    Ok(old.setting(FENCE)?.as_deref() == Some(FENCE_REPLICAS))
+pub fn is_cut_short(old: &mut Peer<'_>, info: &Info) -> Result<bool, Failure> {
+    let follows_nobody = info.primary() == Address::local(NO_PORT);
+    Ok(follows_nobody || old.setting(FENCE)?.as_deref() == Some(FENCE_REPLICAS))
 }
 
 pub fn replicate(replica: &mut Peer<'_>, primary: &Address) -> Result<(), Failure> {
@@ -184,7 +185,7 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
             .and_then(|_| fence.undo(old));
         return Err(match undone {
             Ok(()) => failure,
-            Err(_) => failure.and(way_out(&old.address)),
+            Err(_) => failure.and(way_out(old)),
         });
     }
     // From here on there is no way back by itself: the new server may have become the primary, whatever is heard of it.

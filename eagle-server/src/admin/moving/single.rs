@@ -90,11 +90,12 @@ impl Single<'_> {
     fn check_old(&mut self, info: &Info, findings: &mut Findings) -> Result<(), Failure> {
         let old = &mut self.old;
         let address = old.address.clone();
-        let is_cut_short = handover::is_fenced(old)?;
+        let is_cut_short = handover::is_cut_short(old, info)?;
         match info.text("role") {
             _ if is_cut_short => findings.obstacle(format!(
-                "a handover was cut short, and {address} refuses writes. Unless ROLE of the new server is `master`, {}",
-                handover::way_out(&address)
+                "a handover was cut short, and {address} refuses writes. If ROLE of the new server is `master`, \
+                 the move is made. Otherwise {}",
+                handover::way_out(old)
             )),
             "master" => {}
             "slave" => findings.obstacle(format!("{address} is a replica; move its primary, {}", info.primary())),
@@ -225,7 +226,7 @@ impl Single<'_> {
             "The old server was not changed, and {} goes on following it. The same command goes on from here; `{} \
              replicaof no one` ends it.",
             self.new.address,
-            self.new.address.redis_cli()
+            self.new.redis_cli()
         )
     }
 
