@@ -1,6 +1,7 @@
 //! `eagledb cluster status`: the nodes of a running cluster, each primary with its replicas, what they do,
 //! and what they find wrong.
 
+use super::super::access::Access;
 use super::super::client::Client;
 use super::form::{SLOTS, field};
 use crate::cluster::NodeFlags;
@@ -19,9 +20,8 @@ pub struct Status {
     /// Port of that node.
     #[arg(long, short, default_value_t = 7000)]
     port: u16,
-    /// The nodes' password; otherwise that in the environment variable REDISCLI_AUTH.
-    #[arg(long, short = 'a')]
-    password: Option<String>,
+    #[command(flatten)]
+    access: Access,
 }
 
 /// How many nodes are asked at once. One that hangs takes seconds.
@@ -81,12 +81,7 @@ impl Status {
     }
 
     fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
-        let mut client = Client::connect_to(host, port)?;
-        let known = std::env::var("REDISCLI_AUTH").ok();
-        if let Some(password) = self.password.as_ref().or(known.as_ref()) {
-            client.call(&["AUTH", password])?;
-        }
-        Ok(client)
+        self.access.connect(host, port)
     }
 
     /// A node without an address is the one that was asked: it does not know its own.
