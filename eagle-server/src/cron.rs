@@ -6,6 +6,7 @@ use crate::command::append_log;
 use crate::command::blocking::post_ready;
 use crate::command::evict::{Evictor, Room};
 use crate::command::follow::{expire_own, follow_cluster};
+use crate::command::headroom::{self, Headway};
 use crate::command::pool_file;
 use crate::command::publish_expired;
 use crate::command::replication::Rounds;
@@ -18,7 +19,7 @@ use crate::node::Node;
 use crate::read_ahead;
 use crate::session::ClientKind;
 use crate::spare_time::SpareTime;
-use eagle_core::store::View;
+use eagle_core::store::{View, Worker};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -238,6 +239,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     while !stop.load(Ordering::Acquire) {
         node.halt.sit_out();
         follow_cluster(node);
+        node.pressure.next_round();
         node.follow_ring();
         let period = period(&node.config.load());
         let started = Instant::now();
@@ -272,6 +274,9 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                     node.evicting.store(true, Ordering::Relaxed);
                     busy = true;
                 }
+            }
+            if make_headroom(node, &mut worker, &mut candidates) {
+                (busy, evicts) = (true, true);
             }
             if node.active_expire.load(Ordering::Relaxed) && !node.keeps_expired(unix_ms()) {
                 let began = Instant::now();
@@ -308,6 +313,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 node.latency
                     .record("expire-cycle", now_ms / 1000, took_ms, threshold_ms);
             }
+            // Writes wait for the walk.
+            busy &= !node.pressure.walk.is_urgent.load(Ordering::Relaxed);
         }
         if node.following.is_replica() && node.active_expire.load(Ordering::Relaxed) {
             expire_own(node, &mut worker, &mut own_key);
@@ -316,7 +323,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             let usage = node.keyspace.usage();
             if usage.retired > 0 {
                 // If no commands run, memory that was only kept for earlier commands is not released by itself.
-                node.keyspace.pin().flush();
+                node.keyspace.release_freed(&mut worker);
             }
             let is_much = usage.held > HELD_BYTES_MIN && usage.held > usage.used / HELD_SHARE;
             if is_much && asked_at.elapsed() >= GIVE_BACK_PERIOD {
@@ -325,9 +332,30 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 node.surrender.ask();
             }
         }
+        if node.pressure.walk.is_urgent.load(Ordering::Relaxed) {
+            defragmenter.hurry(node, &mut worker, budget);
+            continue;
+        }
         if indexed {
             defragmenter.run(node, &mut worker, period, &mut spare);
         }
-        std::thread::sleep(period.saturating_sub(started.elapsed()));
+        node.pressure
+            .sleep(period.saturating_sub(started.elapsed()));
     }
+}
+
+/// Works for a moment if the pool has few free pages. Returns whether more can be done at once.
+fn make_headroom(node: &Node, worker: &mut Worker, candidates: &mut Candidates) -> bool {
+    const TIME: Duration = Duration::from_millis(1);
+    let target = headroom::target(node);
+    if node.keyspace.headroom().free >= target {
+        return false;
+    }
+    let mut evictor = Evictor {
+        node,
+        worker,
+        candidates,
+        turn: None,
+    };
+    evictor.make_headroom(&node.config.load(), target, TIME) == Headway::Working
 }

@@ -9,7 +9,10 @@
 //!
 //! Without `activedefrag`, the same is done when at least a sixth of the data's size has been wasted for some
 //! seconds. It then uses little time, or more while the processor is idle. INFO does not show this.
+//!
+//! When the pool runs out of pages and [only a walk](crate::command::headroom) can free some, it runs at full speed.
 
+use crate::command::headroom::WALK_SHARE;
 use crate::config::Config;
 use crate::node::{Node, unix_ms};
 use crate::spare_time::SpareTime;
@@ -22,6 +25,9 @@ const STEP_BLOCKS: u64 = 32;
 
 /// After a walk that moved nothing, wait for this long.
 const REST: Duration = Duration::from_secs(10);
+
+/// How long an urgent walk waits at its end for what it has freed.
+const RELEASE_TIME: Duration = Duration::from_millis(3);
 
 /// Without `activedefrag`: percent of the time to use, normally and while the processor is idle.
 const QUIET_PERCENT: u32 = 3;
@@ -46,6 +52,16 @@ pub struct Defragmenter {
     /// Threads were asked to release their memory. The walk starts in the next period, when that memory counts as
     /// sparsely used.
     has_asked: bool,
+    urgent: Option<Urgent>,
+}
+
+/// A walk that writes depend on.
+struct Urgent {
+    /// The free bytes that they may use until it ends.
+    free: u64,
+    /// Wasted bytes at its start, and how many of them it is to free.
+    waste: u64,
+    gain: u64,
 }
 
 impl Defragmenter {
@@ -99,6 +115,59 @@ impl Defragmenter {
             self.end(node);
         }
         self.cursor = next;
+    }
+
+    /// Walks for `time` without a rest, as writes depend on it. They may use up the free pages as fast as it goes on.
+    pub fn hurry(&mut self, node: &Node, worker: &mut Worker, time: Duration) {
+        let (keyspace, walk) = (&node.keyspace, &node.pressure.walk);
+        let urgent = self
+            .urgent
+            .take()
+            .unwrap_or_else(|| self.begin_urgent(node));
+        let started = Instant::now();
+        while started.elapsed() < time
+            && let Some(cursor) = self.cursor.take()
+        {
+            let left = 1.0 - keyspace.defrag_progress(&cursor);
+            walk.kept_bytes
+                .store((urgent.free as f64 * left) as u64, Relaxed);
+            let (moved, next) = keyspace.defrag_step(worker, cursor, 8 * STEP_BLOCKS);
+            self.hits += moved.hits;
+            self.cursor = next;
+        }
+        if self.cursor.is_some() {
+            self.urgent = Some(urgent);
+            return;
+        }
+        // A slab that is allocated from again before its last blocks are released would not be freed.
+        keyspace.release_freed(worker);
+        let ended = Instant::now();
+        while keyspace.deferred_bytes() > 0 && ended.elapsed() < RELEASE_TIME {
+            std::thread::sleep(Duration::from_micros(100));
+            keyspace.release_freed(worker);
+        }
+        self.end(node);
+        let gain = if self.hits > 0 { urgent.gain } else { 0 };
+        walk.lasting_waste
+            .store(urgent.waste.saturating_sub(gain), Relaxed);
+        walk.kept_bytes.store(0, Relaxed);
+        walk.is_urgent.store(false, Relaxed);
+    }
+
+    /// Begins a walk in the place of the present one, unless there is little to gain.
+    fn begin_urgent(&mut self, node: &Node) -> Urgent {
+        if self.cursor.take().is_some() {
+            self.end(node);
+        }
+        let (usage, room) = (node.keyspace.usage(), node.keyspace.headroom());
+        let gain = node.keyspace.begin_defrag_bytes();
+        self.hits = 0;
+        self.cursor = (gain > usage.used / WALK_SHARE / 2).then(DefragCursor::default);
+        Urgent {
+            free: room.free.min(room.margin()),
+            waste: usage.pages.saturating_sub(usage.used),
+            gain,
+        }
     }
 
     /// Continues a walk that was started without `activedefrag`.

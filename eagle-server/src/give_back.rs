@@ -1,5 +1,6 @@
 //! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait
-//! for its disk for each piece, and expiry and eviction must not wait for that.
+//! for its disk for each piece, and expiry and eviction must not wait for that. The thread also looks how much room
+//! that disk has left, and keeps the pool's reserve filled.
 
 use crate::node::Node;
 use crate::spare_time::SpareTime;
@@ -27,6 +28,8 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let (mut released, mut given_back) = (0, 0);
     while !stop.load(Ordering::Acquire) {
         std::thread::sleep(PERIOD);
+        node.keyspace.survey();
+        node.keyspace.fill_reserve();
         let clients = node.clients.len();
         clients_most = clients.max(clients_most);
         if clients_most >= CROWD_MIN && clients < clients_most / 2 {

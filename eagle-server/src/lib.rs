@@ -26,6 +26,7 @@ mod oom_score;
 mod opening;
 mod ordered;
 pub mod persist;
+pub mod pressure;
 mod proc_title;
 mod propagation;
 pub mod pubsub;

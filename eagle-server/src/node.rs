@@ -17,6 +17,7 @@ use crate::metrics::{
 };
 use crate::persist::aof::AppendLog;
 use crate::persist::{Loading, Saving};
+use crate::pressure::{self, Pressure};
 use crate::propagation::Stream;
 use crate::pubsub::{Broker, RemoteListeners};
 pub use crate::repl::random_hex_id;
@@ -28,7 +29,7 @@ use crate::session::{
 use crate::shared::{Copied, Local};
 use crate::tracking::{Addressee, Delivery, Tracking, TurnChanges};
 use bytes::Bytes;
-use eagle_core::store::{Keyspace, OpenReport, Seen, Worker};
+use eagle_core::store::{Keyspace, Lack, OpenReport, Seen, Worker};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
@@ -123,6 +124,8 @@ pub struct Node {
     pub dirty: AtomicU64,
     /// When the last warning was logged that the pool cannot grow.
     pub pool_full_at_ms: AtomicU64,
+    /// The search for free pages of the pool, and the last write that was refused for lack of them.
+    pub pressure: Pressure,
     /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
     pub evicting: AtomicBool,
     /// The time up to which clients were told of expired keys.
@@ -145,7 +148,7 @@ pub struct LoadedCounts {
 impl Node {
     /// What `maxmemory` bounds: the used bytes of the pool, and those of clients as far as they are counted.
     pub fn bounded_bytes(&self) -> u64 {
-        self.keyspace.usage().used + self.clients.counted_memory()
+        self.keyspace.used_bytes() + self.clients.counted_memory()
     }
 
     /// Sends a message to `client`, within its output limit.
@@ -195,21 +198,28 @@ impl Node {
                     self.replicas.follow() || is_kept
                 }
             };
-            is_wanted.then(|| config.kept_log_bytes())
+            let kept_bytes = is_wanted.then(|| config.kept_log_bytes());
+            if let Some(bytes) = kept_bytes.filter(|_| self.history.lacks_room()) {
+                self.pressure
+                    .ask(bytes + bytes / 8 + self.keyspace.headroom().margin());
+            }
+            kept_bytes
         });
     }
 
-    /// Logs that writes fail because the pool cannot grow. At most every 30 s, as clients keep trying.
-    pub fn tell_of_full_pool(&self, now_ms: u64) {
+    /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.
+    pub fn tell_of_full_pool(&self, lack: Lack, now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;
+        self.pressure.note_refused(lack);
         let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
         if now_ms.saturating_sub(before_ms) >= PERIOD_MS
             && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms
         {
             let usage = self.keyspace.usage();
             tracing::warn!(
-                "Writes are refused: the pool has {} bytes and cannot grow, as its disk is full or 'pool-size' is reached",
-                usage.mapped
+                "Writes are refused: the pool has {} bytes and cannot grow, as {}. Commands that delete data still work",
+                usage.pages,
+                pressure::reason(lack)
             );
         }
     }

@@ -374,9 +374,16 @@ fn follow_config(node: &Arc<Node>) {
         Ok(())
     });
     let evicts = Arc::downgrade(node);
-    node.config.on_apply(&["maxmemory"], move |_| {
+    node.config.on_apply(&["maxmemory"], move |change| {
         // The keyspace thread checks whether there is more data than allowed now.
         if let Some(node) = evicts.upgrade() {
+            let (bytes_max, used) = (change.new.memory.maxmemory, node.bounded_bytes());
+            if bytes_max != 0 && bytes_max < used {
+                tracing::warn!(
+                    "WARNING: the new maxmemory value set via CONFIG SET ({bytes_max}) is smaller than the current memory \
+                     usage ({used}). Keys will be evicted or writes refused, as maxmemory-policy says."
+                );
+            }
             node.evicting.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -682,6 +689,7 @@ impl Node {
             loaded: Default::default(),
             dirty: Default::default(),
             pool_full_at_ms: Default::default(),
+            pressure: Default::default(),
             evicting: false.into(),
             expiry_clock: Default::default(),
             expire_cycle_us: Default::default(),

@@ -13,6 +13,10 @@
 //!
 //! Lock order: class lists, then the locks of the space. No other lock is taken under these.
 
+mod drain;
+
+pub use drain::{SparseSlab, Sparsest};
+
 use super::{
     Offset, OutOfSpace,
     class::{self, TABLE},
@@ -20,8 +24,10 @@ use super::{
     medium::{Medium, Site},
     page_walk::PageWalk,
     pages::PageMap,
+    reserve::Draw,
+    room::Gauge,
     slab::{ClassLists, NO_PAGE, Slab, SlabTable, State},
-    space::{self, Ground, Space},
+    space::{Ground, Space},
 };
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
@@ -146,7 +152,8 @@ impl Heap {
         // Pages after the frontier were never in use.
         let end = frontier * PAGE_FRAMES;
         map.find_free(end - free, free + mapped * PAGE_FRAMES - end);
-        let reach = space::reach(geometry, u64::from(pages_max)) as u32;
+        let reach = (medium.map().reserved() - geometry.heap()) / PAGE_BYTES;
+        let reach = reach.min(geometry.pages()) as u32;
         Ok(Heap {
             space: Space::new(map, mapped, pages_max, reach),
             classes: (0..class::CLASSES).map(|_| Mutex::default()).collect(),
@@ -162,15 +169,20 @@ impl Heap {
 
     /// Allocates a block of at least `bytes`. `claims` are those of the calling lane.
     #[inline]
-    pub fn alloc(&self, claims: &mut Claims, bytes: usize) -> Result<Block, OutOfSpace> {
+    pub fn alloc(
+        &self,
+        claims: &mut Claims,
+        bytes: usize,
+        draw: Draw,
+    ) -> Result<Block, OutOfSpace> {
         if bytes > class::SLAB_BLOCK_BYTES_MAX {
-            return self.alloc_run(bytes);
+            return self.alloc_run(bytes, draw);
         }
         let class = class::of(bytes);
         let shape = &TABLE[usize::from(class)];
         let claim = &mut claims.0[usize::from(class)];
         if claim.bits == 0 {
-            self.refill(class, claim)?;
+            self.refill(class, claim, draw)?;
         }
         let bit = claim.bits & claim.bits.wrapping_neg();
         claim.bits ^= bit;
@@ -186,7 +198,7 @@ impl Heap {
 
     #[cold]
     #[inline(never)]
-    fn refill(&self, class: u8, claim: &mut Claim) -> Result<(), OutOfSpace> {
+    fn refill(&self, class: u8, claim: &mut Claim, draw: Draw) -> Result<(), OutOfSpace> {
         loop {
             if claim.page != NO_PAGE {
                 // SAFETY: this lane owns the slab.
@@ -198,7 +210,7 @@ impl Heap {
                 let page = std::mem::replace(&mut claim.page, NO_PAGE);
                 self.disown(class, page);
             }
-            (claim.page, claim.word) = (self.own_slab(class)?, 0);
+            (claim.page, claim.word) = (self.own_slab(class, draw)?, 0);
             let pages = TABLE[usize::from(class)].pages;
             self.held.fetch_add(pages, Ordering::Relaxed);
         }
@@ -219,12 +231,19 @@ impl Heap {
         self.held.fetch_sub(pages, Ordering::Relaxed);
     }
 
-    /// Finds a slab with free blocks for a lane: a `Ready` one, else a new one, else any.
-    fn own_slab(&self, class: u8) -> Result<u32, OutOfSpace> {
+    /// Finds a slab with free blocks for a lane: a `Ready` one, else a new one, else any. When pages get scarce, and
+    /// for work that is to free some, a new one comes last.
+    fn own_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
         if let Some(page) = self.own_listed(class, State::Ready) {
             return Ok(page);
         }
-        match self.new_slab(class) {
+        let room = self.space.gauge.headroom();
+        if (draw != Draw::Nothing || room.free < 2 * room.margin())
+            && let Some(page) = self.own_listed(class, State::Thin)
+        {
+            return Ok(page);
+        }
+        match self.new_slab(class, draw) {
             Ok(page) => return Ok(page),
             Err(OutOfSpace) => {
                 if let Some(page) = self.own_listed(class, State::Thin) {
@@ -232,8 +251,7 @@ impl Heap {
                 }
             }
         }
-        // The last resort: there may be room in slabs that are being drained, or are not indexed yet.
-        self.stop_draining();
+        // The last resort: there may be room in slabs that are not indexed yet, or are being drained.
         while !self.index_step(1024) {
             if let Some(page) = self.own_listed(class, State::Ready) {
                 return Ok(page);
@@ -241,7 +259,8 @@ impl Heap {
         }
         self.own_listed(class, State::Ready)
             .or_else(|| self.own_listed(class, State::Thin))
-            .map_or_else(|| self.new_slab(class), Ok)
+            .or_else(|| self.own_draining(class))
+            .map_or_else(|| self.new_slab(class, draw), Ok)
     }
 
     fn own_listed(&self, class: u8, state: State) -> Option<u32> {
@@ -253,9 +272,9 @@ impl Heap {
         Some(page)
     }
 
-    fn new_slab(&self, class: u8) -> Result<u32, OutOfSpace> {
+    fn new_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
         let shape = &TABLE[usize::from(class)];
-        let page = self.take_pages(shape.pages)?;
+        let page = self.take_pages(shape.pages, draw)?;
         let start = self.geometry.page(page);
         let header_bytes = 8 + shape.bitmap_words() * 8;
         // SAFETY: the pages were just taken, nobody else knows them.
@@ -291,7 +310,7 @@ impl Heap {
             State::Owned => return,
             _ if free == shape.blocks && !lists.closed => {
                 lists.set_state(&self.slabs, page, slab, State::Full);
-                lists.draining.retain(|draining| *draining != page);
+                lists.draining.remove(&page);
                 // SAFETY: class lock held, all blocks free.
                 unsafe { self.slabs.remove(page) };
                 for page in page..page + shape.pages {
@@ -317,16 +336,16 @@ impl Heap {
         self.medium.flush(at, 8, Site::PageTable);
     }
 
-    fn alloc_run(&self, bytes: usize) -> Result<Block, OutOfSpace> {
+    fn alloc_run(&self, bytes: usize, draw: Draw) -> Result<Block, OutOfSpace> {
         if bytes > super::Pool::BLOCK_BYTES_MAX {
             return Err(OutOfSpace);
         }
         let frames = class::run_frames(bytes);
-        let first = match self.space.take(self.ground(), frames) {
+        let first = match self.space.take(self.ground(), frames, draw) {
             Ok(first) => first,
             Err(OutOfSpace) => {
                 while !self.index_step(1024) {}
-                self.space.take(self.ground(), frames)?
+                self.space.take(self.ground(), frames, draw)?
             }
         };
         Ok(Block {
@@ -338,8 +357,8 @@ impl Heap {
     }
 
     /// Takes a chunk of `pages` pages for a log. Returns its first byte.
-    pub fn alloc_log_chunk(&self, pages: u32) -> Result<Offset, OutOfSpace> {
-        let page = self.take_pages(pages)?;
+    pub fn alloc_log_chunk(&self, pages: u32, draw: Draw) -> Result<Offset, OutOfSpace> {
+        let page = self.take_pages(pages, draw)?;
         self.set_entry(page, PageEntry::Log { pages });
         self.medium.fence(Site::PageTable);
         Ok(self.geometry.page(page))
@@ -363,14 +382,36 @@ impl Heap {
         }
     }
 
-    fn take_pages(&self, count: u32) -> Result<u32, OutOfSpace> {
-        let first = self.space.take(self.ground(), count * PAGE_FRAMES)?;
+    fn take_pages(&self, count: u32, draw: Draw) -> Result<u32, OutOfSpace> {
+        let first = self.space.take(self.ground(), count * PAGE_FRAMES, draw)?;
         Ok(first / PAGE_FRAMES)
     }
 
     fn give_pages(&self, first: u32, count: u32) {
         let frames = count * PAGE_FRAMES;
         self.space.give(first * PAGE_FRAMES, frames);
+    }
+
+    /// How much room is left, and what was lacking last.
+    #[inline]
+    pub fn gauge(&self) -> &Gauge {
+        &self.space.gauge
+    }
+
+    /// Looks how much room the disk has, and sizes the reserve for so many root arrays.
+    pub fn survey(&self, arrays: u32) {
+        self.space.survey(self.ground(), arrays);
+    }
+
+    /// Takes what is missing of the reserve, as far as there is room.
+    pub fn fill_reserve(&self) {
+        self.space.fill_reserve(self.ground());
+    }
+
+    /// Bytes of the blocks that were allocated at the start; an upper bound until all slabs are indexed.
+    #[inline]
+    pub fn found_bytes(&self) -> i64 {
+        self.found_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns storage of free frames to the operating system: of at most `count_max` frames, and only while more than
@@ -469,66 +510,6 @@ impl Heap {
     /// Makes the frames of a run available again, after the grace period.
     pub fn release_run(&self, at: Offset, frames: u32) {
         self.space.give(self.geometry.frame_at(at), frames);
-    }
-
-    /// Chooses slabs to be emptied: in each class the sparsest ones, as many as the other slabs have free blocks for.
-    /// Nothing is allocated from them until they are empty, or until [`Heap::stop_draining`]. Returns how many were
-    /// chosen.
-    pub fn drain_sparse(&self) -> usize {
-        let mut chosen = 0;
-        for class in 0..class::CLASSES as u8 {
-            let blocks = TABLE[usize::from(class)].blocks;
-            let mut lists = self.class(class);
-            if lists.closed || !lists.draining.is_empty() {
-                continue;
-            }
-            let mut slabs = lists.listed(&self.slabs, State::Ready);
-            slabs.extend(lists.listed(&self.slabs, State::Thin));
-            slabs.sort_unstable_by_key(|(_, free)| std::cmp::Reverse(*free));
-            let mut room: u64 = slabs.iter().map(|(_, free)| u64::from(*free)).sum();
-            let mut moving = 0;
-            for (page, free) in slabs {
-                room -= u64::from(free);
-                moving += u64::from(blocks.saturating_sub(free));
-                if moving > room {
-                    break;
-                }
-                // SAFETY: listed slabs of this class exist while its lock is held.
-                let slab = unsafe { self.slabs.at(page) }.expect("a listed slab exists");
-                lists.set_state(&self.slabs, page, slab, State::Draining);
-                lists.draining.push(page);
-                chosen += 1;
-                // It may have become empty in the meantime.
-                self.settle_slab(&mut lists, class, page);
-            }
-        }
-        chosen
-    }
-
-    /// Allows allocation again from the chosen slabs that are not empty yet.
-    pub fn stop_draining(&self) {
-        for class in 0..class::CLASSES as u8 {
-            let mut lists = self.class(class);
-            for page in std::mem::take(&mut lists.draining) {
-                // SAFETY: the class lock is held; a slab that is released leaves the list.
-                let Some(slab) = (unsafe { self.slabs.at(page) }) else {
-                    continue;
-                };
-                lists.set_state(&self.slabs, page, slab, State::Full);
-                self.settle_slab(&mut lists, class, page);
-            }
-        }
-    }
-
-    /// Whether an allocated block is in a slab that is being emptied.
-    pub fn is_draining(&self, at: Offset) -> bool {
-        match locate(&self.medium, self.geometry, at) {
-            Some((head, block)) if block.bit != 0 => {
-                // SAFETY: the caller's block is allocated, hence its slab is not released.
-                unsafe { self.slabs.at(head) }.is_some_and(|slab| slab.state() == State::Draining)
-            }
-            _ => false,
-        }
     }
 
     /// Releases the blocks that a lane has claimed, so that other lanes can use them, and frees slabs that are empty.

@@ -177,6 +177,13 @@ pub struct Lane {
 }
 
 impl Lane {
+    /// Hands the blocks that the lane has freed to the epochs, without waiting for a full batch.
+    pub fn release_freed(&mut self, guard: &Guard) {
+        if let Some(state) = &mut self.state {
+            self.shared.defer_release(state, guard);
+        }
+    }
+
     /// Releases what the lane keeps for its next transactions: the slabs from which it allocates (empty ones become
     /// free pages), and freed blocks not yet handed to the epochs. The lane gets other slabs when it is used again.
     ///

@@ -39,6 +39,14 @@ const GROWTH_MAX: u64 = 64 << 20;
 /// it waits half a millisecond, not nine.
 const GROWTH_TMPFS: u64 = 4 << 20;
 
+/// Bytes of a file system.
+#[derive(Debug, Clone, Copy)]
+pub struct Disk {
+    pub total: u64,
+    /// What the file has, and what is free.
+    pub for_file: u64,
+}
+
 /// A reserved range of addresses and what is mapped into it.
 #[derive(Debug)]
 pub struct Mapping {
@@ -126,6 +134,22 @@ impl Mapping {
     /// The kind of memory behind the range.
     pub fn kind(&self) -> MediumKind {
         self.kind
+    }
+
+    /// Bytes of the range.
+    pub fn reserved(&self) -> u64 {
+        self.reserved as u64
+    }
+
+    /// The room on the file system; `None` if there is no file, or the file system does not tell.
+    pub fn disk(&self) -> Option<Disk> {
+        let file = self.file.as_ref()?;
+        let stored = file.metadata().ok()?.blocks() * 512;
+        let stat = fs::fstatvfs(file).ok().filter(|stat| stat.f_blocks > 0)?;
+        Some(Disk {
+            total: stat.f_blocks.saturating_mul(stat.f_frsize),
+            for_file: stored.saturating_add(stat.f_bavail.saturating_mul(stat.f_frsize)),
+        })
     }
 
     /// By how many bytes a pool with `bytes` accessible bytes should grow.

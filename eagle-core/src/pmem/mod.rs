@@ -7,7 +7,8 @@
 //!   two special kinds of medium: persistent memory, and a simulation for crash tests.
 //! - `layout`, `superblock` and `class` say where things are; `file_id` tells a pool's file from copies.
 //! - `log` is the undo log of a lane.
-//! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table.
+//! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table;
+//!   `reserve` is what it sets aside for freeing, and `room` says how much is left.
 //! - `ring` is the log ring, which holds the replication stream.
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
 //! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it.
@@ -43,9 +44,11 @@ mod ptr;
 mod recovery;
 #[cfg(test)]
 mod recovery_tests;
+mod reserve;
 pub mod ring;
 #[cfg(test)]
 mod ring_tests;
+mod room;
 pub mod sim;
 mod slab;
 mod space;
@@ -57,6 +60,7 @@ mod tests;
 mod trim_tests;
 mod tx;
 
+pub use alloc::{SparseSlab, Sparsest};
 pub use commit::Savepoint;
 pub use error::{OpenError, OutOfSpace};
 pub use in_place::{Mover, moved_by};
@@ -67,6 +71,7 @@ pub use open::{OpenReport, PoolOptions, addressable, quarantine, set_aside};
 pub use pool::{MediumKind, Pool, Usage};
 pub use ptr::{GRANULE, GRANULE_BITS, Offset};
 pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
+pub use room::{Headroom, Lack};
 pub use sim::Sim;
 pub use summary::{Summary, rename};
 pub use tx::Tx;

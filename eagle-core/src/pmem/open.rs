@@ -103,7 +103,7 @@ pub(super) fn open(options: &PoolOptions) -> Result<(Pool, OpenReport), OpenErro
 }
 
 /// The largest [`PoolOptions::size_max`] up to `size` that is possible if addresses are scarce, as with the 512 GiB of
-/// many ARM kernels: `size`, or a half of it, a quarter and so on. A pool reserves twice its size; the same amount is
+/// many ARM kernels: `size`, or a half of it, a quarter and so on. A pool needs twice its size; the same amount is
 /// left for everything else.
 pub fn addressable(mut size: u64) -> u64 {
     while size > PAGE_BYTES && Mapping::anonymous(size.saturating_mul(4)).is_err() {
@@ -154,8 +154,8 @@ fn create_anonymous(
     options: &PoolOptions,
     pages_max: u64,
 ) -> Result<(Pool, OpenReport), OpenError> {
-    let geometry = Geometry::new(options.lanes, (2 * pages_max).min(PAGES_MAX));
-    let reserved = geometry.heap() + space::reach(geometry, pages_max) * PAGE_BYTES;
+    let geometry = Geometry::new(options.lanes, space::spread(pages_max).min(PAGES_MAX));
+    let reserved = geometry.heap() + geometry.pages() * PAGE_BYTES;
     let map = Mapping::anonymous(reserved).map_err(mapping)?;
     map.map(0, geometry.heap()).map_err(mapping)?;
     let medium = Medium::new(map, geometry.heap());
@@ -203,7 +203,8 @@ fn fill_file(
     faults::call()
         .and_then(|()| file.set_len(geometry.heap()))
         .map_err(io("creating the pool"))?;
-    let reserved = geometry.heap() + space::reach(geometry, pages_max) * PAGE_BYTES;
+    let reach = space::spread(pages_max).min(geometry.pages());
+    let reserved = geometry.heap() + reach * PAGE_BYTES;
     let id = FileId::claim(&file);
     let map = Mapping::file(file, reserved).map_err(mapping)?;
     map.allocate(0, geometry.page_table())
@@ -269,7 +270,7 @@ fn open_file(
     }
     let mapped = ((found - geometry.heap()) / PAGE_BYTES).min(geometry.pages());
     let pages_max = pages_max.min(geometry.pages());
-    let reach = space::reach(geometry, pages_max);
+    let reach = space::spread(pages_max).min(geometry.pages());
     let reserved = geometry.heap() + reach.max(mapped) * PAGE_BYTES;
     let id = FileId::claim(&file);
     let map = Mapping::file(file, reserved).map_err(mapping)?;

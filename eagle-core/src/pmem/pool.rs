@@ -2,7 +2,8 @@
 //! [`open`](super::open).
 
 use super::{
-    Lane, Offset, OpenError, OpenReport, OutOfSpace, PoolOptions, Tx,
+    Headroom, Lack, Lane, Offset, OpenError, OpenReport, OutOfSpace, PoolOptions, SparseSlab,
+    Sparsest, Tx,
     alloc::Heap,
     class,
     file_id::FileId,
@@ -11,6 +12,7 @@ use super::{
     log::Identity,
     medium::Medium,
     open,
+    reserve::Draw,
     ring::Ring,
     sim::Sim,
     superblock::Superblock,
@@ -88,6 +90,8 @@ pub(super) struct Shared {
     lanes: Mutex<Vec<LaneState>>,
     lane_returned: Condvar,
     counters: Vec<Arc<Counters>>,
+    /// Bytes of the retired blocks that were handed to the epochs.
+    deferred_bytes: AtomicI64,
     /// Retired blocks whose grace period is over, and their bytes.
     released_blocks: AtomicI64,
     released_bytes: AtomicI64,
@@ -144,6 +148,7 @@ impl Pool {
             lanes: Mutex::new(lanes),
             lane_returned: Condvar::new(),
             counters,
+            deferred_bytes: AtomicI64::new(0),
             released_blocks: AtomicI64::new(0),
             released_bytes: AtomicI64::new(0),
             log_pages: AtomicU32::new(0),
@@ -377,6 +382,43 @@ impl Pool {
         }
     }
 
+    /// [`Usage::allocated`] alone, which takes no lock.
+    pub fn allocated_bytes(&self) -> u64 {
+        let counters = self.shared.counters.iter();
+        let since: i64 = counters.map(|counters| counters.read()[0]).sum();
+        u64::try_from(self.heap().found_bytes() + since).unwrap_or(0)
+    }
+
+    /// The room that is left for new slabs and runs. Takes no lock.
+    #[inline]
+    pub fn headroom(&self) -> Headroom {
+        self.heap().gauge().headroom()
+    }
+
+    /// Why the last allocation that failed did.
+    pub fn lack(&self) -> Lack {
+        self.heap().gauge().lack()
+    }
+
+    /// Bytes of the freed blocks that wait for nothing but the grace period.
+    pub fn deferred_bytes(&self) -> u64 {
+        let released = self.shared.released_bytes.load(Ordering::Relaxed);
+        let deferred = self.shared.deferred_bytes.load(Ordering::Relaxed);
+        u64::try_from(deferred - released).unwrap_or(0)
+    }
+
+    /// Looks how much room the disk has, for [`Pool::headroom`]. From the first call on, the pool keeps a reserve for
+    /// work that frees room ([`Tx::use_reserve`]), in which `arrays` blocks of up to 320 KiB can be
+    /// [replaced](Tx::alloc_replacement) at once.
+    pub fn survey(&self, arrays: u32) {
+        self.heap().survey(arrays);
+    }
+
+    /// Sets aside what is missing of the reserve. Otherwise the next allocation that needs pages does.
+    pub fn fill_reserve(&self) {
+        self.heap().fill_reserve();
+    }
+
     /// Has the system read a piece of the file, from byte `at` on. Returns where the next piece begins, if there is one.
     pub fn read_ahead_step(&self, at: u64) -> Option<u64> {
         const STEP_BYTES: u64 = 1 << 20;
@@ -396,7 +438,29 @@ impl Pool {
     /// Chooses sparsely used slabs to be emptied, if the other slabs have room for their blocks. Returns how many.
     /// Nothing is allocated from them any more, and each is released once its last block is freed.
     pub fn drain_sparse(&self) -> usize {
-        self.heap().drain_sparse()
+        self.heap().drain_sparse().0
+    }
+
+    /// Like [`Pool::drain_sparse`], and returns the bytes of these slabs.
+    pub fn drain_sparse_bytes(&self) -> u64 {
+        u64::from(self.heap().drain_sparse().1) * PAGE_BYTES
+    }
+
+    /// Chooses one slab to be emptied, if the other slabs have room for its blocks. The caller moves these while it
+    /// stays pinned, and then calls [`Pool::drained`].
+    pub fn drain_one(&self, _pinned: &Guard) -> Sparsest {
+        self.heap().drain_one()
+    }
+
+    /// Says whether all blocks of a slab from [`Pool::drain_one`] were moved. If not, it is allocated from again.
+    /// Returns whether that has happened to so many of its size that these are passed over for a while.
+    pub fn drained(&self, slab: &SparseSlab, is_emptied: bool) -> bool {
+        self.heap().drained(slab, is_emptied)
+    }
+
+    /// Whether a block is allocated. It must have been at some time since the caller was pinned.
+    pub fn is_allocated(&self, at: Offset) -> bool {
+        self.heap().is_allocated(&self.heap().block(at))
     }
 
     /// Allows allocation again from the chosen slabs that are not empty yet.
@@ -435,13 +499,16 @@ impl Pool {
         &self.shared.heap.medium
     }
 
-    pub(super) fn log_pages_add(&self, pages: u32) -> Result<(), OutOfSpace> {
+    /// Takes a chunk for a log, unless the logs have their share of the pool already.
+    pub(super) fn take_log_chunk(&self, pages: u32, draw: Draw) -> Result<Offset, OutOfSpace> {
         let before = self.shared.log_pages.fetch_add(pages, Ordering::Relaxed);
-        if before + pages > self.shared.log_pages_max {
-            self.log_pages_sub(pages);
-            return Err(OutOfSpace);
-        }
-        Ok(())
+        let chunk = if before + pages > self.shared.log_pages_max {
+            self.heap().gauge().set_lack(Lack::Size);
+            Err(OutOfSpace)
+        } else {
+            self.heap().alloc_log_chunk(pages, draw)
+        };
+        chunk.inspect_err(|_| self.log_pages_sub(pages))
     }
 
     pub(super) fn log_pages_sub(&self, pages: u32) {
@@ -481,6 +548,8 @@ impl Shared {
             return;
         }
         let (retired, bytes) = lane.take_retired();
+        self.deferred_bytes
+            .fetch_add(bytes as i64, Ordering::Relaxed);
         let shared = self.clone();
         guard.defer(move || {
             for block in &retired {

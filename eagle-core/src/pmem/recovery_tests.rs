@@ -26,7 +26,9 @@ fn logs_of_format_2_are_ended() {
         drop(lane);
 
         let (heap, medium) = (pool.heap(), pool.medium());
-        let new = heap.alloc(&mut Claims::new(), 40).unwrap();
+        let new = heap
+            .alloc(&mut Claims::new(), 40, super::reserve::Draw::Nothing)
+            .unwrap();
         let header = heap.geometry.lane(0);
         let generation = medium.load(header, Ordering::Relaxed);
         let identity = Identity::new(&pool.hash_seed(), 0, generation);

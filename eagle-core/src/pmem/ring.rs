@@ -452,6 +452,14 @@ impl Pool {
         producer.head
     }
 
+    /// Bytes of the ring's block; 0 if there is no ring.
+    pub fn ring_block_bytes(&self) -> u64 {
+        match self.ring().producer.lock().place.bytes {
+            0 => 0,
+            bytes => Pool::size_class(block_bytes(bytes) as usize) as u64,
+        }
+    }
+
     /// Makes the ring keep this many bytes (rounded up to whole pages, and limited), or removes it. As much of the old
     /// ring's content is kept as fits. A new ring starts at the head. The caller must not hold slots that an appending
     /// thread waits for.

@@ -14,6 +14,7 @@
 
 use super::class::TABLE;
 use std::{
+    collections::BTreeSet,
     ptr,
     sync::{
         OnceLock,
@@ -226,7 +227,13 @@ pub struct ClassLists {
     /// Set when the pool closes: nothing may be released any more.
     pub closed: bool,
     /// Slabs in [`State::Draining`].
-    pub draining: Vec<u32>,
+    pub draining: BTreeSet<u32>,
+    /// Set while slabs are drained for a walk through all data: those that were not handed out singly yet, the
+    /// sparsest last. Some may be gone.
+    pub chosen: Option<Vec<u32>>,
+    /// How many slabs in a row could not be emptied singly, and how many searches pass the class over for that.
+    pub failures: u8,
+    pub skips: u8,
 }
 
 impl Default for ClassLists {
@@ -234,7 +241,10 @@ impl Default for ClassLists {
         ClassLists {
             ends: [(NO_PAGE, NO_PAGE); 2],
             closed: false,
-            draining: Vec::new(),
+            draining: BTreeSet::new(),
+            chosen: None,
+            failures: 0,
+            skips: 0,
         }
     }
 }
@@ -277,15 +287,18 @@ impl ClassLists {
     }
 
     /// The slabs of a list: first page and free blocks.
-    pub fn listed(&self, table: &SlabTable, state: State) -> Vec<(u32, u32)> {
-        let mut slabs = Vec::new();
+    pub fn listed<'l>(
+        &'l self,
+        table: &'l SlabTable,
+        state: State,
+    ) -> impl Iterator<Item = (u32, u32)> + 'l {
         let mut next = self.first(state).unwrap_or(NO_PAGE);
-        // SAFETY: the lists hold slabs of this class only, whose lock the caller holds.
-        while let Some(slab) = link_of(next, |page| unsafe { table.at(page) }) {
-            slabs.push((next, slab.free()));
-            next = slab.after.load(Ordering::Relaxed);
-        }
-        slabs
+        std::iter::from_fn(move || {
+            // SAFETY: the lists hold slabs of this class only, whose lock is held as long as they are borrowed.
+            let slab = link_of(next, |page| unsafe { table.at(page) })?;
+            let page = std::mem::replace(&mut next, slab.after.load(Ordering::Relaxed));
+            Some((page, slab.free()))
+        })
     }
 
     /// The slab that has been in a list for the longest time.

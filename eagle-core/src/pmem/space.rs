@@ -1,22 +1,31 @@
 //! The space of the heap: allocating and freeing frames, growing the medium as needed, and returning the storage of
 //! free frames to the operating system.
 //!
-//! At most [`Space::frames_max`] frames are in use or stored at a time. They may be spread over twice as much of the
-//! medium, because there are gaps between runs that no slab fits in, and a gap without storage costs nothing.
+//! At most `Frames::limit` frames are in use or stored at a time. They may be [spread] over much more of the medium,
+//! because there are gaps between slabs and runs that a longer run does not fit in, and a gap without storage costs
+//! nothing.
 
 use super::{
     OutOfSpace,
-    layout::{FRAME_BYTES, FRONTIER, Geometry, PAGE_FRAMES, PAGE_SHIFT},
+    layout::{FRAME_BYTES, FRONTIER, Geometry, PAGE_BYTES, PAGE_FRAMES, PAGE_SHIFT},
+    map::Mapping,
     medium::{Medium, Site},
     pages::PageMap,
+    reserve::{Draw, PIECE_FRAMES, Reserve},
+    room::{Gauge, Lack},
 };
 use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// How many pages a heap may spread over if `pages_max` of them may be in use.
-pub fn reach(geometry: Geometry, pages_max: u64) -> u64 {
-    geometry.pages().min(2 * pages_max)
+/// How many pages a heap may spread over if `pages_max` of them may be in use: eight times as many, or twice as many
+/// where addresses are scarce.
+pub fn spread(pages_max: u64) -> u64 {
+    let wide = 8 * pages_max;
+    match Mapping::anonymous(2 * wide * PAGE_BYTES) {
+        Ok(_) => wide,
+        Err(_) => 2 * pages_max,
+    }
 }
 
 /// All frames, and which of them are free.
@@ -26,23 +35,51 @@ pub struct Space {
     pages_max: u32,
     /// The limit for accessible pages.
     reach: u32,
-    /// The number of accessible pages. Grows under the lock of `map`.
+    /// The number of accessible pages. Grows under the lock of `frames`.
     mapped: AtomicU32,
-    map: Mutex<PageMap>,
-    /// Held while storage is being returned; its frames cannot be found meanwhile. Lock it before `map`.
+    frames: Mutex<Frames>,
+    /// Held while storage is being returned; its frames cannot be found meanwhile. Lock it before `frames`.
     trimming: Mutex<()>,
+    pub gauge: Gauge,
+}
+
+#[derive(Debug)]
+struct Frames {
+    /// To the map, the frames of the reserve are in use.
+    map: PageMap,
+    reserve: Reserve,
+    /// Frames that may be in use.
+    limit: u32,
+    /// Frames that the disk had room for when it was last looked at, including those that have storage.
+    disk_limit: u32,
+}
+
+impl Frames {
+    /// Frames of slabs, runs and logs.
+    fn used(&self) -> u32 {
+        self.map.used() - self.reserve.held()
+    }
 }
 
 impl Space {
     /// Space with the free frames of `map`. More may be in use already than is allowed from now on.
     pub fn new(map: PageMap, mapped: u32, pages_max: u32, reach: u32) -> Space {
-        Space {
-            pages_max: pages_max.max(map.used().div_ceil(PAGE_FRAMES)),
+        let pages_max = pages_max.max(map.used().div_ceil(PAGE_FRAMES));
+        let space = Space {
+            pages_max,
             reach: reach.max(mapped),
             mapped: AtomicU32::new(mapped),
-            map: Mutex::new(map),
+            frames: Mutex::new(Frames {
+                map,
+                reserve: Reserve::default(),
+                limit: pages_max * PAGE_FRAMES,
+                disk_limit: u32::MAX,
+            }),
             trimming: Mutex::new(()),
-        }
+            gauge: Gauge::default(),
+        };
+        space.show(&space.frames.lock());
+        space
     }
 
     /// Pages that may be in use.
@@ -57,38 +94,123 @@ impl Space {
 
     /// Frames in use.
     pub fn used(&self) -> u32 {
-        self.map.lock().used()
+        self.frames.lock().used()
     }
 
-    fn frames_max(&self) -> u32 {
-        self.pages_max * PAGE_FRAMES
+    /// Brings the gauge up to date.
+    fn show(&self, frames: &Frames) {
+        let limit = frames.limit.min(frames.disk_limit);
+        let ceiling = limit.saturating_sub(frames.reserve.wanted());
+        self.gauge.set(ceiling, frames.used());
+    }
+
+    /// Looks how much room the disk has, and sizes the reserve for so many root arrays. Takes no frames.
+    pub fn survey(&self, on: Ground<'_>, arrays: u32) {
+        /// What the file has besides its heap, but for the page table: a word for each page.
+        const HEAD_BYTES: u64 = 1 << 20;
+        let to_frames = |bytes: u64| u32::try_from(bytes / FRAME_BYTES).unwrap_or(u32::MAX);
+        let disk = on.medium.map().disk();
+        let mut frames = self.frames.lock();
+        let mut size = frames.limit;
+        if let Some(disk) = disk {
+            let table_bytes = 8 * u64::from(self.mapped());
+            let heap_bytes = disk.for_file.saturating_sub(HEAD_BYTES + table_bytes);
+            frames.disk_limit = to_frames(heap_bytes);
+            size = size.min(to_frames(disk.total));
+        }
+        let is_first = frames.reserve.wanted() == 0;
+        frames.reserve.resize(size, arrays);
+        if is_first {
+            // The pool may have been filled without a reserve, or under a higher limit.
+            frames.limit = frames.limit.max(frames.used() + frames.reserve.wanted());
+        }
+        self.show(&frames);
+    }
+
+    /// Takes what is missing of the reserve, as far as there is room.
+    pub fn fill_reserve(&self, on: Ground<'_>) {
+        let mut frames = self.frames.lock();
+        let lacking = frames
+            .reserve
+            .wanted()
+            .saturating_sub(frames.reserve.held());
+        // A full disk is not asked again and again.
+        if frames.map.used() + lacking <= frames.disk_limit {
+            let _ = self.keep_reserve(&mut frames, on, Draw::Nothing);
+        }
     }
 
     /// Takes `count` adjacent frames, and returns the first one. A number of whole pages starts at a page.
-    pub fn take(&self, on: Ground<'_>, count: u32) -> Result<u32, OutOfSpace> {
-        self.try_take(on, count).or_else(|_| {
+    pub fn take(&self, on: Ground<'_>, count: u32, draw: Draw) -> Result<u32, OutOfSpace> {
+        let taken = self.try_take(on, count, draw).or_else(|_| {
             // Perhaps the missing frames are just being trimmed.
             let _trimmed = self.trimming.lock();
-            self.try_take(on, count)
+            self.try_take(on, count, draw)
+        });
+        taken.map_err(|lack| {
+            self.gauge.set_lack(lack);
+            OutOfSpace
         })
     }
 
-    fn try_take(&self, on: Ground<'_>, count: u32) -> Result<u32, OutOfSpace> {
-        let mut map = self.map.lock();
-        if count > self.frames_max().saturating_sub(map.used()) {
-            return Err(OutOfSpace);
-        }
-        let mut first = match map.find(count) {
-            Some(first) => first,
-            None => self.grow(&mut map, on, count)?,
+    fn try_take(&self, on: Ground<'_>, count: u32, draw: Draw) -> Result<u32, Lack> {
+        let frames = &mut *self.frames.lock();
+        let mut taken = self.keep_reserve(frames, on, draw);
+        let taken = loop {
+            let placed = taken.and_then(|()| self.place(frames, on, count));
+            let has_piece = frames.reserve.pieces.len() > frames.reserve.kept_from(draw);
+            match frames
+                .reserve
+                .pieces
+                .pop_if(|_| placed.is_err() && has_piece)
+            {
+                Some(piece) => frames.map.give(piece, PIECE_FRAMES),
+                None => break placed,
+            }
+            taken = Ok(());
         };
-        if self.take_at(&mut map, on, first, count).is_err() {
-            // The disk is full. This is what some free frames have kept their storage for.
-            first = map.find_stored(count).ok_or(OutOfSpace)?;
-            map.take(first, count);
+        self.show(frames);
+        taken
+    }
+
+    /// Takes the pieces that are missing of what `draw` must leave in the reserve.
+    fn keep_reserve(&self, frames: &mut Frames, on: Ground<'_>, draw: Draw) -> Result<(), Lack> {
+        while frames.reserve.pieces.len() < frames.reserve.kept_from(draw) {
+            let piece = self.place(frames, on, PIECE_FRAMES)?;
+            frames.reserve.pieces.push(piece);
         }
+        Ok(())
+    }
+
+    /// Takes free frames. If the disk is full, the storage of free frames that lie apart is exchanged for that of
+    /// adjacent ones.
+    fn place(&self, frames: &mut Frames, on: Ground<'_>, count: u32) -> Result<u32, Lack> {
+        let used = frames.map.used();
+        if count > frames.limit.saturating_sub(used) {
+            return Err(Lack::Size);
+        }
+        let mut spare = Some(frames.map.stored() - used).filter(|spare| *spare >= count);
+        let mut step = count;
+        let first = loop {
+            match (self.place_once(frames, on, count), spare) {
+                (Ok(first), _) => break first,
+                (Err(Lack::Disk), Some(left)) => {
+                    // In growing steps: after a start it is not known which free frames have storage.
+                    spare = left.checked_sub(step).filter(|left| *left > 0);
+                    discard(&mut frames.map, on, spare.map_or(u32::MAX, |_| step));
+                    step = step.saturating_mul(2);
+                }
+                (Err(lack), _) => {
+                    if lack == Lack::Disk {
+                        // It may be a quota, which a look at the disk does not show.
+                        frames.disk_limit = frames.disk_limit.min(used + count - 1);
+                    }
+                    return Err(lack);
+                }
+            }
+        };
         let end = (first + count).div_ceil(PAGE_FRAMES);
-        if map.raise_frontier(end) {
+        if frames.map.raise_frontier(end) {
             on.medium.store(FRONTIER, u64::from(end));
             on.medium.flush(FRONTIER, 8, Site::Frontier);
             on.medium.fence(Site::Frontier);
@@ -96,14 +218,35 @@ impl Space {
         Ok(first)
     }
 
+    fn place_once(&self, frames: &mut Frames, on: Ground<'_>, count: u32) -> Result<u32, Lack> {
+        let first = match frames.map.find(count) {
+            Some(first) => first,
+            None => self.grow(frames, on, count)?,
+        };
+        if self.take_at(frames, on, first, count).is_ok() {
+            return Ok(first);
+        }
+        // The disk is full. This is what some free frames have kept their storage for.
+        let first = frames.map.find_stored(count).ok_or(Lack::Disk)?;
+        frames.map.take(first, count);
+        Ok(first)
+    }
+
     /// Takes free frames, and makes the medium allocate storage where it may be missing.
-    fn take_at(&self, map: &mut PageMap, on: Ground<'_>, first: u32, count: u32) -> io::Result<()> {
-        let holes = map.holes_in(first, count);
-        map.take(first, count);
+    fn take_at(
+        &self,
+        frames: &mut Frames,
+        on: Ground<'_>,
+        first: u32,
+        count: u32,
+    ) -> io::Result<()> {
+        let holes = frames.map.holes_in(first, count);
+        frames.map.take(first, count);
         if holes.is_empty() {
             return Ok(());
         }
-        self.make_way(map, on, 0);
+        make_way(frames, on, 0);
+        let map = &mut frames.map;
         let filled = holes.iter().try_for_each(|&(hole, frames)| {
             let is_last = hole + frames == first + count;
             if is_last && self.mapped() <= self.pages_max {
@@ -121,67 +264,79 @@ impl Space {
         filled
     }
 
-    /// Returns storage, so that the limit is kept with `more` additional frames. This is needed only if more pages are
-    /// accessible than may be in use.
-    fn make_way(&self, map: &mut PageMap, on: Ground<'_>, more: u32) {
-        while let Some(excess @ 1..) = (map.stored() + more).checked_sub(self.frames_max())
-            && let Some((first, count)) = map.begin_trim_any(excess)
-        {
-            let is_gone = on.discard(first, count);
-            map.end_trim(first, count, is_gone);
-            if !is_gone {
-                break;
-            }
-        }
-    }
-
     /// Frees frames.
     pub fn give(&self, first: u32, count: u32) {
-        self.map.lock().give(first, count);
+        let mut frames = self.frames.lock();
+        frames.map.give(first, count);
+        self.show(&frames);
     }
 
     /// Returns storage of free frames to the operating system: of at most `count_max` frames, and only while more than
     /// `keep` free frames have storage. Returns whether it did.
     pub fn trim_step(&self, on: Ground<'_>, keep: u32, count_max: u32) -> bool {
         let _alone = self.trimming.lock();
-        let Some((first, count)) = self.map.lock().begin_trim(keep, count_max) else {
+        let Some((first, count)) = self.frames.lock().map.begin_trim(keep, count_max) else {
             return false;
         };
         let is_gone = on.discard(first, count);
-        self.map.lock().end_trim(first, count, is_gone);
+        self.frames.lock().map.end_trim(first, count, is_gone);
         is_gone
     }
 
     /// Makes more of the medium accessible, so that there is room for `count` adjacent frames. Returns the first one.
-    fn grow(&self, map: &mut PageMap, on: Ground<'_>, count: u32) -> Result<u32, OutOfSpace> {
-        let (mapped, first) = (self.mapped(), map.tail(count));
-        let end = first.checked_add(count).ok_or(OutOfSpace)?;
+    fn grow(&self, frames: &mut Frames, on: Ground<'_>, count: u32) -> Result<u32, Lack> {
+        let (mapped, first) = (self.mapped(), frames.map.tail(count));
+        let end = first.checked_add(count).ok_or(Lack::Size)?;
         let end = end.div_ceil(PAGE_FRAMES);
         if end > self.reach {
-            return Err(OutOfSpace);
+            return Err(Lack::Size);
         }
         let step = on.medium.map().growth(u64::from(mapped) << PAGE_SHIFT) >> PAGE_SHIFT;
         let wanted = mapped.saturating_add(step as u32).min(self.pages_max);
         // If the disk is nearly full, a smaller extension may still fit.
-        if wanted > end && self.extend_to(map, on, wanted).is_ok() {
+        if wanted > end && self.extend_to(frames, on, wanted).is_ok() {
             return Ok(first);
         }
-        let extended = self.extend_to(map, on, end);
-        extended.map(|()| first).map_err(|_| OutOfSpace)
+        match self.extend_to(frames, on, end) {
+            Ok(()) => Ok(first),
+            Err(_) if on.medium.map().file_mapped().is_some() => Err(Lack::Disk),
+            Err(_) => Err(Lack::Size),
+        }
     }
 
-    fn extend_to(&self, map: &mut PageMap, on: Ground<'_>, end: u32) -> io::Result<()> {
+    fn extend_to(&self, frames: &mut Frames, on: Ground<'_>, end: u32) -> io::Result<()> {
         let mapped = self.mapped();
-        self.make_way(map, on, (end - mapped) * PAGE_FRAMES);
+        make_way(frames, on, (end - mapped) * PAGE_FRAMES);
         let page_at = |page| on.geometry.page(page).raw();
         let (from, to) = (page_at(mapped), page_at(end));
         allocate_page_table(on.medium, on.geometry, mapped, end)?;
         on.medium.map().allocate(from, to - from)?;
         on.medium.map().map(from, to - from)?;
         on.medium.raise_end(to);
-        map.extend(end);
+        frames.map.extend(end);
         self.mapped.store(end, Ordering::Release);
         Ok(())
+    }
+}
+
+/// Returns storage, so that the limit is kept with `more` additional frames. This is needed only if more pages are
+/// accessible than may be in use.
+fn make_way(frames: &mut Frames, on: Ground<'_>, more: u32) {
+    let excess = (frames.map.stored() + more).saturating_sub(frames.limit);
+    discard(&mut frames.map, on, excess);
+}
+
+/// Returns the storage of `count` free frames, or of all if there are fewer.
+fn discard(map: &mut PageMap, on: Ground<'_>, mut count: u32) {
+    while count > 0
+        && let Some((first, length)) = map.begin_trim_any(count)
+    {
+        let is_gone = on.discard(first, length);
+        map.end_trim(first, length, is_gone);
+        if !is_gone {
+            break;
+        }
+        count -= length;
     }
 }
 

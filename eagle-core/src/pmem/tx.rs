@@ -20,6 +20,7 @@ use super::{
     layout::{PAGE_BYTES, PageEntry},
     log::{self, Entry, Kind, Name},
     medium::{Medium, Site},
+    reserve::Draw,
     sim::Part,
 };
 use crate::sync::Guard;
@@ -58,6 +59,8 @@ pub struct Tx<'p> {
     pub(super) lane: &'p mut LaneState,
     pub(super) guard: &'p Guard,
     pub(super) publish: Option<(Offset, u64)>,
+    /// How much of the reserve its blocks may use.
+    draw: Draw,
 }
 
 impl<'p> Tx<'p> {
@@ -71,7 +74,23 @@ impl<'p> Tx<'p> {
             lane,
             guard,
             publish: None,
+            draw: Draw::Nothing,
         }
+    }
+
+    /// Says whether what the transaction does from now on frees room. Then it may use the pool's reserve.
+    pub fn use_reserve(&mut self, frees: bool) {
+        self.draw = if frees { Draw::Spare } else { Draw::Nothing };
+    }
+
+    /// Like [`Tx::alloc`], for a block that replaces one of the same size. It may use all of the reserve, which gets the
+    /// old block instead.
+    #[cfg_attr(test, track_caller)]
+    pub fn alloc_replacement(&mut self, size: usize) -> Result<Offset, OutOfSpace> {
+        let draw = std::mem::replace(&mut self.draw, Draw::All);
+        let block = self.alloc(size);
+        self.draw = draw;
+        block
     }
 
     /// The pool.
@@ -95,7 +114,10 @@ impl<'p> Tx<'p> {
     #[cfg_attr(test, track_caller)]
     pub fn alloc(&mut self, size: usize) -> Result<Offset, OutOfSpace> {
         self.reserve_name()?;
-        let block = self.pool.heap().alloc(&mut self.lane.claims, size)?;
+        let block = self
+            .pool
+            .heap()
+            .alloc(&mut self.lane.claims, size, self.draw)?;
         let is_logged = !self.medium().leaves_out(Part::Entry);
         match block.extent {
             PageEntry::Slab { class } if is_logged => self.name(block.at, class, false),
@@ -538,13 +560,12 @@ impl<'p> Tx<'p> {
             return Err(OutOfSpace);
         }
         let pages = 1 << self.lane.chunks.len().min(DOUBLINGS_MAX);
-        self.pool.log_pages_add(pages)?;
-        let chunk = match self.pool.heap().alloc_log_chunk(pages) {
-            Ok(chunk) => chunk,
-            Err(error) => {
-                self.pool.log_pages_sub(pages);
-                return Err(error);
+        let (chunk, pages) = match self.pool.take_log_chunk(pages, Draw::Nothing) {
+            // The reserve has no long ranges.
+            Err(OutOfSpace) if self.draw != Draw::Nothing => {
+                (self.pool.take_log_chunk(1, Draw::All)?, 1)
             }
+            chunk => (chunk?, pages),
         };
         let bytes = u64::from(pages) * PAGE_BYTES;
         self.append_short(Kind::Link, chunk, bytes);

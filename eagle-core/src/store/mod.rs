@@ -64,13 +64,14 @@ mod zset;
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
-pub use defrag::{DefragCursor, Moved};
+pub use defrag::{DefragCursor, Emptied, Moved};
 pub use entry::{Encoding, Entry, FieldTtl, HashField, Kind, StringForm, StringValue, Text, Ttl};
 pub use error::StoreError;
 pub use hash::expiry::{FieldChange, FieldRule};
 pub use hash::read::{FieldIter, HashIter, HashRef};
 pub use hashed_key::{HashedKey as KnownKey, HashedKeys as KnownKeys};
 pub use key_slot::key_slot;
+pub use keys::cost::Overhead;
 pub use keys::sample::Among;
 pub use keyspace::interest::Interest;
 pub use keyspace::prefetch::{Intent, PREFETCH_MAX};
@@ -106,7 +107,8 @@ pub use zset::range::{LexBound, LexRange, ScoreRange};
 pub use zset::read::{ZsetIter, ZsetRef};
 
 pub use crate::pmem::{
-    Lapped, NOTE_WORDS, OutOfSpace, RING_LABEL_BYTES, RingReader, RingRecord, RingState,
+    Headroom, Lack, Lapped, NOTE_WORDS, OutOfSpace, RING_LABEL_BYTES, RingReader, RingRecord,
+    RingState,
 };
 
 /// Number of databases (`SELECT 0..15`).

@@ -66,6 +66,7 @@ impl Keyspace {
                 };
                 let locks = self.slots().lock(Access::LockFree);
                 let mut state = WriterState::new(self.pool().begin(&mut worker.lane, &guard));
+                state.tx.use_reserve(true);
                 let mut writer = Writer {
                     state: &mut state,
                     locks: &locks,

@@ -87,7 +87,7 @@ impl View<'_> {
                     }
                 }
                 if new == 0 {
-                    new = change.writer.alloc(ARRAY_BYTES)?;
+                    new = change.writer.alloc_replacement(ARRAY_BYTES)?;
                     change.writer.fill_zero(new, ARRAY_BYTES);
                 } else {
                     if field_index::index_of(&reader, new).is_some() {

@@ -55,7 +55,8 @@ pub use run::invoke::run_queued;
 pub use run::plan::named_at;
 pub use run::section::{changes_keys, only_reads};
 pub use service::{
-    append_log, ending, evict, failover, follow, libraries, pool_file, replication, saving,
+    append_log, ending, evict, failover, follow, headroom, libraries, pool_file, replication,
+    saving,
 };
 pub use source::replay;
 

@@ -231,6 +231,7 @@ fn open_pool(settings: &Config) -> Result<(Keyspace, OpenReport), String> {
             .prepare(0)
             .map_err(|error| format!("Can't write the pool '{name}': {error}"))?;
     }
+    keyspace.survey();
     Ok((keyspace, report))
 }
 

@@ -173,6 +173,11 @@ impl History {
         history
     }
 
+    /// Whether the pool had no room for the ring at the last attempt.
+    pub fn lacks_room(&self) -> bool {
+        self.is_out_of_room.load(Relaxed)
+    }
+
     /// The present IDs.
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()

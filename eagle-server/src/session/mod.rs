@@ -37,6 +37,7 @@ use crate::acl::Identity;
 use crate::cluster::Namespace;
 use crate::cluster::proxy::Order;
 use crate::config::Config;
+use crate::pressure::Demand;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::cell::Cell;
@@ -86,6 +87,12 @@ pub struct Session {
     pub in_exec: bool,
     /// In EXEC, the slot that scripts must stay in: that of the transaction's first key.
     pub exec_slot: Option<u16>,
+    /// In EXEC: the transaction may be undone and run again.
+    pub exec_may_repeat: bool,
+    /// The room in the pool that the present request waits for.
+    pub demand: Option<Demand>,
+    /// What it has waited for, while it runs again.
+    pub granted: Option<Demand>,
     /// A script is running commands.
     pub in_script: bool,
     /// CLIENT CACHING was run: it applies to the next command or transaction.
@@ -145,6 +152,9 @@ impl Session {
             watched_elsewhere: None,
             in_exec: false,
             exec_slot: None,
+            exec_may_repeat: false,
+            demand: None,
+            granted: None,
             in_script: false,
             caching_said: false,
             asking: false,

@@ -150,6 +150,11 @@ impl Blob {
         reader.bytes(self.key_at, self.key_len)
     }
 
+    /// Byte offset and length of the key.
+    pub(in crate::store) fn key_place(&self) -> (u64, usize) {
+        (self.key_at, self.key_len)
+    }
+
     /// Whether the key is `key`.
     #[inline]
     pub(in crate::store) fn key_is(&self, reader: &Reader<'_>, key: &[u8]) -> bool {

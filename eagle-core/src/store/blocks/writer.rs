@@ -114,6 +114,12 @@ impl<'a> Writer<'_, 'a> {
         Ok(self.state.tx.alloc(bytes)?.raw())
     }
 
+    /// A fresh block in the place of one of the same size. A full pool has room for it in its reserve.
+    #[cfg_attr(test, track_caller)]
+    pub(in crate::store) fn alloc_replacement(&mut self, bytes: usize) -> Result<u64, StoreError> {
+        Ok(self.state.tx.alloc_replacement(bytes)?.raw())
+    }
+
     /// Writes bytes of a block of this transaction.
     #[cfg_attr(test, track_caller)]
     pub(in crate::store) fn fill(&mut self, at: u64, bytes: &[u8]) {

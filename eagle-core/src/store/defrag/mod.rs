@@ -16,11 +16,14 @@
 //! returns to it afterwards, one piece per transaction, looking up the key and the position each time. If commands
 //! change the value meanwhile, the walk at worst misses a block or visits one twice.
 //!
+//! The walk frees most slabs only near its end. Where pages are needed at once, [`one_slab`] empties a single one.
+//!
 //! Not moved: the trash, which is freed anyway; the catalogue; the names of consumers with very many pendings; and
 //! runs of pages (blocks larger than 32 KiB), which leave no gaps.
 
 mod inside;
 mod moves;
+mod one_slab;
 
 use super::blocks::Blob;
 use super::change::Change;
@@ -35,6 +38,7 @@ use super::{DATABASES_MAX, SLOTS, field_index, root, trash};
 use crate::pmem::{Offset, Pool};
 use inside::Inside;
 use moves::Entry;
+pub use one_slab::Emptied;
 
 /// Where a defragmentation continues.
 #[derive(Clone, Debug, Default)]
@@ -162,6 +166,18 @@ impl Keyspace {
         self.pool().drain_sparse() > 0
     }
 
+    /// Like [`Keyspace::begin_defrag`], and returns the bytes of these slabs.
+    pub fn begin_defrag_bytes(&self) -> u64 {
+        self.pool().drain_sparse_bytes()
+    }
+
+    /// About which part of the keys a walk has passed, from 0 to 1.
+    pub fn defrag_progress(&self, cursor: &DefragCursor) -> f64 {
+        let keys_below = |end: u8| (0..end).map(|db| self.len(db)).sum::<u64>() as f64;
+        let here = self.len(cursor.db) as f64 * f64::from(cursor.slot) / SLOTS as f64;
+        ((keys_below(cursor.db) + here) / keys_below(DATABASES_MAX as u8).max(1.0)).min(1.0)
+    }
+
     /// Ends the defragmentation, finished or not.
     pub fn end_defrag(&self) {
         self.pool().stop_draining();
@@ -211,6 +227,7 @@ impl Keyspace {
         let Some(array) = self.array(&view.reader(), db) else {
             return;
         };
+        view.use_reserve(true);
         let slot_at = root::slot_at(array, slot);
         let mut mover = Mover {
             moved,
@@ -253,6 +270,7 @@ impl Keyspace {
         };
         let (guard, slots) = (self.pin(), [cursor.slot]);
         let mut view = self.view(worker, &guard, Access::Slots(&slots), 0);
+        view.use_reserve(true);
         let mut mover = Mover {
             moved,
             choice: cursor.choice,

@@ -102,6 +102,7 @@ impl Keyspace {
                 Some(_) => {}
             }
             let mut view = self.view(worker, &guard, Access::Slots(&[slot]), now_ms);
+            view.use_reserve(true);
             let lapsed = view.lapse_slot(db, slot, (budget - removed).min(FIELDS_MAX));
             due = due.min(match lapsed {
                 Ok(_) => view.next_due(db, slot),

@@ -104,6 +104,7 @@ impl Keyspace {
         commit: &mut dyn FnMut(View<'_>) -> bool,
     ) -> usize {
         let mut view = self.view(worker, guard, Access::Slots(&[slot]), now_ms);
+        view.use_reserve(true);
         for key in keys {
             // `remove` returns false for an expired key. A key that has got a later expiry meanwhile is left alone.
             if view.find(db, key).is_none() && view.remove(db, key).is_err() {

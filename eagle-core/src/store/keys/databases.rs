@@ -20,7 +20,7 @@ impl View<'_> {
             let Some(old) = change.keyspace.array(&reader, db) else {
                 return Ok(());
             };
-            let array = change.writer.alloc(ARRAY_BYTES)?;
+            let array = change.writer.alloc_replacement(ARRAY_BYTES)?;
             change.writer.fill_zero(array, ARRAY_BYTES);
             for slot in 0..SLOTS as u16 {
                 let counts = counts(&reader, old, slot);
@@ -76,9 +76,12 @@ impl View<'_> {
                 .map(|index| field_index::tree_at(index, slot))
                 .filter(|at| reader.load(*at) != 0);
             let dues = dues_at.map_or(0, |at| reader.load(at));
+            change.writer.state.tx.use_reserve(true);
             let node = change
                 .writer
-                .alloc_words(&[reader.load(slot_at), dues, 0, 0])?;
+                .alloc_words(&[reader.load(slot_at), dues, 0, 0]);
+            change.writer.state.tx.use_reserve(false);
+            let node = node?;
             change.discard(trash::Kind::Slot, node)?;
             if let Some(at) = dues_at {
                 change.writer.store_apart(at, 0)?;

@@ -1,6 +1,7 @@
 //! Operations on keys of any type: scans, random keys, copies, and whole databases.
 
 mod copy;
+pub(super) mod cost;
 mod databases;
 pub(super) mod sample;
 mod scan;

@@ -5,6 +5,7 @@ pub(super) mod interest;
 mod locking;
 pub(super) mod prefetch;
 mod ring;
+mod room;
 pub(super) mod section;
 mod settings;
 pub(super) mod snapshots;

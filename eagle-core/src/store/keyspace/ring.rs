@@ -24,6 +24,11 @@ impl Keyspace {
         self.pool().ring_state()
     }
 
+    /// Bytes of the pool that the ring takes.
+    pub fn ring_bytes(&self) -> u64 {
+        self.pool().ring_block_bytes()
+    }
+
     /// Makes the ring keep at least `kept_bytes`, or removes it if `None`. A new ring begins at the head.
     pub fn resize_ring(&self, guard: &Guard, kept_bytes: Option<u64>) -> Result<(), OutOfSpace> {
         let toggles = self.ring_is_on() != kept_bytes.is_some();

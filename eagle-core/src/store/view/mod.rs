@@ -31,7 +31,7 @@ use key_ref::{FormOf, KeyRef};
 use read_set::ReadSet;
 
 /// A point inside a view to return to ([`View::savepoint`]). The default is the beginning.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Savepoint {
     /// `None` if the view had changed nothing yet.
     tx: Option<pmem::Savepoint>,
@@ -380,6 +380,15 @@ impl<'a> View<'a> {
             self.undo_to(&savepoint, &notes_mark);
         }
         result
+    }
+
+    /// Says whether the changes that follow free room. Then they may use the pool's reserve. The view must have locks.
+    pub fn use_reserve(&mut self, frees: bool) {
+        // It changes nothing, so it cannot fail.
+        let _ = self.change(|change| {
+            change.writer.state.tx.use_reserve(frees);
+            Ok(())
+        });
     }
 
     /// Ends the previous change, so that the next one can be undone by itself.

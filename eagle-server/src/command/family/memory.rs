@@ -10,7 +10,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::spec::{Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope};
 use crate::metrics::process;
-use eagle_core::store::{Encoding, Entry, Kind, StreamRef, View};
+use eagle_core::store::{Entry, Kind, Overhead, StreamRef, Usage, View};
+use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
     name: "memory",
@@ -37,7 +38,8 @@ const REPORT_TIPS: &[&str] = &[
     "response_policy:special",
 ];
 
-/// MEMORY USAGE key [SAMPLES count] -- how many bytes a key and its value take.
+/// MEMORY USAGE key [SAMPLES count] -- how many bytes a key and its value take, with the key's share of its
+/// slot's table.
 const USAGE: Command = Command::new(
     "usage",
     -3,
@@ -67,75 +69,39 @@ fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     match cx.view.find(cx.db(), key) {
         Some(entry) => {
-            let bytes = entry.bytes() + table_bytes(&cx.view, cx.db(), &entry, samples)?;
+            let own = entry.bytes() + cx.view.record_bytes(cx.db(), key);
+            let bytes = own + value_bytes(&cx.view, cx.db(), &entry, samples)?;
             cx.reply_integer(bytes as i64)
         }
         None => cx.reply_null(),
     }
 }
 
-/// About how many bytes the members of a large string, hash, set or sorted set take, in addition to its entry. Uses
-/// the mean of the first `samples` members.
-fn table_bytes(
+/// About how many bytes a large value takes in addition to its entry. Uses the mean of the first `samples` members.
+fn value_bytes(
     view: &View<'_>,
     db: u8,
     entry: &Entry<'_>,
     samples: usize,
 ) -> Result<u64, errors::CommandError> {
-    /// Bytes of a member's slot in the table, and of the header of its blob.
-    const MEMBER_OVERHEAD_BYTES: usize = 24;
-    /// Additional bytes of a sorted set's member: its score, and its entry in the tree.
-    const RANK_OVERHEAD_BYTES: usize = 32;
-    /// Bytes of a field's expiry, and of its entry in the tree of expiries.
-    const EXPIRY_BYTES: u64 = 25;
-    if entry.kind() == Kind::Stream {
-        let stream = view.stream(db, entry.key())?;
-        return Ok(stream.map_or(0, |stream| stream_bytes(&stream, samples)));
-    }
-    if entry.kind() == Kind::List {
-        let list = view.list(db, entry.key())?;
-        return Ok(list.map_or(0, |list| list.bytes()));
-    }
-    if entry.kind() == Kind::String {
-        return Ok(view.string_bytes(db, entry.key())?);
-    }
-    if !matches!(entry.encoding(), Encoding::Hashtable | Encoding::Skiplist) {
-        return Ok(0);
-    }
-    let (mut bytes, mut sampled, mut expiring) = (0u64, 0u64, 0u64);
-    let mut sample = |len: usize| {
-        bytes += (len + MEMBER_OVERHEAD_BYTES) as u64;
-        sampled += 1;
-    };
-    let len = match entry.kind() {
-        Kind::Set => {
-            let set = view.set(db, entry.key())?;
-            let members = set.iter().flat_map(|set| set.iter());
-            members
-                .take(samples)
-                .for_each(|member| sample(member.len()));
-            set.map_or(0, |set| set.len())
+    /// Bytes of an entry in a tree, whose leaves are not all full.
+    const TREE_ENTRY_BYTES: u64 = 21;
+    let key = entry.key();
+    let members = view.member_bytes(db, key, samples);
+    Ok(match entry.kind() {
+        Kind::String => view.string_bytes(db, key)?,
+        Kind::List => view.list(db, key)?.map_or(0, |list| list.bytes()),
+        Kind::Stream => view
+            .stream(db, key)?
+            .map_or(0, |stream| stream_bytes(&stream, samples)),
+        // It is packed into its entry.
+        _ if members == 0 => 0,
+        Kind::Set => members,
+        Kind::Zset => members + TREE_ENTRY_BYTES * view.zset(db, key)?.map_or(0, |zset| zset.len()),
+        Kind::Hash => {
+            members + TREE_ENTRY_BYTES * view.hash(db, key)?.map_or(0, |hash| hash.expiring_len())
         }
-        Kind::Zset => {
-            let zset = view.zset(db, entry.key())?;
-            let members = zset.iter().flat_map(|zset| zset.iter());
-            members
-                .take(samples)
-                .for_each(|(member, _)| sample(member.len() + RANK_OVERHEAD_BYTES));
-            zset.map_or(0, |zset| zset.len())
-        }
-        _ => {
-            let hash = view.hash(db, entry.key())?;
-            let pairs = hash.iter().flat_map(|hash| hash.iter());
-            let lens = pairs.map(|(field, value)| field.len() + value.len());
-            lens.take(samples).for_each(sample);
-            expiring = hash.map_or(0, |hash| hash.expiring_len());
-            hash.map_or(0, |hash| hash.len())
-        }
-    };
-    let total = u128::from(bytes) * u128::from(len);
-    let members = total.checked_div(u128::from(sampled)).unwrap_or(0) as u64;
-    Ok(members + expiring * EXPIRY_BYTES)
+    })
 }
 
 /// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, and
@@ -178,24 +144,66 @@ enum Figure {
     Real(f64),
 }
 
+/// What `used_memory` has besides the bytes of keys and values.
+struct Overheads {
+    /// The slots of database 0, which an empty server has, too.
+    startup: u64,
+    backlog: u64,
+    replicas: u64,
+    /// All other clients.
+    clients: u64,
+    /// The databases that have keys: number, keys, overhead.
+    dbs: Vec<(u8, u64, Overhead)>,
+}
+
+impl Overheads {
+    fn of(cx: &Context<'_>) -> Overheads {
+        let keyspace = &cx.node.keyspace;
+        let (mut replicas, mut clients) = (0, 0);
+        for client in cx.node.clients.all() {
+            match client.is_replica.load(Relaxed) {
+                true => replicas += client.memory_bytes() as u64,
+                false => clients += client.memory_bytes() as u64,
+            }
+        }
+        let of_db = |(db, keys)| {
+            let mut overhead = keyspace.overhead(db);
+            if db == 0 {
+                overhead.slots = 0;
+            }
+            (db, keys, overhead)
+        };
+        Overheads {
+            startup: Overhead::slots_bytes(),
+            backlog: keyspace.ring_bytes(),
+            replicas,
+            clients,
+            dbs: databases(cx).map(of_db).collect(),
+        }
+    }
+
+    fn total(&self) -> u64 {
+        let dbs = self
+            .dbs
+            .iter()
+            .map(|(_, _, db)| db.slots + db.tables + db.expiries);
+        self.startup + self.backlog + self.replicas + self.clients + dbs.sum::<u64>()
+    }
+}
+
 fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    use Figure::{Count, Real, Signed};
-    let usage = cx.node.keyspace.usage();
-    let clients = client_bytes(cx);
-    let used = usage.used + clients;
+    use Figure::Count;
+    let (usage, overheads) = (cx.node.keyspace.usage(), Overheads::of(cx));
+    let used = usage.used + overheads.replicas + overheads.clients;
     let peak = cx.node.used_peak.note(used);
-    let resident = process::resident_bytes();
-    let excess = resident as i64 - used as i64;
-    let dbs: Vec<(u8, u64)> = databases(cx).collect();
-    let keys: u64 = dbs.iter().map(|(_, keys)| keys).sum();
     let scripts = &cx.node.scripts;
     let before = [
         ("peak.allocated", Count(peak)),
         ("total.allocated", Count(used)),
-        ("startup.allocated", Count(0)),
-        ("replication.backlog", Count(0)),
-        ("clients.slaves", Count(0)),
-        ("clients.normal", Count(clients)),
+        ("startup.allocated", Count(overheads.startup)),
+        ("replication.backlog", Count(overheads.backlog)),
+        ("clients.slaves", Count(overheads.replicas)),
+        ("clients.normal", Count(overheads.clients)),
         ("cluster.links", Count(0)),
         (
             "aof.buffer",
@@ -207,15 +215,52 @@ fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             Count(scripts.functions.snapshot().bytes() as u64),
         ),
     ];
-    let after = [
-        ("overhead.total", Count(clients)),
+    let after = totals(&usage, &overheads, used, peak);
+    cx.out.map(before.len() + overheads.dbs.len() + after.len());
+    for (name, figure) in &before {
+        write_figure(cx, name, figure);
+    }
+    for (db, _, overhead) in &overheads.dbs {
+        cx.out.bulk(format!("db.{db}"));
+        cx.out.map(3);
+        for (name, bytes) in [
+            ("overhead.hashtable.main", overhead.slots + overhead.tables),
+            ("overhead.hashtable.expires", overhead.expiries),
+            // Each slot has its own table, so nothing else is needed to find its keys.
+            ("overhead.hashtable.slot-to-keys", 0),
+        ] {
+            write_figure(cx, name, &Count(bytes));
+        }
+    }
+    for (name, figure) in &after {
+        write_figure(cx, name, figure);
+    }
+    Ok(Flow::Done)
+}
+
+/// The figures of MEMORY STATS that follow those of the databases.
+fn totals(
+    usage: &Usage,
+    overheads: &Overheads,
+    used: u64,
+    peak: u64,
+) -> [(&'static str, Figure); 17] {
+    use Figure::{Count, Real, Signed};
+    let resident = process::resident_bytes();
+    let keys: u64 = overheads.dbs.iter().map(|(_, keys, _)| keys).sum();
+    let (net, dataset) = (
+        used.saturating_sub(overheads.startup),
+        used.saturating_sub(overheads.total()),
+    );
+    [
+        ("overhead.total", Count(overheads.total())),
         ("keys.count", Count(keys)),
         (
             "keys.bytes-per-key",
-            Count(used.checked_div(keys).unwrap_or(0)),
+            Count(net.checked_div(keys).unwrap_or(0)),
         ),
-        ("dataset.bytes", Count(usage.used)),
-        ("dataset.percentage", Real(percent(usage.used, used))),
+        ("dataset.bytes", Count(dataset)),
+        ("dataset.percentage", Real(percent(dataset, net))),
         ("peak.percentage", Real(percent(used, peak))),
         ("allocator.allocated", Count(usage.used)),
         ("allocator.active", Count(usage.pages)),
@@ -233,28 +278,8 @@ fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         ("rss-overhead.ratio", Real(1.0)),
         ("rss-overhead.bytes", Count(0)),
         ("fragmentation", Real(ratio(resident, used))),
-        ("fragmentation.bytes", Signed(excess)),
-    ];
-    cx.out.map(before.len() + dbs.len() + after.len());
-    for (name, figure) in &before {
-        write_figure(cx, name, figure);
-    }
-    for (db, _) in &dbs {
-        // Keys are stored in the tables themselves, so there is no separate table overhead.
-        cx.out.bulk(format!("db.{db}"));
-        cx.out.map(3);
-        for name in [
-            "overhead.hashtable.main",
-            "overhead.hashtable.expires",
-            "overhead.hashtable.slot-to-keys",
-        ] {
-            write_figure(cx, name, &Count(0));
-        }
-    }
-    for (name, figure) in &after {
-        write_figure(cx, name, figure);
-    }
-    Ok(Flow::Done)
+        ("fragmentation.bytes", Signed(resident as i64 - used as i64)),
+    ]
 }
 
 fn write_figure(cx: &mut Context<'_>, name: &str, figure: &Figure) {

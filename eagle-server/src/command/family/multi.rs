@@ -10,7 +10,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope,
 };
-use crate::command::run::invoke::run_queued;
+use crate::command::run::invoke::run_transaction;
 use crate::command::run::routing::watched_elsewhere;
 use crate::session::Multi;
 
@@ -78,16 +78,16 @@ fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     };
     // The slots of the queued commands and of the watched keys are locked, so this result holds until the commit.
     let changed = cx.session.watched.is_dirty(cx.now_ms);
+    if !multi.aborted && !changed {
+        run_transaction(cx, multi);
+        return Ok(Flow::Done);
+    }
     cx.session
         .discard(&cx.node.watch, cx.node.keyspace.watchers());
     if multi.aborted {
         return Err(errors::EXEC_ABORT);
     }
-    if changed {
-        cx.out.null_array();
-        return Ok(Flow::Done);
-    }
-    run_queued(cx, &multi.into_queue());
+    cx.out.null_array();
     Ok(Flow::Done)
 }
 

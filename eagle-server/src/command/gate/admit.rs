@@ -1,5 +1,6 @@
 //! The checks (gates) that a request must pass before it runs or is queued, in order.
 
+use super::headroom;
 use crate::cluster::route::Route;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
@@ -107,6 +108,11 @@ pub(in crate::command) fn admit(batch: &Batch<'_>, session: &Session, argv: &[&[
             true => Verdict::Pass(entry),
             false => Verdict::Refuse(Some(entry), error),
         };
+    }
+    if batch.config.memory.maxmemory != 0
+        && let Some(flow) = headroom::before(batch, session, entry, argv)
+    {
+        return Verdict::Wait(flow);
     }
     match pause(batch, session, entry, request.flags) {
         Some(flow) => Verdict::Wait(flow),
@@ -263,11 +269,12 @@ fn memory(request: &GateRequest<'_, '_>) -> Result<(), CommandError> {
     memory_within_limit(request)
 }
 
-/// Whether the data is within `maxmemory`, so that nothing must be evicted before the next command.
+/// Whether the data is within `maxmemory` and the pool has free pages, so that no room must be made before the next
+/// command.
 #[inline]
 pub(in crate::command) fn has_room(node: &Node, config: &Config) -> bool {
     let bytes_max = config.memory.maxmemory;
-    bytes_max == 0 || node.bounded_bytes() <= bytes_max
+    bytes_max == 0 || node.bounded_bytes() <= bytes_max && !node.keyspace.headroom().is_short()
 }
 
 #[inline(never)]

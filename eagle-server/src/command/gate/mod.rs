@@ -1,7 +1,8 @@
 //! The checks before a request runs: whether it may run now, and for this client.
 
 pub(in crate::command) mod admit;
-pub(in crate::command) mod perform;
+pub(in crate::command) mod headroom;
+mod perform;
 pub(in crate::command) mod slot_usage;
 
 pub use perform::run;

@@ -58,6 +58,8 @@ pub enum Again {
     WithKeys,
     /// All slots.
     WithAll,
+    /// The same as before, but the pool is full: it waits for room first.
+    WithRoom,
     /// Nothing: it is a script that declares no keys, and calls for one of this slot, which another node has.
     AtOwnerOf(u16),
 }

@@ -69,9 +69,8 @@ pub const WRONG_TYPE: CommandError =
     CommandError::new("WRONGTYPE Operation against a key holding the wrong kind of value");
 pub const OUT_OF_MEMORY: CommandError =
     CommandError::new("OOM command not allowed when used memory > 'maxmemory'.");
-/// Has the same code as the error above, which clients know: there is no room in both cases.
-pub const POOL_FULL: CommandError =
-    CommandError::new("OOM the pool cannot grow: its disk is full, or 'pool-size' is reached");
+/// Has the same code as the error above, which clients know: there is no room in both cases. The reply adds why.
+pub const POOL_FULL: CommandError = CommandError::new("OOM the pool cannot grow");
 pub const NO_REPLICAS: CommandError =
     CommandError::new("NOREPLICAS Not enough good replicas to write.");
 pub const READ_ONLY: CommandError =

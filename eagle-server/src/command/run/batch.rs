@@ -12,7 +12,9 @@ use crate::propagation::Stream;
 use crate::session::{ReadyKey, Session};
 use eagle_core::resp::Writer;
 use eagle_core::store::{Guard, KnownKeys, Section};
+use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// How long connections may pass a section on: other threads may be waiting for the slot.
 const PASSED_ON_NS_MAX: u64 = 200_000;
@@ -39,6 +41,8 @@ pub struct Batch<'a> {
     passed_since: Option<Moment>,
     /// The present request is run again, as its first run did not count.
     pub(super) is_again: bool,
+    /// How long the requests have worked for free pages of the pool.
+    pub(in crate::command) made_room_for: Cell<Duration>,
     /// What a request has to tell others. Emptied for each request, and kept here to reuse the memory.
     pub(super) effects: Effects,
     pub(in crate::command) stream: Stream,
@@ -61,6 +65,7 @@ impl<'a> Batch<'a> {
             passed_on: None,
             passed_since: None,
             is_again: false,
+            made_room_for: Cell::default(),
             effects: Effects::default(),
             stream: Stream::default(),
             events: Events::default(),

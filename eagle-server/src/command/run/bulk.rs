@@ -4,13 +4,17 @@
 //! clients could serve nobody else meanwhile. So another thread does it, with the key's slot locked, and the reply
 //! comes later. Others that need the slot wait, as for any lock; reads without locks go on.
 
-use super::apply;
+use super::{apply, full_pool};
 use crate::clock::unix_ms;
 use crate::command::request::context::Context;
 use crate::command::request::context::reply_error;
-use crate::command::request::errors::CommandError;
+use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
+use crate::command::service::evict::Evictor;
+use crate::command::service::headroom;
+use crate::eviction::Candidates;
 use crate::node::{Node, Thread};
+use crate::pressure::Demand;
 use crate::propagation::Stream;
 use crate::session::{ClientInfo, ReplyMode};
 use bytes::Bytes;
@@ -124,7 +128,7 @@ impl From<CommandError> for Changed {
 const SHUTTING_DOWN: CommandError = CommandError::new("ERR The server shuts down");
 
 /// Runs `work` with `slots` (ascending, distinct) locked, then commits it like a command. Waits until none of the
-/// slots is in transfer and clients are not paused.
+/// slots is in transfer and clients are not paused. If `work` finds the pool full, it runs again once there is room.
 pub(in crate::command) fn change(
     node: &Node,
     worker: &mut Worker,
@@ -134,6 +138,7 @@ pub(in crate::command) fn change(
 ) -> Changed {
     /// Pause between two tries, while a slot is in transfer or clients are paused.
     const WAIT: Duration = Duration::from_millis(1);
+    let mut demand: Option<Demand> = None;
     loop {
         let client = Some(&*author.client);
         let (done, mut stale) =
@@ -142,19 +147,39 @@ pub(in crate::command) fn change(
                     && node.pause.current(unix_ms()).is_none();
                 may_write.then(|| work(view, stream, notices))
             });
-        let Some(reply) = done else {
+        let Some(mut reply) = done else {
             if node.shutdown.is_requested() {
                 return SHUTTING_DOWN.into();
             }
             std::thread::sleep(WAIT);
             continue;
         };
+        if reply == Err(errors::POOL_FULL) {
+            if !demand.is_some_and(|demand| demand.is_last) {
+                let next = headroom::demand(node, 0, demand);
+                wait_for_room(node, worker, demand.insert(next));
+                continue;
+            }
+            reply = Err(full_pool::refusal(node, demand, unix_ms()));
+        }
         if author.is_silent {
             for message in stale.drain(..) {
                 node.send(&author.client, message);
             }
         }
         return Changed { reply, stale };
+    }
+}
+
+fn wait_for_room(node: &Node, worker: &mut Worker, demand: &mut Demand) {
+    let mut evictor = Evictor {
+        node,
+        worker,
+        candidates: &mut Candidates::default(),
+        turn: None,
+    };
+    while !evictor.meet(&node.config.load(), demand) {
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 

@@ -5,6 +5,7 @@
 //! the thread are served.
 
 use super::batch::{Batch, refuse};
+use super::full_pool;
 use super::invoke::invoke;
 use super::pause::pause_since;
 use super::placement::{self, Elsewhere};
@@ -37,6 +38,9 @@ pub(in crate::command) fn execute_as(
     plan: &Plan,
     known: &Known<'_>,
 ) -> Option<Flow> {
+    if session.demand.is_some() {
+        return full_pool::resume(batch, session, out, entry, argv, plan, known);
+    }
     let thread = batch.thread;
     let node = &*thread.node;
     // A script on this thread has the worker. The commands allowed meanwhile use no keys; the spare worker will do.
@@ -159,6 +163,10 @@ pub(in crate::command) fn execute_as(
         let plan = match again {
             Again::WithAll => Plan::All,
             Again::WithKeys => Plan::Slots(known.slots(entry, argv)),
+            Again::WithRoom => {
+                batch.is_again = false;
+                return Some(full_pool::wait(node, session, argv));
+            }
             Again::AtOwnerOf(slot) => {
                 batch.is_again = false;
                 let cluster = node.cluster.as_ref()?;

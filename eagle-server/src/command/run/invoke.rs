@@ -1,13 +1,13 @@
 //! Calling the handler of a command, with its statistics, MONITOR, its effects, and undoing it if it fails. All
 //! commands come here, including those of transactions and scripts.
 
-use super::section;
+use super::{full_pool, section};
 use crate::acl::DenialContext;
 use crate::clock::Moment;
 use crate::command::notify::account::account_slow;
 use crate::command::notify::monitor::{Shown, shown};
 use crate::command::request::args::Args;
-use crate::command::request::context::{Again, Context, Flow, reply_error};
+use crate::command::request::context::{Again, Context, Flow, Outcome, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys;
@@ -15,7 +15,7 @@ use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, queued_entry};
 use crate::command::service::follow;
-use crate::session::{CachingFlags, Queued};
+use crate::session::{CachingFlags, Multi, Queued};
 
 /// Runs the handler of `entry`, replies its error if it fails, and updates the statistics. The changes are kept only
 /// if it succeeds.
@@ -47,7 +47,19 @@ pub(in crate::command) fn invoke(
     if monitored && shown(entry) == Shown::Before && !is_again {
         cx.show(argv);
     }
-    let outcome = (entry.command.handler)(cx, Args::new(argv, entry.name_words()));
+    let mut outcome = (entry.command.handler)(cx, Args::new(argv, entry.name_words()));
+    if is_pool_full(&outcome) {
+        if full_pool::frees_room(entry) {
+            cx.view.rollback_to(savepoint.clone());
+            cx.events.rewind(&events);
+            *cx.effects = Effects::new(is_wanted);
+            cx.out.truncate(mark);
+            outcome = full_pool::with_reserve(cx, entry, argv);
+        }
+        if is_pool_full(&outcome) {
+            full_pool::put_off(cx, entry);
+        }
+    }
     if cx.view.saw_expired() || cx.view.has_met() {
         cx.node.expiry_clock.note(cx.now_ms);
     }
@@ -62,14 +74,14 @@ pub(in crate::command) fn invoke(
         return Flow::Done;
     }
     let counters = &cx.thread.stats.commands[entry.id];
-    let flow = outcome.unwrap_or_else(|error| {
+    let flow = outcome.unwrap_or_else(|mut error| {
         cx.view.rollback_to(savepoint);
         cx.events.rewind(&events);
         *cx.effects = Effects::new(is_wanted);
         cx.out.truncate(mark);
         if error == errors::POOL_FULL {
             cx.stream.refuse();
-            cx.node.tell_of_full_pool(cx.now_ms);
+            error = full_pool::refusal(cx.node, cx.session.granted, cx.now_ms);
         }
         counters.failed.add(1);
         reply_error(cx.thread, cx.out, &cx.error_said(error));
@@ -101,6 +113,31 @@ pub(in crate::command) fn invoke(
         cx.show(argv);
     }
     flow
+}
+
+#[inline]
+fn is_pool_full(outcome: &Outcome) -> bool {
+    matches!(outcome, Err(error) if *error == errors::POOL_FULL)
+}
+
+/// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
+/// EXEC.
+pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
+    let (node, db, stream) = (cx.node, cx.session.db, cx.stream.mark());
+    if !full_pool::may_repeat(&multi) {
+        cx.session.discard(&node.watch, node.keyspace.watchers());
+        return run_queued(cx, multi.queue());
+    }
+    cx.session.exec_may_repeat = true;
+    run_queued(cx, multi.queue());
+    cx.session.exec_may_repeat = false;
+    if cx.again == Some(Again::WithRoom) {
+        cx.stream.rewind(&stream);
+        cx.session.select(db);
+        cx.session.multi = Some(multi);
+    } else {
+        cx.session.discard(&node.watch, node.keyspace.watchers());
+    }
 }
 
 /// Runs the queue of a transaction inside the view of EXEC. A command that fails undoes only
@@ -139,6 +176,9 @@ pub fn run_queued(cx: &mut Context<'_>, queue: &[Queued]) {
                 cx.out,
                 &CommandError::new("ERR Command not allowed inside a transaction"),
             );
+        }
+        if cx.again == Some(Again::WithRoom) {
+            break;
         }
         if cx.entry.has(Flags::ADMIN) {
             // What CONFIG SET has changed applies to the next command.

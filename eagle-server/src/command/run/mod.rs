@@ -4,6 +4,7 @@ pub(in crate::command) mod apply;
 pub(in crate::command) mod batch;
 pub mod bulk;
 pub(in crate::command) mod execute;
+pub(in crate::command) mod full_pool;
 pub(in crate::command) mod invoke;
 pub(in crate::command) mod pause;
 pub(in crate::command) mod placement;

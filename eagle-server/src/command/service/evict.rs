@@ -130,7 +130,7 @@ impl Evictor<'_> {
     }
 
     fn fits(&self, bytes_max: u64) -> bool {
-        self.node.keyspace.usage().used <= bytes_max
+        self.node.keyspace.used_bytes() <= bytes_max
     }
 
     /// Frees deleted values until the data fits or nothing is left to free.
@@ -152,7 +152,7 @@ impl Evictor<'_> {
     }
 
     /// Deletes the best candidate. Returns `Some(false)` if it was gone already, `None` if there is none.
-    fn evict_one(&mut self, config: &Config, now_ms: u64) -> Option<bool> {
+    pub(super) fn evict_one(&mut self, config: &Config, now_ms: u64) -> Option<bool> {
         let (db, key) = self.choose(config, now_ms)?;
         let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
@@ -167,6 +167,7 @@ impl Evictor<'_> {
         let may_go = entry.is_some_and(|entry| {
             !config.memory.maxmemory_policy.is_volatile() || entry.ttl_at().is_some()
         });
+        view.use_reserve(true);
         if !may_go || !view.remove(db, &key).unwrap_or(false) {
             return Some(false);
         }

@@ -5,6 +5,7 @@ pub mod ending;
 pub mod evict;
 pub mod failover;
 pub mod follow;
+pub mod headroom;
 pub mod libraries;
 pub mod pool_file;
 pub mod replication;

@@ -216,7 +216,12 @@ impl Replay<'_> {
             clock_ms.store(unix_ms(), Relaxed);
             let mut batch = Batch::new(&thread, &guard);
             for _ in 0..BATCH_MAX {
-                match requests.advance() {
+                let is_waiting = session.demand.is_some();
+                match if is_waiting {
+                    Ok(true)
+                } else {
+                    requests.advance()
+                } {
                     Ok(true) => {}
                     Ok(false) if session.in_multi() => {
                         tracing::warn!(
@@ -228,6 +233,10 @@ impl Replay<'_> {
                     Err(fault) => return Ok((whole, Some(fault))),
                 }
                 self.run(&mut batch, &mut session, &requests.words(), name)?;
+                if session.demand.is_some() {
+                    // It waits for room, which comes only while this thread is not pinned.
+                    break;
+                }
                 if !session.in_multi() {
                     whole = requests.position();
                 }
@@ -258,6 +267,9 @@ impl Replay<'_> {
         while let Flow::Paused(hold) = run(batch, session, &mut self.out, argv) {
             std::thread::sleep(Duration::from_millis(hold.wait_ms).min(HOLD_MAX));
             batch.renew();
+            if session.demand.is_some() {
+                return Ok(());
+            }
         }
         let reply = self.out.as_bytes();
         if is_out_of_room(reply) {

@@ -79,6 +79,30 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     Ok(())
 }
 
+/// Asks the primary how much memory it uses; `None` if it does not tell, as its user may not be allowed to ask.
+pub fn used_memory(wire: &mut Wire) -> io::Result<Option<u64>> {
+    const REPLY_BYTES_MAX: usize = 64 << 10;
+    wire.send(&[&[b"INFO", b"memory"]])?;
+    let head = wire.line()?;
+    let Some(len) = head.strip_prefix(b"$") else {
+        return Ok(None);
+    };
+    let len = std::str::from_utf8(len)
+        .ok()
+        .and_then(|len| len.parse().ok());
+    let len: usize = len
+        .filter(|len| *len <= REPLY_BYTES_MAX)
+        .ok_or_else(|| io::Error::other(format!("Wrong reply to INFO: '{}'", shown(&head))))?;
+    while wire.bytes().len() < len + 2 {
+        wire.read_more()?;
+    }
+    let text = String::from_utf8_lossy(&wire.bytes()[..len]);
+    let mut lines = text.lines();
+    let bytes = lines.find_map(|line| line.strip_prefix("used_memory:")?.parse().ok());
+    wire.pass(len + 2);
+    Ok(bytes)
+}
+
 /// Sends PSYNC. `position` is the replication ID, and how many bytes of its stream this node has; `None` asks for a
 /// snapshot. `hands_over`: the other node must become a primary first (FAILOVER).
 pub fn ask(wire: &mut Wire, position: Option<(&str, u64)>, hands_over: bool) -> io::Result<Answer> {

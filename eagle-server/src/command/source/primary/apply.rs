@@ -131,6 +131,10 @@ impl<'t> Applier<'t> {
             }
             let is_drained = self.run_batch(wire)?;
             wire.note_applied(is_drained);
+            if self.session.demand.is_some() {
+                // A request waits for room, which comes only while this thread is not pinned.
+                std::thread::sleep(Duration::from_millis(1));
+            }
             self.thread.send_stream();
             if std::mem::take(&mut self.is_asked) || wire.is_due() {
                 // If the primary is gone, what it had sent is still read. The end of that ends the link.
@@ -168,6 +172,7 @@ impl<'t> Applier<'t> {
                     outcome = Ok(true);
                     break;
                 }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => {
                     outcome = Err(error);
                     break;
@@ -235,7 +240,12 @@ impl<'t> Applier<'t> {
             }
             (true, false) => {}
         }
-        let is_refused = self.run(batch, argv)?;
+        let is_refused = self.run(batch, argv).inspect_err(|_| {
+            if was_in_multi {
+                self.group
+                    .truncate(self.group.len().saturating_sub(bytes.len()));
+            }
+        })?;
         if !was_in_multi && self.session.in_multi() {
             self.group.extend_from_slice(bytes);
             batch
@@ -282,6 +292,7 @@ impl<'t> Applier<'t> {
     }
 
     /// Runs a request like a client's, however long others hold what it needs. Returns whether it was refused.
+    /// Fails with [`ErrorKind::WouldBlock`] if it waits for room: then it must be run again in another batch.
     fn run(&mut self, batch: &mut Batch<'_>, argv: &[&[u8]]) -> io::Result<bool> {
         let mut is_refused = false;
         loop {
@@ -290,6 +301,9 @@ impl<'t> Applier<'t> {
                 Flow::Paused(hold) => {
                     if self.link.has_ended() || self.session.info.is_killed() {
                         return Err(io::ErrorKind::Interrupted.into());
+                    }
+                    if self.session.demand.is_some() {
+                        return Err(ErrorKind::WouldBlock.into());
                     }
                     std::thread::sleep(Duration::from_millis(hold.wait_ms).min(HOLD_MAX));
                     batch.renew();
@@ -333,7 +347,8 @@ impl<'t> Applier<'t> {
         if self.link.has_ended() {
             return io::ErrorKind::Interrupted.into();
         }
-        io::Error::other("there is no room for what the master has; it is tried again")
+        let text = "there is no room for what the master has; it is tried again";
+        io::Error::new(ErrorKind::StorageFull, text)
     }
 }
 

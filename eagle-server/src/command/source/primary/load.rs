@@ -10,7 +10,11 @@
 //! | `swapdb` | is read from the link | the old data, if the primary has the same history | the old data |
 //!
 //! A short snapshot is loaded while clients still see the old data, before any of them would be refused.
+//!
+//! A replica that [starts over](super::shortage) has no room for any of that: its data goes first, and the snapshot is
+//! read from the link.
 
+use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::saving;
 use crate::config::topic::DisklessLoad;
@@ -20,10 +24,10 @@ use crate::persist::loading::LoadGuard;
 use crate::persist::rdb::{Compression, function};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
-use eagle_core::store::{Access, DATABASES_MAX, StoreError};
+use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Replaces the dataset by the snapshot, which is the state of the history `id` at `offset`. Returns the database that
 /// is selected in the stream after it.
@@ -33,11 +37,13 @@ pub(in crate::command) fn take_over(
     payload: &mut Payload<'_>,
     id: String,
     offset: u64,
+    starts_over: bool,
 ) -> io::Result<u8> {
     let config = node.config.snapshot();
     let mode = config.replication.repl_diskless_load;
     let is_empty = node.keyspace.is_empty();
     let is_direct = match mode {
+        _ if starts_over => true,
         DisklessLoad::Disabled => false,
         DisklessLoad::OnEmptyDb => is_empty,
         DisklessLoad::SwapDb => true,
@@ -61,9 +67,14 @@ pub(in crate::command) fn take_over(
         let shown_bytes = if bytes == u64::MAX { 0 } else { bytes };
         let is_known = node.history.identity().id == id;
         let load_guard = match mode {
-            DisklessLoad::SwapDb if is_known => node.loading.begin_aside(shown_bytes, now_s),
+            DisklessLoad::SwapDb if is_known && !starts_over => {
+                node.loading.begin_aside(shown_bytes, now_s)
+            }
             _ => node.loading.begin(shown_bytes, quiet_bytes, now_s),
         };
+        if starts_over {
+            drop_data(node, link, payload, &load_guard)?;
+        }
         tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
         let loaded = stage(node, &mut *payload, bytes, &load_guard, || Ok(()))?;
         // Reads past the last record, to the end mark if there is one.
@@ -79,11 +90,8 @@ pub(in crate::command) fn take_over(
         let is_short = bytes < quiet_bytes;
         let load_guard = node.loading.begin(bytes, quiet_bytes, now_s);
         if !is_empty && !is_short {
-            // There may be no room for both datasets. From now on clients are refused.
-            load_guard.show();
-            tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
-            link.drop_copy();
-            replace(node, link, &[], Identity::fresh(), 0, None)?;
+            // There may be no room for both datasets.
+            drop_data(node, link, payload, &load_guard)?;
         }
         tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
         let loaded = stage(node, file, bytes, &load_guard, || payload.keep_alive())?;
@@ -91,6 +99,42 @@ pub(in crate::command) fn take_over(
         loaded
     };
     Ok(selected(&loaded))
+}
+
+/// Drops the present data; from now on clients are refused. Unless the pool has room for as much again, waits until it
+/// is freed.
+fn drop_data(
+    node: &Node,
+    link: &Link,
+    payload: &mut Payload<'_>,
+    load_guard: &LoadGuard<'_>,
+) -> io::Result<()> {
+    const REAP_BLOCKS: usize = 4096;
+    load_guard.show();
+    tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
+    link.drop_copy();
+    replace(node, link, &[], Identity::fresh(), 0, None)?;
+    let keyspace = &node.keyspace;
+    if keyspace.headroom().free > 2 * keyspace.used_bytes() {
+        return Ok(());
+    }
+    let mut worker = keyspace.worker();
+    loop {
+        match keyspace.reap(&mut worker, REAP_BLOCKS) {
+            TrashLeft::More => {}
+            TrashLeft::ToOthers => std::thread::sleep(Duration::from_millis(1)),
+            TrashLeft::Nothing | TrashLeft::NoRoom => break,
+        }
+        payload.keep_alive()?;
+    }
+    keyspace.release_freed(&mut worker);
+    Ok(())
+}
+
+/// The error for a pool without room.
+fn full(node: &Node) -> io::Error {
+    let error = full_pool::refusal(node, None, unix_ms());
+    io::Error::new(io::ErrorKind::StorageFull, error.text())
 }
 
 /// The database that is selected in the stream after a snapshot. The snapshot says so, in case the stream does not.
@@ -130,6 +174,7 @@ fn stage(
             tracing::warn!("Failed trying to load the MASTER synchronization DB: {error}");
             Err(match error {
                 LoadError::Read(crate::persist::rdb::read_error::ReadError::Io(error)) => error,
+                LoadError::Store(StoreError::OutOfSpace) => full(node),
                 error => io::Error::other(error.to_string()),
             })
         }
@@ -170,7 +215,8 @@ fn replace(
     if link.has_ended() {
         return Err(io::ErrorKind::Interrupted.into());
     }
-    let full = |error: StoreError| io::Error::other(error.to_string());
+    let full = |_: StoreError| full(node);
+    view.use_reserve(true);
     view.adopt_staged().map_err(full)?;
     view.set_catalogue(&catalogue).map_err(full)?;
     for db in 0..DATABASES_MAX as u8 {

@@ -14,6 +14,7 @@ mod apply;
 mod framing;
 mod load;
 mod run;
+mod shortage;
 mod stand_in;
 
 pub(in crate::command) use run::run;

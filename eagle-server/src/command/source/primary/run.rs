@@ -3,6 +3,7 @@
 use crate::command::service::failover;
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::load;
+use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::config::topic::Replication;
 use crate::node::{Node, Thread};
 use crate::repl::follow::{Answer, Introduction, Payload, Wire, ask, greet};
@@ -23,12 +24,16 @@ const LOOK: Duration = Duration::from_millis(10);
 pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let thread = Rc::new(Thread::new(node.clone()));
     let is_over = || link.has_ended() || node.shutdown.is_requested();
+    let mut shortage = Shortage::default();
     while !is_over() {
         let began = Instant::now();
         let (host, port) = (&link.primary.host, link.primary.port);
         tracing::info!("Connecting to MASTER {host}:{port}");
-        let ended = connection(&thread, link);
+        let ended = connection(&thread, link, &mut shortage);
         let (phase, was_up) = (link.phase(), link.is_up());
+        shortage.note(node, &ended, phase == LinkPhase::Sync);
+        // Nobody can ask this thread for the pages that it keeps.
+        thread.give_back();
         link.set_phase(LinkPhase::Connect);
         if is_over() {
             return;
@@ -67,7 +72,7 @@ fn silence(phase: LinkPhase) -> &'static str {
 }
 
 /// Connects to the primary, and follows it as long as the connection lasts.
-fn connection(thread: &Rc<Thread>, link: &Arc<Link>) -> io::Result<()> {
+fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) -> io::Result<()> {
     let node = &thread.node;
     // PSYNC asks for the stream after this node's offset, so there must be one.
     node.follow_ring();
@@ -79,7 +84,12 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>) -> io::Result<()> {
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
     greet(&mut wire, &introduction(replication, config.network.port))?;
-    let position = node.keyspace.ring_is_on().then(|| {
+    let starts_over = match shortage.course(node, &mut wire)? {
+        Course::GoOn => false,
+        Course::StartOver => true,
+        Course::Wait => return Err(io::Error::other("there is no room for what the master has")),
+    };
+    let position = (node.keyspace.ring_is_on() && !starts_over).then(|| {
         let has = node.keyspace.ring_head();
         let id = node.history.known_as(has);
         tracing::info!(
@@ -123,7 +133,9 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>) -> io::Result<()> {
         }
         Answer::Full { id, offset } => {
             tracing::info!("Full resync from master: {id}:{offset}");
-            synchronize(node, &mut wire, id, offset)?
+            let selected = synchronize(node, &mut wire, id, offset, starts_over)?;
+            shortage.end();
+            selected
         }
         Answer::Later(reason) => {
             tracing::info!(
@@ -136,7 +148,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>) -> io::Result<()> {
             tracing::info!("Retrying with SYNC...");
             wire.send(&[&[b"SYNC"]])?;
             wire.mute();
-            synchronize(node, &mut wire, random_hex_id(), 0)?
+            synchronize(node, &mut wire, random_hex_id(), 0, starts_over)?
         }
     };
     link.set_phase(LinkPhase::Connected);
@@ -188,11 +200,17 @@ fn introduction(replication: &Replication, port: u16) -> Introduction<'_> {
 }
 
 /// Takes over a snapshot. Returns the database that is selected in the stream after it.
-fn synchronize(node: &Arc<Node>, wire: &mut Wire, id: String, offset: u64) -> io::Result<u8> {
+fn synchronize(
+    node: &Arc<Node>,
+    wire: &mut Wire,
+    id: String,
+    offset: u64,
+    starts_over: bool,
+) -> io::Result<u8> {
     wire.link().set_phase(LinkPhase::Sync);
     let link = wire.link().clone();
     let mut payload = Payload::begin(wire)?;
-    let selected = load::take_over(node, &link, &mut payload, id, offset)?;
+    let selected = load::take_over(node, &link, &mut payload, id, offset, starts_over)?;
     tracing::info!("MASTER <-> REPLICA sync: Finished with success");
     // A primary that has sent the snapshot with an end mark waits for this.
     wire.forgive_silence();

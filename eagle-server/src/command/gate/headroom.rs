@@ -1,0 +1,67 @@
+//! Under `maxmemory`, a write first does its share of keeping [pages of the pool free](crate::command::service::headroom).
+
+use crate::command::request::context::Flow;
+use crate::command::request::spec::Flags;
+use crate::command::request::table::Entry;
+use crate::command::run::batch::Batch;
+use crate::command::run::full_pool::{WAIT_FOR_ROOM, request_bytes};
+use crate::command::service::evict::Evictor;
+use crate::command::service::headroom::{self, Headway};
+use crate::session::Session;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// How long one request works, and all requests of a batch.
+const REQUEST_TIME: Duration = Duration::from_micros(250);
+const BATCH_TIME: Duration = Duration::from_millis(2);
+
+/// Works for free pages if there are few. Returns a pause if there are very few, and more are to come.
+#[inline(never)]
+pub(super) fn before(
+    batch: &Batch<'_>,
+    session: &Session,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> Option<Flow> {
+    let (thread, node) = (batch.thread, &batch.thread.node);
+    let target = headroom::target(node);
+    if node.keyspace.headroom().free >= target || !may_allocate(session, entry) {
+        return None;
+    }
+    // A section has its slot locked. A request that has failed already works for itself.
+    if batch.section.is_some() || session.demand.is_some() || node.loading.is_shown() {
+        return None;
+    }
+    if node.pressure.is_idle() {
+        return None;
+    }
+    let spent = batch.made_room_for.get();
+    if spent < BATCH_TIME {
+        let started = Instant::now();
+        let mut evictor = Evictor {
+            node,
+            worker: &mut *thread.worker.try_borrow_mut().ok()?,
+            candidates: &mut thread.candidates.borrow_mut(),
+            turn: Some(&thread.turn),
+        };
+        if evictor.make_headroom(&batch.config, target, REQUEST_TIME) == Headway::Exhausted {
+            node.pressure.note_idle();
+            return None;
+        }
+        batch.made_room_for.set(spent + started.elapsed());
+    }
+    // Waiting now is cheaper than failing later, and some transactions cannot be run again.
+    let room = node.keyspace.headroom();
+    let kept = (room.margin() / 4).max(node.pressure.walk.kept_bytes.load(Relaxed));
+    let needed = kept + request_bytes(session, argv).min(room.margin() / 2);
+    (room.free < needed.min(target)).then_some(WAIT_FOR_ROOM)
+}
+
+fn may_allocate(session: &Session, entry: &Entry) -> bool {
+    match session.in_multi() {
+        true => entry.command.name == "exec",
+        false => {
+            entry.has(Flags::DENYOOM) || entry.command.runs_script() && !entry.has(Flags::READONLY)
+        }
+    }
+}

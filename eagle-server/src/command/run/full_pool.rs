@@ -1,0 +1,143 @@
+//! Commands that find the pool full. Nothing of such a command is kept, and nobody has seen any of it. So:
+//!
+//! - one that frees room runs again at once, with the pool's reserve;
+//! - any other waits while [room is made](crate::command::service::headroom), and then runs again. So does the whole
+//!   script or transaction that it is a part of;
+//! - it is refused only when no more room can be made, or if it is part of a transaction that cannot run twice.
+
+use super::batch::Batch;
+use super::execute::execute_as;
+use super::plan::{Known, Plan};
+use crate::command::request::args::Args;
+use crate::command::request::context::{Again, Context, Flow, Hold, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::Flags;
+use crate::command::request::table::{Entry, queued_entry};
+use crate::command::service::evict::Evictor;
+use crate::command::service::headroom;
+use crate::node::Node;
+use crate::pressure::{self, Demand};
+use crate::session::{Multi, Session};
+use eagle_core::resp::Writer;
+
+/// The request is run again soon. Meanwhile its thread must leave the epoch, or nothing that is freed can be used.
+pub(in crate::command) const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
+    wait_ms: 1,
+    ends_with_client: false,
+});
+
+/// Whether a command may use the reserve: it is one that Redis allows above `maxmemory`.
+pub(super) fn frees_room(entry: &Entry) -> bool {
+    entry.has(Flags::WRITE) && !entry.has(Flags::DENYOOM) && may_run_twice(entry)
+}
+
+/// Runs the handler of such a command with the reserve.
+pub(super) fn with_reserve(cx: &mut Context<'_>, entry: &'static Entry, argv: &[&[u8]]) -> Outcome {
+    cx.view.use_reserve(true);
+    let outcome = (entry.command.handler)(cx, Args::new(argv, entry.name_words()));
+    cx.view.use_reserve(false);
+    outcome
+}
+
+/// Has the request wait for room and run again, unless that is impossible or of no use.
+pub(super) fn put_off(cx: &mut Context<'_>, entry: &Entry) {
+    let keyspace = &cx.node.keyspace;
+    let is_futile = match cx.session.granted {
+        Some(demand) => demand.is_last,
+        None => cx.node.pressure.is_exhausted(keyspace.used_bytes()) && !keyspace.has_trash(),
+    };
+    if !is_futile && may_run_twice(entry) && (!cx.session.in_exec || cx.session.exec_may_repeat) {
+        cx.again = Some(Again::WithRoom);
+    }
+}
+
+/// Notes what a request that was [put off](put_off) waits for.
+pub(super) fn wait(node: &Node, session: &mut Session, argv: &[&[u8]]) -> Flow {
+    let bytes = request_bytes(session, argv);
+    session.demand = Some(headroom::demand(node, bytes, session.granted));
+    WAIT_FOR_ROOM
+}
+
+/// Runs a request that waits for room, if there is some by now.
+#[cold]
+pub(super) fn resume(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    entry: &'static Entry,
+    argv: &[&[u8]],
+    plan: &Plan,
+    known: &Known<'_>,
+) -> Option<Flow> {
+    let mut demand = session.demand.take();
+    // The request that waited may have been refused since, and this is another.
+    demand.take_if(|_| matches!(plan, Plan::LockFree));
+    if let Some(demand) = demand.as_mut()
+        && !is_met(batch, demand)
+    {
+        session.demand = Some(*demand);
+        return Some(WAIT_FOR_ROOM);
+    }
+    session.granted = demand;
+    let flow = execute_as(batch, session, out, entry, argv, plan, known);
+    let granted = session.granted.take();
+    if matches!(flow, Some(Flow::Paused(_))) {
+        session.demand = session.demand.or(granted);
+    }
+    flow
+}
+
+fn is_met(batch: &mut Batch<'_>, demand: &mut Demand) -> bool {
+    batch.end_section();
+    let thread = batch.thread;
+    // A script on this thread has the worker, and the request is refused for that.
+    let Ok(mut worker) = thread.worker.try_borrow_mut() else {
+        return true;
+    };
+    let mut evictor = Evictor {
+        node: &thread.node,
+        worker: &mut worker,
+        candidates: &mut thread.candidates.borrow_mut(),
+        turn: Some(&thread.turn),
+    };
+    evictor.meet(&batch.config, demand)
+}
+
+/// Notes that a command is refused for room. Returns the error, which says what the pool lacks.
+pub(in crate::command) fn refusal(
+    node: &Node,
+    demand: Option<Demand>,
+    now_ms: u64,
+) -> CommandError {
+    let (keyspace, lack) = (&node.keyspace, node.keyspace.lack());
+    // That a large request does not fit says nothing about small ones.
+    if demand.is_some() && keyspace.headroom().is_short() {
+        node.pressure.note_exhausted(keyspace.used_bytes());
+    }
+    node.tell_of_full_pool(lack, now_ms);
+    let reason = pressure::reason(lack);
+    CommandError::owned(format!("{}: {reason}", errors::POOL_FULL.text()))
+}
+
+/// The bytes of a request's arguments, with those of the transaction that it may end.
+pub(in crate::command) fn request_bytes(session: &Session, argv: &[&[u8]]) -> u64 {
+    let queued = session.multi.as_ref().map_or(0, Multi::bytes);
+    (queued + argv.iter().map(|word| word.len()).sum::<usize>()) as u64
+}
+
+/// Whether a transaction leaves no trace if it is undone: its commands concern keys, and nothing else.
+pub(super) fn may_repeat(multi: &Multi) -> bool {
+    multi.queue().iter().map(queued_entry).all(|entry| {
+        let command = entry.command;
+        let is_about_keys =
+            !command.keys.is_empty() && (entry.has(Flags::WRITE) || entry.has(Flags::READONLY));
+        let is_harmless =
+            command.runs_script() || ["select", "ping", "echo"].contains(&command.name);
+        is_about_keys && may_run_twice(entry) || is_harmless
+    })
+}
+
+/// MIGRATE has sent its keys by the time that it changes anything.
+fn may_run_twice(entry: &Entry) -> bool {
+    entry.command.name != "migrate"
+}

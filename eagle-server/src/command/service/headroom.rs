@@ -1,0 +1,201 @@
+//! Keeping pages of the pool free, so that a write finds room whatever its size.
+//!
+//! `maxmemory` counts blocks, but the pool runs out of pages. A page holds blocks of one size, and eviction leaves gaps
+//! in all pages instead of emptying any. So once fewer pages are free than the pool's margin, this is done, the first
+//! that helps:
+//!
+//! 1. Deleted values are freed.
+//! 2. A slab is emptied into the gaps of others. That moves fewer bytes than it frees.
+//! 3. If the slabs with gaps hold parts of large collections, the keyspace thread walks through all keys to empty them
+//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last.
+//! 4. Threads return the pages that they keep for their next writes.
+//! 5. Keys are evicted, if the policy allows it, even below `maxmemory`: the data itself does not fit.
+//!
+//! Those who write do this in short steps before their commands, as they evict, and so does the keyspace thread. A
+//! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
+
+use super::evict::Evictor;
+use crate::config::{Config, EvictionPolicy};
+use crate::node::{Node, unix_ms};
+use crate::pressure::Demand;
+use eagle_core::store::{Emptied, TrashLeft};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// Blocks of deleted values to free in one step, slabs of a reopened pool to index, and keys to evict.
+const REAP_BLOCKS: usize = 256;
+const INDEX_SLABS: usize = 64;
+const EVICT_KEYS: usize = 8;
+
+/// A walk is worth it for one part in this many of the data.
+pub const WALK_SHARE: u64 = 128;
+
+/// How long a request works for its room before other clients of the thread are served.
+const TURN: Duration = Duration::from_millis(2);
+
+/// How long a request waits for room that is to come, but for a walk: a script or a snapshot may hold it back.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long it waits for what other threads have freed or keep, when nothing else is to come.
+const LAST_PATIENCE: Duration = Duration::from_millis(5);
+
+/// How far the search for free pages has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Headway {
+    Enough,
+    /// More can be done at once.
+    Working,
+    /// The rest is up to others: threads that still read what was freed, or the walk.
+    Coming,
+    /// Nothing more can be done.
+    Exhausted,
+}
+
+/// The free bytes that all threads aim at.
+pub fn target(node: &Node) -> u64 {
+    node.keyspace.headroom().margin().max(node.pressure.asked())
+}
+
+/// What a request of `bytes` asks for when it has failed for room, having asked for `before`.
+pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
+    /// Beyond its own size, a request may claim one part in this many of the pool.
+    const SHARE_MAX: u64 = 4;
+    let room = node.keyspace.headroom();
+    // Blocks are rounded up, and tables grow.
+    let own = bytes + bytes / 8 + room.margin() / 2;
+    let Some(before) = before else {
+        return Demand {
+            bytes: own.min(room.ceiling),
+            since: Instant::now(),
+            is_last: bytes >= room.ceiling,
+        };
+    };
+    // Only the command knows what it needs: it may copy a value, or be a script.
+    let bytes_max = own.max(room.ceiling / SHARE_MAX).min(room.ceiling);
+    Demand {
+        bytes: (2 * before.bytes).min(bytes_max),
+        is_last: before.bytes >= bytes_max,
+        ..before
+    }
+}
+
+impl Evictor<'_> {
+    /// Works until `bytes` are free, for about `time` at most. Call it without any slot locked.
+    pub fn make_headroom(&mut self, config: &Config, bytes: u64, time: Duration) -> Headway {
+        let keyspace = &self.node.keyspace;
+        let started = Instant::now();
+        loop {
+            keyspace.release_freed(self.worker);
+            let free = keyspace.headroom().free;
+            if free >= bytes {
+                return Headway::Enough;
+            }
+            // Not all of that becomes free pages. But to go on regardless would evict all keys while a slow script runs.
+            if free + keyspace.deferred_bytes() >= bytes {
+                return Headway::Coming;
+            }
+            match self.step(config) {
+                Headway::Working if started.elapsed() < time => {}
+                headway => return headway,
+            }
+        }
+    }
+
+    /// Works for a request that has found the pool full. Returns whether it should be tried again now. If not, the caller
+    /// leaves the epoch, and calls again in a moment.
+    pub fn meet(&mut self, config: &Config, demand: &mut Demand) -> bool {
+        if demand.is_last {
+            return true;
+        }
+        let Node {
+            keyspace, pressure, ..
+        } = self.node;
+        // Others must not use up what is being freed.
+        pressure.ask(demand.bytes);
+        pressure.call();
+        let headway = self.make_headroom(config, demand.bytes, TURN);
+        let waited = demand.since.elapsed();
+        let waits = match headway {
+            Headway::Enough => return true,
+            Headway::Working => true,
+            Headway::Coming => waited < PATIENCE || pressure.walk.is_urgent.load(Relaxed),
+            Headway::Exhausted if keyspace.has_trash() => waited < PATIENCE,
+            Headway::Exhausted => waited < LAST_PATIENCE,
+        };
+        demand.is_last = !waits || self.node.shutdown.is_requested();
+        demand.is_last
+    }
+
+    fn step(&mut self, config: &Config) -> Headway {
+        let node = self.node;
+        if node.keyspace.has_trash() {
+            match node.keyspace.reap(self.worker, REAP_BLOCKS) {
+                TrashLeft::ToOthers => return Headway::Coming,
+                // A snapshot holds it, or a writer has its list.
+                TrashLeft::Nothing | TrashLeft::NoRoom if node.keyspace.has_trash() => {}
+                _ => return Headway::Working,
+            }
+        }
+        if !node.keyspace.index_step(INDEX_SLABS) {
+            return Headway::Working;
+        }
+        let needs_walk = match node.keyspace.empty_slab(self.worker) {
+            Emptied::One | Emptied::NotThis => return Headway::Working,
+            Emptied::LeftToWalk => true,
+            Emptied::Nothing => false,
+        };
+        if needs_walk && is_walk_worth_it(node) && !node.pressure.walk.is_urgent.swap(true, Relaxed)
+        {
+            node.pressure.call();
+        }
+        if node.pressure.walk.is_urgent.load(Relaxed) {
+            return Headway::Coming;
+        }
+        if node.pressure.may_recall() {
+            self.worker.give_back(&node.keyspace.pin());
+            node.surrender.ask();
+            return Headway::Working;
+        }
+        match self.evict_some(config) {
+            true => Headway::Working,
+            false => Headway::Exhausted,
+        }
+    }
+
+    /// Evicts a few keys, if that is allowed. Returns whether more can be.
+    fn evict_some(&mut self, config: &Config) -> bool {
+        /// Large values free pages by themselves: one may be enough.
+        const BYTES_MAX: u64 = 64 << 10;
+        let (node, now_ms) = (self.node, unix_ms());
+        let may_evict = config.memory.maxmemory != 0
+            && config.memory.maxmemory_policy != EvictionPolicy::NoEviction
+            && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
+            && !node.loading.is_shown()
+            && !node.loading.is_quiet()
+            && node.pause.current(now_ms).is_none();
+        if !may_evict {
+            return false;
+        }
+        let keyspace = &node.keyspace;
+        let enough = keyspace.used_bytes().saturating_sub(BYTES_MAX);
+        for _ in 0..EVICT_KEYS {
+            let has_tried = self.evict_one(config, now_ms).is_some();
+            if !has_tried || keyspace.used_bytes() <= enough || keyspace.has_trash() {
+                break;
+            }
+        }
+        let is_volatile = config.memory.maxmemory_policy.is_volatile();
+        (0..config.databases() as u8).any(|db| match is_volatile {
+            true => keyspace.expires(db) > 0,
+            false => keyspace.len(db) > 0,
+        })
+    }
+}
+
+/// Whether there are enough gaps besides those that the last walk has left.
+fn is_walk_worth_it(node: &Node) -> bool {
+    let usage = node.keyspace.usage();
+    let waste = usage.pages.saturating_sub(usage.used);
+    let lasting = node.pressure.walk.lasting_waste.fetch_min(waste, Relaxed);
+    waste > lasting + usage.used / WALK_SHARE
+}
