@@ -34,14 +34,18 @@ class Client:
 
     def call(self, *requests):
         """Sends requests at once; their replies, of which arrays are not read."""
+        self.socket.sendall(self.encode(requests))
+        return [self.reply() for _ in requests]
+
+    @staticmethod
+    def encode(requests):
         parts = []
         for request in requests:
             parts.append(b"*%d\r\n" % len(request))
             for word in request:
                 word = word if isinstance(word, bytes) else str(word).encode()
                 parts.append(b"$%d\r\n%s\r\n" % (len(word), word))
-        self.socket.sendall(b"".join(parts))
-        return [self.reply() for _ in requests]
+        return b"".join(parts)
 
     def reply(self):
         line = self.replies.readline()

@@ -13,6 +13,7 @@ pub mod differential;
 pub mod disk;
 pub mod examples;
 pub mod failures;
+pub mod filling;
 pub mod folder;
 pub mod growing;
 pub mod histories;

@@ -29,7 +29,7 @@ fn a_pool_on_a_full_disk_refuses_writes_and_keeps_everything() {
         }
         assert!(stored < 2000, "the disk is never full");
     };
-    assert!(refusal.starts_with("OOM the pool cannot grow"), "{refusal}");
+    assert_eq!(refusal, "OOM the pool cannot grow: its disk is full");
     assert_eq!(
         server.log().matches("Writes are refused: the pool").count(),
         1

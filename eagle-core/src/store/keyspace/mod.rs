@@ -326,13 +326,15 @@ impl Keyspace {
     }
 
     /// Gives a bounded piece of the pool's free memory back to the system; whether there was any. Keeps enough for a
-    /// tenth more data.
+    /// tenth more data, but no more than half of the room that is left: other files may need the disk.
     pub fn trim_step(&self) -> bool {
         /// Free bytes that are always kept.
         const KEPT_BYTES_MIN: u64 = 16 << 20;
         /// Bytes given back in one step; threads that touch fresh memory wait meanwhile.
         const STEP_BYTES: u64 = 512 << 10;
-        let keep = KEPT_BYTES_MIN.max(self.pool.usage().allocated / 10);
+        let room = self.headroom();
+        let keep = KEPT_BYTES_MIN.max(self.used_bytes() / 10);
+        let keep = keep.min((room.free / 2).max(2 * room.margin()));
         self.pool.trim_step(keep, STEP_BYTES)
     }
 

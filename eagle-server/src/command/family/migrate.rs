@@ -460,6 +460,7 @@ impl Removal {
         removed: &mut Vec<&'s [u8]>,
     ) -> Result<(), CommandError> {
         let wanted = node.config.load().monitoring.notify_keyspace_events;
+        view.use_reserve(true);
         // True only after a command on all slots, such as FLUSHALL. Then the values must be compared too.
         let is_disturbed = self.claim.is_disturbed();
         let mut outcome = Ok(());

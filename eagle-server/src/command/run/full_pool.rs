@@ -137,7 +137,7 @@ pub(super) fn may_repeat(multi: &Multi) -> bool {
     })
 }
 
-/// MIGRATE has sent its keys by the time that it changes anything.
+/// MIGRATE has sent its keys by the time that it changes anything, and DEBUG RELOAD has dropped the data.
 fn may_run_twice(entry: &Entry) -> bool {
-    entry.command.name != "migrate"
+    entry.command.name != "migrate" && !entry.has(Flags::ADMIN)
 }

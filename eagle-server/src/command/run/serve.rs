@@ -155,6 +155,8 @@ fn serve_key(
 
 /// Runs one client's `serve`; an error is its reply.
 fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Served {
+    // It takes something out of a key, and cannot wait for room.
+    cx.view.use_reserve(true);
     let savepoint = cx.view.savepoint();
     let mark = cx.out.mark();
     let events = cx.events.begin(mark);

@@ -194,6 +194,10 @@ impl Evictor<'_> {
 
 /// Whether there are enough gaps besides those that the last walk has left.
 fn is_walk_worth_it(node: &Node) -> bool {
+    // While files are loaded at the start, there is no keyspace thread yet.
+    if !node.is_serving.load(Relaxed) {
+        return false;
+    }
     let usage = node.keyspace.usage();
     let waste = usage.pages.saturating_sub(usage.used);
     let lasting = node.pressure.walk.lasting_waste.fetch_min(waste, Relaxed);

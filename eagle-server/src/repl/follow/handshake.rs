@@ -1,6 +1,7 @@
 //! The start of a connection to the primary: this node introduces itself and says which data it has.
 
 use super::wire::Wire;
+use eagle_core::resp::{Reply, ReplyLimits};
 use std::io;
 
 /// What this node tells its primary about itself.
@@ -79,28 +80,38 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks the primary how much memory it uses; `None` if it does not tell, as its user may not be allowed to ask.
-pub fn used_memory(wire: &mut Wire) -> io::Result<Option<u64>> {
-    const REPLY_BYTES_MAX: usize = 64 << 10;
-    wire.send(&[&[b"INFO", b"memory"]])?;
-    let head = wire.line()?;
-    let Some(len) = head.strip_prefix(b"$") else {
+/// Asks the primary how many bytes its keys take; `None` if it does not tell, as the user may not be allowed to ask.
+pub fn keyspace_bytes(wire: &mut Wire) -> io::Result<Option<u64>> {
+    const REPLY_BYTES_MAX: usize = 1 << 20;
+    const NO_KEYS: [&str; 5] = [
+        "startup.allocated",
+        "replication.backlog",
+        "clients.slaves",
+        "clients.normal",
+        "aof.buffer",
+    ];
+    wire.send(&[&[b"MEMORY", b"STATS"]])?;
+    let (reply, len) = loop {
+        match Reply::parse(wire.bytes(), &ReplyLimits::default()) {
+            Ok(Some(parsed)) => break parsed,
+            Ok(None) if wire.bytes().len() < REPLY_BYTES_MAX => wire.read_more()?,
+            _ => return Err(io::Error::other("Wrong reply to MEMORY STATS from master")),
+        };
+    };
+    wire.pass(len);
+    let Reply::Array(figures) = reply else {
         return Ok(None);
     };
-    let len = std::str::from_utf8(len)
-        .ok()
-        .and_then(|len| len.parse().ok());
-    let len: usize = len
-        .filter(|len| *len <= REPLY_BYTES_MAX)
-        .ok_or_else(|| io::Error::other(format!("Wrong reply to INFO: '{}'", shown(&head))))?;
-    while wire.bytes().len() < len + 2 {
-        wire.read_more()?;
-    }
-    let text = String::from_utf8_lossy(&wire.bytes()[..len]);
-    let mut lines = text.lines();
-    let bytes = lines.find_map(|line| line.strip_prefix("used_memory:")?.parse().ok());
-    wire.pass(len + 2);
-    Ok(bytes)
+    let figure = |name: &str| {
+        figures.chunks(2).find_map(|pair| match pair {
+            [Reply::Bulk(key), Reply::Integer(bytes)] if key == name.as_bytes() => {
+                u64::try_from(*bytes).ok()
+            }
+            _ => None,
+        })
+    };
+    let others = NO_KEYS.into_iter().filter_map(figure);
+    Ok(figure("total.allocated").map(|total| others.fold(total, u64::saturating_sub)))
 }
 
 /// Sends PSYNC. `position` is the replication ID, and how many bytes of its stream this node has; `None` asks for a

@@ -13,7 +13,7 @@ mod link;
 mod payload;
 mod wire;
 
-pub use handshake::{Answer, Introduction, ask, greet, used_memory};
+pub use handshake::{Answer, Introduction, ask, greet, keyspace_bytes};
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};
 pub use wire::Wire;

@@ -5,7 +5,7 @@
 //! its size, and once that fits, it starts over: it drops its own data first, and loads a snapshot straight from the link.
 
 use crate::node::Node;
-use crate::repl::follow::{Wire, used_memory};
+use crate::repl::follow::{Wire, keyspace_bytes};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -77,8 +77,14 @@ impl Shortage {
             return Ok(Course::GoOn);
         }
         // Slabs have some waste, and the primary goes on writing.
-        let room = node.keyspace.headroom().ceiling / 16 * 15;
-        let fits = used_memory(wire)?.map(|bytes| bytes <= room);
+        let keyspace = &node.keyspace;
+        let room = keyspace
+            .headroom()
+            .ceiling
+            .saturating_sub(keyspace.ring_bytes())
+            / 16
+            * 15;
+        let fits = keyspace_bytes(wire)?.map(|bytes| bytes <= room);
         Ok(match (failures.snapshots, fits) {
             (None, Some(true)) => Course::StartOver,
             (None, None) if failures.since.elapsed() >= REST_MAX => Course::StartOver,

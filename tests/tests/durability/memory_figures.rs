@@ -1,0 +1,102 @@
+//! The figures that administrators plan with: what MEMORY USAGE and MEMORY STATS say adds up to `used_memory`.
+
+use eagledb_tests::filling::{Words, Write, large_hash, string, words, write_all};
+use eagledb_tests::{Client, Launch, Reply};
+
+/// A figure of MEMORY STATS, or of one of its databases.
+fn figure<'r>(stats: &'r Reply, name: &str) -> &'r Reply {
+    let mut pairs = stats.items().chunks(2);
+    &pairs.find(|pair| pair[0].text() == name).expect(name)[1]
+}
+
+fn allocated(client: &mut Client) -> i64 {
+    figure(&client.call(&["MEMORY", "STATS"]), "allocator.allocated").int()
+}
+
+/// A request with 300 members, each of which is `member` of a number.
+fn collection(command: &str, key: &str, member: fn(usize) -> Words) -> Vec<Words> {
+    let members = (0..300).flat_map(|number| member(number * 7919 % 1000));
+    vec![words(&[command, key]).into_iter().chain(members).collect()]
+}
+
+#[test]
+fn the_keys_cost_together_what_the_pool_has_allocated() {
+    let kinds: [(&str, Write); 6] = [
+        ("tiny", string::<1>),
+        ("{one slot}", string::<1>),
+        ("hash", large_hash),
+        ("set", |key| {
+            collection("SADD", key, |n| vec![format!("member:{n}")])
+        }),
+        ("zset", |key| {
+            collection("ZADD", key, |n| vec![n.to_string(), format!("member:{n}")])
+        }),
+        ("list", |key| {
+            collection("RPUSH", key, |n| vec![format!("element:{n}")])
+        }),
+    ];
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    for (name, how) in kinds {
+        client.call(&["FLUSHALL", "SYNC"]).ok();
+        let before = allocated(&mut client);
+        let keys = write_all(&mut client, name, how, 1);
+        let taken = allocated(&mut client) - before;
+        let usage = |number| {
+            words(&[
+                "MEMORY",
+                "USAGE",
+                &format!("{name}:{number}"),
+                "SAMPLES",
+                "0",
+            ])
+        };
+        let requests: Vec<_> = (0..keys).map(usage).collect();
+        let told: i64 = client.pipeline(&requests).iter().map(Reply::int).sum();
+        assert!(
+            (told - taken).abs() <= taken / 20,
+            "{name}: {told} of {taken}"
+        );
+    }
+}
+
+#[test]
+fn the_overheads_are_all_that_is_not_keys_and_values() {
+    let server = Launch::eagledb().option("pool-log", "yes").start();
+    let mut client = server.client();
+    // With its header each takes a block of 32 bytes, and one of 40 with an expiry.
+    let set = |number: usize| {
+        let expiry = ["EX", "1000"].into_iter().take(number % 2 * 2);
+        let key = format!("key:{number:08}");
+        words(
+            &["SET", &key, "twelve bytes"]
+                .into_iter()
+                .chain(expiry)
+                .collect::<Vec<_>>(),
+        )
+    };
+    client.pipeline(&(0..2000).map(set).collect::<Vec<_>>());
+    let stats = client.call(&["MEMORY", "STATS"]);
+    let int = |name| figure(&stats, name).int();
+    assert_eq!(int("dataset.bytes"), 2000 * 32);
+    assert_eq!(
+        int("overhead.total") + int("dataset.bytes"),
+        int("total.allocated")
+    );
+    assert!(int("replication.backlog") >= 16 << 20);
+    let db = figure(&stats, "db.0");
+    assert_eq!(figure(db, "overhead.hashtable.expires").int(), 1000 * 8);
+    assert!(figure(db, "overhead.hashtable.main").int() >= 2000 * 9);
+}
+
+#[test]
+fn a_limit_below_what_is_used_is_warned_of() {
+    const WARNING: &str = "the new maxmemory value set via CONFIG SET (1000) is smaller than the current memory usage";
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    for bytes in ["1gb", "0", "1000"] {
+        client.call(&["CONFIG", "SET", "maxmemory", bytes]).ok();
+    }
+    assert_eq!(server.log().matches("new maxmemory value").count(), 1);
+    assert!(server.log().contains(WARNING), "{}", server.log());
+}
