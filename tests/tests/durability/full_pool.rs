@@ -165,8 +165,7 @@ fn fill_and_flush(server: &mut Server, appendonly: bool, restarts: bool) {
     let is_of_file = appendonly && refusal.starts_with("MISCONF Errors writing to the AOF file");
     assert!(refusal == NO_DISK || is_of_file, "{refusal}");
     if restarts {
-        server.kill9();
-        server.start();
+        restart(server);
         client = server.client();
     }
     client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
@@ -177,6 +176,19 @@ fn fill_and_flush(server: &mut Server, appendonly: bool, restarts: bool) {
         wait_for_files(&mut client);
     }
     client.call(&["SET", "key", "value"]).ok();
+}
+
+/// Kills a server on a full disk, and starts it. It needs a new base if its files have fallen too far behind.
+fn restart(server: &mut Server) {
+    server.kill9();
+    server.spawn();
+    if server.wait_ready_or_end().is_err() {
+        let log = server.log_since_start();
+        assert!(log.contains("start with '--appendonly no'"), "{log}");
+        server.set_option("appendonly", "no");
+        server.start();
+        server.set_option("appendonly", "yes");
+    }
 }
 
 /// Sends a replica more than its disk holds, then empties its primary.

@@ -94,7 +94,15 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
     if !config.persistence.appendonly {
         return Ok(());
     }
-    let fail = |error: io::Error| format!("Can't open or create the append-only file: {error}");
+    let fail = |error: io::Error| {
+        let hint = match error.kind() {
+            io::ErrorKind::StorageFull if !config.pool.pool_path.is_empty() => {
+                "; free some of the disk, or start with '--appendonly no' and delete keys: the pool has the data"
+            }
+            _ => "",
+        };
+        format!("Can't open or create the append-only file: {error}{hint}")
+    };
     node.follow_ring();
     let (log, place) = (&node.append_log, AofPlace::of(&config));
     if let Some(from) = end_of_files(node, &place).map_err(fail)?

@@ -415,6 +415,8 @@ impl AppendLog {
         if state.ends_at.is_none() {
             tracing::warn!("The dataset is another one: the append-only file begins anew");
             (state.mode, state.is_scheduled) = (Mode::First, true);
+            // What has failed concerns the old files, and the next writer would not know of it.
+            self.trouble.store(0, Relaxed);
         }
         self.settle(&mut state);
         drop(state);
