@@ -6,6 +6,7 @@ pub mod evict;
 pub mod failover;
 pub mod follow;
 pub mod health;
+pub mod headroom;
 pub mod libraries;
 pub mod pool_file;
 pub mod replication;
