@@ -44,6 +44,7 @@ mod signals;
 mod socket;
 mod spare_time;
 mod startup;
+pub mod tls;
 pub mod tracking;
 mod whole_file;
 

@@ -26,6 +26,7 @@ use crate::session::{
     BlockedTable, CachingFlags, ClientInfo, Monitors, Pause, Registry, WatchTable,
 };
 use crate::shared::{Copied, Local};
+use crate::tls::LiveTls;
 use crate::tracking::{Addressee, Delivery, Tracking, TurnChanges};
 use bytes::Bytes;
 use eagle_core::store::{Keyspace, OpenReport, Seen, Worker};
@@ -47,6 +48,8 @@ pub struct Node {
     /// Set if `cluster-enabled` is.
     pub cluster: Option<Arc<Cluster>>,
     pub acl: Arc<Acl>,
+    /// The certificates and authorities in force.
+    pub tls: Arc<LiveTls>,
     pub clients: Registry,
     pub watch: WatchTable,
     /// Clients blocked on keys.

@@ -33,10 +33,13 @@ pub fn follow(config: &Live) {
     });
 }
 
+/// Directives that the process title may show.
+const TITLED: &[&str] = &["proc-title-template", "bind", "port", "tls-port"];
+
 /// Sets the process title, now and after each change.
 pub fn show_title(config: &Live, title: ProcTitle) {
     title.apply(&config.load());
-    config.on_apply(&["proc-title-template", "bind", "port"], move |change| {
+    config.on_apply(TITLED, move |change| {
         title.apply(change.new);
         Ok(())
     });
@@ -44,7 +47,7 @@ pub fn show_title(config: &Live, title: ProcTitle) {
 
 /// Directives that this version does not support. Ignoring them could leave a server without protection, so any value
 /// other than the default is refused.
-const NOT_SERVED: &[&str] = &["tls-port", "tls-cluster", "tls-replication"];
+const NOT_SERVED: &[&str] = &["tls-cluster", "tls-replication"];
 
 /// The first directive in `config` that is not supported.
 pub fn not_served(config: &Config) -> Option<&'static str> {
@@ -110,13 +113,13 @@ mod tests {
             live.set_many(&[(name.as_bytes(), value.as_bytes())], Caller::default())
         };
         assert_eq!(not_served(&live.load()), None);
-        assert_eq!(set("tls-port", "0"), Ok(()));
-        assert!(set("tls-port", "7001").is_err());
+        assert_eq!(set("tls-cluster", "no"), Ok(()));
+        assert!(set("tls-cluster", "yes").is_err());
         assert_eq!(set("min-slaves-to-write", "1"), Ok(()));
         assert_eq!(not_served(&live.load()), None);
         let mut config = Config::default();
-        config.tls.tls_port = 7001;
-        assert_eq!(not_served(&config), Some("tls-port"));
+        config.tls.tls_cluster = true;
+        assert_eq!(not_served(&config), Some("tls-cluster"));
         assert!(
             NOT_SERVED
                 .iter()

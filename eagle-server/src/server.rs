@@ -33,6 +33,7 @@ use crate::service_manager::ServiceManager;
 use crate::session::{PauseMode, PausedBy};
 use crate::shutdown::SIGNALS;
 use crate::signals;
+use crate::tls::LiveTls;
 use eagle_core::process::Signals;
 use eagle_core::store::{Access, Keyspace, OpenReport};
 use std::path::{Path, PathBuf};
@@ -142,6 +143,7 @@ fn serve(
         std::process::id()
     );
     raise_descriptor_limit(&config)?;
+    let tls = LiveTls::start(&config)?;
     write_pidfile(&settings);
     let service_manager = ServiceManager::find(&settings);
 
@@ -172,7 +174,7 @@ fn serve(
         running = Some(cluster::start::start(&settings, &keyspace)?);
     }
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
-    let node = Arc::new(Node::new(
+    let node = Node::new(
         config,
         config_file,
         acl,
@@ -180,7 +182,8 @@ fn serve(
         of_cluster,
         (opened.report, opened.took),
         started,
-    ));
+    );
+    let node = Arc::new(Node { tls, ..node });
     if let Some(signals) = signals {
         node.shutdown.obey(signals);
     }
@@ -635,6 +638,7 @@ impl Node {
             config,
             config_file,
             acl: Arc::new(acl),
+            tls: Default::default(),
             keyspace,
             cluster,
             clients: Default::default(),

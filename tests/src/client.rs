@@ -2,10 +2,14 @@
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
+
+use rustls::{ClientConfig, ClientConnection};
 
 use crate::Reply;
 use crate::socket_state::is_established;
+use crate::tls::{Certificates, Wire};
 
 /// The write buffer: queued commands up to this size are sent in one write.
 pub const WRITE_BYTES: usize = 16 << 10;
@@ -16,8 +20,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// One connection to one server.
 #[derive(Debug)]
 pub struct Client {
-    input: BufReader<TcpStream>,
-    output: BufWriter<TcpStream>,
+    input: BufReader<Wire>,
+    output: BufWriter<Wire>,
 }
 
 impl Client {
@@ -28,18 +32,43 @@ impl Client {
 
     /// Connects to `host:port`.
     pub fn connect_to(host: &str, port: u16) -> io::Result<Client> {
-        Client::over(TcpStream::connect((host, port))?, REPLY_TIMEOUT)
+        Client::over(TcpStream::connect((host, port))?, REPLY_TIMEOUT, None)
     }
 
     /// Connects to an address. `limit` applies to the connection, and then to each reply.
     pub fn connect_within(address: SocketAddr, limit: Duration) -> io::Result<Client> {
-        Client::over(TcpStream::connect_timeout(&address, limit)?, limit)
+        Client::over(TcpStream::connect_timeout(&address, limit)?, limit, None)
     }
 
-    fn over(stream: TcpStream, limit: Duration) -> io::Result<Client> {
+    /// Connects to a TLS port on this machine, with the certificate `client.crt`.
+    pub fn connect_tls(port: u16, certificates: &Certificates) -> io::Result<Client> {
+        Client::connect_tls_with(port, certificates.client_config(Some("client")))
+    }
+
+    /// The same with any configuration. If the server refuses the certificate, the first reply may be what fails.
+    pub fn connect_tls_with(port: u16, config: Arc<ClientConfig>) -> io::Result<Client> {
+        Client::over(
+            TcpStream::connect(("127.0.0.1", port))?,
+            REPLY_TIMEOUT,
+            Some(config),
+        )
+    }
+
+    /// Runs `work` on the TLS side of the connection, which must have one.
+    pub fn with_tls<T>(&mut self, work: impl FnOnce(&mut ClientConnection) -> T) -> T {
+        let tls = self.output.get_ref().tls.as_ref().expect("a TLS client");
+        work(&mut tls.lock().expect("no panic"))
+    }
+
+    fn over(
+        stream: TcpStream,
+        limit: Duration,
+        tls: Option<Arc<ClientConfig>>,
+    ) -> io::Result<Client> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(limit))?;
         stream.set_write_timeout(Some(limit))?;
+        let stream = Wire::new(stream, tls)?;
         Ok(Client {
             input: BufReader::new(stream.try_clone()?),
             output: BufWriter::with_capacity(WRITE_BYTES, stream),
@@ -90,9 +119,12 @@ impl Client {
     /// The next reply if one arrives within `limit`.
     pub fn receive_within(&mut self, limit: Duration) -> io::Result<Reply> {
         self.output.flush()?;
-        self.input.get_ref().set_read_timeout(Some(limit))?;
+        self.input.get_ref().socket.set_read_timeout(Some(limit))?;
         let reply = Reply::read(&mut self.input);
-        self.input.get_ref().set_read_timeout(Some(REPLY_TIMEOUT))?;
+        self.input
+            .get_ref()
+            .socket
+            .set_read_timeout(Some(REPLY_TIMEOUT))?;
         reply
     }
 
@@ -102,14 +134,17 @@ impl Client {
         if !self.input.buffer().is_empty() {
             return Ok(true);
         }
-        self.input.get_ref().set_read_timeout(Some(limit))?;
+        self.input.get_ref().socket.set_read_timeout(Some(limit))?;
         let arrived = match self.input.fill_buf() {
             Ok([]) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
             Err(error) => Err(error),
         };
-        self.input.get_ref().set_read_timeout(Some(REPLY_TIMEOUT))?;
+        self.input
+            .get_ref()
+            .socket
+            .set_read_timeout(Some(REPLY_TIMEOUT))?;
         arrived
     }
 
@@ -149,7 +184,7 @@ impl Client {
         let mut rest = Vec::new();
         // Errors here mean that the server has closed the connection, which the caller wants to see.
         let _ = self.output.flush();
-        let _ = self.output.get_ref().shutdown(Shutdown::Write);
+        let _ = self.output.get_ref().socket.shutdown(Shutdown::Write);
         let _ = self.input.read_to_end(&mut rest);
         rest
     }
@@ -157,7 +192,7 @@ impl Client {
     /// Closes the connection, and waits until the kernel has told the server's side. On a busy machine, the server
     /// might otherwise see another connection's next request first.
     pub fn close(self) {
-        let socket = self.output.get_ref();
+        let socket = &self.output.get_ref().socket;
         let ports = (socket.peer_addr(), socket.local_addr());
         drop(self);
         if let (Ok(server), Ok(own)) = ports {

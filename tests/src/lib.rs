@@ -29,6 +29,7 @@ pub mod routed;
 pub mod server;
 pub mod socket_state;
 pub mod steps;
+pub mod tls;
 pub mod tool;
 pub mod wait;
 
@@ -40,6 +41,7 @@ pub use line::Line;
 pub use reply::Reply;
 pub use routed::RoutedClient;
 pub use server::{Kind, Launch, Server};
+pub use tls::Certificates;
 pub use wait::{wait_for, wait_served, wait_until};
 
 /// A number from an environment variable, such as a test's duration or seed.

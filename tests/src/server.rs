@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::port::Port;
-use crate::{Client, binary, tool, wait_for, wait_until};
+use crate::{Certificates, Client, binary, tool, wait_for, wait_until};
 
 /// The time limit for a start; generous, because the machine may be building at the same time.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,6 +42,10 @@ pub struct Launch {
     under: Vec<String>,
     /// The text in the log that shows that the server is ready.
     ready: &'static str,
+    /// Set if the server has a TLS port.
+    certificates: Option<Certificates>,
+    /// Whether it has a plain port.
+    has_plain_port: bool,
 }
 
 impl Launch {
@@ -84,6 +88,8 @@ impl Launch {
             config_file: Some(format!("bind 127.0.0.1\n{config}")),
             under: Vec::new(),
             ready: "Sentinel ID is",
+            certificates: None,
+            has_plain_port: true,
         }
     }
 
@@ -94,6 +100,8 @@ impl Launch {
             config_file: None,
             under: Vec::new(),
             ready: "Ready to accept connections",
+            certificates: None,
+            has_plain_port: true,
         };
         launch
             .option("bind", "127.0.0.1")
@@ -104,6 +112,23 @@ impl Launch {
     /// Adds `--name value`.
     pub fn option(mut self, name: &str, value: &str) -> Launch {
         self.options.extend([format!("--{name}"), value.to_owned()]);
+        self
+    }
+
+    /// Makes the server's only port a TLS port. [`Server::client`] and [`Server::cli`] then speak TLS.
+    pub fn tls(self, certificates: &Certificates) -> Launch {
+        Launch {
+            has_plain_port: false,
+            ..self.tls_beside_plain(certificates)
+        }
+    }
+
+    /// Adds a TLS port, [`Server::tls_port`], to the plain one.
+    pub fn tls_beside_plain(mut self, certificates: &Certificates) -> Launch {
+        for (name, value) in certificates.directives() {
+            self = self.option(name, &value);
+        }
+        self.certificates = Some(certificates.clone());
         self
     }
 
@@ -150,9 +175,11 @@ impl Launch {
     /// Gives the server a port and a directory, but does not start it yet.
     pub fn settle(self) -> Server {
         let dir = TempDir::new().expect("the temporary directory is writable");
+        let has_both = self.has_plain_port && self.certificates.is_some();
         let server = Server {
             launch: self,
             port: Port::claim(),
+            second_port: has_both.then(Port::claim),
             dir,
             child: None,
             log_mark: 0,
@@ -188,6 +215,8 @@ pub fn check_pool(pool: &Path) {
 pub struct Server {
     launch: Launch,
     port: Port,
+    /// The TLS port, if `port` is a plain one.
+    second_port: Option<Port>,
     dir: TempDir,
     child: Option<Child>,
     /// Length of the log at the last start.
@@ -220,7 +249,8 @@ impl Server {
             .args(&self.launch.under)
             .arg(program)
             .args(self.launch.config_file.as_ref().map(|_| self.config_path()))
-            .args(["--port", &self.port().to_string(), "--dir"])
+            .args(self.port_options())
+            .arg("--dir")
             .arg(self.dir())
             .args(&self.launch.options)
             .stdin(Stdio::null())
@@ -229,6 +259,19 @@ impl Server {
             .spawn()
             .expect("setpriv(1) runs");
         self.child = Some(child);
+    }
+
+    fn port_options(&self) -> Vec<String> {
+        let plain = if self.launch.has_plain_port {
+            self.port()
+        } else {
+            0
+        };
+        let mut options = vec!["--port".to_owned(), plain.to_string()];
+        if self.launch.certificates.is_some() {
+            options.extend(["--tls-port".to_owned(), self.tls_port().to_string()]);
+        }
+        options
     }
 
     /// Waits until the running process accepts connections.
@@ -302,17 +345,42 @@ impl Server {
         self.launch.options.contains(&flag)
     }
 
-    /// A new connection.
+    /// A new connection to the TLS port.
+    #[track_caller]
+    pub fn tls_client(&self) -> Client {
+        let certificates = self.launch.certificates.as_ref().expect("a TLS port");
+        Client::connect_tls(self.tls_port(), certificates)
+            .unwrap_or_else(|error| panic!("cannot connect to {}: {error}", self.tls_port()))
+    }
+
+    /// The TLS port of a server that has one.
+    pub fn tls_port(&self) -> u16 {
+        self.second_port.as_ref().unwrap_or(&self.port).number()
+    }
+
+    /// The arguments that `redis-cli` needs for [`Server::port`], besides its number: none if it is plain.
+    pub fn cli_args(&self) -> Vec<String> {
+        let certificates = self.launch.certificates.iter();
+        let needed = certificates.filter(|_| !self.launch.has_plain_port);
+        needed.flat_map(Certificates::cli_args).collect()
+    }
+
+    /// A new connection to [`Server::port`].
     #[track_caller]
     pub fn client(&self) -> Client {
+        if !self.launch.has_plain_port {
+            return self.tls_client();
+        }
         Client::connect(self.port())
             .unwrap_or_else(|error| panic!("cannot connect to {}: {error}", self.port()))
     }
 
     /// Runs `redis-cli -p PORT args`.
     pub fn cli(&self, args: &[&str]) -> tool::Finished {
-        let port = self.port().to_string();
-        tool::redis_cli(&[&["-p", &port], args].concat())
+        let mut line = self.cli_args();
+        line.extend(["-p".to_owned(), self.port().to_string()]);
+        line.extend(args.iter().map(|&arg| arg.to_owned()));
+        tool::redis_cli(&line)
     }
 
     /// Which program runs here.

@@ -31,6 +31,8 @@ pub struct Change<'a> {
     pub new: &'a mut Config,
     /// The directives that were set, even if their value stays the same.
     pub directives: &'a [&'static Directive],
+    /// The hook has just accepted the opposite change, and a later hook has refused that.
+    pub is_undo: bool,
 }
 
 impl Change<'_> {
@@ -216,6 +218,7 @@ impl Live {
                 old,
                 new,
                 directives,
+                is_undo: false,
             }) else {
                 continue;
             };
@@ -225,6 +228,7 @@ impl Live {
                     old: new,
                     new: &mut back,
                     directives,
+                    is_undo: true,
                 };
                 if let Err(error) = (hook.act)(&mut change) {
                     tracing::warn!("cannot go back to the old configuration: {error}");

@@ -54,6 +54,8 @@ pub struct ClientInfo {
     pub peer: Option<SocketAddr>,
     pub fd: i32,
     pub unix_socket: bool,
+    /// It has connected to the TLS port.
+    pub is_tls: bool,
     pub connected_at_ms: u64,
     name: Mutex<String>,
     user: Mutex<Option<Arc<Identity>>>,
@@ -152,6 +154,7 @@ impl ClientInfo {
             peer,
             fd,
             unix_socket: peer.is_none(),
+            is_tls: false,
             connected_at_ms: now_ms,
             name: Mutex::default(),
             user: Mutex::default(),

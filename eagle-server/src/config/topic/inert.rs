@@ -24,7 +24,7 @@ topic! {
     bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE, INERT;
     /// Pieces of a list are never compressed.
     list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX), INERT;
-    tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", YesNo, INERT;
+    /// Keys are agreed on elliptic curves only.
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", TEXT, INERT;
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", YesNo, INERT;
     watchdog_period: u32 = 0, "watchdog-period", int(0, INT_MAX), HIDDEN, INERT;

@@ -46,6 +46,8 @@ topic! {
     tls_ciphers: String = String::new(), "tls-ciphers", TEXT;
     /// Cipher suites of TLS 1.3.
     tls_ciphersuites: String = String::new(), "tls-ciphersuites", TEXT;
+    /// Choose the cipher suite by the server's order, not by the client's.
+    tls_prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", YesNo;
     /// Let clients resume sessions.
     tls_session_caching: bool = true, "tls-session-caching", YesNo;
     /// Sessions kept for resumption.

@@ -1,0 +1,28 @@
+//! TLS, on rustls: from the `tls-*` directives to encrypted connections.
+//!
+//! ```text
+//!   directives --> context: certificates, authorities, suites --> live: the context in force
+//!                                                                   |
+//!                    stream: links between nodes, metrics port <----+
+//! ```
+//!
+//! As in Redis, a peer is trusted if one of the configured authorities vouches for its certificate. The names in the
+//! certificate are not compared with the peer's address: nodes know each other by IP addresses that change.
+
+mod authorities;
+mod certificate;
+mod context;
+mod failure;
+mod key;
+mod live;
+mod old_chain;
+mod pem;
+mod resumption;
+mod stream;
+mod suites;
+mod verify;
+
+pub use certificate::Summary;
+pub use context::{ClientFiles, Context};
+pub use live::LiveTls;
+pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};
