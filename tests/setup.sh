@@ -21,6 +21,9 @@ case $phases in
   *) exit 0 ;;
 esac
 [[ $phases != *" redis "* ]] || needs tclsh=tcl
+# For certificates, and for Redis's suite with TLS.
+needs openssl=openssl
+[[ $phases != *" redis "* ]] || tclsh <<<'exit [catch {package require tls}]' 2>/dev/null || missing+=(tcl-tls)
 if [[ $phases == *" integration "* ]]; then
   # For Python clients, counted instructions and networks that are cut.
   needs python3=python3 valgrind=valgrind ip=iproute2 nft=nftables setpriv=util-linux timeout=coreutils

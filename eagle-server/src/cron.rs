@@ -53,6 +53,24 @@ pub async fn clients(node: Arc<Node>) {
     }
 }
 
+/// Looks after the certificates once a second, until shutdown.
+pub async fn certificates(node: Arc<Node>) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = node.shutdown.requested() => return,
+            _ = ticks.tick() => {}
+        }
+        if node.tls.context().is_some() {
+            // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
+            let node = node.clone();
+            let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);
+            let _ = tokio::task::spawn_blocking(look).await;
+        }
+    }
+}
+
 /// Closes clients that have been idle for longer than `timeout`, except those that only listen (pub/sub and the
 /// like).
 fn close_idle(node: &Node, now_ms: u64) {

@@ -36,7 +36,7 @@ use crate::signals;
 use crate::tls::LiveTls;
 use eagle_core::process::Signals;
 use eagle_core::store::{Access, Keyspace, OpenReport};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
@@ -154,16 +154,19 @@ fn serve(
     // Bind before touching the data: another server may be using the port.
     let listeners = {
         let _inside = runtime.enter();
-        bind(&settings)?
+        net::bind_configured(&settings)?
     };
     // Log the port, so that whoever started the server can see it.
     tracing::warn!(
         "Listening on port {}, PID: {}",
-        settings.network.port,
+        settings.main_port(),
         std::process::id()
     );
+    if settings.tls.tls_port != 0 {
+        tracing::info!("TLS is spoken on port {}", settings.tls.tls_port);
+    }
     let observed = Observed::default();
-    let monitoring = exposition::start(&settings, &observed)?;
+    let monitoring = exposition::start(&settings, &observed, &tls)?;
     opening::settle_place(&config)?;
     let opened = opening::open(&config.snapshot())?;
     let keyspace = Arc::new(opened.keyspace);
@@ -409,6 +412,7 @@ async fn serve_until_shutdown(
     tracing::warn!("Server initialized");
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(cron::clients(node.clone()));
+    tasks.spawn(cron::certificates(node.clone()));
     tasks.spawn(obey_halts(node.clone()));
     let signals = tasks.spawn(signals::obey(node.clone()));
     let mut loading = pin!(make_ready(node, source));
@@ -526,26 +530,6 @@ async fn obey_halts(node: Arc<Node>) {
         () = node.shutdown.requested() => {}
         () = node.halt.obey() => {}
     }
-}
-
-fn bind(settings: &Config) -> Result<Vec<Listener>, String> {
-    let network = &settings.network;
-    let backlog = i32::try_from(network.tcp_backlog).unwrap_or(i32::MAX);
-    let mut listeners = net::bind_all(&network.bind, network.port, backlog).map_err(|error| {
-        format!(
-            "Failed listening on port {} (tcp), aborting. {error}",
-            network.port
-        )
-    })?;
-    if !network.unixsocket.is_empty() {
-        let listener = net::bind_unix(Path::new(&network.unixsocket), network.unixsocketperm)
-            .map_err(|error| format!("Failed opening Unix socket: bind: {error}"))?;
-        listeners.push(listener);
-    }
-    if listeners.is_empty() {
-        return Err("Configured to not listen anywhere, exiting.".to_owned());
-    }
-    Ok(listeners)
 }
 
 /// Completes the shutdown: closes the pool cleanly once nothing uses it.

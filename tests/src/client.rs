@@ -181,10 +181,15 @@ impl Client {
     /// Sends what is queued, closes the sending side, and returns everything the server still sends, even if it
     /// closes the connection in the middle of the requests.
     pub fn finish(mut self) -> Vec<u8> {
-        let mut rest = Vec::new();
         // Errors here mean that the server has closed the connection, which the caller wants to see.
         let _ = self.output.flush();
         let _ = self.output.get_ref().socket.shutdown(Shutdown::Write);
+        self.rest()
+    }
+
+    /// Everything that the server still sends until it closes the connection, or resets it.
+    pub fn rest(mut self) -> Vec<u8> {
+        let mut rest = Vec::new();
         let _ = self.input.read_to_end(&mut rest);
         rest
     }

@@ -17,6 +17,8 @@ pub enum Reason {
     Key,
     Channel,
     Auth,
+    /// A login by the name in a certificate.
+    Certificate,
 }
 
 impl Reason {
@@ -26,6 +28,7 @@ impl Reason {
             Reason::Key => "key",
             Reason::Channel => "channel",
             Reason::Auth => "auth",
+            Reason::Certificate => "tls-cert",
         }
     }
 }

@@ -44,7 +44,7 @@ pub use request::errors::{self, CommandError};
 pub use request::keys::{KeyRef, KeyRefs, find as find_keys, find_routed, slots as key_slots};
 pub use request::permission::{
     catalogue as acl_catalogue, check as check_permission, may_access_channel, may_read_any_key,
-    note_denial, script_reason,
+    note_denial, note_unknown_certificate, script_reason,
 };
 pub use request::table::{Entry, Lookup, Table, is_declared, rename, table};
 pub use request::{forwarding, spec};

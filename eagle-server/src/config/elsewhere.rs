@@ -67,7 +67,6 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("set-max-listpack-entries", Later::Inert),
     ("set-max-listpack-value", Later::Inert),
     ("slot-migration-max-failover-repl-bytes", Later::Inert),
-    ("tls-auto-reload-interval", Later::Inert),
 ];
 
 /// Commands of Redis and Valkey that are missing here or were at some time, sorted. Configurations may forbid or

@@ -195,6 +195,12 @@ impl Live {
         self.publish(new);
     }
 
+    /// Runs `work` while no CONFIG SET is in progress.
+    pub fn between_changes(&self, work: impl FnOnce()) {
+        let _writing = self.writing.lock();
+        work();
+    }
+
     /// Runs the hooks for the directives of the change. If one refuses, also returns its first directive.
     fn run_hooks(
         &self,

@@ -22,7 +22,8 @@ pub use kind::{ByteBound, Choice, Reject, Secret};
 pub use live::{Caller, Change, Live, Refusal, SetError, Snapshot};
 pub use special::{EventClasses, OutputLimit, OutputLimits, SavePoint, SignalShutdown};
 pub use topic::{
-    ClientCertificates, EndpointType, EvictionPolicy, Fsync, LogLevel, Permission, Routing,
+    CertificateUser, ClientCertificates, EndpointType, EvictionPolicy, Fsync, LogLevel, MetricsTls,
+    Permission, Routing,
 };
 
 /// All values, by topic. Each field has the name of its directive.
@@ -50,6 +51,14 @@ impl Config {
         let mut config = Config::default();
         dir.clone_into(&mut config.process.dir);
         config
+    }
+
+    /// The port that stands for the server in logs and reports: the plain one, or the TLS port if there is no other.
+    pub fn main_port(&self) -> u16 {
+        match self.network.port {
+            0 => self.tls.tls_port,
+            port => port,
+        }
     }
 
     /// Whether this is a cluster node with more than one database.

@@ -2,6 +2,7 @@
 
 mod durability;
 mod replication;
+mod tls;
 
 use crate::cluster::SLOT_COUNT;
 use crate::command::{self, pool_file};
@@ -11,6 +12,7 @@ use crate::metrics::export::{Exposition, Kind};
 use crate::metrics::http::{Monitoring, Pages};
 use crate::metrics::{CommandTotals, Counter, WorkerStats, process};
 use crate::node::Node;
+use crate::tls::LiveTls;
 use eagle_core::store::DATABASES_MAX;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,7 +22,11 @@ use std::sync::{Arc, OnceLock, Weak};
 pub type Observed = Arc<OnceLock<Weak<Node>>>;
 
 /// Starts to serve the pages, if `metrics-port` is set.
-pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Monitoring>, String> {
+pub fn start(
+    settings: &Config,
+    observed: &Observed,
+    tls: &Arc<LiveTls>,
+) -> Result<Option<Monitoring>, String> {
     let (address, port) = (
         &settings.network.metrics_bind,
         settings.network.metrics_port,
@@ -34,7 +40,7 @@ pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Monitoring
         nodes: Box::new(move || nodes(node_of(&known).as_deref())),
         unready: Box::new(move || unready(node_of(&judged).as_deref())),
     };
-    Monitoring::start(address, port, pages)
+    Monitoring::start_with_tls(address, port, pages, tls.clone())
         .map(Some)
         .map_err(|error| format!("Can't serve metrics on {address} port {port}: {error}"))
 }
@@ -68,6 +74,7 @@ const TOPICS: &[fn(&mut Exposition, &Node)] = &[
     server,
     clients,
     network,
+    tls::tls,
     commands,
     keyspace,
     pool,

@@ -4,16 +4,17 @@
 //! a request. So a new connection never waits. If the limit is reached, the connection that has gone without a reply
 //! for longest is closed instead.
 
+use crate::tls::{LiveTls, Stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep};
 
 /// The most connections at one time.
@@ -58,13 +59,15 @@ impl Connections {
 
 pub struct BoundedListener {
     listener: TcpListener,
+    tls: Arc<LiveTls>,
     connections: Arc<Mutex<Connections>>,
 }
 
 impl BoundedListener {
-    pub fn new(listener: TcpListener) -> BoundedListener {
+    pub fn new(listener: TcpListener, tls: Arc<LiveTls>) -> BoundedListener {
         BoundedListener {
             listener,
+            tls,
             connections: Arc::default(),
         }
     }
@@ -77,9 +80,16 @@ impl axum::serve::Listener for BoundedListener {
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, peer)) => {
+                Ok((socket, peer)) => {
+                    let tls = self.tls.clone();
+                    let opening = async move {
+                        let opened = Stream::accept(socket, tls.metrics_acceptor().as_ref()).await;
+                        opened.inspect_err(|error| {
+                            tls.tally.log(format_args!("Error accepting a connection to the metrics port: {error} (addr={peer})"));
+                        })
+                    };
                     let stream = BoundedStream {
-                        stream,
+                        stage: Stage::Opening(Box::pin(opening)),
                         end: Box::pin(tokio::time::sleep(LIFE_MAX)),
                         number: self.connections.lock().add(),
                         connections: self.connections.clone(),
@@ -97,9 +107,16 @@ impl axum::serve::Listener for BoundedListener {
     }
 }
 
+/// A TLS handshake is made when the connection is first used, so that it holds up no other.
+enum Stage {
+    Opening(Pin<Box<dyn Future<Output = io::Result<Stream>> + Send>>),
+    Open(Stream),
+    Failed,
+}
+
 /// A connection that fails after its time limit, or when a new one needs its place.
 pub struct BoundedStream {
-    stream: TcpStream,
+    stage: Stage,
     end: Pin<Box<Sleep>>,
     number: u64,
     connections: Arc<Mutex<Connections>>,
@@ -121,6 +138,17 @@ impl BoundedStream {
         }
         Ok(())
     }
+
+    /// The stream, once its handshake is complete.
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Stream>>> {
+        if let Stage::Opening(opening) = &mut self.stage {
+            self.stage = ready!(opening.as_mut().poll(cx)).map_or(Stage::Failed, Stage::Open);
+        }
+        Poll::Ready(match &mut self.stage {
+            Stage::Open(stream) => Ok(Pin::new(stream)),
+            _ => Err(io::ErrorKind::ConnectionAborted.into()),
+        })
+    }
 }
 
 impl Drop for BoundedStream {
@@ -138,7 +166,7 @@ impl AsyncRead for BoundedStream {
         if let Err(error) = self.check(cx, false) {
             return Poll::Ready(Err(error));
         }
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        ready!(self.poll_open(cx))?.poll_read(cx, buffer)
     }
 }
 
@@ -151,14 +179,14 @@ impl AsyncWrite for BoundedStream {
         if let Err(error) = self.check(cx, true) {
             return Poll::Ready(Err(error));
         }
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        ready!(self.poll_open(cx))?.poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        ready!(self.poll_open(cx))?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        ready!(self.poll_open(cx))?.poll_shutdown(cx)
     }
 }

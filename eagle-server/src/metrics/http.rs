@@ -5,6 +5,7 @@
 
 use super::bounded::BoundedListener;
 use super::export::CONTENT_TYPE;
+use crate::tls::LiveTls;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, header};
@@ -38,6 +39,16 @@ pub struct Monitoring {
 impl Monitoring {
     /// Listens on `address` (a name or an IP address) and `port`, and starts to serve.
     pub fn start(address: &str, port: u16, pages: Pages) -> io::Result<Monitoring> {
+        Monitoring::start_with_tls(address, port, pages, Arc::default())
+    }
+
+    /// The same, over TLS if `metrics-tls` says so.
+    pub fn start_with_tls(
+        address: &str,
+        port: u16,
+        pages: Pages,
+        tls: Arc<LiveTls>,
+    ) -> io::Result<Monitoring> {
         let addresses: Vec<_> = (address, port).to_socket_addrs()?.collect();
         let listener = TcpListener::bind(&*addresses)?;
         listener.set_nonblocking(true)?;
@@ -49,7 +60,7 @@ impl Monitoring {
         let thread = std::thread::Builder::new()
             .name("metrics".into())
             .spawn(move || {
-                let served = runtime.block_on(serve(listener, pages, stopped));
+                let served = runtime.block_on(serve(listener, tls, pages, stopped));
                 if let Err(error) = served {
                     tracing::warn!("The metrics pages are no longer served: {error}");
                 }
@@ -64,9 +75,14 @@ impl Monitoring {
     }
 }
 
-async fn serve(listener: TcpListener, pages: Pages, stop: CancellationToken) -> io::Result<()> {
+async fn serve(
+    listener: TcpListener,
+    tls: Arc<LiveTls>,
+    pages: Pages,
+    stop: CancellationToken,
+) -> io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let server = axum::serve(BoundedListener::new(listener), router(Arc::new(pages)));
+    let server = axum::serve(BoundedListener::new(listener, tls), router(Arc::new(pages)));
     tokio::select! {
         served = async { server.await } => served,
         () = stop.cancelled() => Ok(()),

@@ -23,6 +23,7 @@ use crate::metrics::SlotUsage;
 use crate::node::Thread;
 use crate::repl::Feed;
 use crate::session::{Alert, ClientInfo, Session};
+use crate::tls::{Records, Wire};
 use crate::tracking::TurnChanges;
 use bytes::BytesMut;
 use eagle_core::resp::Writer;
@@ -33,6 +34,7 @@ use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -78,6 +80,8 @@ pub(super) struct Connection {
     pub(super) is_sent_by_reactor: bool,
     /// A request with secrets was wiped from `input`. Whoever has another copy of the bytes must wipe that too.
     pub(super) has_wiped: bool,
+    /// Set for a TLS client. All that is read from its socket or written to it must go through this.
+    pub(super) tls: Option<Arc<Records>>,
 }
 
 /// Work for the task, left by requests that ran without it.
@@ -252,6 +256,8 @@ impl Connection {
                         && let Ok(second) = SockRef::from(&stream).try_clone()
                     {
                         node.shutdown.keep_open(second);
+                        // The client waits for the end of the process, and would take TLS's goodbye for it.
+                        connection.tls.iter().for_each(|tls| tls.omit_goodbye());
                     }
                     if connection.reply_later(&mut stream, reply).await.is_none() {
                         // Closes the connection even if another descriptor of the socket is open.
@@ -289,6 +295,7 @@ impl Connection {
             if calm_waits >= CALM_WAITS_MIN
                 && connection.input.is_empty()
                 && connection.replies.is_empty()
+                && !connection.tls.as_deref().is_some_and(Records::has_unread)
             {
                 calm_waits = 0;
                 parking.put(connection);
@@ -374,7 +381,11 @@ impl Connection {
         if self.replies.is_empty() {
             return Ok(0);
         }
-        let count = match self.replies.try_send(&*stream) {
+        let sent = self.replies.try_send(Wire {
+            socket: &SockRef::from(&*stream),
+            records: self.tls.as_deref(),
+        });
+        let count = match sent {
             Some(count) => count,
             None => match poll_fn(|cx| Poll::Ready(self.replies.poll_send(stream, cx))).await {
                 Poll::Ready(written) => written?,

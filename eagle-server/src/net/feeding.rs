@@ -42,6 +42,7 @@ impl Connection {
         let _hangup = info.hang_up_when_killed(stream.as_fd());
         if let Ok(second) = SockRef::from(&*stream).try_clone() {
             feed.lend(second);
+            feed.encrypt_by(self.tls.clone());
         }
         let sent_bytes = &self.thread.stats.clone().net_repl_output_bytes;
         let mut timer = pin!(tokio::time::sleep(LOOK));

@@ -1,6 +1,7 @@
 //! Listening sockets: TCP on every bind address, and the unix socket.
 
 use super::worker::{Incoming, Pool};
+use crate::config::Config;
 use crate::config::special::BindAddress;
 use crate::node::Node;
 use std::io;
@@ -12,7 +13,66 @@ use tokio::net::{TcpListener, UnixListener};
 /// A bound socket, not yet accepting.
 pub enum Listener {
     Tcp(TcpListener),
+    /// Its clients speak TLS.
+    Tls(TcpListener),
     Unix(UnixListener, PathBuf),
+}
+
+/// The two TCP ports for clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClientPort {
+    Plain,
+    Tls,
+}
+
+impl ClientPort {
+    pub(super) const ALL: [ClientPort; 2] = [ClientPort::Plain, ClientPort::Tls];
+
+    pub(super) fn directive(self) -> &'static str {
+        match self {
+            ClientPort::Plain => "port",
+            ClientPort::Tls => "tls-port",
+        }
+    }
+
+    fn number(self, config: &Config) -> u16 {
+        match self {
+            ClientPort::Plain => config.network.port,
+            ClientPort::Tls => config.tls.tls_port,
+        }
+    }
+
+    /// Binds it on every address of the `bind` directive, unless its number is 0.
+    pub(super) fn bind(self, config: &Config) -> io::Result<Vec<Listener>> {
+        let backlog = i32::try_from(config.network.tcp_backlog).unwrap_or(i32::MAX);
+        let sockets = crate::socket::bind_all(&config.network.bind, self.number(config), backlog)?;
+        let listener = match self {
+            ClientPort::Plain => Listener::Tcp,
+            ClientPort::Tls => Listener::Tls,
+        };
+        Ok(sockets.into_iter().map(listener).collect())
+    }
+}
+
+/// Binds all sockets for clients that the configuration names. The error is a line for the log.
+pub fn bind_configured(config: &Config) -> Result<Vec<Listener>, String> {
+    let mut listeners = Vec::new();
+    for (port, name) in ClientPort::ALL.into_iter().zip(["tcp", "tls"]) {
+        listeners.extend(port.bind(config).map_err(|error| {
+            let number = port.number(config);
+            format!("Failed listening on port {number} ({name}), aborting. {error}")
+        })?);
+    }
+    let network = &config.network;
+    if !network.unixsocket.is_empty() {
+        let listener = bind_unix(Path::new(&network.unixsocket), network.unixsocketperm)
+            .map_err(|error| format!("Failed opening Unix socket: bind: {error}"))?;
+        listeners.push(listener);
+    }
+    if listeners.is_empty() {
+        return Err("Configured to not listen anywhere, exiting.".to_owned());
+    }
+    Ok(listeners)
 }
 
 /// Binds `port` on every address of the `bind` directive.
@@ -45,7 +105,7 @@ impl Listener {
             };
             match accepted {
                 Ok(incoming) => pool.assign(incoming),
-                // CONFIG SET `port` or `bind` has shut the socket down.
+                // CONFIG SET of a port or of `bind` has shut the socket down.
                 Err(error) if error.raw_os_error() == Some(libc::EINVAL) => break,
                 Err(error) => {
                     // Out of descriptors: the connection stays in the backlog, so do not spin on it.
@@ -62,6 +122,7 @@ impl Listener {
     async fn accept(&self) -> io::Result<Incoming> {
         match self {
             Listener::Tcp(listener) => Ok(Incoming::Tcp(listener.accept().await?.0.into_std()?)),
+            Listener::Tls(listener) => Ok(Incoming::Tls(listener.accept().await?.0.into_std()?)),
             Listener::Unix(listener, path) => Ok(Incoming::Unix(
                 listener.accept().await?.0.into_std()?,
                 path.display().to_string(),

@@ -1,11 +1,11 @@
-//! The TCP sockets that clients connect to. CONFIG SET `port` and `bind` replace them.
+//! The TCP sockets that clients connect to. CONFIG SET `port`, `tls-port` and `bind` replace them.
 //!
 //! The old sockets must go before the new ones are bound: an address may be in both sets, and `*` conflicts with every
 //! other address. The task that owns a socket closes it whenever it runs next, which may be too late. So the socket is
 //! also shut down, which frees its address at once. If the new addresses cannot be bound, the old ones are bound
 //! again.
 
-use super::listener::{Listener, bind_all};
+use super::listener::{ClientPort, Listener};
 use super::worker::Pool;
 use crate::config::{Change, Config, Reject};
 use crate::node::Node;
@@ -27,6 +27,7 @@ pub struct Listening {
 }
 
 struct Open {
+    port: ClientPort,
     /// A second descriptor of the task's socket.
     socket: Socket,
     task: AbortHandle,
@@ -49,9 +50,11 @@ impl Listening {
         listening.accept_on(listeners)?;
         let rebound = Arc::downgrade(&listening);
         node.config
-            .on_apply(&["port", "bind"], move |change| match rebound.upgrade() {
-                Some(listening) => listening.rebind(change),
-                None => Ok(()),
+            .on_apply(&["port", "tls-port", "bind"], move |change| {
+                match rebound.upgrade() {
+                    Some(listening) => listening.rebind(change),
+                    None => Ok(()),
+                }
             });
         Ok(listening)
     }
@@ -68,34 +71,38 @@ impl Listening {
         };
         for listener in listeners {
             let tcp = match &listener {
-                Listener::Tcp(tcp) => Some(SockRef::from(tcp).try_clone()?),
+                Listener::Tcp(tcp) => Some((ClientPort::Plain, SockRef::from(tcp).try_clone()?)),
+                Listener::Tls(tcp) => Some((ClientPort::Tls, SockRef::from(tcp).try_clone()?)),
                 Listener::Unix(..) => None,
             };
             let accepting = listener.accept_all(node.clone(), pool.clone());
             let task = self.tasks.spawn_on(accepting, &self.runtime).abort_handle();
             self.open
                 .lock()
-                .extend(tcp.map(|socket| Open { socket, task }));
+                .extend(tcp.map(|(port, socket)| Open { port, socket, task }));
         }
         Ok(())
     }
 
-    /// Replaces the TCP sockets by those of the new configuration.
+    /// Replaces the sockets of the ports that the change concerns by those of the new configuration.
     fn rebind(&self, change: &mut Change<'_>) -> Result<(), Reject> {
         let _runtime = self.runtime.enter();
-        for Open { socket, task } in self.open.lock().drain(..) {
+        let mut ports = ClientPort::ALL.to_vec();
+        ports.retain(|port| change.touches(&["bind", port.directive()]));
+        let is_replaced = |open: &mut Open| ports.contains(&open.port);
+        for Open { socket, task, .. } in self.open.lock().extract_if(.., is_replaced) {
             task.abort();
             // Fails only if the socket is not listening any more. Then it has no address to free.
             let _ = socket.shutdown(std::net::Shutdown::Both);
         }
-        let Err(error) = self.listen(change.new) else {
+        let Err(error) = self.listen(&ports, change.new) else {
             return Ok(());
         };
         tracing::warn!("Failed listening on the new addresses: {error}");
-        if let Err(error) = self.listen(change.old) {
+        if let Err(error) = self.listen(&ports, change.old) {
             tracing::error!("The server does not listen any more: {error}");
         }
-        let text = if change.touches(&["port"]) {
+        let text = if change.touches(&["port", "tls-port"]) {
             "Unable to listen on this port. Check server logs."
         } else {
             "Failed to bind to specified addresses."
@@ -103,9 +110,12 @@ impl Listening {
         Err(text.into())
     }
 
-    fn listen(&self, config: &Config) -> io::Result<()> {
-        let network = &config.network;
-        let backlog = i32::try_from(network.tcp_backlog).unwrap_or(i32::MAX);
-        self.accept_on(bind_all(&network.bind, network.port, backlog)?)
+    /// Listens on all of `ports`, or on none.
+    fn listen(&self, ports: &[ClientPort], config: &Config) -> io::Result<()> {
+        let mut listeners = Vec::new();
+        for port in ports {
+            listeners.extend(port.bind(config)?);
+        }
+        self.accept_on(listeners)
     }
 }

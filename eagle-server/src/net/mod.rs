@@ -2,7 +2,9 @@
 
 mod arrival;
 mod connection;
+mod encrypted;
 mod feeding;
+mod handshake;
 mod listener;
 mod listening;
 mod parked;
@@ -16,6 +18,6 @@ mod stream;
 mod turns;
 mod worker;
 
-pub use listener::{Listener, bind_all, bind_unix};
+pub use listener::{Listener, bind_all, bind_configured, bind_unix};
 pub use listening::Listening;
 pub use worker::{Incoming, Pool};

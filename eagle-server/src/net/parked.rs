@@ -4,6 +4,7 @@ use super::connection::{Connection, Progress, UnfinishedWork};
 use super::reactor::{READ_BYTES, Room};
 use crate::command::Batch;
 use crate::config::Config;
+use crate::tls::{RECORD_BYTES_MAX, Records, Wire};
 use socket2::Socket;
 use std::io::{self, Read};
 use zeroize::Zeroize;
@@ -65,8 +66,12 @@ impl Connection {
                 self.make_room(READ_BYTES);
                 self.note_sizes();
             }
-            // The read returned less than it could, so the socket is empty: `epoll` will report what comes next.
-            if count < READ_BYTES && !is_ended {
+            // If the read returned less than it could, the socket is empty: `epoll` will report what comes next.
+            let is_drained = match &self.tls {
+                None => count < READ_BYTES,
+                Some(records) => records.is_drained(),
+            };
+            if is_drained && !is_ended {
                 return true;
             }
         }
@@ -76,6 +81,9 @@ impl Connection {
     /// Reads what has arrived. Returns the number of bytes.
     #[inline]
     fn read_now(&mut self, mut socket: &Socket, room: &Room) -> io::Result<usize> {
+        if let Some(records) = self.tls.clone() {
+            return self.decrypt_now(socket, &records);
+        }
         let mut bytes = room.take();
         let read = socket.read(&mut bytes);
         if let Ok(count) = read {
@@ -85,6 +93,18 @@ impl Connection {
         }
         room.set(bytes);
         read
+    }
+
+    /// The same for a TLS client. No decrypted bytes stay in `records`.
+    #[inline(never)]
+    fn decrypt_now(&mut self, mut socket: &Socket, records: &Records) -> io::Result<usize> {
+        let append = |plain: &[u8]| {
+            self.make_room(READ_BYTES);
+            self.input.extend_from_slice(plain);
+        };
+        let count = records.read(|bytes| socket.read(bytes), RECORD_BYTES_MAX, append)?;
+        self.count_read(count);
+        Ok(count)
     }
 
     /// Leaves short replies in `out`, for the reactor to send them or for the disk, and sends long ones. Returns false if some of
@@ -136,9 +156,11 @@ impl Connection {
         is_due.then(|| self.out.as_bytes())
     }
 
-    /// Drops the first `count` bytes of the [reply](Self::reply), which the socket has taken. Returns whether that was all.
+    /// Drops as much of the [reply](Self::reply) as is sent, now that the socket has taken `count` bytes. Returns whether
+    /// that was all.
     #[inline]
     pub(super) fn drop_sent(&mut self, count: usize) -> bool {
+        let count = self.tls.as_ref().map_or(count, |tls| tls.note_sent(count));
         self.count_sent(count);
         self.out.consume(count);
         self.note_sizes();
@@ -157,7 +179,7 @@ impl Connection {
 
     /// Does the same as `reply_now` when there are long replies, messages, or a limit on client memory.
     #[inline(never)]
-    fn reply_long(&mut self, mut socket: &Socket) -> bool {
+    fn reply_long(&mut self, socket: &Socket) -> bool {
         self.collect_mail();
         self.replies.push(&mut self.out);
         self.note_sizes();
@@ -170,7 +192,8 @@ impl Connection {
         }
         let waiting = self.replies.len();
         self.thread.send_stream();
-        self.replies.send_now(&mut socket);
+        let records = self.tls.as_deref();
+        self.replies.send_now(&mut Wire { socket, records });
         let count = waiting - self.replies.len();
         if count > 0 {
             self.count_sent(count);
@@ -181,7 +204,10 @@ impl Connection {
     }
 
     /// Reads, runs and replies while a script blocks the thread. Returns whether there is more to do for the task.
-    pub(super) fn serve_beside_script(&mut self, mut socket: &Socket) -> bool {
+    pub(super) fn serve_beside_script(&mut self, socket: &Socket) -> bool {
+        let tls = self.tls.clone();
+        let records = tls.as_deref();
+        let mut socket = Wire { socket, records };
         let mut bytes = [0; READ_BYTES];
         while self.unfinished.is_none() && self.input.len() < self.query_bytes_max() {
             // The task will see that the connection has ended.
@@ -205,6 +231,9 @@ impl Connection {
             }
         }
         self.replies.send_arrived(&mut socket);
-        self.unfinished.is_some() || !self.input.is_empty() || !self.replies.is_empty()
+        self.unfinished.is_some()
+            || !self.input.is_empty()
+            || !self.replies.is_empty()
+            || records.is_some_and(Records::has_unread)
     }
 }

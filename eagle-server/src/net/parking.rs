@@ -168,12 +168,16 @@ impl Parking {
             .is_none_or(|connection| connection.release_held())
     }
 
-    /// Lets `send` have the connection's reply and socket, if there is a reply to send now.
+    /// Lets `send` have the connection's socket and the bytes for it, if there is a reply to send now.
     #[inline]
     pub(super) fn with_reply<T>(&self, send: impl FnOnce(&Socket, &[u8]) -> T) -> Option<T> {
         let (lent, connection) = (self.lent.borrow(), self.connection.borrow());
-        let reply = connection.as_ref()?.reply()?;
-        Some(send(lent.as_ref()?, reply))
+        let (socket, connection) = (lent.as_ref()?, connection.as_ref()?);
+        let reply = connection.reply()?;
+        Some(match &connection.tls {
+            None => send(socket, reply),
+            Some(records) => records.with_sealed(reply, |sealed| send(socket, sealed)),
+        })
     }
 
     /// Sends the connection's reply, if there is one to send now.

@@ -43,7 +43,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::rc::Rc;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// The most sockets that one `epoll_wait` reports.
 const EVENTS_MAX: usize = 128;
@@ -78,6 +78,8 @@ pub(super) struct Reactor {
     has_mail: Notify,
     /// Sends several replies at once, where the system allows it.
     sender: RefCell<Option<Sender>>,
+    /// The TLS handshakes of the thread take turns by its one permit, so that they do not hold up the reactor.
+    pub(super) handshakes: Semaphore,
 }
 
 /// The buffer for one read. It is taken out only during the read.
@@ -105,6 +107,7 @@ impl Reactor {
             answered: RefCell::default(),
             has_mail: Notify::new(),
             sender: RefCell::new(Sender::new().ok()),
+            handshakes: Semaphore::new(1),
         }
     }
 

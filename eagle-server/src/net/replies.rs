@@ -12,11 +12,9 @@ use crate::session::SHARED_BYTES_MIN;
 use bytes::{Buf, Bytes, BytesMut};
 use eagle_core::resp::Writer;
 use eagle_core::store::Keyspace;
-use socket2::SockRef;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
-use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -168,12 +166,11 @@ impl Replies {
     /// everything. Returns `None` if it is not, or if a reply has still to arrive; use [`poll_send`](Self::poll_send)
     /// then.
     #[inline]
-    pub fn try_send(&mut self, socket: impl AsFd) -> Option<usize> {
+    pub fn try_send(&mut self, mut socket: impl io::Write) -> Option<usize> {
         if self.ready.is_empty() {
             return None;
         }
-        let socket = SockRef::from(&socket);
-        let count = socket.send(&self.ready).ok().filter(|count| *count > 0)?;
+        let count = socket.write(&self.ready).ok().filter(|count| *count > 0)?;
         self.drop_sent(count);
         Some(count)
     }

@@ -3,7 +3,6 @@
 use super::connection::Event;
 use super::parking::Parking;
 use super::reactor::Reactor;
-use socket2::Socket;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::rc::Rc;
@@ -14,40 +13,35 @@ use tokio::net::{TcpStream, UnixStream};
 pub(super) trait ClientStream:
     AsyncRead + AsyncWrite + AsFd + AsRawFd + Unpin + Sized
 {
-    /// Takes the socket out of the runtime.
-    fn leave(self) -> io::Result<Socket>;
-
-    /// Puts a socket into the runtime.
-    fn enter(socket: Socket) -> io::Result<Self>;
-
     /// Lets the reactor serve the connection parked at `place` until its task is needed. Returns the socket, and why
     /// the task is needed.
     async fn serve_in(
         self,
         reactor: &Reactor,
         place: &Rc<Parking>,
-    ) -> io::Result<(Self, Event<()>)> {
-        let (socket, event) = reactor.serve(place, self.leave()?).await?;
-        Ok((Self::enter(socket)?, event))
-    }
+    ) -> io::Result<(Self, Event<()>)>;
 }
 
 impl ClientStream for TcpStream {
-    fn leave(self) -> io::Result<Socket> {
-        Ok(OwnedFd::from(self.into_std()?).into())
-    }
-
-    fn enter(socket: Socket) -> io::Result<TcpStream> {
-        TcpStream::from_std(OwnedFd::from(socket).into())
+    async fn serve_in(
+        self,
+        reactor: &Reactor,
+        place: &Rc<Parking>,
+    ) -> io::Result<(Self, Event<()>)> {
+        let socket = OwnedFd::from(self.into_std()?).into();
+        let (socket, event) = reactor.serve(place, socket).await?;
+        Ok((TcpStream::from_std(OwnedFd::from(socket).into())?, event))
     }
 }
 
 impl ClientStream for UnixStream {
-    fn leave(self) -> io::Result<Socket> {
-        Ok(OwnedFd::from(self.into_std()?).into())
-    }
-
-    fn enter(socket: Socket) -> io::Result<UnixStream> {
-        UnixStream::from_std(OwnedFd::from(socket).into())
+    async fn serve_in(
+        self,
+        reactor: &Reactor,
+        place: &Rc<Parking>,
+    ) -> io::Result<(Self, Event<()>)> {
+        let socket = OwnedFd::from(self.into_std()?).into();
+        let (socket, event) = reactor.serve(place, socket).await?;
+        Ok((UnixStream::from_std(OwnedFd::from(socket).into())?, event))
     }
 }

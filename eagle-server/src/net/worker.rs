@@ -24,6 +24,8 @@ use tokio::sync::mpsc;
 /// An accepted connection on its way to a worker.
 pub enum Incoming {
     Tcp(std::net::TcpStream),
+    /// Before its handshake.
+    Tls(std::net::TcpStream),
     Unix(std::os::unix::net::UnixStream, String),
 }
 

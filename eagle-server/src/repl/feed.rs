@@ -17,6 +17,7 @@ use super::replicas::{Membership, Replica};
 use super::transfer::{End, Transfer};
 use super::unsent::Unsent;
 use crate::clock::unix_ms;
+use crate::tls::Records;
 use bytes::{Buf, BytesMut};
 use eagle_core::store::RingReader;
 use parking_lot::MutexGuard;
@@ -43,6 +44,8 @@ pub struct Feed {
     transfer: Option<Arc<Transfer>>,
     /// The replica's socket, for sending the stream directly.
     socket: Option<Arc<Socket>>,
+    /// Set if the replica speaks TLS.
+    tls: Option<Arc<Records>>,
     out: BytesMut,
     /// The stream waits until the replica confirms that it has the snapshot.
     awaits_ack: bool,
@@ -58,6 +61,7 @@ impl Feed {
             membership,
             transfer: None,
             socket: None,
+            tls: None,
             out: BytesMut::new(),
             awaits_ack: false,
             spared_to: None,
@@ -80,6 +84,11 @@ impl Feed {
     /// Lets other threads send the stream by this descriptor of the replica's socket, while the replica is in step.
     pub fn lend(&mut self, socket: Socket) {
         self.socket = Some(Arc::new(socket));
+    }
+
+    /// What is sent by the socket that was [lent](Self::lend) goes through these records, if there are any.
+    pub fn encrypt_by(&mut self, tls: Option<Arc<Records>>) {
+        self.tls = tls;
     }
 
     /// The bytes to send next.
@@ -131,6 +140,7 @@ impl Feed {
         {
             sent = unsent.fall_in(Direct {
                 socket: socket.clone(),
+                tls: self.tls.clone(),
                 task: cx.waker().clone(),
             });
         }

@@ -14,7 +14,9 @@
 
 use super::replicas::Replicas;
 use super::unsent::Unsent;
+use crate::tls::{Records, Wire};
 use socket2::Socket;
+use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
@@ -28,6 +30,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// What it takes to send to a replica that is in step.
 pub(super) struct Direct {
     pub socket: Arc<Socket>,
+    pub tls: Option<Arc<Records>>,
     /// Goes on when the replica falls behind.
     pub task: Waker,
 }
@@ -49,6 +52,10 @@ impl Unsent {
     }
 
     fn send_pieces(&mut self, direct: &Direct, piece: &mut [u8]) -> (usize, bool) {
+        let mut socket = Wire {
+            socket: &direct.socket,
+            records: direct.tls.as_deref(),
+        };
         let mut sent = 0;
         while sent <= BYTES_MAX {
             let Ok(len) = self.read_ring(piece) else {
@@ -58,7 +65,7 @@ impl Unsent {
             // An error of the socket ends the task, too.
             let count = match len {
                 0 => 0,
-                _ => direct.socket.send(piece).unwrap_or(0),
+                _ => socket.write(piece).unwrap_or(0),
             };
             sent += count;
             if count < len {
@@ -134,6 +141,7 @@ mod tests {
         near.set_nonblocking(true).unwrap();
         let direct = || Direct {
             socket: Arc::new(Socket::from(OwnedFd::from(near.try_clone().unwrap()))),
+            tls: None,
             task: Waker::noop().clone(),
         };
         let (mut unsent, mut stream, mut sent) = (Unsent::default(), Vec::new(), 0);

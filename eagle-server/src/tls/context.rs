@@ -3,12 +3,13 @@
 
 use super::authorities::{self, Authority};
 use super::certificate::{Identity, Summary};
+use super::renewal::Stamp;
 use super::resumption;
 use super::stream::{Acceptor, Connector};
 use super::suites::Offer;
 use super::verify::Verifier;
 use crate::config::topic::Tls;
-use crate::config::{ClientCertificates, Secret};
+use crate::config::{ClientCertificates, MetricsTls, Secret};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::sign::SingleCertAndKey;
@@ -18,30 +19,37 @@ use std::sync::Arc;
 
 /// Certificates, authorities and suites, for both sides of a connection.
 pub struct Context {
-    /// What it was made from.
+    /// What it was made from, with whole paths.
     pub(super) settings: Tls,
+    /// The state of the files before they were read.
+    pub(super) stamp: Stamp,
     /// For clients, by `tls-auth-clients`.
     pub(super) for_clients: Acceptor,
     /// For other nodes, which must show a certificate.
     pub(super) for_bus: Acceptor,
+    /// For the metrics port, if it speaks TLS.
+    pub(super) for_metrics: Option<Acceptor>,
     pub(super) connector: Connector,
     /// What was asked for and is not offered, for the log.
     pub(super) notes: Vec<String>,
     /// Of the certificate in `tls-cert-file` that expires first.
-    pub server_certificate: Summary,
+    pub(super) server_certificate: Summary,
     /// The same for `tls-client-cert-file`, if that is set.
-    pub client_certificate: Option<Summary>,
+    client_certificate: Option<Summary>,
     /// The same for the authorities, if there are any.
-    pub authority: Option<Summary>,
+    authority: Option<Summary>,
 }
 
 impl Context {
     /// Reads the files. The error is a line for the log.
     pub(super) fn load(settings: &Tls) -> Result<Context, String> {
+        let settings = &with_whole_paths(settings);
+        let stamp = Stamp::of(settings);
         let cert_file = path(&settings.tls_cert_file).ok_or("No tls-cert-file configured!")?;
         let key_file = path(&settings.tls_key_file).ok_or("No tls-key-file configured!")?;
         let (ca_file, ca_dir) = (&settings.tls_ca_cert_file, &settings.tls_ca_cert_dir);
-        let verifies = settings.tls_auth_clients != ClientCertificates::Ignored
+        let has_clients = settings.tls_port != 0;
+        let verifies = (has_clients && settings.tls_auth_clients != ClientCertificates::Ignored)
             || settings.tls_cluster
             || settings.tls_replication;
         if verifies && ca_file.is_empty() && ca_dir.is_empty() {
@@ -49,6 +57,11 @@ impl Context {
                 "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, tls-replication or \
                  tls-auth-clients are enabled!"
                     .to_owned(),
+            );
+        }
+        if settings.metrics_tls == MetricsTls::Mutual && ca_file.is_empty() && ca_dir.is_empty() {
+            return Err(
+                "'metrics-tls mutual' needs tls-ca-cert-file or tls-ca-cert-dir".to_owned(),
             );
         }
         let offer = Offer::of(settings)?;
@@ -60,19 +73,25 @@ impl Context {
         )?;
         let parts = Parts::new(offer, authorities::read(path(ca_file), path(ca_dir))?);
 
-        let mut for_clients = parts.server(&server, settings.tls_auth_clients)?;
-        for_clients.ignore_client_order = settings.tls_prefer_server_ciphers;
-        // The records of clients are encrypted outside of the connection that made the handshake.
+        let serve = |clients| parts.server(&server, clients, settings.tls_prefer_server_ciphers);
+        let acceptor = |config| Acceptor(Arc::new(config));
+        let mut for_clients = serve(settings.tls_auth_clients)?;
+        // The client port encrypts its records outside of the connection that has made the handshake.
         for_clients.enable_secret_extraction = true;
         resumption::allow(&mut for_clients, settings).map_err(not_configured)?;
-        let mut for_bus = parts.server(&server, ClientCertificates::Required)?;
-        for_bus.ignore_client_order = settings.tls_prefer_server_ciphers;
-        resumption::forbid(&mut for_bus);
+        let for_bus = acceptor(serve(ClientCertificates::Required)?);
+        let for_metrics = match settings.metrics_tls {
+            MetricsTls::No => None,
+            MetricsTls::Yes => Some(acceptor(serve(ClientCertificates::Ignored)?)),
+            MetricsTls::Mutual => Some(for_bus.clone()),
+        };
         let authorities = parts.authorities.iter().map(|known| &known.summary);
         Ok(Context {
             settings: settings.clone(),
-            for_clients: Acceptor(Arc::new(for_clients)),
-            for_bus: Acceptor(Arc::new(for_bus)),
+            stamp,
+            for_clients: acceptor(for_clients),
+            for_bus,
+            for_metrics,
             connector: parts.connector(client.as_ref().or(Some(&server)))?,
             server_certificate: server.summary,
             client_certificate: client.map(|client| client.summary),
@@ -80,6 +99,37 @@ impl Context {
             notes: parts.offer.notes,
         })
     }
+
+    /// The certificates by their role: `server`, and if they are configured `client` and `ca`. Where a role has several,
+    /// the one that expires first.
+    pub fn certificates(&self) -> impl Iterator<Item = (&'static str, &Summary)> {
+        let all = [
+            ("server", Some(&self.server_certificate)),
+            ("client", self.client_certificate.as_ref()),
+            ("ca", self.authority.as_ref()),
+        ];
+        all.into_iter()
+            .filter_map(|(role, summary)| Some((role, summary?)))
+    }
+}
+
+/// The files must be found again after CONFIG SET `dir`.
+fn with_whole_paths(settings: &Tls) -> Tls {
+    let mut settings = settings.clone();
+    for name in [
+        &mut settings.tls_cert_file,
+        &mut settings.tls_key_file,
+        &mut settings.tls_client_cert_file,
+        &mut settings.tls_client_key_file,
+        &mut settings.tls_ca_cert_file,
+        &mut settings.tls_ca_cert_dir,
+    ] {
+        let whole = std::path::absolute(&*name).map(|path| path.into_os_string().into_string());
+        if let Ok(Ok(whole)) = whole {
+            *name = whole;
+        }
+    }
+    settings
 }
 
 /// The files of a client that is not a server, as `redis-cli` takes them.
@@ -145,7 +195,13 @@ impl Parts {
         })
     }
 
-    fn server(&self, own: &Identity, clients: ClientCertificates) -> Result<ServerConfig, String> {
+    /// A server's side that resumes no sessions.
+    fn server(
+        &self,
+        own: &Identity,
+        clients: ClientCertificates,
+        prefers_own_order: bool,
+    ) -> Result<ServerConfig, String> {
         let builder = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&self.offer.versions)
             .map_err(not_configured)?;
@@ -154,7 +210,11 @@ impl Parts {
             ClientCertificates::Optional => builder.with_client_cert_verifier(self.verifier(false)),
             ClientCertificates::Required => builder.with_client_cert_verifier(self.verifier(true)),
         };
-        Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone()))))
+        let key = SingleCertAndKey::from(own.key.clone());
+        let mut config = builder.with_cert_resolver(Arc::new(key));
+        config.ignore_client_order = prefers_own_order;
+        resumption::forbid(&mut config);
+        Ok(config)
     }
 
     fn connector(&self, own: Option<&Identity>) -> Result<Connector, String> {

@@ -119,6 +119,7 @@ pub(super) fn explained(error: &Error) -> io::Error {
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the peer requires a certificate".to_owned()
         }
+        Error::General(cause) => cause.clone(),
         other => other.to_string(),
     };
     io::Error::new(io::ErrorKind::InvalidData, text)

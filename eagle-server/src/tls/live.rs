@@ -1,8 +1,10 @@
 //! The context in force. A connection takes it once, for its handshake, so a change concerns only new connections.
 
 use super::context::Context;
+use super::renewal::Renewal;
 use super::stream::{Acceptor, Connector};
-use crate::config::{Change, Config, Live, Reject};
+use super::tally::Tally;
+use crate::config::{Change, Config, Live, MetricsTls, Reject};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -35,8 +37,10 @@ const DIRECTIVES: &[&str] = &[
 pub struct LiveTls {
     /// `None` while nothing speaks TLS. Then the files are not read, and need not exist.
     context: ArcSwapOption<Context>,
-    /// The context before the last CONFIG SET, in case that is undone.
+    /// The context before a CONFIG SET that may still be undone. Whoever changes `context` holds this lock.
     replaced: Mutex<Option<Arc<Context>>>,
+    renewal: Mutex<Renewal>,
+    pub tally: Tally,
 }
 
 impl LiveTls {
@@ -78,6 +82,36 @@ impl LiveTls {
         Some(context.connector.clone())
     }
 
+    /// For connections to the metrics port, if `metrics-tls` is set.
+    pub fn metrics_acceptor(&self) -> Option<Acceptor> {
+        self.context()?.for_metrics.clone()
+    }
+
+    /// Takes up files that were renewed, and warns of certificates that end. Call it once a second, on a thread that may
+    /// block.
+    pub fn look_after(&self, config: &Live, now_s: i64) {
+        // Lets go of the old key.
+        config.between_changes(|| *self.replaced.lock() = None);
+        let Some(present) = self.context() else {
+            return;
+        };
+        let mut renewal = self.renewal.lock();
+        let interval_s = config.load().tls.tls_auto_reload_interval;
+        match renewal.renewed(&present, interval_s, now_s, &self.tally) {
+            Some(renewed) => {
+                let _changing = self.replaced.lock();
+                // A CONFIG SET meanwhile has read the files itself.
+                if self
+                    .context()
+                    .is_some_and(|now| Arc::ptr_eq(&now, &present))
+                {
+                    self.context.store(Some(Arc::new(renewed)));
+                }
+            }
+            None => renewal.warn(&present, now_s),
+        }
+    }
+
     fn apply(&self, change: &Change<'_>) -> Result<(), Reject> {
         let mut replaced = self.replaced.lock();
         if change.is_undo {
@@ -96,7 +130,9 @@ impl LiveTls {
 
 fn load(config: &Config) -> Result<Option<Arc<Context>>, String> {
     let settings = &config.tls;
-    if settings.tls_port == 0 && !settings.tls_cluster && !settings.tls_replication {
+    let has_metrics = settings.metrics_tls != MetricsTls::No && config.network.metrics_port != 0;
+    let has_links = settings.tls_cluster || settings.tls_replication;
+    if settings.tls_port == 0 && !has_links && !has_metrics {
         return Ok(None);
     }
     let context = Context::load(settings)?;

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   directives --> context: certificates, authorities, suites --> live: the context in force
-//!                                                                   |
+//!                    ^                                              |
+//!   files ------> renewal                  port: clients <----------+
 //!                    stream: links between nodes, metrics port <----+
 //! ```
 //!
@@ -17,12 +18,17 @@ mod key;
 mod live;
 mod old_chain;
 mod pem;
+mod port;
+mod renewal;
 mod resumption;
 mod stream;
 mod suites;
+mod tally;
 mod verify;
 
 pub use certificate::Summary;
 pub use context::{ClientFiles, Context};
 pub use live::LiveTls;
+pub use port::{Accepted, Handshake, RECORD_BYTES_MAX, Records, Wire};
 pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};
+pub use tally::{Count, Tally};

@@ -20,7 +20,6 @@ const SESSIONS_MAX: usize = 1 << 20;
 /// Lets clients resume sessions, if the settings allow it.
 pub(super) fn allow(config: &mut ServerConfig, settings: &Tls) -> Result<(), rustls::Error> {
     if !settings.tls_session_caching || settings.tls_session_cache_timeout == 0 {
-        forbid(config);
         return Ok(());
     }
     let life = Duration::from_secs(settings.tls_session_cache_timeout.into());

@@ -245,14 +245,14 @@ impl Write for Timed<'_> {
 }
 
 /// Runs a handshake within its time limit.
-pub(super) async fn handshake<T>(steps: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn handshake<T>(steps: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match tokio::time::timeout(HANDSHAKE_TIME_MAX, steps).await {
         Ok(outcome) => outcome.map_err(of_handshake),
         Err(_) => Err(too_slow()),
     }
 }
 
-fn of_handshake(error: io::Error) -> io::Error {
+pub(super) fn of_handshake(error: io::Error) -> io::Error {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof, WouldBlock};
     match error.kind() {
         WouldBlock => too_slow(),
@@ -263,7 +263,7 @@ fn of_handshake(error: io::Error) -> io::Error {
     }
 }
 
-fn too_slow() -> io::Error {
+pub(super) fn too_slow() -> io::Error {
     let seconds = HANDSHAKE_TIME_MAX.as_secs();
     let text = format!("the TLS handshake has not ended within {seconds} seconds");
     io::Error::new(io::ErrorKind::TimedOut, text)

@@ -47,8 +47,10 @@ pub const CRATES: [Layers; 2] = [
                 "cluster", "persist", "pubsub", "repl", "script", "session", "socket", "tracking",
             ],
             &["acl"],
-            &["oom_score", "proc_title", "tls"],
-            &["config", "metrics"],
+            &["oom_score", "proc_title"],
+            &["metrics"],
+            &["tls"],
+            &["config"],
             &[
                 "clock",
                 "debug_sleep",

@@ -26,4 +26,6 @@ mod scripting;
 mod secrets;
 mod server_commands;
 mod subscribers;
+mod tls;
+mod tls_files;
 mod waiting;

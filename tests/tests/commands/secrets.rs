@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use eagledb_tests::{Client, Launch, Server};
+use eagledb_tests::{Certificates, Client, Launch, Server};
 
 /// The memory of the server. Some machines do not permit reading it.
 fn memory(server: &Server) -> io::Result<File> {
@@ -14,7 +14,11 @@ fn memory(server: &Server) -> io::Result<File> {
 
 /// A server with one thread whose memory can be read. If that is not permitted, prints a message.
 fn readable_server() -> Option<Server> {
-    let server = Launch::eagledb().option("worker-threads", "1").start();
+    readable(Launch::eagledb())
+}
+
+fn readable(launch: Launch) -> Option<Server> {
+    let server = launch.option("worker-threads", "1").start();
     if let Err(error) = memory(&server) {
         println!("skipped: the memory of a process cannot be read here: {error}");
         return None;
@@ -77,6 +81,21 @@ fn passwords_are_wiped_from_where_they_were_read_into() {
             }
         }
     }
+}
+
+#[test]
+fn passwords_that_came_over_tls_and_the_text_of_the_key_are_wiped() {
+    let certificates = Certificates::make();
+    let Some(server) = readable(Launch::eagledb().tls(&certificates)) else {
+        return;
+    };
+    let word = "word-that-nobody-but-the-two-of-us-is-to-know";
+    for mut client in [server.client(), calm_client(&server)] {
+        client.call(&["AUTH", "friend", word]);
+        assert!(!remembers(&server, word.as_bytes()));
+    }
+    let key = fs::read_to_string(certificates.path("server.key")).unwrap();
+    assert!(!remembers(&server, key.lines().nth(2).unwrap().as_bytes()));
 }
 
 /// Also for requests that fail before it is known which arguments are secret.

@@ -4,7 +4,7 @@ use super::tracking;
 use crate::cluster::Namespace;
 use crate::command::request::args::Args;
 use crate::command::request::blocking;
-use crate::command::request::client_line::describe;
+use crate::command::request::client_line::{describe, describe_listed};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler, Scope};
@@ -293,13 +293,13 @@ fn list(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.is_empty() {
         present()
             .iter()
-            .for_each(|client| describe(cx.now_ms, client, &mut text));
+            .for_each(|client| describe_listed(cx.now_ms, client, &mut text));
     } else if args.len() == 2 && args.accept("TYPE") {
         let kind = parse_kind(args.word()?)?;
         present()
             .iter()
             .filter(|client| client.kind() == kind)
-            .for_each(|c| describe(cx.now_ms, c, &mut text));
+            .for_each(|c| describe_listed(cx.now_ms, c, &mut text));
     } else if args.len() >= 2 && args.accept("ID") {
         let ids = args.rest().iter().map(|word| {
             // No client has the number 0, which stands for those below it, too.
@@ -311,7 +311,7 @@ fn list(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         for id in ids {
             // They are in the order of their ids.
             if let Ok(at) = present.binary_search_by_key(&id, |client| client.id) {
-                describe(cx.now_ms, &present[at], &mut text);
+                describe_listed(cx.now_ms, &present[at], &mut text);
             }
         }
     } else {

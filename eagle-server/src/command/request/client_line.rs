@@ -5,7 +5,16 @@ use crate::session::{CachingFlags, ClientInfo};
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// One line of CLIENT LIST.
+/// One line of CLIENT LIST. Only here is a client marked as one of TLS: there are libraries that parse CLIENT INFO and
+/// ACL LOG, and refuse a field that they do not know.
+pub(in crate::command) fn describe_listed(now_ms: u64, client: &ClientInfo, text: &mut String) {
+    describe(now_ms, client, text);
+    if client.is_tls {
+        text.insert_str(text.len() - 1, " tls=yes");
+    }
+}
+
+/// The line of a client, with its line end.
 pub(in crate::command) fn describe(now_ms: u64, client: &ClientInfo, text: &mut String) {
     let mut flags = String::new();
     let mut flag = |set: bool, letter: char| {

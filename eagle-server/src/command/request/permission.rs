@@ -192,6 +192,19 @@ pub(in crate::command) fn note_failed_login(
     );
 }
 
+/// Adds to the ACL LOG that a client's certificate names a user who does not exist or is disabled.
+pub fn note_unknown_certificate(node: &Node, client: &ClientInfo, username: &[u8], now_ms: u64) {
+    let denied = (Reason::Certificate, &b""[..]);
+    note(
+        node,
+        client,
+        username,
+        denied,
+        DenialContext::TopLevel,
+        now_ms,
+    );
+}
+
 /// Where a client's own commands are denied: in a transaction or outside.
 pub(in crate::command) fn denial_context(session: &Session) -> DenialContext {
     if session.in_multi() {

@@ -28,7 +28,7 @@ pub use pool::{POOL_NAME, Pool, PoolLog, SNAPSHOT_NAME, pool_beside};
 pub use process::{LogLevel, OomScoreAdjust, Process, Supervision, SyslogFacility};
 pub use replication::{DisklessLoad, Replication, SanitizeDump};
 pub use security::{Permission, PubsubDefault, Security};
-pub use tls::{ClientCertificates, Tls};
+pub use tls::{CertificateUser, ClientCertificates, MetricsTls, Tls};
 
 use super::directive::Directive;
 

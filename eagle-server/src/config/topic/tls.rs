@@ -12,6 +12,27 @@ choices! {
     }
 }
 
+choices! {
+    /// The field of a client's certificate that names its user.
+    pub enum CertificateUser {
+        /// The common name of the subject.
+        CommonName = "CN",
+        /// A URI among the subject's alternative names.
+        Uri = "URI",
+        Off = "off",
+    }
+}
+
+choices! {
+    /// Whether the metrics port speaks TLS.
+    pub enum MetricsTls {
+        No = "no",
+        Yes = "yes",
+        /// And its clients have to show a certificate.
+        Mutual = "mutual",
+    }
+}
+
 topic! {
     /// TLS ports, certificates and protocol choices.
     Tls at tls;
@@ -24,6 +45,12 @@ topic! {
     tls_replication: bool = false, "tls-replication", YesNo;
     /// Whether clients have to show a certificate.
     tls_auth_clients: ClientCertificates = ClientCertificates::Required, "tls-auth-clients", OneOf;
+    /// Log a client in as the user that this field of its certificate names.
+    tls_auth_clients_user: CertificateUser = CertificateUser::Off, "tls-auth-clients-user", OneOf, OWN;
+    /// Speak TLS on the metrics port.
+    metrics_tls: MetricsTls = MetricsTls::No, "metrics-tls", OneOf, IMMUTABLE, OWN;
+    /// Seconds between looks for files that were renewed in place; 0 never looks.
+    tls_auto_reload_interval: u32 = 5, "tls-auto-reload-interval", int(0, INT_MAX), OWN;
     /// Server certificate, PEM file.
     tls_cert_file: String = String::new(), "tls-cert-file", TEXT;
     /// Private key of the server certificate, PEM file.

@@ -6,6 +6,7 @@
 mod activity;
 pub(super) mod data;
 pub(super) mod process;
+mod tls;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -119,6 +120,7 @@ const SECTIONS: &[Section] = &[
     section("cluster", "Cluster", Width::Default, data::cluster),
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
     section("pool", "Pool", Width::Everything, data::pool),
+    section("tls", "TLS", Width::Everything, tls::tls),
 ];
 
 fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

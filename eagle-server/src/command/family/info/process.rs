@@ -57,7 +57,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
         },
     );
     report.field("run_id", &node.run_id);
-    report.field("tcp_port", config.network.port);
+    report.field("tcp_port", config.main_port());
     report.field("server_time_usec", cx.now_ms * 1000);
     report.field("uptime_in_seconds", uptime_s);
     report.field("uptime_in_days", uptime_s / (24 * 3600));

@@ -1,0 +1,50 @@
+//! Metrics of TLS. There are none while it is off.
+
+use crate::metrics::export::{Exposition, Kind};
+use crate::node::Node;
+use crate::tls::Count;
+
+pub(super) fn tls(page: &mut Exposition, node: &Node) {
+    let (tally, Some(context)) = (&node.tls.tally, node.tls.context()) else {
+        return;
+    };
+    let sample = |(label, count): (&str, &Count)| (label.to_owned(), count.get() as f64);
+    let clients = node.clients.all();
+    page.value(
+        Kind::Gauge,
+        "eagledb_tls_connected_clients",
+        "Connections to the TLS port.",
+        clients.iter().filter(|client| client.is_tls).count() as f64,
+    );
+    page.labelled(
+        Kind::Counter,
+        "eagledb_tls_handshakes_total",
+        "Handshakes on the TLS port.",
+        "outcome",
+        [
+            ("full", &tally.full_handshakes),
+            ("resumed", &tally.resumed_handshakes),
+            ("failed", &tally.failed_handshakes),
+        ]
+        .map(sample),
+    );
+    page.labelled(
+        Kind::Counter,
+        "eagledb_tls_reloads_total",
+        "Changes of the files of certificates and keys.",
+        "outcome",
+        [
+            ("taken", &tally.reloads),
+            ("refused", &tally.failed_reloads),
+        ]
+        .map(sample),
+    );
+    let certificates = context.certificates();
+    page.labelled(
+        Kind::Gauge,
+        "eagledb_tls_certificate_expiry_timestamp_seconds",
+        "When a certificate in force expires; of a chain or of the authorities, the first to do so.",
+        "certificate",
+        certificates.map(|(role, summary)| (role.to_owned(), summary.ends_at_s as f64)),
+    );
+}

@@ -1,0 +1,130 @@
+//! The socket of a TLS client in the runtime.
+
+use super::connection::Event;
+use super::parking::Parking;
+use super::reactor::Reactor;
+use super::stream::ClientStream;
+use crate::tls::Records;
+use socket2::SockRef;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+const IN_RUNTIME: &str = "only `serve_in` takes the socket, and it owns the stream meanwhile";
+
+/// Reads and writes through the connection's records. It has no bytes of its own, so the reactor can go on with the
+/// bare socket and the same records.
+pub(super) struct EncryptedStream {
+    /// `None` while the reactor has it.
+    socket: Option<TcpStream>,
+    records: Arc<Records>,
+}
+
+impl EncryptedStream {
+    pub(super) fn new(socket: TcpStream, records: Arc<Records>) -> EncryptedStream {
+        EncryptedStream {
+            socket: Some(socket),
+            records,
+        }
+    }
+
+    fn parts(&mut self) -> (&mut TcpStream, &Records) {
+        (self.socket.as_mut().expect(IN_RUNTIME), &self.records)
+    }
+
+    /// Tells the client that the stream ends here, if the socket takes that at once.
+    fn say_goodbye(&self) {
+        if let (Some(socket), Some(record)) = (&self.socket, self.records.close()) {
+            let _ = SockRef::from(socket).send(&record);
+        }
+    }
+}
+
+impl Drop for EncryptedStream {
+    fn drop(&mut self) {
+        self.say_goodbye();
+    }
+}
+
+impl ClientStream for EncryptedStream {
+    async fn serve_in(
+        mut self,
+        reactor: &Reactor,
+        place: &Rc<Parking>,
+    ) -> io::Result<(Self, Event<()>)> {
+        let socket = self.socket.take().expect(IN_RUNTIME);
+        let (socket, event) = socket.serve_in(reactor, place).await?;
+        self.socket = Some(socket);
+        Ok((self, event))
+    }
+}
+
+impl AsyncRead for EncryptedStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (socket, records) = self.get_mut().parts();
+        let read = |bytes: &mut [u8]| {
+            let mut buffer = ReadBuf::new(bytes);
+            now(Pin::new(&mut *socket).poll_read(cx, &mut buffer))?;
+            Ok(buffer.filled().len())
+        };
+        later(records.read(read, into.remaining(), |plain| into.put_slice(plain))).map_ok(drop)
+    }
+}
+
+impl AsyncWrite for EncryptedStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        plain: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let (socket, records) = self.get_mut().parts();
+        let write = |bytes: &[u8]| now(Pin::new(&mut *socket).poll_write(cx, bytes));
+        later(records.write(write, plain))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.say_goodbye();
+        Pin::new(self.get_mut().parts().0).poll_shutdown(cx)
+    }
+}
+
+impl AsFd for EncryptedStream {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_ref().expect(IN_RUNTIME).as_fd()
+    }
+}
+
+impl AsRawFd for EncryptedStream {
+    fn as_raw_fd(&self) -> RawFd {
+        self.as_fd().as_raw_fd()
+    }
+}
+
+/// What a socket that does not block would return.
+fn now<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
+    match poll {
+        Poll::Ready(outcome) => outcome,
+        Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+    }
+}
+
+/// The opposite of [`now`].
+fn later<T>(outcome: io::Result<T>) -> Poll<io::Result<T>> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+        outcome => Poll::Ready(outcome),
+    }
+}

@@ -1,0 +1,84 @@
+//! A new client of the TLS port, from its first byte to its login.
+
+use super::connection::Connection;
+use super::reactor::Reactor;
+use crate::clock::unix_ms;
+use crate::command;
+use crate::config::Config;
+use crate::session::{Alert, ClientInfo};
+use crate::tls::{Accepted, Handshake, LiveTls, Records};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use tokio::net::TcpStream;
+
+impl Connection {
+    /// Makes the handshake, and logs the client in if its certificate says as whom. `None` if the connection is to be
+    /// closed.
+    pub(super) async fn shake_hands(
+        &mut self,
+        socket: &mut TcpStream,
+        reactor: &Reactor,
+    ) -> Option<Arc<Records>> {
+        let (node, info) = (self.thread.node.clone(), self.session.info.clone());
+        let killed = poll_fn(|cx| match info.poll_alert(cx) {
+            Poll::Ready(Alert::Killed) => Poll::Ready(()),
+            _ => Poll::Pending,
+        });
+        let accepted = tokio::select! {
+            () = killed => return None,
+            accepted = accept(&node.tls, &info, socket, reactor) => accepted?,
+        };
+        // The default user may have got a password meanwhile.
+        self.session.log_out(node.acl.default_user());
+        self.log_in_by_certificate(&accepted, &node.config.load());
+        self.tls = Some(Arc::new(accepted.records));
+        self.tls.clone()
+    }
+
+    /// As in Valkey, a client whose certificate names no enabled user stays the default user.
+    fn log_in_by_certificate(&mut self, accepted: &Accepted, config: &Config) {
+        let node = &self.thread.node;
+        let names = accepted.names(config.tls.tls_auth_clients_user);
+        let mut users = names
+            .iter()
+            .filter_map(|name| node.acl.find(name.as_bytes()));
+        if let Some(user) = users.find(|user| user.user().is_enabled()) {
+            self.session.log_in(user.clone());
+            // As for AUTH: whoever has deleted the user may have looked for its clients before this was one.
+            self.session.closing |= user.is_gone();
+        } else if let Some(name) = names.first() {
+            node.tls.tally.unknown_users.add_one();
+            command::note_unknown_certificate(node, &self.session.info, name.as_bytes(), unix_ms());
+        }
+    }
+}
+
+/// Makes the handshake, counts it, and logs why it has failed.
+async fn accept(
+    tls: &LiveTls,
+    client: &ClientInfo,
+    socket: &mut TcpStream,
+    reactor: &Reactor,
+) -> Option<Accepted> {
+    let acceptor = tls.client_acceptor()?;
+    let outcome = async {
+        Handshake::new(&acceptor)?
+            .run(socket, &reactor.handshakes)
+            .await
+    };
+    match outcome.await {
+        Ok(accepted) => accepted.inspect(|accepted| match accepted.is_resumed {
+            true => tls.tally.resumed_handshakes.add_one(),
+            false => tls.tally.full_handshakes.add_one(),
+        }),
+        Err(error) => {
+            tls.tally.failed_handshakes.add_one();
+            let (addr, laddr) = (&client.addr, &client.laddr);
+            tls.tally.log(format_args!(
+                "Error accepting a client connection: {error} (addr={addr} laddr={laddr})"
+            ));
+            None
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! What is counted of TLS, and the log of failed connections.
+
+use parking_lot::Mutex;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Anybody who reaches the port can make handshakes fail. So no more than this many are logged in one [`PERIOD`].
+const LINES_MAX: u32 = 20;
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// A count that any thread may add to.
+#[derive(Default)]
+pub struct Count(AtomicU64);
+
+impl Count {
+    pub fn add_one(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Counts since the start.
+#[derive(Default)]
+pub struct Tally {
+    /// Handshakes on the client port that made a new session.
+    pub full_handshakes: Count,
+    /// Those that resumed one.
+    pub resumed_handshakes: Count,
+    /// Those that failed.
+    pub failed_handshakes: Count,
+    /// Clients whose certificate names no enabled user (`tls-auth-clients-user`).
+    pub unknown_users: Count,
+    /// How often files that had changed were taken up.
+    pub reloads: Count,
+    /// How often such files were refused.
+    pub failed_reloads: Count,
+    /// When the present period began, and how many failures it has had.
+    period: Mutex<Option<(Instant, u32)>>,
+}
+
+impl Tally {
+    /// Logs a failed connection, unless there have been many lately.
+    pub fn log(&self, line: fmt::Arguments<'_>) {
+        let failures = {
+            let mut period = self.period.lock();
+            period.take_if(|(begun, _)| begun.elapsed() >= PERIOD);
+            let (_, failures) = period.get_or_insert((Instant::now(), 0));
+            *failures = failures.saturating_add(1);
+            *failures
+        };
+        match failures {
+            ..LINES_MAX => tracing::warn!("{line}"),
+            LINES_MAX => tracing::warn!(
+                "{line}; for up to {} seconds more such lines need 'loglevel verbose'",
+                PERIOD.as_secs()
+            ),
+            _ => tracing::debug!("{line}"),
+        }
+    }
+}
