@@ -6,8 +6,8 @@ use crate::command::append_log;
 use crate::command::blocking::post_ready;
 use crate::command::evict::{Evictor, Room};
 use crate::command::follow::{expire_own, follow_cluster};
-use crate::command::health;
 use crate::command::headroom::{self, Headway};
+use crate::command::health;
 use crate::command::pool_file;
 use crate::command::publish_expired;
 use crate::command::replication::Rounds;
@@ -51,6 +51,24 @@ pub async fn clients(node: Arc<Node>) {
                 rounds.follow(&node);
                 pool_file.follow(&node);
             }
+        }
+    }
+}
+
+/// Looks after the certificates once a second, until shutdown.
+pub async fn certificates(node: Arc<Node>) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = node.shutdown.requested() => return,
+            _ = ticks.tick() => {}
+        }
+        if node.tls.context().is_some() {
+            // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
+            let node = node.clone();
+            let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);
+            let _ = tokio::task::spawn_blocking(look).await;
         }
     }
 }

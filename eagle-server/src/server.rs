@@ -35,9 +35,10 @@ use crate::service_manager::ServiceManager;
 use crate::session::{PauseMode, PausedBy};
 use crate::shutdown::SIGNALS;
 use crate::signals;
+use crate::tls::LiveTls;
 use eagle_core::process::Signals;
 use eagle_core::store::{Access, Keyspace, OpenReport};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
@@ -151,6 +152,7 @@ fn serve(
         tracing::warn!("Configuration loaded");
     }
     raise_descriptor_limit(&config)?;
+    let tls = LiveTls::start(&config)?;
     write_pidfile(&settings);
     let service_manager = ServiceManager::find(&settings);
 
@@ -161,16 +163,19 @@ fn serve(
     // Bind before touching the data: another server may be using the port.
     let listeners = {
         let _inside = runtime.enter();
-        bind(&settings)?
+        net::bind_configured(&settings)?
     };
     // Log the port, so that whoever started the server can see it.
     tracing::warn!(
         "Listening on port {}, PID: {}",
-        settings.network.port,
+        settings.main_port(),
         std::process::id()
     );
+    if settings.tls.tls_port != 0 {
+        tracing::info!("TLS is spoken on port {}", settings.tls.tls_port);
+    }
     let observed = Observed::default();
-    let monitoring = exposition::start(&settings, &observed)?;
+    let monitoring = exposition::start(&settings, &observed, &tls)?;
     opening::settle_place(&config)?;
     let opened = opening::open(&config.snapshot())?;
     let keyspace = Arc::new(opened.keyspace);
@@ -181,7 +186,7 @@ fn serve(
         running = Some(cluster::start::start(&settings, &keyspace)?);
     }
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
-    let node = Arc::new(Node::new(
+    let node = Node::new(
         config,
         config_file,
         acl,
@@ -189,7 +194,8 @@ fn serve(
         of_cluster,
         (opened.report, opened.took),
         started,
-    ));
+    );
+    let node = Arc::new(Node { tls, ..node });
     if let Some(signals) = signals {
         node.shutdown.obey(signals);
     }
@@ -433,6 +439,7 @@ async fn serve_until_shutdown(
     tracing::warn!("Server initialized");
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(cron::clients(node.clone()));
+    tasks.spawn(cron::certificates(node.clone()));
     tasks.spawn(obey_halts(node.clone()));
     let signals = tasks.spawn(signals::obey(node.clone()));
     let mut loading = pin!(make_ready(node, source));
@@ -569,26 +576,6 @@ async fn obey_halts(node: Arc<Node>) {
     }
 }
 
-fn bind(settings: &Config) -> Result<Vec<Listener>, String> {
-    let network = &settings.network;
-    let backlog = i32::try_from(network.tcp_backlog).unwrap_or(i32::MAX);
-    let mut listeners = net::bind_all(&network.bind, network.port, backlog).map_err(|error| {
-        format!(
-            "Failed listening on port {} (tcp), aborting. {error}",
-            network.port
-        )
-    })?;
-    if !network.unixsocket.is_empty() {
-        let listener = net::bind_unix(Path::new(&network.unixsocket), network.unixsocketperm)
-            .map_err(|error| format!("Failed opening Unix socket: bind: {error}"))?;
-        listeners.push(listener);
-    }
-    if listeners.is_empty() {
-        return Err("Configured to not listen anywhere, exiting.".to_owned());
-    }
-    Ok(listeners)
-}
-
 /// Completes the shutdown: closes the pool cleanly once nothing uses it.
 fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Result<(), String> {
     const IN_USE: &str =
@@ -679,6 +666,7 @@ impl Node {
             config,
             config_file,
             acl: Arc::new(acl),
+            tls: Default::default(),
             keyspace,
             cluster,
             clients: Default::default(),

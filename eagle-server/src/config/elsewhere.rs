@@ -67,7 +67,6 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("set-max-listpack-entries", Later::Inert),
     ("set-max-listpack-value", Later::Inert),
     ("slot-migration-max-failover-repl-bytes", Later::Inert),
-    ("tls-auto-reload-interval", Later::Inert),
 ];
 
 /// The defaults of those directives, where they are not empty. A stock configuration file spells some of them out.

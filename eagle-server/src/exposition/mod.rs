@@ -4,6 +4,7 @@ mod durability;
 mod health;
 mod page;
 mod replication;
+mod tls;
 
 use crate::cluster::SLOT_COUNT;
 use crate::command::{self, pool_file};
@@ -13,6 +14,7 @@ use crate::metrics::export::{Exposition, Kind};
 use crate::metrics::http::{Monitoring, Pages};
 use crate::metrics::{CommandTotals, Counter, WorkerStats, process};
 use crate::node::Node;
+use crate::tls::LiveTls;
 use eagle_core::store::DATABASES_MAX;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -36,7 +38,11 @@ impl Exposed {
 }
 
 /// Starts to serve the pages, if `metrics-port` is set.
-pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Exposed>, String> {
+pub fn start(
+    settings: &Config,
+    observed: &Observed,
+    tls: &Arc<LiveTls>,
+) -> Result<Option<Exposed>, String> {
     let (address, port) = (
         &settings.network.metrics_bind,
         settings.network.metrics_port,
@@ -54,7 +60,8 @@ pub fn start(settings: &Config, observed: &Observed) -> Result<Option<Exposed>, 
     };
     let failed = |error| format!("Can't serve metrics on {address} port {port}: {error}");
     Ok(Some(Exposed {
-        monitoring: Monitoring::start(address, port, pages).map_err(failed)?,
+        monitoring: Monitoring::start_with_tls(address, port, pages, tls.clone())
+            .map_err(failed)?,
         recorder: page::Recorder::start(records).map_err(failed)?,
     }))
 }
@@ -75,6 +82,7 @@ const TOPICS: &[fn(&mut Exposition, &Node)] = &[
     server,
     clients,
     network,
+    tls::tls,
     commands,
     keyspace,
     pool,

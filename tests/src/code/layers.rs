@@ -48,7 +48,9 @@ pub const CRATES: [Layers; 2] = [
             ],
             &["acl"],
             &["oom_score", "proc_title"],
-            &["config", "metrics"],
+            &["metrics"],
+            &["tls"],
+            &["config"],
             &[
                 "clock",
                 "debug_sleep",

@@ -31,5 +31,7 @@ mod scripting;
 mod secrets;
 mod server_commands;
 mod subscribers;
+mod tls;
+mod tls_files;
 mod typed_files;
 mod waiting;

@@ -1,7 +1,7 @@
 //! The checks (gates) that a request must pass before it runs or is queued, in order.
 
-use super::young_script;
 use super::headroom;
+use super::young_script;
 use crate::cluster::route::Route;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};

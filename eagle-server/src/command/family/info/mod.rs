@@ -7,6 +7,7 @@ mod activity;
 pub(super) mod data;
 mod health;
 pub(super) mod process;
+mod tls;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -121,6 +122,7 @@ const SECTIONS: &[Section] = &[
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
+    section("tls", "TLS", Width::Everything, tls::tls),
 ];
 
 fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
