@@ -10,6 +10,7 @@ mod control;
 mod form;
 mod manifest;
 mod node;
+mod port_use;
 mod settings;
 mod start;
 mod status;

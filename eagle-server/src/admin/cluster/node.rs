@@ -183,6 +183,11 @@ pub fn check_ports(manifest: &Manifest, dir: &Path, is_new: bool) -> Result<(), 
             running.join(" ")
         ));
     }
+    if super::port_use::is_only_ending(port) {
+        return fail(format!(
+            "port {port} is held by connections that are ending; try again in a minute"
+        ));
+    }
     let way_out = match is_new {
         true => "; choose another --base-port",
         false => ", and the cluster cannot start without it",
