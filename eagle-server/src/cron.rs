@@ -12,7 +12,7 @@ use crate::command::publish_expired;
 use crate::command::replication::Rounds;
 use crate::command::saving;
 use crate::config::Config;
-use crate::defrag::Defragmenter;
+use crate::defrag::{self, Defragmenter};
 use crate::eviction::Candidates;
 use crate::give_back;
 use crate::node::Node;
@@ -314,7 +314,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                     .record("expire-cycle", now_ms / 1000, took_ms, threshold_ms);
             }
             // Writes wait for the walk.
-            busy &= !node.pressure.walk.is_urgent.load(Ordering::Relaxed);
+            busy &= !defrag::is_urgent(node);
         }
         if node.following.is_replica() && node.active_expire.load(Ordering::Relaxed) {
             expire_own(node, &mut worker, &mut own_key);
@@ -332,7 +332,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 node.surrender.ask();
             }
         }
-        if node.pressure.walk.is_urgent.load(Ordering::Relaxed) {
+        if defrag::is_urgent(node) {
             defragmenter.hurry(node, &mut worker, budget);
             continue;
         }

@@ -75,6 +75,9 @@ impl Defragmenter {
     ) {
         let config = node.config.load();
         let is_quiet = !config.memory.activedefrag;
+        let usage = node.keyspace.usage();
+        let lasting_waste = &node.pressure.walk.lasting_waste;
+        lasting_waste.fetch_min(usage.pages.saturating_sub(usage.used), Relaxed);
         let percent = match is_quiet {
             true => self.wastes_much(node).then_some(QUIET_PERCENT),
             false => share(&config, node),
@@ -97,7 +100,7 @@ impl Defragmenter {
             stats.key_hits.add_shared(moved.key_hits);
             stats.key_misses.add_shared(moved.key_misses);
             match next {
-                Some(next) if started.elapsed() < budget => cursor = next,
+                Some(next) if started.elapsed() < budget && !is_urgent(node) => cursor = next,
                 next => break next,
             }
         };
@@ -188,7 +191,9 @@ impl Defragmenter {
                 false => QUIET_PERCENT,
             };
             match next {
-                Some(next) if started.elapsed() < period * percent / 100 => cursor = next,
+                Some(next) if started.elapsed() < period * percent / 100 && !is_urgent(node) => {
+                    cursor = next
+                }
                 next => break next,
             }
         };
@@ -251,6 +256,11 @@ impl Defragmenter {
             self.rests_until = Some(Instant::now() + REST);
         }
     }
+}
+
+/// Whether writes depend on a walk.
+pub fn is_urgent(node: &Node) -> bool {
+    node.pressure.walk.is_urgent.load(Relaxed)
 }
 
 /// The percentage of time to use for the present fragmentation; `None` if it is too low.

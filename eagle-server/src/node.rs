@@ -124,7 +124,7 @@ pub struct Node {
     pub dirty: AtomicU64,
     /// When the last warning was logged that the pool cannot grow.
     pub pool_full_at_ms: AtomicU64,
-    /// The search for free pages of the pool, and the last write that was refused for lack of them.
+    /// The search for free pages of the pool.
     pub pressure: Pressure,
     /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
     pub evicting: AtomicBool,
@@ -210,7 +210,6 @@ impl Node {
     /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.
     pub fn tell_of_full_pool(&self, lack: Lack, now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;
-        self.pressure.note_refused(lack);
         let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
         if now_ms.saturating_sub(before_ms) >= PERIOD_MS
             && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms

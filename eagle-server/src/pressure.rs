@@ -1,5 +1,5 @@
-//! What the threads share while the pool is short of free pages: who needs how many, the walk that frees some, and
-//! the last write that was refused. `command/service/headroom.rs` says how room is made.
+//! What the threads share while the pool is short of free pages: who needs how many, and the walk that frees some.
+//! `command/service/headroom.rs` says how room is made.
 
 use eagle_core::store::Lack;
 use parking_lot::{Condvar, Mutex};
@@ -21,8 +21,6 @@ pub struct Pressure {
     idle_at: Mutex<Option<Instant>>,
     /// When the threads were last asked for the pages that they keep.
     recalled_at: Mutex<Option<Instant>>,
-    /// The last write that was refused for room.
-    refused: Mutex<Option<(Instant, Lack)>>,
     /// The keyspace thread is wanted before its time.
     is_called: Mutex<bool>,
     call: Condvar,
@@ -99,15 +97,6 @@ impl Pressure {
             *at = Some(Instant::now());
         }
         may
-    }
-
-    pub fn note_refused(&self, lack: Lack) {
-        *self.refused.lock() = Some((Instant::now(), lack));
-    }
-
-    /// How long ago the last write was refused because the pool is full, and what the pool lacked.
-    pub fn last_refusal(&self) -> Option<(Duration, Lack)> {
-        self.refused.lock().map(|(at, lack)| (at.elapsed(), lack))
     }
 }
 

@@ -177,6 +177,18 @@ fn transactions_and_scripts_that_wait_for_room_run_once() {
 }
 
 #[test]
+fn a_script_may_write_while_eviction_catches_up() {
+    let server = cache(Launch::eagledb(), 60)
+        .option("maxmemory-eviction-tenacity", "0")
+        .start();
+    let mut client = server.client();
+    write_all(&mut client, "old", string::<1000>, POOL_BYTES / 2);
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
+    client.call(&["CONFIG", "SET", "maxmemory", "2mb"]).ok();
+    write_all(&mut client, "new", by_script, 1);
+}
+
+#[test]
 fn a_value_larger_than_the_pool_is_refused_and_evicts_nothing() {
     // The request itself counts for `maxmemory`.
     let server = cache(small_pool(), 1000).start();

@@ -223,10 +223,14 @@ fn note_error(cx: &Context<'_>, error: &CommandError) {
     cx.node.errors.record(error.code());
 }
 
-/// Whether the data is larger than `maxmemory` although the gate has made room.
+/// Whether the data is larger than `maxmemory` although the gate has made room. As long as keys can be evicted it does
+/// not count: other threads write meanwhile, and eviction goes on.
 fn is_out_of_memory(cx: &Context<'_>) -> bool {
     let max = cx.config.memory.maxmemory;
-    max != 0 && !cx.session.is_primary && cx.node.bounded_bytes() > max
+    max != 0
+        && !cx.session.is_primary
+        && cx.node.bounded_bytes() > max
+        && !crate::command::service::evict::can_evict(cx.node, &cx.config)
 }
 
 /// The slot of the keys a script declared.

@@ -225,6 +225,19 @@ impl Evictor<'_> {
     }
 }
 
+/// Whether the policy allows eviction, and there is a key that it may take.
+pub fn can_evict(node: &Node, config: &Config) -> bool {
+    let (keyspace, policy) = (&node.keyspace, config.memory.maxmemory_policy);
+    let has_keys = |db| match policy.is_volatile() {
+        true => keyspace.expires(db) > 0,
+        false => keyspace.len(db) > 0,
+    };
+    config.memory.maxmemory != 0
+        && policy != EvictionPolicy::NoEviction
+        && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
+        && (0..config.databases() as u8).any(has_keys)
+}
+
 /// Whether the memory limits of `config` still apply.
 fn is_in_force(node: &Node, config: &Config) -> bool {
     let (now, then) = (&node.config.load().memory, &config.memory);

@@ -14,8 +14,8 @@
 //! Those who write do this in short steps before their commands, as they evict, and so does the keyspace thread. A
 //! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
 
-use super::evict::Evictor;
-use crate::config::{Config, EvictionPolicy};
+use super::evict::{Evictor, can_evict};
+use crate::config::Config;
 use crate::node::{Node, unix_ms};
 use crate::pressure::Demand;
 use eagle_core::store::{Emptied, TrashLeft};
@@ -162,18 +162,15 @@ impl Evictor<'_> {
         }
     }
 
-    /// Evicts a few keys, if that is allowed. Returns whether more can be.
+    /// Evicts a few keys, if that is allowed. Returns whether there were any.
     fn evict_some(&mut self, config: &Config) -> bool {
         /// Large values free pages by themselves: one may be enough.
         const BYTES_MAX: u64 = 64 << 10;
         let (node, now_ms) = (self.node, unix_ms());
-        let may_evict = config.memory.maxmemory != 0
-            && config.memory.maxmemory_policy != EvictionPolicy::NoEviction
-            && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
-            && !node.loading.is_shown()
-            && !node.loading.is_quiet()
-            && node.pause.current(now_ms).is_none();
-        if !may_evict {
+        let is_busy = node.loading.is_shown()
+            || node.loading.is_quiet()
+            || node.pause.current(now_ms).is_some();
+        if is_busy || !can_evict(node, config) {
             return false;
         }
         let keyspace = &node.keyspace;
@@ -184,11 +181,7 @@ impl Evictor<'_> {
                 break;
             }
         }
-        let is_volatile = config.memory.maxmemory_policy.is_volatile();
-        (0..config.databases() as u8).any(|db| match is_volatile {
-            true => keyspace.expires(db) > 0,
-            false => keyspace.len(db) > 0,
-        })
+        true
     }
 }
 
