@@ -199,9 +199,11 @@ impl Node {
                 }
             };
             let kept_bytes = is_wanted.then(|| config.kept_log_bytes());
-            if let Some(bytes) = kept_bytes.filter(|_| self.history.lacks_room()) {
-                self.pressure
-                    .ask(bytes + bytes / 8 + self.keyspace.headroom().margin());
+            let room = self.keyspace.headroom();
+            // Room is made for the ring as for a write, but a cache is not emptied for it.
+            let may_ask = |bytes: &u64| self.history.lacks_room() && *bytes <= room.ceiling / 2;
+            if let Some(bytes) = kept_bytes.filter(may_ask) {
+                self.pressure.ask(bytes + bytes / 8 + room.margin());
             }
             kept_bytes
         });
