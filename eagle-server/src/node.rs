@@ -133,7 +133,7 @@ pub struct Node {
     pub dirty: AtomicU64,
     /// When the last warning was logged that the pool cannot grow.
     pub pool_full_at_ms: AtomicU64,
-    /// The search for free pages of the pool, and the last write that was refused for lack of them.
+    /// The search for free pages of the pool.
     pub pressure: Pressure,
     /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
     pub evicting: AtomicBool,
@@ -208,9 +208,11 @@ impl Node {
                 }
             };
             let kept_bytes = is_wanted.then(|| config.kept_log_bytes());
-            if let Some(bytes) = kept_bytes.filter(|_| self.history.lacks_room()) {
-                self.pressure
-                    .ask(bytes + bytes / 8 + self.keyspace.headroom().margin());
+            let room = self.keyspace.headroom();
+            // Room is made for the ring as for a write, but a cache is not emptied for it.
+            let may_ask = |bytes: &u64| self.history.lacks_room() && *bytes <= room.ceiling / 2;
+            if let Some(bytes) = kept_bytes.filter(may_ask) {
+                self.pressure.ask(bytes + bytes / 8 + room.margin());
             }
             kept_bytes
         });
@@ -219,7 +221,6 @@ impl Node {
     /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.
     pub fn tell_of_full_pool(&self, lack: Lack, now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;
-        self.pressure.note_refused(lack);
         let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
         if now_ms.saturating_sub(before_ms) >= PERIOD_MS
             && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms
