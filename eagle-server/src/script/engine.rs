@@ -175,9 +175,14 @@ impl Engine {
         }
     }
 
-    /// Frees the functions whose keys were dropped, and all that only they have used.
-    pub(super) fn free_dropped(&self) {
+    /// Leaves the functions whose keys were dropped to the garbage collector.
+    pub(super) fn release_dropped(&self) {
         self.lua.expire_registry_values();
+    }
+
+    /// Frees them at once, with all that only they have used.
+    pub(super) fn free_dropped(&self) {
+        self.release_dropped();
         let _ = self.lua.gc_collect();
         self.collect_at.set(0);
         self.note_memory();
@@ -234,7 +239,6 @@ impl Engine {
         chunk: &mlua::Function,
         until: Option<Instant>,
     ) -> Result<Vec<Registered>, ScriptError> {
-        self.lua.expire_registry_values();
         // The hook counts from zero, so that what ran before has no part in whether the time is checked.
         let _ = state::arm(&self.lua);
         State::of(&self.lua).begin_load(until);

@@ -124,14 +124,19 @@ impl Engines {
         let engine = &FunctionEngine::of(&self.functions, shared)?.engine;
         let until = is_bounded.then(|| Instant::now() + LOAD_TIME_MAX);
         let chunk = engine.compile_library(script)?;
-        let registered = engine.load(&chunk, until)?;
-        if registered.is_empty() {
+        // This run only finds the functions. The library is loaded again where it is called.
+        let functions: Result<Vec<_>, _> = engine
+            .load(&chunk, until)
+            .map(|registered| registered.into_iter().map(|one| one.function).collect());
+        engine.release_dropped();
+        let functions = functions?;
+        if functions.is_empty() {
             return Err("ERR No functions registered".to_owned().into());
         }
         Ok(Library {
             name,
             code: code.into(),
-            functions: registered.into_iter().map(|one| one.function).collect(),
+            functions,
             has_variables: variables::may_have_variables(&chunk.dump(true)),
         })
     }
