@@ -26,11 +26,9 @@ wait_for() {
   return 1
 }
 
-# A few dozen commands a second for so many seconds, at the first node: {b} is one of its slots.
+# A few dozen commands a second at the first node, for as long as it lives: {b} is one of its slots.
 use() {
-  local end=$((SECONDS + $1))
-  while ((SECONDS < end)); do
-    curl -s "$page/status.json" >/dev/null
+  while curl -s "$page/status.json" >/dev/null; do
     for ((left = 40 + RANDOM % 25; left > 0; left--)); do
       user=$((RANDOM % (1 + RANDOM % 12) ** 3))
       echo "GET {b}:user:$user"
@@ -59,28 +57,28 @@ says() {
   done
 }
 
+: >"$work/log"
 "$binary" cluster start --replicas 1 --dir "$work/cluster" --base-port "$port" --metrics-port $((port + 10)) \
   -- --cluster-node-timeout 8000 --maxmemory 64mb >"$work/log" &
 cluster=$! lost=
-trap '[[ -z $lost ]] || kill -CONT $lost; kill $cluster; wait $cluster || true; rm -rf "$work"' EXIT
+trap '[[ -z $lost ]] || kill -CONT $lost; kill $cluster; wait; rm -rf "$work"' EXIT
 wait_for Ctrl-C cat "$work/log"
 wait_for health_status:ok redis-cli -p "$port" info health
-use 15
+use &
+sleep 15
 redis-cli -p "$port" bgsave >/dev/null
-use 15
+sleep 15
 says '>All well<' "127.0.0.1:$port" 'primary, this node' '0–5460' '{b}:scores' 'Snapshot written'
 
 lost=$(redis-cli -p $((port + 1)) info server | sed -n 's/^process_id:\([0-9]*\).*/\1/p')
 kill -STOP "$lost"
-use 20
 wait_for 'took over' curl -s "$page/timeline.json"
-use 10
+sleep 20
 says '>Warning<' 'A node has failed' 'no replica' "took over from 127.0.0.1:$((port + 1))"
 
 kill -CONT "$lost"
-use 15
 wait_for health_status:ok redis-cli -p "$port" info health
-use 10
+sleep 10
 says '>All well<' "Back: 127.0.0.1:$((port + 1))"
 look --screenshot="$picture" >/dev/null
 echo "$picture"

@@ -370,17 +370,7 @@ fn follow_config(node: &Arc<Node>) {
             }
             Ok(())
         });
-    node.tap
-        .keep_open(node.config.load().cluster.cluster_slot_stats_enabled);
-    let counts = Arc::downgrade(node);
-    node.config
-        .on_apply(&["cluster-slot-stats-enabled"], move |change| {
-            if let Some(node) = counts.upgrade() {
-                node.tap
-                    .keep_open(change.new.cluster.cluster_slot_stats_enabled);
-            }
-            Ok(())
-        });
+    command::follow_slot_stats(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());

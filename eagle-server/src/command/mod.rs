@@ -36,7 +36,7 @@ const FOLLOW_PRIMARY: service::follow::FollowPrimary = source::primary::run;
 /// Loads append-only files (DEBUG LOADAOF).
 const REPLAY: service::append_log::Replay = source::replay::load;
 
-pub use gate::{Counted, counted, run};
+pub use gate::{Counted, counted, follow_slot_stats, run};
 pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
 pub use request::args::{Args, parse_integer};
 pub use request::context::{Context, Flow, Hold, Outcome};

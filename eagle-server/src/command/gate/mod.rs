@@ -5,4 +5,4 @@ pub(in crate::command) mod perform;
 pub(in crate::command) mod slot_usage;
 
 pub use perform::run;
-pub use slot_usage::{Counted, counted};
+pub use slot_usage::{Counted, counted, follow_slot_stats};

@@ -10,9 +10,11 @@ use crate::command::request::table::{Lookup, queued_entry, table};
 use crate::command::request::{keys, namespace};
 use crate::command::run::batch::Batch;
 use crate::metrics::tap::KeyName;
+use crate::node::Node;
 use crate::session::Session;
 use rand::seq::IndexedRandom;
 use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// A request that is being counted.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +24,21 @@ pub struct Counted {
     pub since: Moment,
     /// The length of the output at that time.
     pub out_bytes: usize,
+}
+
+/// Keeps the node's tap open whenever `cluster-slot-stats-enabled` is set.
+pub fn follow_slot_stats(node: &Arc<Node>) {
+    let is_enabled = node.config.load().cluster.cluster_slot_stats_enabled;
+    node.tap.keep_open(is_enabled);
+    let counts = Arc::downgrade(node);
+    node.config
+        .on_apply(&["cluster-slot-stats-enabled"], move |change| {
+            if let Some(node) = counts.upgrade() {
+                node.tap
+                    .keep_open(change.new.cluster.cluster_slot_stats_enabled);
+            }
+            Ok(())
+        });
 }
 
 /// Starts counting a request, if that is enabled and this node serves the request's slot. EXEC counts for the slot of

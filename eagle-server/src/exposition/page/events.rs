@@ -17,8 +17,9 @@ type Event = (Tone, String);
 const UNMARKED: [Reason; 3] = [Reason::Starting, Reason::ShuttingDown, Reason::NodeFailed];
 
 /// The first reason of a pair may end because the second has taken its place. That is no good news.
-const WORSE: [(Reason, Reason); 6] = [
+const WORSE: [(Reason, Reason); 7] = [
     (Reason::NodeSilent, Reason::NodeFailed),
+    (Reason::PoolNearlyFull, Reason::PoolFull),
     (Reason::MaxmemoryNear, Reason::MaxmemoryReached),
     (Reason::ReplicaBehind, Reason::ReplicaLost),
     (Reason::SlotsUnserved, Reason::ClusterDown),

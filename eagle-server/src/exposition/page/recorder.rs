@@ -6,6 +6,7 @@ use super::keys::Survey;
 use super::{Records, node_of};
 use crate::clock::unix_ms;
 use crate::command::health;
+use crate::metrics::health::Level;
 use crate::metrics::timeline::{Change, SAMPLE_S, TimelineFile, Tone};
 use crate::node::Node;
 use std::io;
@@ -57,6 +58,8 @@ fn run(records: &Records, ended: &Receiver<()>) {
     let (tone, text) = super::events::start(&node);
     keeper.mark(tone, &text);
     let (mut survey, mut is_sound) = (None, true);
+    // The worst level since the last sample.
+    let mut worst = Level::Ok;
     let mut before_s = unix_ms() / 1000;
     while goes_on() {
         let now_s = unix_ms() / 1000;
@@ -81,8 +84,9 @@ fn run(records: &Records, ended: &Receiver<()>) {
         for (tone, text) in events.since_last(&node, &judgement) {
             keeper.mark(tone, &text);
         }
+        worst = worst.max(judgement.level());
         if now_s / SAMPLE_S != before_s / SAMPLE_S {
-            let latest = meter.read(&node, judgement.level());
+            let latest = meter.read(&node, std::mem::replace(&mut worst, Level::Ok));
             let changes = records.timeline.lock().add(now_s, &latest.figures);
             changes.iter().for_each(|change| keeper.store(change));
             *records.latest.lock() = latest;

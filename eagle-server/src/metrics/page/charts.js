@@ -121,12 +121,13 @@ function drawStrip() {
   find("strip").replaceChildren(canvas(...bars), ...signs);
 
   // Round times of the reader's own zone.
-  const every = [60, 120, 600, 3600, 14400].find((step) => 8 * step >= shown.span_s);
+  const every = [30, 60, 120, 600, 3600, 14400].find((step) => 8 * step >= shown.span_s);
   const zone = -60 * new Date(shown.now * 1000).getTimezoneOffset();
   const labels = [];
   for (let tick = Math.floor((shown.now + zone) / every); tick * every - zone > shown.now - shown.span_s; tick--) {
-    const label = element("span", tick % 2 ? "minor" : "", minute(tick * every - zone));
-    const percent = (100 * across(tick * every - zone)) / WIDTH;
+    const at = tick * every - zone;
+    const label = element("span", tick % 2 ? "minor" : "", every < 60 ? clock(at, at) : minute(at));
+    const percent = (100 * across(at)) / WIDTH;
     label.style.left = `${percent}%`;
     if (percent > 3 && percent < 97) labels.push(label);
   }

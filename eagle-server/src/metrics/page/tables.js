@@ -31,7 +31,9 @@ function showCommands(commands) {
 
 function showKeys({ ranking, keys, shows_keys }) {
   find("withheld").hidden = shows_keys;
-  const name = (key) => ["", key.name === null ? element("small", "", "name withheld") : element("span", "name", key.name || '""'),
+  // A long name is cut after three lines, and whole in its tooltip.
+  const named = (name) => Object.assign(element("span", "name", name || '""'), { title: name });
+  const name = (key) => ["", key.name === null ? element("small", "", "name withheld") : named(key.name),
     key.db > 0 && element("small", "", ` in db ${key.db}`)];
   const { hot = [], largest = [], samples = 0, seen = 0 } = ranking ?? {};
   const share = (part) => (100 * part >= samples ? `${Math.round((100 * part) / samples)} %` : "< 1 %");

@@ -37,7 +37,6 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     pool_file,
     clients,
     pause,
-    room::pool_full,
     room::pool,
     room::disk,
     room::maxmemory,
@@ -145,6 +144,14 @@ fn pause(case: &Case<'_>) -> Option<Finding> {
     let detail = "Commands wait because of CLIENT PAUSE.";
     let is_paused = case.node.pause.is_asked_by(PausedBy::Client, case.now_ms);
     is_paused.then(|| Finding::warning(Reason::Paused, detail))
+}
+
+/// A number of bytes as the page writes it.
+fn size(bytes: u64) -> String {
+    const UNITS: [&str; 5] = ["B", "KB", "MB", "GB", "TB"];
+    let power = (bytes.max(1).ilog2() as usize / 10).min(UNITS.len() - 1);
+    let tenths = (bytes as f64 * 10.0 / (1u64 << (10 * power)) as f64).round();
+    format!("{} {}", tenths / 10.0, UNITS[power])
 }
 
 /// Whether less than a tenth is left.

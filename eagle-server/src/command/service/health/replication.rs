@@ -1,10 +1,9 @@
 //! Checks of replication: the primary of this node, and its replicas.
 
-use super::Case;
+use super::{Case, size};
 use crate::command::service::replication::lacks_replicas;
 use crate::metrics::health::{Finding, Reason, listed};
 use crate::repl::{LinkPhase, Phase, Replica};
-use eagle_core::text::human_bytes::human_bytes;
 
 /// A replica is behind if it has not confirmed so many bytes,
 const BEHIND_BYTES: u64 = 64 << 20;
@@ -88,7 +87,7 @@ pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
         let silent_s = replica.lag_s(case.now_ms / 1000);
         let how = match replica.phase() {
             Phase::Online if silent_s > BEHIND_S => format!("has said nothing for {silent_s} s"),
-            Phase::Online if bytes > BEHIND_BYTES => format!("lacks {}", human_bytes(bytes)),
+            Phase::Online if bytes > BEHIND_BYTES => format!("lacks {}", size(bytes)),
             Phase::Online => return None,
             _ => "needs a whole snapshot".to_owned(),
         };

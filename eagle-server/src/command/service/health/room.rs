@@ -1,11 +1,10 @@
 //! Checks of room: the pool, the disks, `maxmemory`.
 
-use super::{Case, is_nearly_gone};
+use super::{Case, is_nearly_gone, size};
 use crate::config::EvictionPolicy;
 use crate::metrics::health::{DiskSpace, Finding, Measured, Reason};
 use crate::node::Node;
 use eagle_core::store::DATABASES_MAX;
-use eagle_core::text::human_bytes::human_bytes;
 
 /// A disk with so much free is not nearly full by its share alone, however large it is.
 const AMPLE_BYTES: u64 = 1 << 30;
@@ -40,29 +39,24 @@ pub fn pool_room(node: &Node, measured: &Measured) -> PoolRoom {
     }
 }
 
-pub(super) fn pool_full(case: &Case<'_>) -> Option<Finding> {
-    if !case.node.health.pool_refusals.are_recent(case.now_ms) {
-        return None;
-    }
-    let room = pool_room(case.node, &case.measured);
-    let detail = format!(
-        "Writes are refused with OOM: it holds {}, and {} leaves no room for more.",
-        human_bytes(room.used),
-        room.bound
-    );
-    Some(Finding::critical(Reason::PoolFull, detail))
-}
-
 pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
     let room = pool_room(case.node, &case.measured);
+    if case.node.health.pool_refusals.are_recent(case.now_ms) {
+        let detail = format!(
+            "Writes are refused with OOM: it holds {}, and {} leaves no room for more.",
+            size(room.used),
+            room.bound
+        );
+        return Some(Finding::critical(Reason::PoolFull, detail));
+    }
     // A cache may stay just below the end of its pool for ever.
     let is_bounded = maxmemory_in_force(case).is_some_and(|max| max < room.limit);
     (is_nearly_gone(room.left(), room.limit) && !is_bounded).then(|| {
         let detail = format!(
             "It holds {}, and {} leaves room for {} more.",
-            human_bytes(room.used),
+            size(room.used),
             room.bound,
-            human_bytes(room.left())
+            size(room.left())
         );
         Finding::warning(Reason::PoolNearlyFull, detail)
     })
@@ -71,16 +65,13 @@ pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
     let measured = &case.measured;
     let is_low = |disk: &DiskSpace| disk.free < AMPLE_BYTES && is_nearly_gone(disk.free, disk.size);
-    let has = |disk: DiskSpace| {
-        let (free, size) = (human_bytes(disk.free), human_bytes(disk.size));
-        format!("has {free} free of {size}")
-    };
+    let has = |disk: DiskSpace| format!("has {} free of {}", size(disk.free), size(disk.size));
     let needed = measured.next_file_bytes;
     let detail = if let Some(disk) = measured.files_disk.filter(|disk| disk.free < needed) {
         format!(
             "The disk of 'dir' {}, and the next snapshot or rewrite needs about {}.",
             has(disk),
-            human_bytes(needed)
+            size(needed)
         )
     } else if let Some(disk) = measured.pool_disk.filter(is_low) {
         format!("The disk of the pool {}.", has(disk))
@@ -116,8 +107,8 @@ pub(super) fn maxmemory(case: &Case<'_>) -> Option<Finding> {
     };
     let figures = format!(
         "{} of {} are used, and maxmemory-policy finds nothing to evict.",
-        human_bytes(used),
-        human_bytes(max)
+        size(used),
+        size(max)
     );
     if (used > max && !evicts) || node.health.maxmemory_refusals.are_recent(case.now_ms) {
         let detail = format!("Writes are refused with OOM: {figures}");
