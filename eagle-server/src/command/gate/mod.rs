@@ -7,4 +7,4 @@ pub(in crate::command) mod slot_usage;
 mod young_script;
 
 pub use perform::run;
-pub use slot_usage::{Counted, counted};
+pub use slot_usage::{Counted, counted, follow_slot_stats};
