@@ -62,7 +62,7 @@ pub async fn certificates(node: Arc<Node>) {
             () = node.shutdown.requested() => return,
             _ = ticks.tick() => {}
         }
-        if node.tls.context().is_some() {
+        if node.tls.has_keys() {
             // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
             let node = node.clone();
             let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);

@@ -62,6 +62,9 @@ impl From<webpki::Error> for Distrust {
             UnsupportedSignatureAlgorithmContext(_)
             | UnsupportedSignatureAlgorithmForPublicKeyContext(_) => Distrust::Algorithm,
             RequiredEkuNotFoundContext(_) => Distrust::Purpose,
+            EndEntityUsedAsCa | UnsupportedCertVersion => Distrust::Other(
+                "an issuer in its chain is not marked as an authority (CA:TRUE)".to_owned(),
+            ),
             other => Distrust::Other(format!("{other:?}")),
         }
     }

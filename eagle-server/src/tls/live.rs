@@ -87,6 +87,12 @@ impl LiveTls {
         self.context()?.for_metrics.clone()
     }
 
+    /// Whether there is anything to [look after](Self::look_after).
+    pub fn has_keys(&self) -> bool {
+        let had_keys = || self.replaced.try_lock().is_none_or(|old| old.is_some());
+        self.context.load().is_some() || had_keys()
+    }
+
     /// Takes up files that were renewed, and warns of certificates that end. Call it once a second, on a thread that may
     /// block.
     pub fn look_after(&self, config: &Live, now_s: i64) {

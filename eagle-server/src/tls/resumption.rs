@@ -133,3 +133,33 @@ impl fmt::Debug for Cache {
         f.debug_struct("Cache").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_end_with_their_time_and_the_oldest_make_room() {
+        let (life, longer) = (Duration::from_secs(300), Duration::from_secs(301));
+        let mut tickets = Tickets {
+            cipher: rustls::crypto::ring::Ticketer::new().unwrap(),
+            started: Instant::now(),
+            life,
+        };
+        let ticket = tickets.encrypt(b"session").unwrap();
+        assert_eq!(tickets.decrypt(&ticket).unwrap(), b"session");
+        tickets.started -= 2 * longer;
+        assert_eq!(tickets.decrypt(&ticket), None);
+
+        let cache = Cache {
+            sessions: Mutex::default(),
+            sessions_max: 2,
+            life,
+        };
+        (1..=3).for_each(|id| assert!(cache.put(vec![id], vec![id])));
+        let kept = || [1, 2, 3].map(|id| cache.get(&[id]).is_some());
+        assert_eq!(kept(), [false, true, true]);
+        cache.sessions.lock().order[0].1 -= longer;
+        assert_eq!(kept(), [false, false, true]);
+    }
+}

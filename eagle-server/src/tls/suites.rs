@@ -202,3 +202,73 @@ fn is_meant(at: usize, pattern: &str) -> bool {
     let is_in = |part: &str| part == name || names().any(|group| group == part);
     pattern.split('+').all(is_in)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    fn chosen(list: &str) -> Vec<&'static str> {
+        let places = tls12_suites(list).0.into_iter();
+        places.map(|at| TLS12_SUITES[at].0).collect()
+    }
+
+    /// Those of our suites that OpenSSL chooses, in its order.
+    fn chosen_by_openssl(list: &str) -> Vec<String> {
+        let mut openssl = std::process::Command::new("openssl");
+        let output = openssl.args(["ciphers", "--", list]).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let is_ours = |name: &&str| TLS12_SUITES.iter().any(|suite| suite.0 == *name);
+        text.trim()
+            .split(':')
+            .filter(is_ours)
+            .map(str::to_owned)
+            .collect()
+    }
+
+    fn word() -> impl Strategy<Value = String> {
+        const PATTERNS: &str = "ALL HIGH MEDIUM ECDHE EECDH+AESGCM EECDH+aRSA+AES256 ECDSA aRSA RSA AES128 CHACHA20 \
+            SHA256 SHA384 aNULL TLSv1.2 kEDH AES256-SHA ECDHE-RSA-AES128-GCM-SHA256 ECDHE-ECDSA-CHACHA20-POLY1305";
+        let patterns: Vec<&str> = PATTERNS.split(' ').collect();
+        let word = (select(&["", "", "", "!", "-", "+"][..]), select(patterns));
+        prop_oneof![9 => word.prop_map(|(sign, pattern)| [sign, pattern].concat()), 1 => Just("@STRENGTH".to_owned())]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(100))]
+
+        #[test]
+        fn cipher_lists_mean_what_they_mean_to_openssl(words in proptest::collection::vec(word(), 1..7)) {
+            let list = words.join(":");
+            prop_assert_eq!(chosen(&list), chosen_by_openssl(&list), "{}", list);
+        }
+    }
+
+    #[test]
+    fn what_is_not_offered_is_named_and_nothing_takes_its_place() {
+        let mut settings = Tls {
+            tls_ciphers: "AES256-SHA:!MD5:kEDH".to_owned(),
+            tls_ciphersuites: "TLS_AES_128_CCM_SHA256:TLS_AES_128_GCM_SHA256".to_owned(),
+            ..Tls::default()
+        };
+        let offer = Offer::of(&settings).unwrap();
+        assert_eq!(offer.suites, [TLS13_AES_128_GCM_SHA256]);
+        assert_eq!(
+            offer.notes,
+            [
+                "'tls-ciphersuites' names what EagleDB does not offer: TLS_AES_128_CCM_SHA256",
+                "'tls-ciphers' names what EagleDB does not offer: AES256-SHA, kEDH",
+                "TLS 1.2 is off, as none of its cipher suites is chosen"
+            ]
+        );
+        for protocols in ["TLSv1.2", "TLSv1 TLSv1.1", "SSLv3"] {
+            protocols.clone_into(&mut settings.tls_protocols);
+            assert!(Offer::of(&settings).is_err(), "{protocols}");
+        }
+        assert_eq!(
+            chosen("DEFAULT:-AES128-SHA256"),
+            chosen_by_openssl("DEFAULT")
+        );
+    }
+}

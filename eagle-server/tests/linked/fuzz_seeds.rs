@@ -84,6 +84,7 @@ fn every_fuzz_target_has_seeds() {
         .values()
         .for_each(|payload| seeds.add_dump(payload));
     add_frames(&mut seeds);
+    add_tls_clients(&mut seeds);
     let folder = tempfile::tempdir().expect("a folder can be made");
     let asked = std::env::var_os("EAGLEDB_FUZZ_SEEDS").map(PathBuf::from);
     seeds.write(asked.as_deref().unwrap_or(folder.path()));
@@ -91,6 +92,14 @@ fn every_fuzz_target_has_seeds() {
         let count = seeds.0.get(&*target).map_or(0, BTreeSet::len);
         println!("{target}: {count} seeds");
         assert!(count > SEEDS_MIN, "{target}: {count} seeds");
+    }
+}
+
+/// Each way to misbehave with each cipher suite. As records, the rest is data, a KeyUpdate, and a goodbye.
+fn add_tls_clients(seeds: &mut Seeds) {
+    const REST: &[u8] = b"\x03\x04PING\x02\x05\x18\0\0\x01\x01\x01\x02\x01\0";
+    for (how, suite) in (0..4).flat_map(|how| (0..6).map(move |suite| (how, suite))) {
+        seeds.add("tls_client", [&[how, suite, 9], REST].concat());
     }
 }
 

@@ -439,3 +439,41 @@ fn files_that_are_renewed_in_place_are_taken_up() {
     });
     assert_eq!(client.info("tls_server_cert_expires_in_seconds"), "0");
 }
+
+#[test]
+fn suites_are_chosen_by_their_names_and_by_whose_order_counts() {
+    const AES: &str = "ECDHE-ECDSA-AES128-GCM-SHA256";
+    const CHACHA: &str = "ECDHE-ECDSA-CHACHA20-POLY1305";
+    let files = Certificates::make();
+    let launch = Launch::eagledb().option("tls-auth-clients", "no");
+    let server = launch.tls_beside_plain(&files).start();
+    let address = format!("127.0.0.1:{}", server.tls_port());
+    let agreed = |directive: &str, value: &str, offer: &str| {
+        server
+            .client()
+            .call(&["CONFIG", "SET", directive, value])
+            .ok();
+        let line = format!("s_client -brief -connect {address} {offer}");
+        let text = tool::run(
+            "openssl",
+            &line.split(' ').collect::<Vec<_>>(),
+            "",
+            PATIENCE,
+        )
+        .text;
+        let suite = text
+            .lines()
+            .find_map(|line| line.strip_prefix("Ciphersuite: "));
+        suite.unwrap_or("none").to_owned()
+    };
+    let both = format!("-tls1_2 -cipher {CHACHA}:{AES}");
+    assert_eq!(agreed("tls-ciphers", "AES128:CHACHA20", &both), CHACHA);
+    assert_eq!(agreed("tls-prefer-server-ciphers", "yes", &both), AES);
+    assert_eq!(
+        agreed("tls-ciphers", "DEFAULT:!AES128:!CHACHA20", &both),
+        "none"
+    );
+    let suite = "TLS_CHACHA20_POLY1305_SHA256";
+    assert_eq!(agreed("tls-ciphersuites", suite, "-tls1_3"), suite);
+    assert_eq!(agreed("tls-protocols", "TLSv1.2", "-tls1_3"), "none");
+}

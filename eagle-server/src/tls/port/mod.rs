@@ -15,6 +15,8 @@ mod keys;
 mod open;
 mod records;
 mod seal;
+#[cfg(test)]
+mod tests;
 
 pub use handshake::{Accepted, Handshake};
 pub use open::RECORD_BYTES_MAX;
