@@ -2,14 +2,15 @@
 # Runs the pinned part of Redis's own test suite against a server binary: in external mode, as a standalone
 # server, as one that refuses DEBUG and protected settings (nodebug), and as a cluster of one node that owns
 # all slots; in a namespace, through a node that does not have its keys; and in internal mode, in which the suite starts the
-# servers itself, as its own tree's src/redis-server.
+# servers itself, as its own tree's src/redis-server. Mode tls is internal mode with the suite's --tls (tls.txt).
 #
 # Beside them stand Redis's suites of many servers: of cluster nodes that fail and take over (legacy-cluster), and of
 # servers that sentinels watch (sentinel). See units.sh.
 #
-# usage: redis-tests/run.sh [--all] [--mode MODE] [--no-skip] [FILE...]
-#   MODE         standalone, nodebug, cluster, namespace, internal, legacy-cluster or sentinel (default: all)
+# usage: redis-tests/run.sh [--all] [--tls] [--mode MODE] [--no-skip] [FILE...]
+#   MODE         standalone, nodebug, cluster, namespace, internal, tls, legacy-cluster or sentinel (default: all)
 #   --all        each file in all modes, also those in which it repeats what others show (files.txt)
+#   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
 #   EAGLEDB_BIN  the server binary (default: target/release/eagledb)
 #   REDIS_TESTS_PORT  first of the 1500 ports the run may use (default: 10500)
 #   FILE         only these files, such as unit/type/string, or units, such as 02-failover
@@ -18,17 +19,18 @@
 # Every test that is not listed in skip/FILE.txt must pass, and every listed one must still fail:
 # a skip that would pass fails the run. A line that begins with '~ ' names a test that is not run by itself: it
 # fails only because a skipped one before it did not run, or may pass by chance. 'MODE: ' before a name makes
-# the line count in that mode only ('standalone: ' in nodebug too). Logs are in redis-tests/.work/log.
+# the line count in that mode only ('standalone: ' in nodebug too, 'internal: ' in tls). Logs are in redis-tests/.work/log.
 set -euo pipefail
 cd "$(dirname "$0")"
 binary=${EAGLEDB_BIN:-$PWD/../target/release/eagledb}
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
-modes=(standalone nodebug cluster namespace internal legacy-cluster sentinel) skipping=yes files=() whole=no
+modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel) skipping=yes files=() whole=no units_tls=no
 while (($#)); do
   case $1 in
     --mode) modes=("$2") whole=yes && shift ;;
     --all) whole=yes ;;
+    --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;
     --no-skip) skipping=no ;;
     -*) sed -n '2,/^set/{/^#/p}' "$(basename "$0")" && exit 2 ;;
     *) files+=("$1") whole=yes ;;
@@ -111,14 +113,15 @@ stop_server() {
 run_suite() {
   local mode=$1 file=$2 log=$3 options=() tags=-slow
   shift 3
-  if [[ $mode == internal ]]; then
-    local port=$((port_base + 600))
+  if [[ $mode == internal || $mode == tls ]]; then
+    local port=$((port_base + 600)) ports=145
     # --name value for a server is --config name value for the suite, which writes it to a file as it is.
     read -ra options <<<"${server_options//--/--config }"
     # Half of these ports for each part.
     [[ $part == unit ]] || port=$((port + 145))
+    [[ $mode != tls ]] || port=$((port_base + 1130)) ports=69 options+=(--tls)
     (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --clients 1 --single "$file" \
-      --durable --timeout 240 --baseport "$port" --portcount 145 \
+      --durable --timeout 240 --baseport "$port" --portcount $ports \
       "${options[@]}" "$@") >"$log" 2>&1 ||
       echo "runtest ended with $?" >>"$log"
     return
@@ -147,8 +150,8 @@ run_file() {
   if [[ $skipping == yes && -f skip/$file.txt ]]; then
     while IFS= read -r skip; do
       case $skip in
-        "$mode: "* | "${mode/nodebug/standalone}: "*) skip=${skip#*: } ;;
-        'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'internal: '*) continue ;;
+        "$mode: "* | "${mode/nodebug/standalone}: "* | "${mode/tls/internal}: "*) skip=${skip#*: } ;;
+        'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'internal: '* | 'tls: '*) continue ;;
       esac
       skips+=(--skiptest "${skip#'~ '}")
       [[ $skip == '~ '* ]] || only+=(--only "$skip")
@@ -183,6 +186,22 @@ install_server() {
   ln -sf "$(command -v redis-server)" "$1/src/redis-sentinel"
 }
 
+# make_certificates TREE: by Redis's own script. It keeps the files that it finds; left to itself it takes a minute for two.
+make_certificates() {
+  mkdir -p "$1/tests/tls"
+  (
+    cd "$1"
+    [[ -f tests/tls/ca.key ]] || openssl genrsa -out tests/tls/ca.key 2048
+    openssl genpkey -genparam -algorithm DH -pkeyopt group:ffdhe2048 -out tests/tls/redis.dh
+    bash utils/gen-test-certs.sh
+  ) >"$1/tests/tls/log" 2>&1
+}
+
+# tls_reference FILE INTERNAL: what files.txt would say of a file in mode tls.
+tls_reference() {
+  awk -v file="$1" -v other="$2" '$1 == file { own = $2 } END { print own ? own : other == "-" ? "-" : "*" other }' tls.txt
+}
+
 # is_named FILE: whether a file is to be run.
 is_named() {
   if ((${#files[@]})); then
@@ -194,16 +213,19 @@ is_named() {
 
 # run_mode MODE [PART]: the files of a mode, or those below the folder PART.
 run_mode() {
-  local mode=$1 part=${2:-} failed=0 file standalone nodebug cluster namespace internal reference
+  local mode=$1 part=${2:-} failed=0 file standalone nodebug cluster namespace internal tls reference
   local tree=$PWD/.work/$mode$part
   mkdir -p ".work/log/$mode"
   # Each run has its own tree, as it clears that tree's temporary folder.
   [[ -d $tree ]] || cp -a .work/redis-7.0.15 "$tree"
-  [[ $mode != internal ]] || install_server "$tree"
+  [[ $mode != internal && $mode != tls ]] || install_server "$tree"
+  [[ $mode != tls ]] || make_certificates "$tree"
   # shellcheck disable=SC2034 # one of them is read by its name
   while read -r file standalone nodebug cluster namespace internal server_options; do
     is_named "$file" || continue
-    file=${file#'*'} reference=${!mode}
+    file=${file#'*'}
+    [[ $mode != tls ]] || tls=$(tls_reference "$file" "$internal")
+    reference=${!mode}
     [[ $file == "$part"* ]] || continue
     # They are EagleDB's own.
     [[ ${binary##*/} != redis-server ]] || server_options=

@@ -9,7 +9,7 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 declare -A directive_of=([2]='pool-log-size 64kb' [4]='pool-path ""')
 # For all units of one run; those of the standard run take less than five minutes.
 units_seconds_max=600
-((${#modes[@]} != 1)) || units_seconds_max=1500
+((${#modes[@]} != 1)) && [[ $units_tls == no ]] || units_seconds_max=1500
 
 # runs_of MODE: the runs of a mode that have units to be run.
 runs_of() {
@@ -23,7 +23,7 @@ selected_units() {
     [[ $mode == "$1" ]] || continue
     if ((${#files[@]})); then
       [[ " ${files[*]} " == *" $unit "* ]] || continue
-    elif [[ ${#modes[@]} != 1 && $standard == - ]]; then
+    elif [[ ${#modes[@]} != 1 && $units_tls == no && $standard == - ]]; then
       continue
     fi
     echo "$mode $run $standard $unit $checks"
@@ -41,6 +41,10 @@ run_units() {
   while read -r unit _; do
     single+=(--single "/$unit.tcl")
   done <<<"$units"
+  if [[ $units_tls == yes ]]; then
+    make_certificates "$tree"
+    single+=(--tls)
+  fi
   (cd "$tree" && TERM=dumb timeout $units_seconds_max "./runtest-$suite" "${single[@]}") >"$log" 2>&1 ||
     echo "the suite ended with $?" >>"$log"
   while read -r unit reference; do
