@@ -143,7 +143,7 @@ pub fn key_bytes(view: &View<'_>, db: u8, entry: &Entry<'_>) -> Option<u64> {
         let sampled = places.filter_map(|at| Some(list.get(at as i64)?.len() as u64 + 2));
         return Some(sampled.sum::<u64>() * list.len() / SAMPLES as u64);
     }
-    Some(entry.bytes() + table_bytes(view, db, entry, SAMPLES).ok()?)
+    Some(entry.bytes() + value_bytes(view, db, entry, SAMPLES).ok()?)
 }
 
 /// MEMORY STATS -- details of the memory usage.
