@@ -505,7 +505,7 @@ impl Thread {
         let proxy = Pool::new(
             {
                 let node = node.clone();
-                move || login(&node.config.load())
+                move || node.login()
             },
             node.proxy_shared.clone(),
         );
@@ -531,6 +531,16 @@ impl Thread {
     }
 }
 
+impl Node {
+    /// How this node logs in at other nodes, with TLS if `tls-cluster` is set.
+    pub fn login(&self) -> Login {
+        Login {
+            connector: self.tls.cluster_connector(),
+            ..login(&self.config.load())
+        }
+    }
+}
+
 /// How this node logs in at other nodes: with its credentials for the primary, or else with the password that it
 /// requires itself.
 pub fn login(config: &Config) -> Login {
@@ -540,10 +550,12 @@ pub fn login(config: &Config) -> Login {
         return Login {
             username: Default::default(),
             password: copy(&config.security.requirepass),
+            connector: None,
         };
     }
     Login {
         username: copy(&replication.masteruser),
         password: copy(&replication.masterauth),
+        connector: None,
     }
 }

@@ -1,6 +1,5 @@
 //! Actions on CONFIG SET, for directives whose new value is not simply read next time.
 
-use crate::config::directive::find;
 use crate::config::{Change, Config, Live, Reject};
 use crate::log;
 use crate::oom_score::OomScore;
@@ -27,10 +26,6 @@ pub fn follow(config: &Live) {
             "Failed to set current oom_score_adj. Check server logs.".into()
         })
     });
-    config.on_apply(NOT_SERVED, |change| match not_served(change.new) {
-        None => Ok(()),
-        Some(_) => Err("not available in this version of EagleDB".into()),
-    });
 }
 
 /// Directives that the process title may show.
@@ -43,19 +38,6 @@ pub fn show_title(config: &Live, title: ProcTitle) {
         title.apply(change.new);
         Ok(())
     });
-}
-
-/// Directives that this version does not support. Ignoring them could leave a server without protection, so any value
-/// other than the default is refused.
-const NOT_SERVED: &[&str] = &["tls-cluster", "tls-replication"];
-
-/// The first directive in `config` that is not supported.
-pub fn not_served(config: &Config) -> Option<&'static str> {
-    let default = Config::default();
-    let asks = |name: &&&str| {
-        find(name.as_bytes()).is_some_and(|directive| !directive.is_same(config, &default))
-    };
-    NOT_SERVED.iter().find(asks).copied()
 }
 
 /// The number of threads that serve clients.
@@ -104,28 +86,6 @@ fn raise_descriptor_limit(change: &mut Change<'_>) -> Result<(), Reject> {
 mod tests {
     use super::*;
     use crate::config::Caller;
-
-    #[test]
-    fn what_cannot_be_kept_is_refused() {
-        let live = Live::new(Config::default());
-        follow(&live);
-        let set = |name: &str, value: &str| {
-            live.set_many(&[(name.as_bytes(), value.as_bytes())], Caller::default())
-        };
-        assert_eq!(not_served(&live.load()), None);
-        assert_eq!(set("tls-cluster", "no"), Ok(()));
-        assert!(set("tls-cluster", "yes").is_err());
-        assert_eq!(set("min-slaves-to-write", "1"), Ok(()));
-        assert_eq!(not_served(&live.load()), None);
-        let mut config = Config::default();
-        config.tls.tls_cluster = true;
-        assert_eq!(not_served(&config), Some("tls-cluster"));
-        assert!(
-            NOT_SERVED
-                .iter()
-                .all(|name| find(name.as_bytes()).is_some())
-        );
-    }
 
     #[test]
     fn maxclients_beyond_the_system_is_refused_with_what_is_possible() {

@@ -65,12 +65,6 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
     for name in inert {
         tracing::warn!("The directive '{name}' has no effect in EagleDB");
     }
-    if let Some(name) = reconfigure::not_served(&settings) {
-        let error = format!("The directive '{name}' is not available in this version of EagleDB");
-        eprintln!("{error}");
-        tracing::error!("{error}");
-        return ExitCode::FAILURE;
-    }
     reconfigure::follow(&config);
     if let Some(title) = title {
         reconfigure::show_title(&config, title);
@@ -174,7 +168,9 @@ fn serve(
     let mut running = None;
     if settings.cluster.cluster_enabled {
         let _inside = runtime.enter();
-        running = Some(cluster::start::start(&settings, &keyspace)?);
+        let started = cluster::start::start(&settings, &keyspace)?;
+        started.use_tls(&tls);
+        running = Some(started);
     }
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
     let node = Node::new(

@@ -2,16 +2,17 @@
 //!
 //! ```text
 //! id ip:port@cport[,hostname] flags primary ping pong epoch link [slots ...]
-//! vars currentEpoch 6 lastVoteEpoch 4 shardId <40 characters>
+//! vars currentEpoch 6 lastVoteEpoch 4 shardId <40 characters> [ports id=port/tls-port,...] [networks id=address,...]
 //! ```
-//! Redis 7.0 can read these files: it ignores the variable `shardId`. Redis 7.2 and Valkey write `,shard-id=...`
-//! after the address instead, which 7.0 would take for part of the host name. Their files can be read here. Any
-//! invalid line makes the whole file invalid: with half a configuration, a node would claim slots that belong to
-//! others.
+//! Redis 7.0 can read these files: it ignores the last three variables. Redis 7.2 and Valkey write `,shard-id=...` and
+//! `,tls-port=...` after the address instead, which 7.0 would take for part of the host name. Their files can be read
+//! here. Any invalid line makes the whole file invalid: with half a configuration, a node would claim slots that belong
+//! to others.
 
 use super::address::{HostName, HumanName, IpText};
-use super::{NodeFlags, NodeId, SLOT_COUNT, SlotSet};
-use std::collections::BTreeSet;
+use super::endpoint::Endpoint;
+use super::{NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, SlotSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 
 /// The default distance between client port and bus port.
@@ -35,6 +36,10 @@ pub struct NodeLine {
     pub ip: IpText,
     /// Client port.
     pub port: u16,
+    /// Both client ports, if the file says which one has TLS. They are written to the `vars` line.
+    pub ports: Option<Ports>,
+    /// Its addresses in the networks of clients. They are written to the `vars` line.
+    pub networks: Vec<NetworkAddress>,
     /// Bus port.
     pub cport: u16,
     /// Announced host name.
@@ -63,9 +68,23 @@ pub struct NodeLine {
 
 impl fmt::Display for NodeLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}:{}@{}", self.id, self.ip, self.port, self.cport)?;
-        if !self.host_name.as_str().is_empty() {
-            write!(f, ",{}", self.host_name.as_str())?;
+        self.write(f, (self.ip.as_str(), self.port), self.host_name.as_str())
+    }
+}
+
+impl NodeLine {
+    /// The line with the address that a client is told.
+    pub(super) fn told_as(&self, told: &Endpoint<'_>) -> String {
+        let mut text = String::new();
+        self.write(&mut text, (told.ip, told.port), told.host_name)
+            .expect("writing to a string does not fail");
+        text
+    }
+
+    fn write(&self, f: &mut impl Write, (ip, port): (&str, u16), host_name: &str) -> fmt::Result {
+        write!(f, "{} {ip}:{port}@{}", self.id, self.cport)?;
+        if !host_name.is_empty() {
+            write!(f, ",{host_name}")?;
         }
         write!(f, " {} ", self.flags)?;
         match self.primary {
@@ -138,6 +157,8 @@ impl ClusterFile {
             id,
             ip: IpText::EMPTY,
             port: 0,
+            ports: None,
+            networks: Vec::new(),
             cport: 0,
             host_name: HostName::default(),
             human_name: HumanName::default(),
@@ -202,7 +223,37 @@ impl ClusterFile {
                 "currentEpoch" => self.current_epoch = number(value)?,
                 "lastVoteEpoch" => self.last_vote_epoch = number(value)?,
                 "shardId" => self.shard_id = Some(node_id(value)?),
+                "ports" => self.parse_list(value, |line, text| {
+                    let (plain, tls) = text.split_once('/').ok_or("malformed ports")?;
+                    line.ports = Some(Ports {
+                        plain: number(plain)?,
+                        tls: number(tls)?,
+                    });
+                    Ok(())
+                })?,
+                "networks" => self.parse_list(value, |line, text| {
+                    let address = NetworkAddress::parse(text).ok_or("malformed network")?;
+                    line.networks.push(address);
+                    Ok(())
+                })?,
                 _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads `id=text,...`. An operator may have removed the line of a node that is named here.
+    fn parse_list(
+        &mut self,
+        list: &str,
+        take: impl Fn(&mut NodeLine, &str) -> Result<(), &'static str>,
+    ) -> Result<(), &'static str> {
+        let mut lines: BTreeMap<NodeId, &mut NodeLine> =
+            self.nodes.iter_mut().map(|line| (line.id, line)).collect();
+        for item in list.split(',') {
+            let (id, text) = item.split_once('=').ok_or("malformed list")?;
+            if let Some(line) = lines.get_mut(&node_id(id)?) {
+                take(line, text)?;
             }
         }
         Ok(())
@@ -285,7 +336,24 @@ impl fmt::Display for ClusterFile {
         if let Some(shard_id) = self.shard_id {
             write!(f, " shardId {shard_id}")?;
         }
+        let ports = self.nodes.iter().filter_map(|line| {
+            let Ports { plain, tls } = line.ports?;
+            Some(format!("{}={plain}/{tls}", line.id))
+        });
+        write_list(f, "ports", ports.collect())?;
+        let networks = self.nodes.iter().flat_map(|line| {
+            let item = |address| format!("{}={address}", line.id);
+            line.networks.iter().map(item)
+        });
+        write_list(f, "networks", networks.collect())?;
         f.write_char('\n')
+    }
+}
+
+fn write_list(f: &mut fmt::Formatter<'_>, name: &str, items: Vec<String>) -> fmt::Result {
+    match items.is_empty() {
+        true => Ok(()),
+        false => write!(f, " {name} {}", items.join(",")),
     }
 }
 
@@ -324,11 +392,13 @@ fn parse_address(line: &mut NodeLine, text: &str) -> Result<(), &'static str> {
                 line.human_name =
                     HumanName::parse(value.as_bytes()).ok_or("malformed node name")?;
             }
+            // The port before the `@` is of the other kind.
+            Some((kind @ ("tcp-port" | "tls-port"), value)) => {
+                let ports = (line.port, number(value)?);
+                line.ports = Some(Ports::from_bus(ports, kind == "tcp-port"));
+            }
             // The other nodes will tell these again.
-            Some((
-                "tcp-port" | "tls-port" | "client-ipv4" | "client-ipv6" | "availability-zone",
-                _,
-            )) => {}
+            Some(("client-ipv4" | "client-ipv6" | "availability-zone", _)) => {}
             Some(_) => return Err("unknown address attribute"),
         }
     }
@@ -415,6 +485,22 @@ mod tests {
         );
         assert_eq!(file.shard_id, NodeId::parse(A.as_bytes()));
         assert_eq!(parse(&file.to_string()).shard_id, file.shard_id);
+    }
+
+    #[test]
+    fn second_ports_and_networks_stand_where_redis_7_0_ignores_them() {
+        let file = parse(&format!(
+            "{A} h:1@2,,tls-port=3 myself,master - 0 0 1 connected\n\
+             {B} h:4@5,,tcp-port=6 master - 0 0 2 connected\n\
+             vars networks {B}=a/::1/7/0,{B}=b/x/0/8,{}=a/gone/1/1\n",
+            "c".repeat(40)
+        ));
+        let written = format!(
+            "{A} h:1@2 myself,master - 0 0 1 connected\n{B} h:4@5 master - 0 0 2 connected\n\
+             vars currentEpoch 0 lastVoteEpoch 0 ports {A}=1/3,{B}=6/4 networks {B}=a/::1/7/0,{B}=b/x/0/8\n"
+        );
+        assert_eq!(file.to_string(), written);
+        assert_eq!(parse(&written), file);
     }
 
     #[test]

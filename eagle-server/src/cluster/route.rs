@@ -1,6 +1,6 @@
 //! Routing: whether a command runs on this node, on another one, or nowhere at present.
 
-use super::{NodeIndex, Topology};
+use super::{Entrance, NodeIndex, Topology};
 
 /// The properties of a command that routing needs.
 #[derive(Clone, Copy, Debug)]
@@ -180,14 +180,19 @@ pub fn towards(topology: &Topology, slot: u16) -> Route {
     }
 }
 
-/// The redirection a client gets, without the leading `-`.
+/// The redirection for a client without TLS, of no special network.
 pub fn redirection(topology: &Topology, route: Route) -> Option<String> {
+    redirection_for(topology, route, Entrance::default())
+}
+
+/// The redirection a client gets, without the leading `-`.
+pub fn redirection_for(topology: &Topology, route: Route, client: Entrance) -> Option<String> {
     let (word, slot, node) = match route {
         Route::Moved(slot, node) => ("MOVED", slot, node),
         Route::Ask(slot, node) => ("ASK", slot, node),
         Route::Here | Route::Refused(_) => return None,
     };
-    let (host, port) = topology.endpoint(node, false);
+    let (host, port) = topology.endpoint(node, client);
     Some(format!("{word} {slot} {host}:{port}"))
 }
 
@@ -210,6 +215,7 @@ mod tests {
             host_name: HostName::default(),
             port: 6379,
             pport: 0,
+            networks: Vec::new(),
             flags: NodeFlags::PRIMARY,
             primary: None,
             shard: NodeId::parse(&[letter; NodeId::BYTES]).expect("a name"),

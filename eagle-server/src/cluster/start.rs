@@ -4,10 +4,11 @@ use super::address::{HostName, IpText};
 use super::bus::shell;
 use super::config_store::ConfigStore;
 use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint};
-use super::{Cluster, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource};
+use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use crate::clock::unix_ms;
 use crate::config::{Config, EndpointType};
 use crate::socket;
+use crate::tls::LiveTls;
 use eagle_core::store::Keyspace;
 use std::path::Path;
 use std::sync::Arc;
@@ -54,6 +55,7 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
         .map_err(|error| format!("Can't start a thread: {error}"))?;
     let cluster = Cluster::new(state, store, cleaner, Handle::current());
     source.store(Some(cluster.clone()));
+    cluster.links().listen_at(port);
     cluster
         .link_bytes_max
         .store(config.cluster.cluster_link_sendbuf_limit, Ordering::Relaxed);
@@ -67,6 +69,11 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
 }
 
 impl Running {
+    /// Gives the bus its certificates, for `tls-cluster`. Call it before [`Running::spawn`].
+    pub fn use_tls(&self, tls: &Arc<LiveTls>) {
+        self.cluster.links().use_tls(tls.clone());
+    }
+
     /// Joins the cluster, in tasks of the present runtime. Call it after the data is loaded, because the slots with
     /// keys are checked.
     pub fn spawn(&mut self) {
@@ -77,6 +84,7 @@ impl Running {
             tokio::spawn(shell::accept_all(self.cluster.clone(), listener));
         }
         tokio::spawn(shell::tick(self.cluster.clone()));
+        tokio::spawn(self_test::watch(self.cluster.clone()));
     }
 
     /// Joins the threads. The runtime must have ended, and nothing else may use the cluster.
@@ -104,16 +112,22 @@ pub const DIRECTIVES: &[&str] = &[
     "cluster-migration-barrier",
     "cluster-announce-ip",
     "cluster-announce-port",
+    "cluster-announce-tls-port",
     "cluster-announce-bus-port",
+    "cluster-announce-networks",
     "cluster-announce-hostname",
     "cluster-preferred-endpoint-type",
     "cluster-link-sendbuf-limit",
     "repl-ping-replica-period",
+    "port",
+    "tls-port",
+    "tls-cluster",
+    "tls-replication",
 ];
 
 /// Applies changed directives.
 pub fn apply_config(cluster: &Arc<Cluster>, config: &Config) -> Result<(), String> {
-    let wanted = state_config(config, bus_port(config)?);
+    let wanted = state_config(config, cluster.links().port());
     cluster
         .link_bytes_max
         .store(config.cluster.cluster_link_sendbuf_limit, Ordering::Relaxed);
@@ -122,8 +136,16 @@ pub fn apply_config(cluster: &Arc<Cluster>, config: &Config) -> Result<(), Strin
 }
 
 fn bus_port(config: &Config) -> Result<u16, String> {
+    let (name, client_port) = match config.tls.tls_cluster {
+        true => ("tls-port", config.tls.tls_port),
+        false => ("port", config.network.port),
+    };
     match config.cluster.cluster_port {
-        0 => config.network.port.checked_add(BUS_PORT_OFFSET).ok_or_else(|| {
+        0 if client_port == 0 && (config.tls.tls_cluster || config.tls.tls_port != 0) => Err(format!(
+            "Other nodes need this node's {name}, which is 0. A cluster with TLS alone needs tls-port, and both \
+             tls-cluster and tls-replication set to yes."
+        )),
+        0 => client_port.checked_add(BUS_PORT_OFFSET).ok_or_else(|| {
             "Redis port number too high for cluster mode. Please use a port number that is less than 55536 or set \
              cluster-port."
                 .to_owned()
@@ -132,9 +154,30 @@ fn bus_port(config: &Config) -> Result<u16, String> {
     }
 }
 
+fn announced(port: u16, otherwise: u16) -> u16 {
+    if port == 0 { otherwise } else { port }
+}
+
+/// The client ports that other nodes are told.
+fn announced_ports(config: &Config) -> Ports {
+    let cluster = &config.cluster;
+    let (plain, tls) = match (
+        cluster.cluster_announce_port,
+        cluster.cluster_announce_tls_port,
+    ) {
+        // As in Redis 7.0: alone, `cluster-announce-port` stands for the port of the kind that the bus speaks.
+        (port, 0) if config.tls.tls_cluster => (0, port),
+        both => both,
+    };
+    Ports {
+        plain: announced(plain, config.network.port),
+        tls: announced(tls, config.tls.tls_port),
+    }
+}
+
 fn state_config(config: &Config, bus_port: u16) -> StateConfig {
     let cluster = &config.cluster;
-    let announced = |port: u16, otherwise: u16| if port == 0 { otherwise } else { port };
+    let (port, pport) = announced_ports(config).to_bus(config.tls.tls_cluster);
     StateConfig {
         node_timeout_ms: cluster.cluster_node_timeout,
         require_full_coverage: cluster.cluster_require_full_coverage,
@@ -146,13 +189,15 @@ fn state_config(config: &Config, bus_port: u16) -> StateConfig {
         replica_ping_period_ms: u64::from(config.replication.repl_ping_replica_period) * 1000,
         announce_ip: IpText::parse(cluster.cluster_announce_ip.as_bytes())
             .filter(|ip| !ip.is_empty()),
-        port: announced(cluster.cluster_announce_port, config.network.port),
-        pport: 0,
+        port,
+        pport,
         cport: announced(cluster.cluster_announce_bus_port, bus_port),
         host_name: HostName::parse(cluster.cluster_announce_hostname.as_bytes())
             .unwrap_or_default(),
         human_name: Default::default(),
-        tls_cluster: false,
+        tls_cluster: config.tls.tls_cluster,
+        tls_replication: config.tls.tls_replication,
+        networks: cluster.cluster_announce_networks.clone(),
         preferred_endpoint: match cluster.cluster_preferred_endpoint_type {
             EndpointType::Ip => PreferredEndpoint::Ip,
             EndpointType::Hostname => PreferredEndpoint::HostName,

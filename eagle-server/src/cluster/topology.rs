@@ -1,8 +1,9 @@
 //! The topology: the cluster as command routing sees it. It is immutable, shared, and replaced as a whole.
 
 use super::address::{HostName, IpText};
-use super::state::PreferredEndpoint;
-use super::{NodeFlags, NodeId, SLOT_COUNT, SlotSet};
+use super::endpoint::{Announced, Audience, Endpoint, PreferredEndpoint};
+use super::{Entrance, NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, SlotSet};
+use crate::config::client_networks::ClientNetwork;
 use std::collections::BTreeMap;
 
 /// The slot has no owner.
@@ -21,10 +22,12 @@ pub struct TopologyNode {
     pub ip: IpText,
     /// Host name; empty if none.
     pub host_name: HostName,
-    /// Client port (the TLS port of a TLS cluster).
+    /// The client port that other nodes use: the TLS port of a TLS cluster.
     pub port: u16,
-    /// Plaintext client port of a TLS cluster, else 0.
+    /// The client port of the other kind; 0 if there is none.
     pub pport: u16,
+    /// Its addresses in the networks of clients.
+    pub networks: Vec<NetworkAddress>,
     /// The flags, with role and failure.
     pub flags: NodeFlags,
     /// The primary of a replica.
@@ -40,6 +43,8 @@ pub struct Topology {
     ok: bool,
     tls_cluster: bool,
     preferred_endpoint: PreferredEndpoint,
+    /// This node's networks of clients.
+    networks: Vec<ClientNetwork>,
     myself: NodeIndex,
     nodes: Vec<TopologyNode>,
     owners: Box<[u16]>,
@@ -166,18 +171,46 @@ impl Topology {
         self.importing_from.get(&slot).copied()
     }
 
-    /// Host and port for clients to connect to. In a TLS cluster, a client without TLS gets the plaintext port, if
-    /// there is one.
-    pub fn endpoint(&self, index: NodeIndex, client_has_tls: bool) -> (&str, u16) {
+    /// Host and port of a node, as a client is told them.
+    pub fn endpoint(&self, index: NodeIndex, client: impl Into<Entrance>) -> (&str, u16) {
+        let told = self.told(index, self.audience(client.into()));
+        (told.host(), told.port)
+    }
+
+    /// The client ports of a node.
+    pub fn ports(&self, index: NodeIndex) -> Ports {
         let node = self.node(index);
-        let host = match self.preferred_endpoint {
-            PreferredEndpoint::Ip => node.ip.as_str(),
-            PreferredEndpoint::HostName if node.host_name.as_str().is_empty() => "?",
-            PreferredEndpoint::HostName => node.host_name.as_str(),
-            PreferredEndpoint::Unknown => "",
-        };
-        let plaintext = self.tls_cluster && !client_has_tls && node.pport != 0;
-        (host, if plaintext { node.pport } else { node.port })
+        Ports::from_bus((node.port, node.pport), self.tls_cluster)
+    }
+
+    /// The name of the network that a client is of, if it is one of `cluster-announce-networks`.
+    pub fn network_of(&self, client: Entrance) -> Option<&str> {
+        self.audience(client).network()
+    }
+
+    /// The node that a client means by an address that it was told, if this node reaches it at another one.
+    pub fn meant_by(&self, (host, port): (&str, u16), client: Entrance) -> Option<&TopologyNode> {
+        let audience = self.audience(client);
+        let (_, node) = self.nodes().find(|(index, _)| {
+            let told = self.told(*index, audience);
+            (told.ip, told.port) == (host, port)
+        })?;
+        let is_other = (node.ip.as_str(), node.port) != (host, port);
+        (is_other && !node.ip.is_empty() && node.port != 0).then_some(node)
+    }
+
+    fn audience(&self, client: Entrance) -> Audience<'_> {
+        Audience::at(client, &self.networks, self.preferred_endpoint)
+    }
+
+    fn told(&self, index: NodeIndex, audience: Audience<'_>) -> Endpoint<'_> {
+        let node = self.node(index);
+        audience.endpoint(&Announced {
+            ip: &node.ip,
+            host_name: &node.host_name,
+            ports: self.ports(index),
+            networks: &node.networks,
+        })
     }
 }
 
@@ -199,6 +232,7 @@ impl TopologyBuilder {
                 ok: false,
                 tls_cluster: false,
                 preferred_endpoint: PreferredEndpoint::Ip,
+                networks: Vec::new(),
                 myself: Self::index(myself),
                 nodes,
                 owners: vec![NO_OWNER; usize::from(SLOT_COUNT)].into(),
@@ -229,6 +263,11 @@ impl TopologyBuilder {
         importing_from: BTreeMap<u16, NodeIndex>,
     ) {
         (self.topology.migrating_to, self.topology.importing_from) = (migrating_to, importing_from);
+    }
+
+    /// Sets this node's networks of clients.
+    pub fn networks(&mut self, networks: Vec<ClientNetwork>) {
+        self.topology.networks = networks;
     }
 
     /// Completes the topology.
@@ -276,6 +315,7 @@ mod tests {
             host_name: HostName::default(),
             port: 6379,
             pport: 0,
+            networks: Vec::new(),
             flags: NodeFlags::PRIMARY,
             primary: None,
             shard: id(name),

@@ -4,6 +4,7 @@
 //! `file` and `command_line` read the configuration at startup, `live` holds it while the server runs, `rewrite`
 //! writes it to the file.
 
+pub mod client_networks;
 pub mod command_line;
 pub mod directive;
 pub mod elsewhere;

@@ -10,14 +10,14 @@ use eagle_core::text::split_args::quoted;
 
 use super::kind::{Kind, Line, Reject, choice, choices, memory_words};
 
-fn joined<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) -> Vec<u8> {
+pub(super) fn joined<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) -> Vec<u8> {
     let words: Vec<W> = words.into_iter().collect();
     let slices: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
     slices.join(&b' ')
 }
 
 /// `save ""` has one empty argument, which counts as none.
-fn without_lone_empty<'a, 'b>(words: &'b [&'a [u8]]) -> &'b [&'a [u8]] {
+pub(super) fn without_lone_empty<'a, 'b>(words: &'b [&'a [u8]]) -> &'b [&'a [u8]] {
     match words {
         [[]] => &[],
         _ => words,

@@ -4,6 +4,7 @@ use super::worker::{Incoming, Pool};
 use crate::config::Config;
 use crate::config::special::BindAddress;
 use crate::node::Node;
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -42,10 +43,36 @@ impl ClientPort {
         }
     }
 
-    /// Binds it on every address of the `bind` directive, unless its number is 0.
+    /// The further ports of its kind that `cluster-announce-networks` has a cluster node listen on.
+    pub(super) fn of_networks(self, config: &Config) -> BTreeSet<u16> {
+        let networks = config.cluster.cluster_announce_networks.iter();
+        let numbers = networks.map(|network| match self {
+            ClientPort::Plain => network.listen,
+            ClientPort::Tls => network.tls_listen,
+        });
+        let is_further = |number: &u16| ![0, self.number(config)].contains(number);
+        let is_node = config.cluster.cluster_enabled;
+        numbers.filter(|n| is_node && is_further(n)).collect()
+    }
+
+    /// Binds it and those on every address of the `bind` directive, unless its number is 0.
     pub(super) fn bind(self, config: &Config) -> io::Result<Vec<Listener>> {
         let backlog = i32::try_from(config.network.tcp_backlog).unwrap_or(i32::MAX);
-        let sockets = crate::socket::bind_all(&config.network.bind, self.number(config), backlog)?;
+        let bind = |number| crate::socket::bind_all(&config.network.bind, number, backlog);
+        let mut sockets = bind(self.number(config))?;
+        for number in self.of_networks(config) {
+            let further = match self {
+                ClientPort::Tls if config.tls.tls_port == 0 => {
+                    Err(io::Error::other("tls-listen needs tls-port"))
+                }
+                _ => bind(number),
+            };
+            sockets.extend(further.map_err(|error| {
+                io::Error::other(format!(
+                    "Port {number} of cluster-announce-networks: {error}"
+                ))
+            })?);
+        }
         let listener = match self {
             ClientPort::Plain => Listener::Tcp,
             ClientPort::Tls => Listener::Tls,

@@ -1,4 +1,4 @@
-//! The TCP sockets that clients connect to. CONFIG SET `port`, `tls-port` and `bind` replace them.
+//! The TCP sockets that clients connect to. CONFIG SET of a port or of `bind` replaces them.
 //!
 //! The old sockets must go before the new ones are bound: an address may be in both sets, and `*` conflicts with every
 //! other address. The task that owns a socket closes it whenever it runs next, which may be too late. So the socket is
@@ -16,6 +16,8 @@ use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio_util::task::TaskTracker;
+
+const DIRECTIVES: &[&str] = &["port", "tls-port", "bind", "cluster-announce-networks"];
 
 /// The listening sockets and the tasks that accept on them.
 pub struct Listening {
@@ -50,11 +52,9 @@ impl Listening {
         listening.accept_on(listeners)?;
         let rebound = Arc::downgrade(&listening);
         node.config
-            .on_apply(&["port", "tls-port", "bind"], move |change| {
-                match rebound.upgrade() {
-                    Some(listening) => listening.rebind(change),
-                    None => Ok(()),
-                }
+            .on_apply(DIRECTIVES, move |change| match rebound.upgrade() {
+                Some(listening) => listening.rebind(change),
+                None => Ok(()),
             });
         Ok(listening)
     }
@@ -88,7 +88,10 @@ impl Listening {
     fn rebind(&self, change: &mut Change<'_>) -> Result<(), Reject> {
         let _runtime = self.runtime.enter();
         let mut ports = ClientPort::ALL.to_vec();
-        ports.retain(|port| change.touches(&["bind", port.directive()]));
+        ports.retain(|port| {
+            change.touches(&["bind", port.directive()])
+                || port.of_networks(change.old) != port.of_networks(change.new)
+        });
         let is_replaced = |open: &mut Open| ports.contains(&open.port);
         for Open { socket, task, .. } in self.open.lock().extract_if(.., is_replaced) {
             task.abort();
@@ -102,7 +105,7 @@ impl Listening {
         if let Err(error) = self.listen(&ports, change.old) {
             tracing::error!("The server does not listen any more: {error}");
         }
-        let text = if change.touches(&["port", "tls-port"]) {
+        let text = if change.touches(&["port", "tls-port", "cluster-announce-networks"]) {
             "Unable to listen on this port. Check server logs."
         } else {
             "Failed to bind to specified addresses."

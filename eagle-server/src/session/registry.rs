@@ -54,7 +54,7 @@ pub struct ClientInfo {
     pub peer: Option<SocketAddr>,
     pub fd: i32,
     pub unix_socket: bool,
-    /// It has connected to the TLS port.
+    /// Its connection has TLS.
     pub is_tls: bool,
     pub connected_at_ms: u64,
     name: Mutex<String>,

@@ -85,7 +85,7 @@ pub(super) fn date(at_s: i64) -> String {
 }
 
 /// An error of rustls, with a text that says what to look at.
-pub(super) fn explained(error: &Error) -> io::Error {
+pub(crate) fn explained(error: &Error) -> io::Error {
     let text = match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             Distrust::UnknownAuthority.to_string()

@@ -76,6 +76,11 @@ impl LiveTls {
         Some(context.connector.clone())
     }
 
+    /// For any other connection that is to have TLS. `None` if nothing speaks TLS.
+    pub fn connector(&self) -> Option<Connector> {
+        Some(self.context()?.connector.clone())
+    }
+
     /// For the connection to the primary, if `tls-replication` is set.
     pub fn replication_connector(&self) -> Option<Connector> {
         let context = self.context().filter(|c| c.settings.tls_replication)?;

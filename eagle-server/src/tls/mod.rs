@@ -28,6 +28,7 @@ mod verify;
 
 pub use certificate::Summary;
 pub use context::{ClientFiles, Context};
+pub(crate) use failure::explained;
 pub use live::LiveTls;
 pub use port::{Accepted, Handshake, RECORD_BYTES_MAX, Records, Wire};
 pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};

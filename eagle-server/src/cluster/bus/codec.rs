@@ -3,7 +3,7 @@
 //! Every message begins with the same 2256-byte header; all integers are big-endian:
 //! ```text
 //!    0  4 "RCmb"        40   40 sender id       2216 30 zero
-//!    4  4 total length  80 2048 slots           2246  2 plaintext port
+//!    4  4 total length  80 2048 slots           2246  2 second port
 //!    8  2 version (1) 2128   40 primary's id    2248  2 bus port
 //!   10  2 port        2168   46 ip text         2250  2 node flags
 //!   12  2 kind        2214    2 extensions      2252  1 cluster state (0 ok, 1 fail)
@@ -26,6 +26,8 @@ pub const HEADER_BYTES: usize = 2256;
 pub(super) const GOSSIP_BYTES: usize = 104;
 pub(super) const SIGNATURE: &[u8; 4] = b"RCmb";
 const VERSION: u16 = 1;
+/// In the last byte of the message flags. Redis and Valkey use only the first, and ignore the others.
+const HAS_NETWORKS: u8 = 0x80;
 
 /// Why a message was dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -91,7 +93,8 @@ pub fn encode(header: &Header, body: &Body) -> Bytes {
     for field in [header.pport, header.cport, header.flags.bits()] {
         out.extend_from_slice(&field.to_be_bytes());
     }
-    out.extend_from_slice(&[u8::from(!header.cluster_ok), header.message_flags.0, 0, 0]);
+    out.extend_from_slice(&[u8::from(!header.cluster_ok), header.message_flags.0, 0]);
+    out.push(if header.has_networks { HAS_NETWORKS } else { 0 });
     debug_assert_eq!(out.len(), HEADER_BYTES);
     write_body(&mut out, body);
     let length = u32::try_from(out.len()).expect("the data of a message is bounded by the caller");
@@ -186,7 +189,7 @@ pub fn decode(frame: &Bytes) -> Result<(Header, Body), DecodeError> {
     let pport = reader.u16()?;
     let cport = reader.u16()?;
     let flags = NodeFlags::from_bits(reader.u16()?);
-    let [cluster_state, message_flags, _, _] = reader.array()?;
+    let [cluster_state, message_flags, _, own_flags] = reader.array()?;
     debug_assert_eq!(reader.at, HEADER_BYTES);
     let message_flags = MessageFlags(message_flags);
     let header = Header {
@@ -203,6 +206,7 @@ pub fn decode(frame: &Bytes) -> Result<(Header, Body), DecodeError> {
         flags,
         cluster_ok: cluster_state == 0,
         message_flags,
+        has_networks: own_flags & HAS_NETWORKS != 0,
     };
     let Some(kind) = MessageKind::from_wire(kind) else {
         return Ok((header, Body::Unknown(kind)));

@@ -1,6 +1,7 @@
 //! Exact bytes, round trips, and malformed input.
 
 use super::*;
+use crate::cluster::NetworkAddress;
 use crate::cluster::address::{HostName, HumanName};
 use proptest::prelude::*;
 
@@ -23,6 +24,7 @@ fn header() -> Header {
         flags: NodeFlags::PRIMARY | NodeFlags::MYSELF,
         cluster_ok: true,
         message_flags: MessageFlags::default(),
+        has_networks: false,
     }
 }
 
@@ -66,11 +68,12 @@ fn the_header_lies_at_its_offsets() {
         primary: Some(id(b'p')),
         cluster_ok: false,
         message_flags: MessageFlags::PAUSED.with(MessageFlags::FORCE_ACK),
+        has_networks: true,
         ..header()
     };
     let frame = encode(&replica, &Body::AuthAck);
     assert_eq!(frame[2128..2168], [b'p'; 40]);
-    assert_eq!(frame[2252..2256], [1, 3, 0, 0]);
+    assert_eq!(frame[2252..2256], [1, 3, 0, 0x80]);
 }
 
 #[test]
@@ -315,7 +318,16 @@ fn any_extension() -> impl Strategy<Value = Extension> {
             .prop_map(|name| Extension::HumanName(HumanName::parse(name.as_bytes()).unwrap())),
         (any_id(), any::<u64>()).prop_map(|(id, ttl_s)| Extension::ForgottenNode { id, ttl_s }),
         any_id().prop_map(Extension::ShardId),
-        (4u16.., 0usize..9).prop_map(|(kind, words)| Extension::Unknown {
+        prop::collection::vec("[a-z]{1,32}/[a-z0-9.:]{1,255}/[0-9]{1,4}/[0-9]{1,4}", 0..=8)
+            .prop_map(|texts| {
+                Extension::Networks(
+                    texts
+                        .iter()
+                        .map(|text| NetworkAddress::parse(text).unwrap())
+                        .collect(),
+                )
+            }),
+        (4u16..0xea01, 0usize..9).prop_map(|(kind, words)| Extension::Unknown {
             kind,
             data: vec![0xa5; words * 8].into()
         }),
@@ -365,9 +377,10 @@ prop_compose! {
     fn any_header()(
         sender in any_id(), primary in prop::option::of(any_id()), ip in any_ip(), slots in any_slots(),
         ports in any::<(u16, u16, u16)>(), epochs in any::<(u64, u64, u64)>(), flags in any::<u16>(), ok in any::<bool>(),
+        has_networks in any::<bool>(),
     ) -> Header {
         Header {
-            sender, ip, primary, slots, port: ports.0, pport: ports.1, cport: ports.2,
+            sender, ip, primary, slots, has_networks, port: ports.0, pport: ports.1, cport: ports.2,
             current_epoch: epochs.0, config_epoch: epochs.1, offset: epochs.2,
             flags: NodeFlags::from_bits(flags), cluster_ok: ok, message_flags: MessageFlags::EXT_DATA,
         }

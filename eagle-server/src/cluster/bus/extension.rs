@@ -11,11 +11,14 @@
 //! 8 use it for different things.
 
 use super::codec::{DecodeError, Reader};
-use crate::cluster::NodeId;
 use crate::cluster::address::{HostName, HumanName};
+use crate::cluster::{NetworkAddress, NodeId};
+use crate::config::client_networks::NETWORKS_MAX;
 use bytes::Bytes;
 
 const PREFIX_BYTES: usize = 8;
+/// EagleDB's own type, far from those that Redis and Valkey count up.
+const NETWORKS: u16 = 0xea01;
 
 /// One ping extension.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +36,8 @@ pub enum Extension {
     },
     /// Type 3: the name of the sender's shard.
     ShardId(NodeId),
+    /// Type 0xea01: the sender's addresses in the networks of clients, as text with spaces between them.
+    Networks(Vec<NetworkAddress>),
     /// A type of a later version. The data includes the padding, so its length is a multiple of 8.
     Unknown {
         /// The type.
@@ -50,6 +55,7 @@ impl Extension {
             Self::HumanName(_) => 1,
             Self::ForgottenNode { .. } => 2,
             Self::ShardId(_) => 3,
+            Self::Networks(_) => NETWORKS,
             Self::Unknown { kind, .. } => *kind,
         }
     }
@@ -61,6 +67,7 @@ impl Extension {
             Self::HumanName(name) => name.as_str().len() + 1,
             Self::ForgottenNode { .. } => NodeId::BYTES + 8,
             Self::ShardId(_) => NodeId::BYTES,
+            Self::Networks(networks) => networks_text(networks).len() + 1,
             Self::Unknown { data, .. } => data.len(),
         };
         PREFIX_BYTES + data.next_multiple_of(8)
@@ -81,6 +88,7 @@ impl Extension {
                 out.extend_from_slice(&ttl_s.to_be_bytes());
             }
             Self::ShardId(id) => out.extend_from_slice(id.as_bytes()),
+            Self::Networks(networks) => out.extend_from_slice(networks_text(networks).as_bytes()),
             Self::Unknown { data, .. } => out.extend_from_slice(data),
         }
         out.resize(end, 0);
@@ -110,10 +118,25 @@ impl Extension {
                 _ => None,
             },
             3 => NodeId::parse(&data).map(Self::ShardId),
+            NETWORKS => parse_networks(before_nul(&data)).map(Self::Networks),
             _ => Some(Self::Unknown { kind, data }),
         }
         .ok_or(malformed)
     }
+}
+
+fn networks_text(networks: &[NetworkAddress]) -> String {
+    let texts: Vec<String> = networks.iter().map(NetworkAddress::to_string).collect();
+    texts.join(" ")
+}
+
+/// A later version may have more networks; only the first ones are read.
+fn parse_networks(data: &[u8]) -> Option<Vec<NetworkAddress>> {
+    let texts = str::from_utf8(data).ok()?.split_ascii_whitespace();
+    texts
+        .take(NETWORKS_MAX)
+        .map(NetworkAddress::parse)
+        .collect()
 }
 
 fn before_nul(data: &[u8]) -> &[u8] {

@@ -93,7 +93,7 @@ pub struct Header {
     pub ip: IpText,
     /// Announced client port (the TLS port if the cluster speaks TLS).
     pub port: u16,
-    /// Announced plaintext client port of a TLS cluster, else 0.
+    /// Announced client port of the other kind (without TLS if the cluster speaks TLS, else with it); 0 if none.
     pub pport: u16,
     /// Announced bus port.
     pub cport: u16,
@@ -113,6 +113,8 @@ pub struct Header {
     pub cluster_ok: bool,
     /// Flags of this message.
     pub message_flags: MessageFlags,
+    /// The sender is an EagleDB node with networks of clients, and wants to know those of the receiver.
+    pub has_networks: bool,
 }
 
 /// A gossip entry: what the sender knows about a third node.
@@ -132,7 +134,7 @@ pub struct GossipEntry {
     pub cport: u16,
     /// Flags as the sender sees the node.
     pub flags: NodeFlags,
-    /// Plaintext client port of a TLS cluster, else 0.
+    /// Client port of the other kind, as in the header.
     pub pport: u16,
 }
 

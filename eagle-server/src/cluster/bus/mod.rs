@@ -1,6 +1,7 @@
 //! The cluster bus: messages, their encoding, and the connections that carry them.
 
 mod codec;
+mod complaints;
 mod extension;
 mod message;
 pub mod shell;

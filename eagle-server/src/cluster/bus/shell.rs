@@ -2,32 +2,42 @@
 //! and the state machine.
 
 use super::FrameSplitter;
+use super::complaints::Complaints;
 use crate::cluster::service::Cluster;
 use crate::cluster::state::LinkId;
+use crate::tls::{Acceptor, LiveTls, Stream};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// Buffer space to reserve before each read.
 const READ_BYTES: usize = 16 * 1024;
 /// The most links at one time, in both directions: far more than two for each node of the largest cluster.
 const LINKS_MAX: usize = 8192;
+/// The most TLS handshakes at one time, for each address that the bus listens on.
+const HANDSHAKES_MAX: usize = 1024;
+/// How a TLS client begins.
+const TLS_HELLO: &[u8] = &[0x16, 0x03];
 /// The time limit for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The output queues of all links.
+/// The output queues of all links, and what new ones are made with.
 #[derive(Default)]
 pub(in crate::cluster) struct Links {
     queues: Mutex<BTreeMap<LinkId, Queue>>,
+    /// The bus port. It stays when the client port changes.
+    port: AtomicU16,
+    tls: OnceLock<Arc<LiveTls>>,
+    complaints: Complaints,
 }
 
 struct Queue {
@@ -48,6 +58,23 @@ pub(in crate::cluster) struct Frames {
 }
 
 impl Links {
+    pub fn listen_at(&self, port: u16) {
+        self.port.store(port, Ordering::Relaxed);
+    }
+
+    pub fn port(&self) -> u16 {
+        self.port.load(Ordering::Relaxed)
+    }
+
+    /// From now on `tls-cluster` applies. Later calls do nothing.
+    pub fn use_tls(&self, tls: Arc<LiveTls>) {
+        let _ = self.tls.set(tls);
+    }
+
+    pub fn tls(&self) -> Option<&Arc<LiveTls>> {
+        self.tls.get()
+    }
+
     /// Makes the queue of a new link.
     pub fn open(&self, link: LinkId) -> Frames {
         let (frames, queue) = mpsc::unbounded_channel();
@@ -103,20 +130,26 @@ impl Links {
 
 /// Accepts links from other nodes, for as long as the task runs.
 pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
+    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) => {
-                if cluster.links().len() >= LINKS_MAX {
-                    tracing::debug!("Too many links of the cluster bus: refusing one from {peer}");
-                    continue;
-                }
-                let Ok(local) = stream.local_addr() else {
+            Ok((socket, peer)) => {
+                let _ = socket.set_nodelay(true);
+                let Some(acceptor) = cluster.links().tls().and_then(|tls| tls.bus_acceptor())
+                else {
+                    take_in(&cluster, socket.into(), peer.ip());
                     continue;
                 };
-                let link =
-                    cluster.act(|state, now_ms| state.on_accept(peer.ip(), local.ip(), now_ms));
-                let frames = cluster.links().open(link);
-                tokio::spawn(run_and_report(cluster.clone(), link, stream, frames));
+                match handshakes.clone().try_acquire_owned() {
+                    Ok(turn) => {
+                        let from = (socket, peer.ip());
+                        tokio::spawn(accept_tls(cluster.clone(), from, acceptor, turn));
+                    }
+                    Err(_) => cluster.links().complaints.warn(
+                        "Too many TLS handshakes on the cluster bus: refusing connections"
+                            .to_owned(),
+                    ),
+                }
             }
             Err(error) => {
                 tracing::debug!("Error accepting cluster node: {error}");
@@ -124,6 +157,41 @@ pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
             }
         }
     }
+}
+
+/// The state machine hears of a link only after the peer has shown its certificate.
+async fn accept_tls(
+    cluster: Arc<Cluster>,
+    (socket, peer): (TcpStream, IpAddr),
+    acceptor: Acceptor,
+    _turn: OwnedSemaphorePermit,
+) {
+    use io::ErrorKind::{InvalidData, TimedOut};
+    match Stream::accept(socket, Some(&acceptor)).await {
+        Ok(stream) => take_in(&cluster, stream, peer),
+        Err(error) => {
+            let text = format!("Error accepting cluster node connection from {peer}: {error}");
+            match error.kind() {
+                InvalidData | TimedOut => cluster.links().complaints.warn(text),
+                // Health checks connect and leave.
+                _ => tracing::debug!("{text}"),
+            }
+        }
+    }
+}
+
+/// Makes a connection an inbound link.
+fn take_in(cluster: &Arc<Cluster>, stream: Stream, peer: IpAddr) {
+    if cluster.links().len() >= LINKS_MAX {
+        return tracing::debug!("Too many links of the cluster bus: refusing one from {peer}");
+    }
+    let Ok(local) = stream.socket().local_addr() else {
+        return;
+    };
+    let link = cluster.act(|state, now_ms| state.on_accept(peer, local.ip(), now_ms));
+    let frames = cluster.links().open(link);
+    let (cluster, name) = (cluster.clone(), format!("from {peer}"));
+    tokio::spawn(async move { run_and_report(&cluster, link, stream, frames, &name).await });
 }
 
 /// Calls the state machine's tick, for as long as the task runs.
@@ -144,32 +212,59 @@ pub(in crate::cluster) async fn connect(
     link: LinkId,
     ip: String,
     cport: u16,
-    frames: Frames,
+    mut frames: Frames,
 ) {
-    let stream = match ip.parse::<IpAddr>() {
+    let stream = tokio::select! {
+        stream = open(cluster.links(), &ip, cport) => stream,
+        _ = &mut frames.closed => None,
+    };
+    let Some(stream) = stream else {
+        return report_down(&cluster, link);
+    };
+    if let Ok(local) = stream.socket().local_addr() {
+        cluster.act(|state, now_ms| state.on_connected(link, local.ip(), now_ms));
+    }
+    run_and_report(&cluster, link, stream, frames, &format!("to {ip}:{cport}")).await;
+}
+
+/// Connects, and makes the handshake if `tls-cluster` is set.
+async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
+    let socket = match ip.parse::<IpAddr>() {
         Ok(ip) => tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, cport))).await,
         Err(_) => Ok(Err(io::ErrorKind::InvalidInput.into())),
     };
-    match stream {
-        Ok(Ok(stream)) => {
-            if let Ok(local) = stream.local_addr() {
-                cluster.act(|state, now_ms| state.on_connected(link, local.ip(), now_ms));
-            }
-            run_and_report(cluster, link, stream, frames).await;
-        }
-        _ => {
-            tracing::trace!("Unable to connect to cluster node {ip}:{cport}");
-            report_down(&cluster, link);
-        }
-    }
+    let Ok(Ok(socket)) = socket else {
+        tracing::trace!("Unable to connect to cluster node {ip}:{cport}");
+        return None;
+    };
+    socket.set_nodelay(true).ok()?;
+    let connector = links.tls().and_then(|tls| tls.cluster_connector());
+    let stream = Stream::connect(socket, connector.as_ref(), ip).await;
+    let complain = |error| {
+        let text = format!("Unable to connect to cluster node {ip}:{cport} with TLS: {error}");
+        links.complaints.warn(text);
+    };
+    stream.map_err(complain).ok()
 }
 
-async fn run_and_report(cluster: Arc<Cluster>, link: LinkId, stream: TcpStream, frames: Frames) {
+/// `name` says whose link it is, for the log.
+async fn run_and_report(
+    cluster: &Arc<Cluster>,
+    link: LinkId,
+    stream: Stream,
+    frames: Frames,
+    name: &str,
+) {
     let hear = |frame: &Bytes| cluster.act(|state, now_ms| state.on_frame(link, frame, now_ms));
     if let Err(error) = run(stream, frames, hear).await {
-        tracing::trace!("I/O error on a link of the cluster bus: {error}");
+        let text = format!("Error on the cluster bus link {name}: {error}");
+        match error.kind() {
+            // TLS has failed. That does not go away by itself.
+            io::ErrorKind::InvalidData => cluster.links().complaints.warn(text),
+            _ => tracing::trace!("{text}"),
+        }
     }
-    report_down(&cluster, link);
+    report_down(cluster, link);
 }
 
 fn report_down(cluster: &Arc<Cluster>, link: LinkId) {
@@ -179,17 +274,17 @@ fn report_down(cluster: &Arc<Cluster>, link: LinkId) {
 
 /// Moves frames in both directions until the peer or this node closes the link. The rest of the queue is then
 /// dropped: the link may have been closed because the peer reads nothing.
-async fn run(stream: TcpStream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Result<()> {
+async fn run(stream: Stream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Result<()> {
     let Frames {
         mut queue,
         bytes,
         closed,
     } = frames;
-    stream.set_nodelay(true)?;
-    let (mut reader, mut writer) = stream.into_split();
+    let (mut reader, mut writer) = tokio::io::split(stream);
     let sending = async {
         while let Some(frame) = queue.recv().await {
             writer.write_all(&frame).await?;
+            writer.flush().await?;
             bytes.fetch_sub(frame.len() as u64, Ordering::Relaxed);
         }
         Ok(())
@@ -201,6 +296,10 @@ async fn run(stream: TcpStream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Re
             buffer.reserve(READ_BYTES);
             if reader.read_buf(buffer).await? == 0 {
                 return Ok(());
+            }
+            if buffer.starts_with(TLS_HELLO) {
+                let text = "the peer speaks TLS, but tls-cluster is off here";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             while let Some(frame) = splitter.next_frame().map_err(io::Error::other)? {
                 hear(&frame);
@@ -241,7 +340,7 @@ mod tests {
                 tokio::task::yield_now().await;
                 links.close(link);
             };
-            let ended = async { tokio::join!(run(stream, frames, |_| ()), close).0 };
+            let ended = async { tokio::join!(run(stream.into(), frames, |_| ()), close).0 };
             let ended = tokio::time::timeout(Duration::from_secs(60), ended).await;
             assert!(ended.is_ok_and(|ended| ended.is_ok()), "it still stands");
         });

@@ -12,6 +12,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::tls::{Connector, Stream};
+
 /// The most unused connections per thread.
 const IDLE_MAX: usize = 64;
 /// How long an unused connection is kept.
@@ -35,21 +37,30 @@ pub struct Target {
 /// One connection.
 #[derive(Debug)]
 pub struct Socket {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Stream>,
     /// The database selected there, if known.
     pub db: Option<i64>,
 }
 
 impl Socket {
-    /// Connects within `limit`.
-    pub async fn connect(target: &Target, limit: Duration) -> io::Result<Socket> {
+    /// Connects within `limit`. A TLS handshake, if there is a connector, may take as long again.
+    pub async fn connect(
+        target: &Target,
+        connector: Option<&Connector>,
+        limit: Duration,
+    ) -> io::Result<Socket> {
         let port = target.port.ok_or(io::ErrorKind::InvalidInput)?;
         let stream = within(limit, TcpStream::connect((&*target.host, port))).await?;
         stream.set_nodelay(true)?;
+        let stream = within(limit, Stream::connect(stream, connector, &target.host)).await?;
         Ok(Socket {
             stream: BufReader::new(stream),
             db: None,
         })
+    }
+
+    pub fn is_tls(&self) -> bool {
+        self.stream.get_ref().is_tls()
     }
 
     /// Sends all of `bytes`.
@@ -57,7 +68,7 @@ impl Socket {
         for chunk in bytes.chunks(WRITE_BYTES_MAX) {
             within(limit, self.stream.write_all(chunk)).await?;
         }
-        Ok(())
+        within(limit, self.stream.flush()).await
     }
 
     /// Reads one line, without its end.
@@ -66,7 +77,7 @@ impl Socket {
     }
 }
 
-async fn read_line(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
+async fn read_line(stream: &mut BufReader<Stream>) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     loop {
         let available = stream.fill_buf().await?;

@@ -9,6 +9,7 @@ use eagle_core::resp::{Protocol, Writer};
 use zeroize::Zeroizing;
 
 use super::socket::{Socket, SocketCache, Target};
+use crate::tls::Connector;
 
 /// Send the collected commands once they are this long.
 const OUTPUT_BYTES_HIGH: usize = 64 * 1024;
@@ -35,6 +36,8 @@ pub struct Item {
 #[derive(Debug)]
 pub struct Transfer {
     pub target: Target,
+    /// Set with `tls-cluster`.
+    pub connector: Option<Connector>,
     pub credentials: Option<Credentials>,
     /// The database on the other node. Not checked here, as only that node knows how many it has.
     pub db: i64,
@@ -96,6 +99,7 @@ impl Transfer {
         now_ms: impl Fn() -> u64,
     ) -> Report {
         let kept = sockets.borrow_mut().take(&self.target);
+        let kept = kept.filter(|socket| socket.is_tls() == self.connector.is_some());
         let first = self.attempt(kept, sockets, &now_ms).await;
         if first.retry {
             self.attempt(None, sockets, &now_ms).await.report
@@ -112,15 +116,18 @@ impl Transfer {
     ) -> Attempt {
         let connected = match kept {
             Some(socket) => Ok(socket),
-            None => Socket::connect(&self.target, self.step_time_max).await,
+            None => {
+                Socket::connect(&self.target, self.connector.as_ref(), self.step_time_max).await
+            }
         };
         let mut socket = match connected {
             Ok(socket) => socket,
             Err(cause) => {
+                self.log_failure_of_tls(&cause);
                 return Attempt {
                     report: Report {
                         accepted: Vec::new(),
-                        error: Some(connect_error(&cause)),
+                        error: Some(self.connect_error(&cause)),
                     },
                     retry: false,
                 };
@@ -134,6 +141,11 @@ impl Transfer {
             refused: None,
         };
         let outcome = exchange.run(now_ms).await;
+        if let Err((_, cause)) = &outcome
+            && cause.kind() == io::ErrorKind::InvalidData
+        {
+            self.log_failure_of_tls(cause);
+        }
         let Exchange {
             accepted,
             answered,
@@ -162,13 +174,27 @@ impl Transfer {
             },
         }
     }
-}
 
-/// Redis notices a refused connection only when it writes, so clients expect that error text.
-fn connect_error(cause: &io::Error) -> TransferError {
-    match cause.kind() {
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::HostUnreachable => TransferError::Write,
-        _ => TransferError::Connect,
+    /// Without TLS, Redis notices a refused connection only when it writes, so clients expect that error text.
+    fn connect_error(&self, cause: &io::Error) -> TransferError {
+        match cause.kind() {
+            _ if self.connector.is_some() => TransferError::Connect,
+            io::ErrorKind::ConnectionRefused | io::ErrorKind::HostUnreachable => {
+                TransferError::Write
+            }
+            _ => TransferError::Connect,
+        }
+    }
+
+    /// The reply is Redis's, which does not say why.
+    fn log_failure_of_tls(&self, cause: &io::Error) {
+        if self.connector.is_some() {
+            let (host, port) = (
+                self.target.host.escape_debug(),
+                self.target.port.unwrap_or(0),
+            );
+            tracing::warn!("MIGRATE to {host}:{port} with TLS (tls-cluster) has failed: {cause}");
+        }
     }
 }
 
@@ -399,6 +425,7 @@ mod tests {
                 port: Some(0),
                 with_auth: false,
             },
+            connector: None,
             credentials: None,
             db: 0,
             step_time_max: STEP_TIME_MAX,

@@ -2,24 +2,38 @@
 
 use super::Dialect;
 use super::forwarded_request::encode;
+use crate::tls::{Connector, Stream};
 use bytes::{Bytes, BytesMut};
 use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
 /// How this node logs in at other nodes. A client's permissions are checked before its request is forwarded, so one
 /// login serves all clients.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub struct Login {
     /// Empty for the default user.
     pub username: Zeroizing<Vec<u8>>,
     /// Empty sends no AUTH.
     pub password: Zeroizing<Vec<u8>>,
+    /// Set with `tls-cluster`.
+    pub connector: Option<Connector>,
 }
+
+/// A connection stays when certificates are renewed.
+impl PartialEq for Login {
+    fn eq(&self, other: &Login) -> bool {
+        self.username == other.username
+            && self.password == other.password
+            && self.connector.is_some() == other.connector.is_some()
+    }
+}
+
+impl Eq for Login {}
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -86,7 +100,7 @@ impl ConnectionName {
 
 /// A new connection, on which nothing was requested for a client yet.
 pub(super) struct Connected {
-    pub stream: TcpStream,
+    pub stream: Stream,
     /// The other end.
     pub address: SocketAddr,
     /// The error if the node does not tell.
@@ -100,9 +114,10 @@ pub(super) async fn connect(
     dialect: Dialect,
     login: &Login,
 ) -> Result<Connected, ConnectError> {
-    let mut stream = TcpStream::connect((host, port)).await?;
-    let address = stream.peer_addr()?;
-    stream.set_nodelay(true)?;
+    let socket = TcpStream::connect((host, port)).await?;
+    let address = socket.peer_addr()?;
+    socket.set_nodelay(true)?;
+    let mut stream = Stream::connect(socket, login.connector.as_ref(), host).await?;
     let mut input = BytesMut::new();
     if !login.password.is_empty() {
         let mut words: Vec<&[u8]> = vec![b"AUTH"];
@@ -135,7 +150,7 @@ pub(super) async fn connect(
     let routing: [&[u8]; 3] = [b"CLIENT", b"ROUTING", b"REDIRECT"];
     let info: [&[u8]; 2] = [b"CLIENT", b"INFO"];
     let both = [encode(&routing), encode(&info)].concat();
-    stream.write_all(&both).await?;
+    say(&mut stream, &both).await?;
     let answer = hear(&mut stream, &mut input).await?;
     // If the node requires a login and has not got one, the connection is useless.
     if let Some(text) = error_text(&answer).filter(|text| text.starts_with("NOAUTH")) {
@@ -163,17 +178,35 @@ pub(super) async fn connect(
 }
 
 /// Sends one request and reads its short reply.
-pub(super) async fn ask(
-    stream: &mut TcpStream,
+pub(in crate::cluster) async fn ask(
+    stream: &mut Stream,
     input: &mut BytesMut,
     words: &[&[u8]],
 ) -> io::Result<Bytes> {
-    stream.write_all(&encode(words)).await?;
+    say(stream, &encode(words)).await?;
     hear(stream, input).await
 }
 
+/// Sends all of `bytes`.
+pub(super) async fn say(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}
+
+/// Sends a part of `output`, and returns how many bytes. If there is no output, sends what TLS has held back while the
+/// socket was full, and returns 0. This may be cancelled and called again.
+pub(super) async fn say_some(
+    writer: &mut (impl AsyncWrite + Unpin),
+    output: &mut BytesMut,
+) -> io::Result<usize> {
+    match output.is_empty() {
+        true => writer.flush().await.map(|()| 0),
+        false => writer.write_buf(output).await,
+    }
+}
+
 /// Reads one short reply.
-pub(super) async fn hear(stream: &mut TcpStream, input: &mut BytesMut) -> io::Result<Bytes> {
+pub(super) async fn hear(stream: &mut Stream, input: &mut BytesMut) -> io::Result<Bytes> {
     let mut scanner = ReplyScanner::new();
     loop {
         match scanner.next(input, &ANSWER_LIMITS) {
@@ -190,7 +223,7 @@ pub(super) async fn hear(stream: &mut TcpStream, input: &mut BytesMut) -> io::Re
 }
 
 /// The error that a reply is, if it is one.
-pub(super) fn error_text(answer: &[u8]) -> Option<String> {
+pub(in crate::cluster) fn error_text(answer: &[u8]) -> Option<String> {
     let line = answer.strip_prefix(b"-")?;
     Some(String::from_utf8_lossy(line).trim_end().to_owned())
 }

@@ -1,17 +1,17 @@
 //! The connections of the [relay](super::relay), one to each node that it listens to, and the task that opens them.
 
 use super::Dialect;
-use super::connect::connect;
+use super::connect::{connect, say_some};
 use super::forwarded_request::encode;
 use super::relay::{Address, Host, Relay, Subject};
+use crate::tls::Stream;
 use bytes::BytesMut;
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, ReplyScanner, ReplyStep};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// How often to check the channels, if there are any.
@@ -101,8 +101,9 @@ impl Feed {
     }
 
     /// Subscribes and receives until the connection ends. Returns why it did.
-    async fn serve(&mut self, mut stream: TcpStream) -> String {
-        let (mut reader, mut writer) = stream.split();
+    async fn serve(&mut self, stream: Stream) -> String {
+        let (is_tls, mut must_flush) = (stream.is_tls(), false);
+        let (mut reader, mut writer) = tokio::io::split(stream);
         let mut input = BytesMut::new();
         let mut scanner = ReplyScanner::new();
         let (mut heard_at, mut used_at, mut pinged) = (Instant::now(), Instant::now(), false);
@@ -132,11 +133,10 @@ impl Feed {
                     }
                     Err(error) => return error.to_string(),
                 },
-                count = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
-                    if let Err(error) = count {
-                        return error.to_string();
-                    }
-                }
+                count = say_some(&mut writer, &mut self.output), if must_flush || !self.output.is_empty() => match count {
+                    Ok(count) => must_flush = is_tls && count > 0,
+                    Err(error) => return error.to_string(),
+                },
                 () = assigned => {}
                 () = sleep(LOOK_EVERY) => {}
             }

@@ -4,7 +4,7 @@
 //! other node, and may run at any later time. Their clients are told that the outcome is unknown. Whatever they send
 //! next, or anyone whom they have told, must run after these writes, or without them. So
 //!
-//! 1. the connection is reset, which drops what this machine has not delivered;
+//! 1. the connection is reset, which drops what this machine has not delivered, in the socket or in TLS's buffer;
 //! 2. the fence of the node's address goes up before any client is told: no thread sends requests there, on any
 //!    connection. They wait within their timeouts;
 //! 3. over another connection, the node is told to end the broken one (`CLIENT KILL`). Its reply brings the fence
@@ -18,9 +18,10 @@
 //! it.
 
 use super::Dialect;
-use super::connect::{ConnectError, ConnectionName, REFUSED, connect, error_text, hear};
+use super::connect::{ConnectError, ConnectionName, REFUSED, connect, error_text, hear, say};
 use super::forwarded_request::encode;
 use super::pool::Pool;
+use crate::tls::Stream;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -29,8 +30,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -137,12 +136,12 @@ impl Fence {
     /// `LocalSet`.
     pub fn raise(
         self: &Arc<Fence>,
-        stream: &TcpStream,
+        stream: &Stream,
         name: Option<ConnectionName>,
         pool: &Rc<Pool>,
     ) {
         // Fails only if the connection is closed already.
-        let _ = stream.set_zero_linger();
+        let _ = stream.socket().set_zero_linger();
         let mut state = self.state.lock();
         state.raised += 1;
         state.broken.extend(name);
@@ -193,7 +192,7 @@ impl Fence {
         let names = self.state.lock().broken.clone();
         let asked_at = Instant::now();
         let requests: Vec<Bytes> = names.iter().map(ConnectionName::encode_kill).collect();
-        stream.write_all(&requests.concat()).await?;
+        say(&mut stream, &requests.concat()).await?;
         let mut input = BytesMut::new();
         for name in names {
             if let Some(text) = error_text(&hear(&mut stream, &mut input).await?) {

@@ -20,11 +20,12 @@
 //! A write with an unknown outcome may still run. The [fence](super::fence) of the node's address then holds back the
 //! queue of each lane to it.
 
-use super::connect::{ConnectError, Connected, Login, connect};
+use super::connect::{ConnectError, Connected, Login, connect, say_some};
 use super::fence::{Fence, LOOK_EVERY, UNCONFIRMED};
 use super::forwarded_request::{Answered, Fate, ForwardedRequest};
 use super::pool::{LaneKey, Peer, Pool};
 use super::redirection::Redirection;
+use crate::tls::Stream;
 use bytes::{Bytes, BytesMut};
 use eagle_core::resp::{ReplyLimits, ReplyScanner, ReplyStep};
 use std::cell::{Cell, RefCell};
@@ -35,8 +36,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -189,7 +189,7 @@ struct Wire<'a> {
     is_outdated: bool,
     sent: VecDeque<Sent>,
     output: BytesMut,
-    /// How many bytes were ever appended to `output`, and how many of them the socket has taken.
+    /// How many bytes were ever appended to `output`, and how many of them may have left.
     appended: u64,
     written: u64,
     input: BytesMut,
@@ -218,8 +218,9 @@ impl<'a> Wire<'a> {
     }
 
     /// Sends and receives until the connection ends. Returns why it did.
-    async fn serve(&mut self, stream: &mut TcpStream) -> String {
-        let (mut reader, mut writer) = stream.split();
+    async fn serve(&mut self, stream: &mut Stream) -> String {
+        let (is_tls, mut must_flush) = (stream.is_tls(), false);
+        let (mut reader, mut writer) = tokio::io::split(stream);
         let mut alarm = pin!(sleep_until(Instant::now() + IDLE_TIME_MAX));
         let mut used_at = Instant::now();
         loop {
@@ -244,9 +245,18 @@ impl<'a> Wire<'a> {
                     },
                     Err(error) => return error.to_string(),
                 },
-                count = writer.write_buf(&mut self.output), if !self.output.is_empty() => match count {
-                    Ok(count) => self.written += count as u64,
-                    Err(error) => return error.to_string(),
+                count = say_some(&mut writer, &mut self.output), if must_flush || !self.output.is_empty() => match count {
+                    Ok(count) => {
+                        self.written += count as u64;
+                        must_flush = is_tls && count > 0;
+                    }
+                    Err(error) => {
+                        // TLS does not tell how much it has sent before an error.
+                        if is_tls {
+                            self.written = self.appended;
+                        }
+                        return error.to_string();
+                    }
                 },
                 () = self.lane.filled.notified(), if self.output.len() < OUTPUT_BYTES_MAX => {}
                 () = &mut alarm => {

@@ -214,6 +214,7 @@ fn a_connection_logs_in_and_speaks_the_clients_protocol() {
                 || Login {
                     username: b"user".to_vec().into(),
                     password: b"secret".to_vec().into(),
+                    connector: None,
                 },
                 Default::default(),
             ),
@@ -241,6 +242,7 @@ fn a_refused_login_is_told_and_nothing_is_sent() {
                 || Login {
                     username: Default::default(),
                     password: b"wrong".to_vec().into(),
+                    connector: None,
                 },
                 Default::default(),
             ),

@@ -6,10 +6,11 @@
 //! `cluster-proxy-dedicated-connections` limits how many are in use, over all threads.
 
 use super::Dialect;
-use super::connect::{ConnectError, ConnectionName, Login, ask, connect};
+use super::connect::{ConnectError, ConnectionName, Login, ask, connect, say};
 use super::fence::Fence;
 use super::forwarded_request::encode;
 use super::pool::{Pool, ProxyShared};
+use crate::tls::Stream;
 use bytes::{Bytes, BytesMut};
 use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep};
 use eagle_core::text::integer::parse_i64;
@@ -21,8 +22,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an unused link is kept.
@@ -65,7 +65,7 @@ impl From<ConnectError> for LinkError {
 
 /// Asks for the connection's ID by HELLO. Unlike CLIENT INFO, that is answered while a slow script runs, and to users
 /// with few rights.
-async fn id_by_greeting(stream: &mut TcpStream, protocol: Protocol) -> Result<i64, LinkError> {
+async fn id_by_greeting(stream: &mut Stream, protocol: Protocol) -> Result<i64, LinkError> {
     let version: &[u8] = match protocol {
         Protocol::Resp2 => b"2",
         Protocol::Resp3 => b"3",
@@ -102,7 +102,7 @@ pub struct Link {
 
 #[derive(Debug)]
 struct Wire {
-    stream: TcpStream,
+    stream: Stream,
     input: BytesMut,
     scanner: ReplyScanner,
     host: String,
@@ -120,7 +120,11 @@ struct Wire {
 impl Wire {
     /// Whether nothing unexpected has arrived, and the connection has not ended.
     fn is_quiet(&self) -> bool {
-        let nothing = self.stream.try_read(&mut [0]);
+        // TLS may have read ahead: more than the last reply, or the peer's goodbye.
+        if matches!(&self.stream, Stream::Tls(tls) if !tls.get_ref().1.wants_read()) {
+            return false;
+        }
+        let nothing = self.stream.socket().try_read(&mut [0]);
         nothing.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 }
@@ -144,7 +148,7 @@ impl Link {
 
     /// Sends encoded requests.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.wire.stream.write_all(bytes).await
+        say(&mut self.wire.stream, bytes).await
     }
 
     /// The next reply. This may be cancelled and called again.

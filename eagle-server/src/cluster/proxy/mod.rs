@@ -34,6 +34,10 @@
 //! [`Link`], a connection for one client alone. A link is used only when no request of its client is pending on a
 //! lane, and the client sends nothing else until the link has replied.
 //!
+//! # TLS
+//!
+//! With `tls-cluster`, these connections go to the other node's TLS port. Its redirections then name TLS ports too.
+//!
 //! # Hops
 //!
 //! At most one. On each such connection, an EagleDB node is sent `CLIENT ROUTING REDIRECT`, so it replies with
@@ -58,6 +62,7 @@ mod relay;
 mod relay_tests;
 
 pub use connect::Login;
+pub(super) use connect::{ask, error_text};
 pub use dialect::Dialect;
 #[doc(hidden)]
 pub use forwarded_request::ForwardedRequest as Request;

@@ -56,9 +56,11 @@ impl ClusterState {
 
     fn heartbeat(&mut self, link: LinkId) -> Heartbeat {
         let peer = self.links.get(&link).and_then(|entry| entry.node);
+        let mut extensions = self.extensions_for(peer);
+        extensions.extend(self.networks_for(link));
         Heartbeat {
             gossip: self.choose_gossip(peer),
-            extensions: self.extensions_for(peer),
+            extensions,
         }
     }
 
@@ -219,7 +221,7 @@ impl ClusterState {
                 Extension::ForgottenNode { id, ttl_s } => {
                     self.forget_with_others(sender, id, *ttl_s)
                 }
-                Extension::Unknown { .. } => {}
+                Extension::Networks(_) | Extension::Unknown { .. } => {}
             }
         }
         let node = self.node_mut(sender);

@@ -8,7 +8,7 @@
 //!  settled -- heartbeat with another ID on the link to it --> NOADDR (kept, but not connected to)
 //! ```
 
-use super::effect::{Effect, LinkId, LogLevel};
+use super::effect::{LinkId, LogLevel};
 use super::node::{NODES_MAX, Node, NodeKey};
 use super::open::ClusterState;
 use crate::cluster::address::IpText;
@@ -108,6 +108,10 @@ impl ClusterState {
         let role = header.flags.only(NodeFlags::PRIMARY | NodeFlags::REPLICA);
         let node = self.node_mut(key);
         node.met_ms = now_ms;
+        // CLUSTER MEET names only one client port.
+        if node.port == header.port {
+            node.pport = header.pport;
+        }
         let made_up = std::mem::replace(&mut node.id, header.sender);
         node.flags
             .set(NodeFlags::HANDSHAKE | NodeFlags::MEET, false);
@@ -132,6 +136,7 @@ impl ClusterState {
         let id = node.id;
         node.flags |= NodeFlags::NOADDR;
         (node.ip, node.port, node.pport, node.cport) = (IpText::EMPTY, 0, 0, 0);
+        node.networks.clear();
         self.log(
             LogLevel::Debug,
             format!("Node {found} answers at the address of node {id}, which has no address now."),
@@ -160,12 +165,7 @@ impl ClusterState {
             format!("Address updated for node {id}, now {ip}:{port}"),
         );
         if self.me().primary == Some(key) {
-            self.effect(Effect::BecomeReplicaOf {
-                primary: id,
-                ip: ip.to_string(),
-                port,
-                has_my_data: true,
-            });
+            self.follow(key, true);
         }
         self.slots_changed();
         self.save(false);

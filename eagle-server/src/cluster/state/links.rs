@@ -31,6 +31,8 @@ pub(super) struct Link {
     pub peer_ip: IpText,
     /// The address of this end, once connected.
     pub local_ip: IpText,
+    /// The peer has said on this link that it has networks of clients.
+    pub wants_networks: bool,
 }
 
 impl ClusterState {
@@ -43,6 +45,7 @@ impl ClusterState {
             created_ms: now_ms,
             peer_ip: peer_ip.into(),
             local_ip: local_ip.into(),
+            wants_networks: false,
         })
     }
 
@@ -89,6 +92,7 @@ impl ClusterState {
             created_ms: self.now_ms,
             peer_ip: IpText::EMPTY,
             local_ip: IpText::EMPTY,
+            wants_networks: false,
         });
         self.node_mut(key).outbound = Some(link);
         self.effect(Effect::Connect {
@@ -232,6 +236,7 @@ impl ClusterState {
             flags: me.flags | NodeFlags::EXTENSIONS,
             cluster_ok: self.health.ok,
             message_flags: message_flags.with(MessageFlags::EXT_DATA),
+            has_networks: !me.networks.is_empty(),
         }
     }
 }

@@ -41,6 +41,7 @@ mod handshake;
 mod health;
 mod links;
 mod manual;
+mod networks;
 mod node;
 mod open;
 mod orphans;
@@ -52,11 +53,12 @@ mod slots;
 mod tests;
 mod vote;
 
+pub use super::endpoint::PreferredEndpoint;
 pub use admin::{AdminError, SetSlot};
 pub use effect::{Effect, LinkId, LogLevel};
 pub use links::Direction;
 pub use manual::Takeover;
-pub use open::{ClusterState, Config, PreferredEndpoint, ReplicationView};
+pub use open::{ClusterState, Config, ReplicationView};
 pub use report::{
     Health, LinkReport, NodeEndpoint, ShardNode, ShardReport, SlotRange, SlotsReport,
 };

@@ -2,7 +2,8 @@
 
 use super::effect::LinkId;
 use crate::cluster::address::{HostName, HumanName, IpText};
-use crate::cluster::{NodeFlags, NodeId, SlotSet};
+use crate::cluster::endpoint::Announced;
+use crate::cluster::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet};
 use std::num::NonZeroU32;
 
 /// The most known nodes; gossip cannot use more memory than they need.
@@ -26,11 +27,15 @@ pub(super) struct Node {
     pub id: NodeId,
     pub flags: NodeFlags,
     pub ip: IpText,
+    /// The client port of the kind that the bus speaks, with or without TLS.
     pub port: u16,
+    /// That of the other kind; 0 if there is none.
     pub pport: u16,
     pub cport: u16,
     pub host_name: HostName,
     pub human_name: HumanName,
+    /// Its addresses in the networks of clients.
+    pub networks: Vec<NetworkAddress>,
     /// The ID of its shard, if the node has sent it.
     pub shard_id: Option<NodeId>,
     /// Whether the node knows extensions besides the host name.
@@ -72,6 +77,7 @@ impl Node {
             cport: 0,
             host_name: HostName::default(),
             human_name: HumanName::default(),
+            networks: Vec::new(),
             shard_id: None,
             extensions: false,
             config_epoch: 0,
@@ -91,6 +97,15 @@ impl Node {
             failure_reports: Vec::new(),
             outbound: None,
             inbound: None,
+        }
+    }
+
+    pub fn announced(&self, tls_cluster: bool) -> Announced<'_> {
+        Announced {
+            ip: &self.ip,
+            host_name: &self.host_name,
+            ports: Ports::from_bus((self.port, self.pport), tls_cluster),
+            networks: &self.networks,
         }
     }
 

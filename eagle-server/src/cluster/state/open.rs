@@ -10,7 +10,9 @@ use super::slots::SlotTable;
 use crate::cluster::address::{HostName, HumanName, IpText};
 use crate::cluster::bus::MessageKind;
 use crate::cluster::config_file::{ClusterFile, NodeLine, OpenSlot};
-use crate::cluster::{NodeFlags, NodeId, SlotSet, Topology};
+use crate::cluster::endpoint::PreferredEndpoint;
+use crate::cluster::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet, Topology};
+use crate::config::client_networks::ClientNetwork;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::collections::BTreeMap;
@@ -40,7 +42,7 @@ pub struct Config {
     pub announce_ip: Option<IpText>,
     /// Client port (the TLS port if the bus speaks TLS).
     pub port: u16,
-    /// Plaintext client port of a TLS cluster, else 0.
+    /// Client port of the other kind; 0 if there is none.
     pub pport: u16,
     /// Bus port.
     pub cport: u16,
@@ -50,20 +52,12 @@ pub struct Config {
     pub human_name: HumanName,
     /// `tls-cluster`.
     pub tls_cluster: bool,
+    /// `tls-replication`.
+    pub tls_replication: bool,
+    /// `cluster-announce-networks`.
+    pub networks: Vec<ClientNetwork>,
     /// `cluster-preferred-endpoint-type`.
     pub preferred_endpoint: PreferredEndpoint,
-}
-
-/// The address that clients are told to connect to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum PreferredEndpoint {
-    /// The node's IP address.
-    #[default]
-    Ip,
-    /// The node's announced host name, `?` if it has none.
-    HostName,
-    /// None: the client must use the address that it is connected to.
-    Unknown,
 }
 
 impl Default for Config {
@@ -84,6 +78,8 @@ impl Default for Config {
             host_name: HostName::default(),
             human_name: HumanName::default(),
             tls_cluster: false,
+            tls_replication: false,
+            networks: Vec::new(),
             preferred_endpoint: PreferredEndpoint::Ip,
         }
     }
@@ -210,6 +206,13 @@ impl ClusterState {
     fn load_node(&mut self, line: &NodeLine) {
         let mut node = Node::new(line.id, line.flags, self.now_ms);
         (node.ip, node.port, node.cport) = (line.ip, line.port, line.cport);
+        let by_kind = line
+            .ports
+            .map(|ports| ports.to_bus(self.config.tls_cluster));
+        if let Some(ports) = by_kind.filter(|(port, _)| *port != 0 || line.port == 0) {
+            (node.port, node.pport) = ports;
+        }
+        node.networks.clone_from(&line.networks);
         (node.host_name, node.human_name) = (line.host_name.clone(), line.human_name.clone());
         node.shard_id = line.shard_id;
         // The times of the last run do not tell who answers now. Only whether a ping was sent and answered matters.
@@ -257,11 +260,19 @@ impl ClusterState {
     pub fn set_config(&mut self, config: Config, now_ms: u64) {
         self.now_ms = now_ms;
         let learn_ip = self.config.announce_ip.is_some() && config.announce_ip.is_none();
+        let follows_otherwise = self.config.tls_replication != config.tls_replication;
+        let networks = self.me().networks.clone();
         self.config = config;
         if learn_ip {
             self.me_mut().ip = IpText::EMPTY;
         }
         self.apply_config();
+        if self.me().networks != networks {
+            self.spread_networks();
+        }
+        if let Some(primary) = self.me().primary.filter(|_| follows_otherwise) {
+            self.follow(primary, true);
+        }
         self.save(false);
     }
 
@@ -272,6 +283,9 @@ impl ClusterState {
             me.ip = ip;
         }
         (me.port, me.pport, me.cport) = (config.port, config.pport, config.cport);
+        let ports = Ports::from_bus((config.port, config.pport), config.tls_cluster);
+        let own = |network| NetworkAddress::own(network, ports);
+        me.networks = config.networks.iter().map(own).collect();
         (me.host_name, me.human_name) = (config.host_name, config.human_name);
         me.flags
             .set(NodeFlags::NOFAILOVER, config.replica_no_failover);

@@ -63,6 +63,7 @@ impl ClusterState {
             self.note_sender(key, header);
             self.note_paused(key, header);
         }
+        self.note_networks_wanted(link, header);
         let question = matches!(body, Body::Ping(_) | Body::Meet(_));
         if question {
             if matches!(body, Body::Meet(_)) || self.me().ip.is_empty() {
@@ -153,6 +154,7 @@ impl ClusterState {
                 // This heartbeat also answers the first ping, unless the node in handshake was dropped.
                 if kind == Kind::Pong && self.nodes.contains_key(&key) {
                     self.note_pong(key);
+                    self.digest_networks(key, header, &heartbeat.extensions);
                 }
             }
             (Sender::Stranger | Sender::Myself, _) => {}
@@ -174,6 +176,7 @@ impl ClusterState {
                 self.learn_role(key, header);
                 self.compare_slots(key, header);
                 self.digest_gossip(Some(key), &heartbeat.gossip);
+                self.digest_networks(key, header, &heartbeat.extensions);
                 self.digest_extensions(
                     key,
                     header.flags,

@@ -94,19 +94,24 @@ impl ClusterState {
         self.attach_replica(self.myself, primary);
         self.election.abandon();
         self.end_manual();
-        let node = self.node(primary);
-        let effect = Effect::BecomeReplicaOf {
-            primary: node.id,
-            ip: node.ip.to_string(),
-            port: node.port,
-            has_my_data,
-        };
         self.me_mut().shard_id = Some(self.shard_of(primary));
-        self.effect(effect);
+        self.follow(primary, has_my_data);
         self.slots_changed();
         self.save(true);
         // Only a node that others know as a replica can take over, and the next heartbeats may be a second away.
         self.broadcast_pong();
+    }
+
+    /// Has this node connect to its primary, at the port of the kind that replication speaks.
+    pub(super) fn follow(&mut self, primary: NodeKey, has_my_data: bool) {
+        let node = self.node(primary);
+        let ports = node.announced(self.config.tls_cluster).ports;
+        self.effect(Effect::BecomeReplicaOf {
+            primary: node.id,
+            ip: node.ip.to_string(),
+            port: ports.of_kind(self.config.tls_replication),
+            has_my_data,
+        });
     }
 
     /// The ID of a node's shard, as told by its primary. A node that has told none is known by its own ID.

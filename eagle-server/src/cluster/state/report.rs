@@ -6,11 +6,12 @@ use super::admin::AdminError;
 use super::effect::LinkId;
 use super::links::Direction;
 use super::node::{Node, NodeKey};
-use super::open::{ClusterState, PreferredEndpoint};
+use super::open::ClusterState;
 use crate::cluster::bus::MessageKind;
 use crate::cluster::config_file::{ClusterFile, NodeLine, OpenSlot};
+use crate::cluster::endpoint::{Audience, Endpoint, PreferredEndpoint};
 use crate::cluster::topology::TopologyBuilder;
-use crate::cluster::{NodeFlags, NodeId, SLOT_COUNT, Topology, TopologyNode};
+use crate::cluster::{Entrance, NodeFlags, NodeId, SLOT_COUNT, Topology, TopologyNode};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -151,35 +152,42 @@ impl ClusterState {
     }
 
     /// `CLUSTER NODES`.
-    pub fn nodes_text(&self, client_has_tls: bool) -> String {
-        let mut text = String::new();
-        for key in self.names.values() {
-            let mut line = self.line(*key);
-            line.port = self.port_for(self.node(*key), client_has_tls);
-            writeln!(text, "{line}").expect("writing to a string does not fail");
-        }
-        text
+    pub fn nodes_text(&self, client: impl Into<Entrance>) -> String {
+        let audience = self.audience(client.into());
+        let line = |key: &NodeKey| self.told_line(*key, audience) + "\n";
+        self.names.values().map(line).collect()
     }
 
     /// `CLUSTER REPLICAS id`: one line of `CLUSTER NODES` for each.
     pub fn replicas_text(
         &self,
         id: &[u8],
-        client_has_tls: bool,
+        client: impl Into<Entrance>,
     ) -> Result<Vec<String>, AdminError> {
         let key = self.known(id)?;
         if self.node(key).is_replica() {
             return Err(AdminError::Refused("The specified node is not a master"));
         }
-        let line = |key: &NodeKey| {
-            let port = self.port_for(self.node(*key), client_has_tls);
-            NodeLine {
-                port,
-                ..self.line(*key)
-            }
-            .to_string()
-        };
+        let audience = self.audience(client.into());
+        let line = |key: &NodeKey| self.told_line(*key, audience);
         Ok(self.node(key).replicas.iter().map(line).collect())
+    }
+
+    fn told_line(&self, key: NodeKey, audience: Audience<'_>) -> String {
+        let told = self.endpoint(self.node(key), audience);
+        self.line(key).told_as(&told)
+    }
+
+    fn audience(&self, client: Entrance) -> Audience<'_> {
+        Audience::at(
+            client,
+            &self.config.networks,
+            self.config.preferred_endpoint,
+        )
+    }
+
+    fn endpoint<'n>(&self, node: &'n Node, audience: Audience<'_>) -> Endpoint<'n> {
+        audience.endpoint(&node.announced(self.config.tls_cluster))
     }
 
     /// The content of `nodes.conf`.
@@ -213,6 +221,8 @@ impl ClusterState {
             id: node.id,
             ip: node.ip,
             port: node.port,
+            ports: (node.pport != 0).then(|| node.announced(self.config.tls_cluster).ports),
+            networks: node.networks.clone(),
             cport: node.cport,
             host_name: node.host_name.clone(),
             human_name: node.human_name.clone(),
@@ -288,7 +298,8 @@ impl ClusterState {
     }
 
     /// `CLUSTER SLOTS`.
-    pub fn slots_report(&self, client_has_tls: bool) -> SlotsReport {
+    pub fn slots_report(&self, client: impl Into<Entrance>) -> SlotsReport {
+        let audience = self.audience(client.into());
         let mut report = SlotsReport::default();
         let mut places: BTreeMap<NodeKey, usize> = BTreeMap::new();
         let mut running: Option<NodeKey> = None;
@@ -301,7 +312,7 @@ impl ClusterState {
                 range.last = slot;
             } else if let Some(owner) = owner {
                 let servers = *places.entry(owner).or_insert_with(|| {
-                    report.servers.push(self.servers(owner, client_has_tls));
+                    report.servers.push(self.servers(owner, audience));
                     report.servers.len() - 1
                 });
                 report.ranges.push(SlotRange {
@@ -315,50 +326,41 @@ impl ClusterState {
         report
     }
 
-    fn servers(&self, owner: NodeKey, client_has_tls: bool) -> Vec<NodeEndpoint> {
+    fn servers(&self, owner: NodeKey, audience: Audience<'_>) -> Vec<NodeEndpoint> {
         let replicas = self.node(owner).replicas.iter().filter(|key| {
             let replica = self.node(**key);
             !replica.is_failed() && replica.offset != 0
         });
         let keys = std::iter::once(&owner).chain(replicas);
-        keys.map(|key| self.endpoint(self.node(*key), client_has_tls))
+        keys.map(|key| self.server(self.node(*key), audience))
             .collect()
     }
 
-    fn endpoint(&self, node: &Node, client_has_tls: bool) -> NodeEndpoint {
-        let preferred = self.config.preferred_endpoint;
+    fn server(&self, node: &Node, audience: Audience<'_>) -> NodeEndpoint {
+        let told = self.endpoint(node, audience);
         let mut metadata = Vec::new();
-        if preferred != PreferredEndpoint::Ip {
-            metadata.push(("ip", node.ip.to_string()));
+        if told.preferred != PreferredEndpoint::Ip {
+            metadata.push(("ip", told.ip.to_owned()));
         }
-        if preferred != PreferredEndpoint::HostName && !node.host_name.as_str().is_empty() {
-            metadata.push(("hostname", node.host_name.as_str().to_owned()));
+        if told.preferred != PreferredEndpoint::HostName && !told.host_name.is_empty() {
+            metadata.push(("hostname", told.host_name.to_owned()));
         }
-        let host = (preferred != PreferredEndpoint::Unknown).then(|| self.preferred_host(node));
         NodeEndpoint {
-            host,
-            port: self.port_for(node, client_has_tls),
+            host: (told.preferred != PreferredEndpoint::Unknown).then(|| told.host().to_owned()),
+            port: told.port,
             id: node.id,
             metadata,
         }
     }
 
-    fn preferred_host(&self, node: &Node) -> String {
-        match self.config.preferred_endpoint {
-            PreferredEndpoint::Ip => node.ip.to_string(),
-            PreferredEndpoint::HostName if node.host_name.as_str().is_empty() => "?".to_owned(),
-            PreferredEndpoint::HostName => node.host_name.as_str().to_owned(),
-            PreferredEndpoint::Unknown => String::new(),
-        }
-    }
-
-    fn port_for(&self, node: &Node, client_has_tls: bool) -> u16 {
-        let plaintext = self.config.tls_cluster && !client_has_tls && node.pport != 0;
-        if plaintext { node.pport } else { node.port }
+    /// `CLUSTER SHARDS`, for a client of no special network.
+    pub fn shards(&self) -> Vec<ShardReport> {
+        self.shards_for(Entrance::default())
     }
 
     /// `CLUSTER SHARDS`.
-    pub fn shards(&self) -> Vec<ShardReport> {
+    pub fn shards_for(&self, client: Entrance) -> Vec<ShardReport> {
+        let audience = self.audience(client);
         let primaries = self
             .names
             .values()
@@ -369,27 +371,24 @@ impl ClusterState {
                 let nodes = std::iter::once(key).chain(&primary.replicas);
                 ShardReport {
                     ranges: primary.slots.ranges().collect(),
-                    nodes: nodes.map(|key| self.shard_node(self.node(*key))).collect(),
+                    nodes: nodes
+                        .map(|key| self.shard_node(self.node(*key), audience))
+                        .collect(),
                 }
             })
             .collect()
     }
 
-    fn shard_node(&self, node: &Node) -> ShardNode {
-        let tls = self.config.tls_cluster;
-        let (plaintext, encrypted) = if tls {
-            (node.pport, node.port)
-        } else {
-            (node.port, 0)
-        };
+    fn shard_node(&self, node: &Node, audience: Audience<'_>) -> ShardNode {
+        let told = self.endpoint(node, audience);
         let shown = |port: u16| (port != 0).then_some(port);
         ShardNode {
             id: node.id,
-            port: shown(plaintext),
-            tls_port: shown(encrypted),
-            ip: node.ip.to_string(),
-            endpoint: self.preferred_host(node),
-            host_name: Some(node.host_name.as_str().to_owned()).filter(|name| !name.is_empty()),
+            port: shown(told.ports.plain),
+            tls_port: shown(told.ports.tls),
+            ip: told.ip.to_owned(),
+            endpoint: told.host().to_owned(),
+            host_name: Some(told.host_name.to_owned()).filter(|name| !name.is_empty()),
             is_primary: node.is_primary(),
             offset: node.offset,
             health: match node {
@@ -435,6 +434,7 @@ impl ClusterState {
                 host_name: node.host_name.clone(),
                 port: node.port,
                 pport: node.pport,
+                networks: node.networks.clone(),
                 flags: node.flags,
                 primary: node
                     .primary
@@ -459,6 +459,7 @@ impl ClusterState {
             place(&self.slots.migrating_to),
             place(&self.slots.importing_from),
         );
+        builder.networks(self.config.networks.clone());
         builder.finish(
             self.topology_version,
             self.health.ok,

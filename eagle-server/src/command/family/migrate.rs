@@ -13,6 +13,7 @@ use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec};
 use crate::command::run::apply;
 use crate::command::run::bulk;
+use crate::command::run::redirect::entrance;
 use crate::config::special::EventClasses;
 use crate::node::{Node, Thread, unix_ms};
 use crate::persist::rdb::Compression;
@@ -197,13 +198,8 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return Ok(Flow::Done);
     }
     let transfer = Transfer {
-        target: Target {
-            host: String::from_utf8_lossy(argv[1]).into_owned(),
-            // As in Redis: text without a number at its start is port 0, where nothing listens. A number outside the
-            // range of ports is an address that cannot be reached.
-            port: u16::try_from(atoi(argv[2])).ok(),
-            with_auth: options.credentials.is_some(),
-        },
+        target: target(cx, argv, options.credentials.is_some()),
+        connector: cx.node.tls.cluster_connector(),
         credentials: options.credentials,
         db: target_db,
         step_time_max,
@@ -230,6 +226,26 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         let task = tokio::task::spawn_local(move_out.run());
         task.await.unwrap_or_else(|_| error_line(&BROKEN_OFF))
     })))
+}
+
+/// Where to connect to. Tools such as `redis-cli --cluster` name a node as they were told it, which may be an address
+/// of their own network or a port of their own kind. Such a node is reached as other nodes reach it.
+fn target(cx: &Context<'_>, argv: &[&[u8]], with_auth: bool) -> Target {
+    let mut host = String::from_utf8_lossy(argv[1]).into_owned();
+    // As in Redis: text without a number at its start is port 0, where nothing listens. A number outside the
+    // range of ports is an address that cannot be reached.
+    let mut port = u16::try_from(atoi(argv[2])).ok();
+    if let (Some(cluster), Some(named)) = (&cx.node.cluster, port) {
+        let topology = cluster.topology();
+        if let Some(node) = topology.meant_by((&host, named), entrance(&cx.session.info)) {
+            (host, port) = (node.ip.to_string(), Some(node.port));
+        }
+    }
+    Target {
+        host,
+        port,
+        with_auth,
+    }
 }
 
 const BROKEN_OFF: CommandError = CommandError::new("ERR The transfer of the keys was broken off");

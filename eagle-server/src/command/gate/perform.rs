@@ -216,7 +216,8 @@ fn queue(
         } else if routing::is_on(&batch.config, session) {
             forward::queue(session, entry, argv, (&topology, decision)).err()
         } else {
-            (decision != Route::Here).then(|| redirect::refusal(thread, &topology, decision))
+            (decision != Route::Here)
+                .then(|| redirect::refusal(thread, &session.info, &topology, decision))
         };
         if let Some(error) = refusal {
             refuse(batch, session, out, Some(entry), &error);

@@ -226,7 +226,7 @@ impl Placement for Nodes {
                 Err(error) => error,
             }
         } else {
-            redirect::refusal(thread, topology, decision)
+            redirect::refusal(thread, &session.info, topology, decision)
         };
         if entry.command.name == "exec" {
             let node = &thread.node;

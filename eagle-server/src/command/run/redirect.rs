@@ -4,8 +4,8 @@ use super::batch::Batch;
 use super::plan::queue_to_run;
 use super::routing::joins_slots;
 use super::script::effective_flags;
-use crate::cluster::Topology;
-use crate::cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection, route_joining};
+use crate::cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
+use crate::cluster::{Entrance, Topology};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
 use crate::command::request::keys;
@@ -13,7 +13,7 @@ use crate::command::request::namespace;
 use crate::command::request::spec::{Flags, KeyFlags};
 use crate::command::request::table::{Entry, queued_entry};
 use crate::node::Thread;
-use crate::session::Session;
+use crate::session::{ClientInfo, Session};
 use eagle_core::store::{View, key_slot};
 use smallvec::SmallVec;
 
@@ -144,6 +144,7 @@ pub(in crate::command) fn decide_call(
 /// The error for a command that does not run here: a redirection, or why it runs nowhere.
 pub(in crate::command) fn refusal(
     thread: &Thread,
+    client: &ClientInfo,
     topology: &Topology,
     decision: Route,
 ) -> CommandError {
@@ -151,5 +152,14 @@ pub(in crate::command) fn refusal(
         return CommandError::new(error);
     }
     thread.stats.redirects.add(1);
-    CommandError::owned(redirection(topology, decision).unwrap_or_default())
+    let redirection = redirection_for(topology, decision, entrance(client));
+    CommandError::owned(redirection.unwrap_or_default())
+}
+
+/// How a client came in, which decides the addresses that it is told.
+pub(in crate::command) fn entrance(client: &ClientInfo) -> Entrance {
+    Entrance {
+        has_tls: client.is_tls,
+        local: client.laddr.parse().ok(),
+    }
 }

@@ -3,9 +3,10 @@
 
 use super::batch::Batch;
 use super::execute::in_context;
+use super::redirect::entrance;
 use crate::clock::{Moment, unix_ms};
 use crate::cluster::Topology;
-use crate::cluster::route::{DOWN, Route, UNBOUND, redirection};
+use crate::cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use crate::command::notify::account::account_served;
 use crate::command::notify::expired::remove_if_expired;
 use crate::command::request::blocking::{Abroad, Served, Task, fail};
@@ -246,5 +247,10 @@ fn refusal(topology: &Topology, waiter: &Waiter) -> Option<CommandError> {
     let Some(owner) = topology.owner(slot) else {
         return Some(CommandError::new(UNBOUND));
     };
-    redirection(topology, Route::Moved(slot, owner)).map(CommandError::owned)
+    redirection_for(
+        topology,
+        Route::Moved(slot, owner),
+        entrance(&waiter.client),
+    )
+    .map(CommandError::owned)
 }

@@ -1,5 +1,6 @@
 //! Cluster nodes.
 
+use crate::config::client_networks::{ClientNetwork, ClientNetworks};
 use crate::config::directive::topic;
 use crate::config::kind::{
     INT_MAX, LONG_MAX, OneOf, PORT, SIZE_MAX, TEXT, Text, YesNo, choices, int, memory,
@@ -72,6 +73,9 @@ topic! {
     cluster_announce_tls_port: u16 = 0, "cluster-announce-tls-port", PORT;
     /// Bus port told to other nodes; 0 means the one in use.
     cluster_announce_bus_port: u16 = 0, "cluster-announce-bus-port", PORT;
+    /// Networks that clients come from, each with the address that this node has there.
+    cluster_announce_networks: Vec<ClientNetwork> = Vec::new(),
+        "cluster-announce-networks", ClientNetworks, OWN;
     /// How nodes are named to clients.
     cluster_preferred_endpoint_type: EndpointType = EndpointType::Ip,
         "cluster-preferred-endpoint-type", OneOf;

@@ -1,7 +1,7 @@
 //! The start of a connection to the primary: this node introduces itself and says which data it has.
 
 use super::wire::Wire;
-use std::io;
+use std::io::{self, ErrorKind};
 
 /// What this node tells its primary about itself.
 pub struct Introduction<'a> {
@@ -34,7 +34,12 @@ fn shown(line: &[u8]) -> String {
 /// Introduces this node to the primary.
 pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     wire.send(&[&[b"PING"]])?;
-    let pong = wire.line()?;
+    let pong = wire.line().map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if !wire.is_tls() => io::Error::other(
+            "the primary has closed the connection without a reply; if that is its TLS port, set tls-replication yes",
+        ),
+        _ => error,
+    })?;
     let wants_login = [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"];
     if pong[0] != b'+' && !wants_login.iter().any(|error| pong.starts_with(error)) {
         return Err(io::Error::other(format!(

@@ -11,9 +11,11 @@ mod arrivals;
 mod handshake;
 mod link;
 mod payload;
+mod socket;
 mod wire;
 
 pub use handshake::{Answer, Introduction, ask, greet};
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};
+pub use socket::Dialing;
 pub use wire::Wire;

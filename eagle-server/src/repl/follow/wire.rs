@@ -1,20 +1,17 @@
 //! A connection to the primary, for a thread that may block.
 
 use super::link::{Link, LinkPhase};
+use super::socket::{Dialing, Socket};
 use crate::propagation::request;
 use bytes::{Buf, BytesMut};
-use socket2::{Domain, Protocol, Socket, Type};
-use std::io::{self, ErrorKind, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 /// The longest time to block on the socket at once.
 const LOOK: Duration = Duration::from_millis(100);
-
-/// Bytes to read at once.
-const READ_BYTES: usize = 256 << 10;
 
 /// The longest line of a reply.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -24,7 +21,7 @@ const BEAT: Duration = Duration::from_secs(1);
 
 /// The connection.
 pub struct Wire {
-    stream: TcpStream,
+    socket: Socket,
     link: Arc<Link>,
     /// Received, but not used yet.
     buffer: BytesMut,
@@ -37,17 +34,27 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Connects to the primary, from the address `source` if there is one. The primary's name is resolved each time.
+    /// Connects to the primary without TLS, from the address `source` if there is one.
     pub fn open(link: &Arc<Link>, source: Option<IpAddr>, timeout: Duration) -> io::Result<Wire> {
+        let dialing = Dialing {
+            source,
+            timeout,
+            connector: None,
+        };
+        Wire::dial(link, dialing)
+    }
+
+    /// Connects to the primary. Its name is resolved each time.
+    pub fn dial(link: &Arc<Link>, dialing: Dialing) -> io::Result<Wire> {
         link.set_phase(LinkPhase::Connecting);
-        let stream = connect(link, source, timeout)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(LOOK))?;
-        stream.set_write_timeout(Some(timeout))?;
-        link.hold(Some(stream.try_clone()?));
+        let timeout = dialing.timeout;
+        let socket = connect(link, dialing)?;
+        socket.tcp.set_read_timeout(Some(LOOK))?;
+        socket.tcp.set_write_timeout(Some(timeout))?;
+        link.hold(Some(socket.tcp.try_clone()?));
         link.note_heard();
         Ok(Wire {
-            stream,
+            socket,
             link: link.clone(),
             buffer: BytesMut::new(),
             heard_at: Instant::now(),
@@ -63,11 +70,15 @@ impl Wire {
 
     /// The addresses of the peer and of this side.
     pub fn ends(&self) -> io::Result<(std::net::SocketAddr, std::net::SocketAddr)> {
-        Ok((self.stream.peer_addr()?, self.stream.local_addr()?))
+        Ok((self.socket.tcp.peer_addr()?, self.socket.tcp.local_addr()?))
     }
 
     pub fn descriptor(&self) -> i32 {
-        self.stream.as_raw_fd()
+        self.socket.tcp.as_raw_fd()
+    }
+
+    pub fn is_tls(&self) -> bool {
+        self.socket.is_tls()
     }
 
     /// The bytes received but not used yet.
@@ -82,13 +93,17 @@ impl Wire {
 
     /// From now on the replication stream is received, and clients of this node see what has arrived (`arrivals.rs`).
     pub fn begin_stream(&self) -> io::Result<()> {
-        let socket = self.stream.try_clone()?;
+        let socket = self.socket.tcp.try_clone()?;
         self.link.arrivals.open(socket, self.buffer.len());
         Ok(())
     }
 
     /// What was used of the stream is applied. `is_drained`: all complete requests are.
     pub fn note_applied(&self, is_drained: bool) {
+        // Positions count the bytes on the socket. With TLS those are not the bytes in the buffer.
+        if self.is_tls() && !is_drained {
+            return;
+        }
         let unused = if is_drained { 0 } else { self.buffer.len() };
         self.link.arrivals.note_applied(unused);
     }
@@ -99,16 +114,11 @@ impl Wire {
             return Err(ErrorKind::Interrupted.into());
         }
         let len = self.buffer.len();
-        self.buffer.resize(len + READ_BYTES, 0);
-        let arrivals = &self.link.arrivals;
-        let read = arrivals.read(&self.stream, &mut self.buffer[len..]);
-        self.buffer.truncate(len + *read.as_ref().unwrap_or(&0));
-        match read {
-            Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
-            Ok(read) => {
+        match self.socket.read(&self.link.arrivals, &mut self.buffer) {
+            Ok(()) => {
                 self.heard_at = Instant::now();
                 self.link.note_heard();
-                Ok(read)
+                Ok(self.buffer.len() - len)
             }
             Err(error) if is_pause(&error) && self.heard_at.elapsed() < self.timeout => Ok(0),
             Err(error) if is_pause(&error) => Err(io::Error::new(
@@ -144,7 +154,7 @@ impl Wire {
             request(&mut bytes, words);
         }
         self.said_at = Instant::now();
-        self.stream.write_all(&bytes)
+        self.socket.write_all(&bytes)
     }
 
     /// Stops sending REPLCONF ACK: this primary would reply with errors, in the middle of its stream.
@@ -172,7 +182,7 @@ impl Wire {
             return Ok(());
         }
         self.said_at = Instant::now();
-        self.stream.write_all(b"\n")
+        self.socket.write_all(b"\n")
     }
 
     /// Restarts the timeout, because this node was too busy to read.
@@ -181,14 +191,14 @@ impl Wire {
     }
 }
 
-/// Resolves the name and connects. This runs on a separate thread, as it may block for long.
-fn connect(link: &Link, source: Option<IpAddr>, timeout: Duration) -> io::Result<TcpStream> {
-    let (host, port) = (link.primary.host.clone(), link.primary.port);
+/// Connects on a separate thread, so that the end of the link need not wait for it.
+fn connect(link: &Link, dialing: Dialing) -> io::Result<Socket> {
+    let primary = link.primary.clone();
     let (done, outcome) = mpsc::channel();
     std::thread::Builder::new()
         .name("connect".to_owned())
         .spawn(move || {
-            let _ = done.send(connect_any((&host, port), source, timeout));
+            let _ = done.send(Socket::connect(&primary, &dialing));
         })?;
     while !link.has_ended() {
         match outcome.recv_timeout(LOOK) {
@@ -198,38 +208,6 @@ fn connect(link: &Link, source: Option<IpAddr>, timeout: Duration) -> io::Result
         }
     }
     Err(ErrorKind::Interrupted.into())
-}
-
-fn connect_any(
-    primary: (&str, u16),
-    source: Option<IpAddr>,
-    timeout: Duration,
-) -> io::Result<TcpStream> {
-    let mut outcome = Err(ErrorKind::AddrNotAvailable.into());
-    for address in primary.to_socket_addrs()? {
-        outcome = connect_to(address, source, timeout);
-        if outcome.is_ok() {
-            break;
-        }
-    }
-    outcome
-}
-
-fn connect_to(
-    address: SocketAddr,
-    source: Option<IpAddr>,
-    timeout: Duration,
-) -> io::Result<TcpStream> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
-        socket.bind(&SocketAddr::new(source, 0).into())?;
-    }
-    socket.connect_timeout(&address.into(), timeout)?;
-    Ok(socket.into())
 }
 
 fn is_pause(error: &io::Error) -> bool {

@@ -10,6 +10,7 @@ use crate::cluster::config_file::ClusterFile;
 use crate::cluster::{NodeFlags, NodeId, SlotSet};
 use std::net::IpAddr;
 
+mod addresses;
 mod elections;
 mod failures;
 mod membership;
@@ -57,6 +58,7 @@ fn header(letter: u8, epoch: u64, slots: std::ops::Range<u16>) -> Header {
         flags: NodeFlags::PRIMARY,
         cluster_ok: true,
         message_flags: MessageFlags::default(),
+        has_networks: false,
     }
 }
 

@@ -6,6 +6,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Flags, Handler};
+use crate::command::run::redirect::entrance;
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
 
@@ -45,7 +46,8 @@ pub(super) const NODES: Command = report(
 .tips(NONDETERMINISTIC);
 
 fn nodes(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let text = cluster(cx)?.look(|state| state.nodes_text(false));
+    let client = entrance(&cx.session.info);
+    let text = cluster(cx)?.look(|state| state.nodes_text(client));
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }
@@ -91,7 +93,8 @@ pub(super) const SLOTS_REPORT: Command = {
 };
 
 fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let report = cluster(cx)?.look(|state| state.slots_report(false));
+    let client = entrance(&cx.session.info);
+    let report = cluster(cx)?.look(|state| state.slots_report(client));
     // Each server is formatted once and then copied: a cluster that was often resharded has thousands of ranges.
     let protocol = cx.out.protocol();
     let servers = report.servers.iter().map(|nodes| {
@@ -137,7 +140,8 @@ pub(super) const SHARDS: Command = report(
 .tips(NONDETERMINISTIC);
 
 fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let shards = cluster(cx)?.look(|state| state.shards());
+    let client = entrance(&cx.session.info);
+    let shards = cluster(cx)?.look(|state| state.shards_for(client));
     cx.out.array(shards.len());
     for shard in shards {
         cx.out.map(2);
@@ -252,8 +256,9 @@ pub(super) const SLAVES: Command = report(
 
 fn replicas(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let id = args.word()?;
+    let client = entrance(&cx.session.info);
     let lines = cluster(cx)?
-        .look(|state| state.replicas_text(id, false))
+        .look(|state| state.replicas_text(id, client))
         .map_err(refused)?;
     cx.out.array(lines.len());
     lines.iter().for_each(|line| cx.out.bulk(line));

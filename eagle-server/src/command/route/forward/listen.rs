@@ -19,7 +19,7 @@ use crate::command::request::permission::may_access_channel;
 use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
-use crate::node::{Node, Thread, login};
+use crate::node::{Node, Thread};
 use crate::pubsub::{Confirmation, EventChannel, KeyEvent, Topic};
 use crate::session::{ClientInfo, ReplyMode, Session};
 use eagle_core::resp::{Protocol, Writer};
@@ -133,8 +133,7 @@ pub(super) fn others_with_keys(node: &Node) -> Vec<Address> {
 /// Where to reach a node.
 fn address(topology: &Topology, index: NodeIndex) -> Owner {
     let node = topology.node(index);
-    let (_, port) = topology.endpoint(index, false);
-    let ip = node.ip.as_str();
+    let (ip, port) = (node.ip.as_str(), node.port);
     if ip.is_empty() || port == 0 || node.flags.contains(NodeFlags::FAIL) {
         return Owner::Nobody;
     }
@@ -279,7 +278,7 @@ impl Host for RelayHost {
     }
 
     fn login(&self) -> Login {
-        login(&self.0.node.config.load())
+        self.0.node.login()
     }
 
     fn time_max(&self) -> Duration {

@@ -120,8 +120,8 @@ impl ForwardTarget {
 
 /// The address of a node, if it is known.
 fn peer_of(topology: &Topology, index: NodeIndex) -> Option<Peer<'_>> {
-    let (_, port) = topology.endpoint(index, false);
-    let host = topology.node(index).ip.as_str();
+    let node = topology.node(index);
+    let (host, port) = (node.ip.as_str(), node.port);
     (!host.is_empty() && port != 0).then_some(Peer { host, port })
 }
 
@@ -235,6 +235,7 @@ pub(in crate::command) fn forward(
     if forwarding == Forwarding::Redirect {
         return Err(crate::command::run::redirect::refusal(
             batch.thread,
+            &session.info,
             topology,
             decision,
         ));

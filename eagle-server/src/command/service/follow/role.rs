@@ -79,12 +79,12 @@ fn empty(node: &Node) {
 }
 
 /// The primary that the cluster has assigned to this node.
-fn primary_in_cluster(cluster: &Cluster) -> Option<PrimaryAddress> {
+fn primary_in_cluster(cluster: &Cluster, has_tls: bool) -> Option<PrimaryAddress> {
     let topology = cluster.topology();
-    let primary = topology.node(topology.my_primary()?);
+    let primary = topology.my_primary()?;
     Some(PrimaryAddress {
-        host: primary.ip.as_str().to_owned(),
-        port: primary.port,
+        host: topology.node(primary).ip.as_str().to_owned(),
+        port: topology.ports(primary).of_kind(has_tls),
     })
 }
 
@@ -92,7 +92,7 @@ fn primary_in_cluster(cluster: &Cluster) -> Option<PrimaryAddress> {
 /// primary only once [`begin`] is called.
 pub fn start(node: &Node) {
     let primary = match &node.cluster {
-        Some(cluster) => primary_in_cluster(cluster),
+        Some(cluster) => primary_in_cluster(cluster, node.config.load().tls.tls_replication),
         None => node.config.load().replication.replicaof.clone(),
     };
     match primary {

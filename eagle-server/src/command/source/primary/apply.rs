@@ -82,7 +82,7 @@ impl<'t> Applier<'t> {
         let node = &thread.node;
         let (peer, own) = wire.ends()?;
         let id = node.clients.next_id();
-        let info = ClientInfo::new(
+        let mut info = ClientInfo::new(
             id,
             peer.to_string(),
             own.to_string(),
@@ -90,6 +90,7 @@ impl<'t> Applier<'t> {
             wire.descriptor(),
             unix_ms(),
         );
+        info.is_tls = wire.is_tls();
         info.is_primary.store(true, Relaxed);
         let info = Arc::new(info);
         node.clients.insert(info.clone(), usize::MAX);

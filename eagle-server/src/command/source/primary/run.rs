@@ -3,9 +3,9 @@
 use crate::command::service::failover;
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::load;
-use crate::config::topic::Replication;
+use crate::config::Config;
 use crate::node::{Node, Thread};
-use crate::repl::follow::{Answer, Introduction, Payload, Wire, ask, greet};
+use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet};
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_core::store::{Access, Guard};
 use std::io;
@@ -72,13 +72,15 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>) -> io::Result<()> {
     // PSYNC asks for the stream after this node's offset, so there must be one.
     node.follow_ring();
     let config = node.config.snapshot();
-    let replication = &config.replication;
-    let timeout = Duration::from_secs(replication.repl_timeout.into());
-    let source = config.network.bind_source_addr.parse().ok();
-    let mut wire = Wire::open(link, source, timeout)?;
+    let dialing = Dialing {
+        source: config.network.bind_source_addr.parse().ok(),
+        timeout: Duration::from_secs(config.replication.repl_timeout.into()),
+        connector: node.tls.replication_connector(),
+    };
+    let mut wire = Wire::dial(link, dialing)?;
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
-    greet(&mut wire, &introduction(replication, config.network.port))?;
+    greet(&mut wire, &introduction(&config))?;
     let position = node.keyspace.ring_is_on().then(|| {
         let has = node.keyspace.ring_head();
         let id = node.history.known_as(has);
@@ -175,12 +177,15 @@ fn while_followed(
     change(&guard)
 }
 
-fn introduction(replication: &Replication, port: u16) -> Introduction<'_> {
+fn introduction(config: &Config) -> Introduction<'_> {
+    let (replication, tls) = (&config.replication, &config.tls);
     Introduction {
         user: replication.masteruser.as_bytes(),
         password: replication.masterauth.as_bytes(),
         port: match replication.replica_announce_port {
-            0 => port,
+            // Sentinels and FAILOVER connect to this port as this node connects to its primary.
+            0 if tls.tls_replication && tls.tls_port != 0 => tls.tls_port,
+            0 => config.network.port,
             announced => announced,
         },
         address: &replication.replica_announce_ip,

@@ -1,0 +1,72 @@
+//! How nodes learn each other's addresses in the networks of clients (`cluster-announce-networks`).
+//!
+//! The addresses are a ping extension of EagleDB's own. Redis and Valkey log a warning for each extension that they
+//! do not know, so it is sent only on links whose other end has said, in a header, that it has networks too. A node
+//! without networks sends and learns nothing of this: it has no client to tell.
+
+use super::effect::LinkId;
+use super::links::Direction;
+use super::node::NodeKey;
+use super::open::ClusterState;
+use crate::cluster::bus::{Extension, Header};
+
+impl ClusterState {
+    /// Notes whether the other end of a link has networks. If that is news, it gets this node's at once; on an inbound
+    /// link they go with the answer to its ping.
+    pub(super) fn note_networks_wanted(&mut self, link: LinkId, header: &Header) {
+        let Some(entry) = self.links.get_mut(&link) else {
+            return;
+        };
+        let is_news = header.has_networks && !entry.wants_networks;
+        entry.wants_networks = header.has_networks;
+        if is_news && entry.direction == Direction::Outbound && !self.me().networks.is_empty() {
+            self.send_pong(link);
+        }
+    }
+
+    /// This node's addresses, if the other end of `link` wants them.
+    pub(super) fn networks_for(&self, link: LinkId) -> Option<Extension> {
+        let own = &self.me().networks;
+        let is_wanted = self.links.get(&link)?.wants_networks;
+        (is_wanted && !own.is_empty()).then(|| Extension::Networks(own.clone()))
+    }
+
+    /// Learns from a heartbeat. Without the extension nothing changes, unless the sender has no networks any more.
+    pub(super) fn digest_networks(
+        &mut self,
+        sender: NodeKey,
+        header: &Header,
+        extensions: &[Extension],
+    ) {
+        let told = extensions.iter().find_map(|extension| match extension {
+            Extension::Networks(networks) => Some(networks.as_slice()),
+            _ => None,
+        });
+        let networks = match told {
+            _ if !header.has_networks || self.me().networks.is_empty() => &[],
+            Some(networks) => networks,
+            None => return,
+        };
+        let node = self.node_mut(sender);
+        if node.networks != networks {
+            node.networks = networks.to_vec();
+            self.pending.topology = true;
+            self.save(false);
+        }
+    }
+
+    /// Tells all nodes that this one's networks have changed. Their answers bring theirs.
+    pub(super) fn spread_networks(&mut self) {
+        for link in self.settled_links() {
+            let Some(key) = self.links.get(&link).and_then(|entry| entry.node) else {
+                continue;
+            };
+            // A node that owes an answer gets no extra time.
+            let ping_sent_ms = self.node(key).ping_sent_ms;
+            self.send_ping(link);
+            if ping_sent_ms != 0 {
+                self.node_mut(key).ping_sent_ms = ping_sent_ms;
+            }
+        }
+    }
+}

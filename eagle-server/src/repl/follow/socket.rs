@@ -1,0 +1,149 @@
+//! The socket of the connection to the primary, with or without TLS.
+//!
+//! TLS is driven by hand here. Every byte must leave the socket through [`Arrivals`], and nothing may stay behind in
+//! the TLS session: clients of this node look at the socket to see whether there is something to wait for.
+
+use super::arrivals::Arrivals;
+use crate::config::special::PrimaryAddress;
+use crate::tls::{BlockingStream, Connector, explained};
+use bytes::BytesMut;
+use rustls::ClientConnection;
+use socket2::{Domain, Protocol, Type};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+/// Bytes to read at once.
+const READ_BYTES: usize = 256 << 10;
+
+/// How to connect to the primary.
+#[derive(Clone, Debug)]
+pub struct Dialing {
+    /// The address to connect from.
+    pub source: Option<IpAddr>,
+    /// The time limit for connecting, and then for each silence.
+    pub timeout: Duration,
+    /// Set with `tls-replication`.
+    pub connector: Option<Connector>,
+}
+
+/// A connected socket.
+pub(super) struct Socket {
+    pub tcp: TcpStream,
+    tls: Option<Box<Tls>>,
+}
+
+struct Tls {
+    session: ClientConnection,
+    /// Room for encrypted bytes.
+    records: Vec<u8>,
+    /// The primary has said goodbye.
+    is_closed: bool,
+}
+
+impl Socket {
+    /// Resolves the name, connects and makes the handshake. This may block for long.
+    pub fn connect(primary: &PrimaryAddress, dialing: &Dialing) -> io::Result<Socket> {
+        let mut outcome = Err(ErrorKind::AddrNotAvailable.into());
+        for address in (primary.host.as_str(), primary.port).to_socket_addrs()? {
+            outcome = connect_to(address, dialing);
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        let tcp = outcome?;
+        tcp.set_nodelay(true)?;
+        let stream = BlockingStream::connect(tcp, dialing.connector.as_ref(), &primary.host);
+        Ok(match stream.map_err(of_tls)? {
+            BlockingStream::Plain(tcp) => Socket { tcp, tls: None },
+            BlockingStream::Tls(stream) => Socket {
+                tcp: stream.sock,
+                tls: Some(Box::new(Tls {
+                    session: stream.conn,
+                    records: vec![0; READ_BYTES],
+                    is_closed: false,
+                })),
+            },
+        })
+    }
+
+    pub fn is_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Waits for bytes and appends what they hold, which is nothing for a part of a TLS record. The end of the
+    /// connection is an error.
+    pub fn read(&mut self, arrivals: &Arrivals, buffer: &mut BytesMut) -> io::Result<()> {
+        let count = match &mut self.tls {
+            None => {
+                let len = buffer.len();
+                buffer.resize(len + READ_BYTES, 0);
+                let read = arrivals.read(&self.tcp, &mut buffer[len..]);
+                buffer.truncate(len + *read.as_ref().unwrap_or(&0));
+                read?
+            }
+            Some(tls) if tls.is_closed => 0,
+            Some(tls) => {
+                let count = arrivals.read(&self.tcp, &mut tls.records)?;
+                tls.decrypt(count, buffer).map_err(of_tls)?;
+                count
+            }
+        };
+        match count {
+            0 => Err(ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some(tls) = &mut self.tls else {
+            return self.tcp.write_all(bytes);
+        };
+        // The session buffers far more than a replica ever says at once.
+        tls.session.writer().write_all(bytes)?;
+        while tls.session.wants_write() {
+            match tls.session.write_tls(&mut self.tcp) {
+                Ok(0) => return Err(ErrorKind::WriteZero.into()),
+                Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Tls {
+    /// Appends all that the first `count` bytes of `records` complete.
+    fn decrypt(&mut self, count: usize, buffer: &mut BytesMut) -> io::Result<()> {
+        let mut records = &self.records[..count];
+        while !records.is_empty() && !self.is_closed {
+            self.session.read_tls(&mut records)?;
+            let state = self.session.process_new_packets();
+            let state = state.map_err(|error| explained(&error))?;
+            let len = buffer.len();
+            buffer.resize(len + state.plaintext_bytes_to_read(), 0);
+            self.session.reader().read_exact(&mut buffer[len..])?;
+            self.is_closed = state.peer_has_closed();
+        }
+        Ok(())
+    }
+}
+
+/// A failure of TLS loses its kind: `InvalidData` would mean that this node is out of step with its primary.
+fn of_tls(error: io::Error) -> io::Error {
+    io::Error::other(format!("{error} (tls-replication is on)"))
+}
+
+fn connect_to(address: SocketAddr, dialing: &Dialing) -> io::Result<TcpStream> {
+    let socket = socket2::Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
+    let fits = |source: &IpAddr| source.is_ipv4() == address.is_ipv4();
+    if let Some(source) = dialing.source.filter(fits) {
+        socket.bind(&SocketAddr::new(source, 0).into())?;
+    }
+    socket.connect_timeout(&address.into(), dialing.timeout)?;
+    Ok(socket.into())
+}
