@@ -2,10 +2,10 @@
 """Clusters of EagleDB and other servers: three masters of one kind, each with a replica of the other, and the other way round.
 
 While redis-py's cluster client writes, the replicas come by a full synchronisation, lose their links and go on, take over by
-hand and give back, and take over from a master that is killed and comes back as a replica. In the end both nodes of each shard
-must have the same data.
+hand and give back, and take over from a master that is killed and comes back as a replica; then slots move between the two kinds.
+In the end both nodes of each shard must have the same data. With --tls all of it goes over TLS, and clients verify each node.
 
-usage: tests/.venv/bin/python tests/pairings/run.py EAGLEDB_BINARY [NAME=BINARY ...]        (default: redis=redis-server)
+usage: tests/.venv/bin/python tests/pairings/run.py [--tls] EAGLEDB_BINARY [NAME=BINARY ...]        (default: redis=redis-server)
 """
 
 import argparse
@@ -41,19 +41,43 @@ def wait(what, holds):
         time.sleep(0.05)
 
 
+class Tls:
+    """What servers, redis-py and redis-cli need for TLS: nothing without a folder, else certificates that are made there."""
+
+    def __init__(self, folder):
+        self.server, self.client, self.cli = {}, {}, []
+        if not folder:
+            return
+        ca, cert, key = (os.path.join(folder, name) for name in ("ca.crt", "node.crt", "node.key"))
+        new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
+        names = "-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost,IP:127.0.0.1"
+        for line in ("-keyout ca.key -out ca.crt -subj /CN=authority -addext keyUsage=keyCertSign",
+                     f"-keyout node.key -out node.crt -subj /CN=node -CA ca.crt -CAkey ca.key {names}"):
+            subprocess.run(f"{new} {line}".split(), cwd=folder, check=True, capture_output=True)
+        self.server = {"port": 0, "tls-cluster": "yes", "tls-replication": "yes", "tls-ca-cert-file": ca,
+                       "tls-cert-file": cert, "tls-key-file": key}
+        self.client = {"ssl": True, "ssl_ca_certs": ca, "ssl_certfile": cert, "ssl_keyfile": key, "ssl_check_hostname": True}
+        self.cli = ["--tls", "--cacert", ca, "--cert", cert, "--key", key]
+
+    def manage(self, *words):
+        subprocess.run(["redis-cli", *self.cli, "--cluster", *words, "--cluster-yes"], check=True, stdout=subprocess.DEVNULL)
+
+
 class Node:
     """A server of a cluster, in a folder of its own."""
 
-    def __init__(self, kind, binary, port, parent):
-        self.kind, self.binary, self.port = kind, binary, port
+    def __init__(self, kind, binary, port, parent, tls):
+        self.kind, self.binary, self.port, self.tls = kind, binary, port, tls
         self.dir = os.path.join(parent, str(port))
         os.mkdir(self.dir)
-        self.client = redis.Redis(port=port, decode_responses=True, socket_timeout=LIMIT_S)
+        self.client = redis.Redis(port=port, decode_responses=True, socket_timeout=LIMIT_S, **tls.client)
         self.start()
 
     def start(self):
         options = {"port": self.port, "dir": self.dir, "bind": "127.0.0.1", "save": "", "cluster-enabled": "yes",
                    "cluster-node-timeout": NODE_TIMEOUT_MS, "enable-debug-command": "yes", "repl-diskless-sync-delay": 0}
+        if self.tls.server:
+            options |= {"tls-port": self.port, **self.tls.server}
         words = itertools.chain.from_iterable((f"--{name}", str(value)) for name, value in options.items())
         with open(os.path.join(self.dir, "log"), "ab") as log:
             self.process = subprocess.Popen([self.binary, *words], stdout=log, stderr=log)
@@ -82,6 +106,11 @@ class Node:
         lines = self.call("CLUSTER", "NODES").splitlines()
         return any(line.startswith(other.id()) and "slave" in line.split()[2] for line in lines)
 
+    def slots(self):
+        """Who owns which slots, as it sees that."""
+        lines = (line.split() for line in self.call("CLUSTER", "NODES").splitlines())
+        return frozenset((words[0], *words[8:]) for words in lines)
+
     def __str__(self):
         return f"{self.kind}:{self.port}"
 
@@ -101,16 +130,16 @@ def command(writer, number):
 class Load:
     """Clients that write all the time, to keys of all slots and types."""
 
-    def __init__(self, ports):
+    def __init__(self, ports, tls):
         self.ends, self.written, self.failed = False, 0, 0
-        self.ports = ports
+        self.ports, self.tls = ports, tls
         self.threads = [threading.Thread(target=self.write, args=(number,), daemon=True) for number in range(2)]
         for thread in self.threads:
             thread.start()
 
     def write(self, writer):
         nodes = [ClusterNode("127.0.0.1", port) for port in self.ports]
-        client = RedisCluster(startup_nodes=nodes)
+        client = RedisCluster(startup_nodes=nodes, **self.tls.client)
         for number in itertools.count():
             if self.ends:
                 return client.close()
@@ -132,16 +161,16 @@ class Load:
             thread.join()
 
 
-def run(masters, replicas):
+def run(masters, replicas, tls):
     """Takes a cluster through all that may happen; the number of writes, and of those that failed."""
     addresses = [f"127.0.0.1:{node.port}" for node in masters]
-    subprocess.run(["redis-cli", "--cluster", "create", *addresses, "--cluster-yes"], check=True, stdout=subprocess.DEVNULL)
+    tls.manage("create", *addresses)
     nodes = [*masters, *replicas]
     for replica in replicas:
         replica.call("CLUSTER", "MEET", "127.0.0.1", masters[0].port)
     wait("all to know each other", lambda: all(len(node.call("CLUSTER", "NODES").splitlines()) == len(nodes)
                                              for node in nodes))
-    load = Load([node.port for node in masters])
+    load = Load([node.port for node in masters], tls)
     load.goes_on()
     for master, replica in zip(masters, replicas):
         replica.call("CLUSTER", "REPLICATE", master.id())
@@ -169,6 +198,10 @@ def run(masters, replicas):
     load.goes_on()
     master.start()
     wait(f"{master} to come back as a replica", lambda: master.follows(replica))
+    wait("all to know that", lambda: all(node.knows_as_replica(master) for node in nodes))
+    for source, target in [(masters[0], replica), (replica, masters[0])]:
+        tls.manage("reshard", addresses[0], "--cluster-from", source.id(), "--cluster-to", target.id(), "--cluster-slots", "100")
+        wait("all to agree on the slots", lambda: len({node.slots() for node in nodes}) == 1)
     load.goes_on()
     load.end()
     for pair in shards:
@@ -186,6 +219,7 @@ def main():
     parser.add_argument("binary")
     parser.add_argument("others", nargs="*", default=["redis=redis-server"], metavar="NAME=BINARY")
     parser.add_argument("--port", type=int, default=18311)
+    parser.add_argument("--tls", action="store_true")
     options = parser.parse_args()
     own = ("eagledb", os.path.abspath(options.binary))
     for other in options.others:
@@ -193,9 +227,10 @@ def main():
         for first, second in [(own, other), (other, own)]:
             folder, nodes = tempfile.mkdtemp(prefix="pairings-"), []
             try:
+                tls = Tls(folder if options.tls else None)
                 for at, (kind, binary) in enumerate([first] * 3 + [second] * 3):
-                    nodes.append(Node(kind, binary, options.port + at, folder))
-                written, failed = run(nodes[:3], nodes[3:])
+                    nodes.append(Node(kind, binary, options.port + at, folder, tls))
+                written, failed = run(nodes[:3], nodes[3:], tls)
                 print(f"masters {first[0]}, replicas {second[0]}: ok, {written} writes, {failed} failed", flush=True)
                 shutil.rmtree(folder)
             except BaseException:

@@ -38,7 +38,7 @@ impl Cluster {
         let mut line = vec!["--cluster", "create"];
         line.extend(addresses.iter().map(String::as_str));
         line.push("--cluster-yes");
-        tool::redis_cli(&line).success();
+        cluster.nodes[0].cli(&line).success();
         cluster.wait_agreed();
         cluster
     }
@@ -95,7 +95,7 @@ impl Cluster {
 
     /// Runs `redis-cli --cluster args --cluster-yes`.
     pub fn manage(&self, args: &[&str]) -> tool::Finished {
-        tool::redis_cli(&[&["--cluster"], args, &["--cluster-yes"]].concat())
+        self.nodes[0].cli(&[&["--cluster"], args, &["--cluster-yes"]].concat())
     }
 
     /// Moves `count` slots from one node to another with `redis-cli --cluster reshard`.
@@ -160,7 +160,7 @@ impl Cluster {
         let deadline = Instant::now() + AGREE_TIMEOUT;
         loop {
             let is_last = Instant::now() >= deadline;
-            let check = tool::redis_cli(&["--cluster", "check", &self.nodes[0].address()]);
+            let check = self.nodes[0].cli(&["--cluster", "check", &self.nodes[0].address()]);
             let is_fine = findings.iter().all(|found| check.text.contains(found));
             if check.code == 0 && is_fine {
                 return check.text;
@@ -252,7 +252,7 @@ impl Cluster {
 
     /// A client of the whole cluster, which follows redirections.
     pub fn client(&self) -> RoutedClient {
-        RoutedClient::new(self.nodes[0].port())
+        RoutedClient::new(self.nodes[0].port()).with_tls(self.nodes[0].needed_certificates())
     }
 }
 

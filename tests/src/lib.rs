@@ -17,6 +17,7 @@ pub mod folder;
 pub mod growing;
 pub mod histories;
 pub mod history;
+pub mod libraries;
 pub mod line;
 pub mod linearizable;
 pub mod memory;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-use crate::{Client, Reply};
+use crate::{Certificates, Client, Reply};
 
 /// How long to retry a command after `TRYAGAIN`, `CLUSTERDOWN` or a lost connection.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -14,6 +14,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct RoutedClient {
     seed: u16,
+    certificates: Option<Certificates>,
     slots: HashMap<u16, u16>,
     nodes: HashMap<u16, Client>,
     /// How many `MOVED` and `ASK` replies were followed.
@@ -25,9 +26,18 @@ impl RoutedClient {
     pub fn new(seed: u16) -> RoutedClient {
         RoutedClient {
             seed,
+            certificates: None,
             slots: HashMap::new(),
             nodes: HashMap::new(),
             redirects: 0,
+        }
+    }
+
+    /// Makes it speak TLS, if there are certificates.
+    pub fn with_tls(self, certificates: Option<&Certificates>) -> RoutedClient {
+        RoutedClient {
+            certificates: certificates.cloned(),
+            ..self
         }
     }
 
@@ -74,7 +84,10 @@ impl RoutedClient {
         args: &[A],
     ) -> io::Result<Reply> {
         if let std::collections::hash_map::Entry::Vacant(entry) = self.nodes.entry(port) {
-            entry.insert(Client::connect(port)?);
+            entry.insert(match &self.certificates {
+                Some(certificates) => Client::connect_tls(port, certificates)?,
+                None => Client::connect(port)?,
+            });
         }
         let client = self.nodes.get_mut(&port).expect("connected above");
         let result = (|| {

@@ -360,9 +360,14 @@ impl Server {
 
     /// The arguments that `redis-cli` needs for [`Server::port`], besides its number: none if it is plain.
     pub fn cli_args(&self) -> Vec<String> {
-        let certificates = self.launch.certificates.iter();
-        let needed = certificates.filter(|_| !self.launch.has_plain_port);
-        needed.flat_map(Certificates::cli_args).collect()
+        let needed = self.needed_certificates();
+        needed.map_or_else(Vec::new, Certificates::cli_args)
+    }
+
+    /// The certificates that a client needs for [`Server::port`]: none if it is plain.
+    pub fn needed_certificates(&self) -> Option<&Certificates> {
+        let certificates = self.launch.certificates.as_ref();
+        certificates.filter(|_| !self.launch.has_plain_port)
     }
 
     /// A new connection to [`Server::port`].

@@ -96,9 +96,14 @@ impl Hosts {
 impl Network {
     /// Creates `count` hosts. If that fails, standard error says why, and all hosts are this machine.
     pub fn new(count: usize) -> Network {
+        Network::named("", count)
+    }
+
+    /// The same beside other networks of this process, which have other names.
+    pub fn named(name: &str, count: usize) -> Network {
         let mut network = Network {
             hosts: Hosts {
-                prefix: Some(format!("{PREFIX}{}-", std::process::id())),
+                prefix: Some(format!("{PREFIX}{}-{name}", std::process::id())),
             },
             count,
             conditions: Conditions::default(),
@@ -162,6 +167,17 @@ impl Network {
             }
         }
         self.conditions = conditions;
+    }
+
+    /// Runs a command that configures a host's network, such as `ip` or `nft`, with `input`.
+    #[track_caller]
+    pub fn configure(&self, host: Host, line: &str, input: &str) {
+        assert!(
+            self.has_faults(),
+            "this machine's own network stays as it is"
+        );
+        let line = format!("{} {line}", self.hosts.on(host)[1..].join(" "));
+        run("ip", &line, input).expect("the host can be configured");
     }
 
     /// Passes `text` to nft on a host.

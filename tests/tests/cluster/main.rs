@@ -1,5 +1,6 @@
 //! Several nodes: topology, failover, moved slots, redirection and forwarding.
 
+mod client_networks;
 mod cluster_later;
 mod cluster_replicas;
 mod cross_slot;
@@ -23,3 +24,4 @@ mod proxy_whole;
 mod redis_cli;
 mod replica_validity;
 mod slot_moves;
+mod tls_cluster;

@@ -32,3 +32,4 @@ mod service_manager;
 mod shared_folder;
 mod shutdown_races;
 mod snapshots;
+mod tls_replication;

@@ -1,0 +1,57 @@
+//! Cluster clients of public libraries. Each runs the same job, that of `tests/clients/rounds.py`: it writes keys of
+//! all nodes and reads them back until the key `stop` exists.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::binary::workspace;
+use crate::tool;
+
+const TIME_MAX: Duration = Duration::from_secs(300);
+
+/// A library, and the command that runs the job with it.
+#[derive(Debug)]
+pub struct Library {
+    name: &'static str,
+    command: Vec<String>,
+}
+
+impl Library {
+    /// redis-py; also ioredis and redis-rs if `tests/clients/libraries.sh` runs the test.
+    pub fn all() -> Vec<Library> {
+        let tests = workspace().join("tests");
+        tool::run(tests.join("clients/venv.sh"), &[""; 0], "", TIME_MAX).success();
+        let library = |name, command: &[PathBuf]| Library {
+            name,
+            command: command
+                .iter()
+                .map(|word| word.display().to_string())
+                .collect(),
+        };
+        let python = [".venv/bin/python", "clients/rounds.py"].map(|path| tests.join(path));
+        let mut all = vec![library("redis-py", &python)];
+        if let Some(folder) = std::env::var_os("EAGLEDB_LIBRARIES").map(PathBuf::from) {
+            all.push(library(
+                "ioredis",
+                &["node".into(), folder.join("rounds.cjs")],
+            ));
+            all.push(library("redis-rs", &[folder.join("rounds")]));
+        }
+        all
+    }
+
+    /// The key in which it counts its rounds.
+    pub fn counter(&self) -> String {
+        format!("rounds:{}", self.name)
+    }
+
+    /// Runs the job to its end. `under` is a command to run it by, if any. `tls` is empty, or the files of the
+    /// authority, the client's certificate and its key.
+    #[track_caller]
+    pub fn run(&self, under: &[String], (host, port): (&str, u16), tls: &[String]) {
+        let address = [host.to_owned(), port.to_string()];
+        let line = [under, &self.command, &address, tls].concat();
+        let text = tool::run(&line[0], &line[1..], "", TIME_MAX).success();
+        assert_eq!(text.trim(), "ok", "{}", self.name);
+    }
+}
