@@ -5,10 +5,12 @@
 #   redis-cli -p 7001 cluster nodes                     # who follows whom
 #   docker compose --file docker/compose.yml kill node-1    # its replica takes over; `start node-1` brings it back
 #
-# A node has one address, which must be right for other containers and for the host alike. Here it
-# is the gateway of the network below: it belongs to the host, every container can reach it, and the
-# published ports answer there. Where the host cannot use it (Docker Desktop), or to let other
-# machines in, set ANNOUNCE_IP to an address of the host.
+# Each node has two client ports, and tells a client the addresses that fit the port it came in at:
+#
+#   on this machine       127.0.0.1:7001 to 7006, the published ports
+#   in other containers   node-1:6379 to node-6:6379, on the network below
+#
+# For clients on other machines, set ANNOUNCE_IP to an address or name of this one.
 #
 # Data stays in the volumes; `down --volumes` removes it. Metrics are on ports 9101 to 9106.
 
@@ -22,18 +24,18 @@ x-node: &node
       DEBIAN_IMAGE: ${DEBIAN_IMAGE:-debian:bookworm-slim}
       RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
       BINARY_IMAGE: ${BINARY_IMAGE:-build}
-  networks: [cluster]
   restart: unless-stopped
   stop_grace_period: 30s
-  # The port is the node's own.
+  # PORT is the one that is published.
   command:
     - sh
     - -c
     - >-
-      exec docker-entrypoint.sh eagledb --port $$PORT --cluster-enabled yes
-      --cluster-announce-ip ${ANNOUNCE_IP:-172.28.7.1} --metrics-port 9121 --metrics-bind 0.0.0.0
+      exec docker-entrypoint.sh eagledb --cluster-enabled yes
+      --cluster-announce-networks published,listen=$$PORT,host=${ANNOUNCE_IP:-127.0.0.1}
+      --metrics-port 9121 --metrics-bind 0.0.0.0
   healthcheck:
-    test: [CMD-SHELL, "redis-cli -p $$PORT ping | grep -q PONG"]
+    test: [CMD-SHELL, "redis-cli ping | grep -q PONG"]
     interval: 2s
     timeout: 2s
     retries: 30
@@ -42,40 +44,46 @@ services:
   node-1:
     <<: *node
     environment: {PORT: 7001}
-    ports: ["7001:7001", "17001:17001", "9101:9121"]
+    ports: ["7001:7001", "9101:9121"]
+    networks: {cluster: {ipv4_address: 172.28.7.11}}
     volumes: ["data-1:/data"]
 
   node-2:
     <<: *node
     environment: {PORT: 7002}
-    ports: ["7002:7002", "17002:17002", "9102:9121"]
+    ports: ["7002:7002", "9102:9121"]
+    networks: {cluster: {ipv4_address: 172.28.7.12}}
     volumes: ["data-2:/data"]
 
   node-3:
     <<: *node
     environment: {PORT: 7003}
-    ports: ["7003:7003", "17003:17003", "9103:9121"]
+    ports: ["7003:7003", "9103:9121"]
+    networks: {cluster: {ipv4_address: 172.28.7.13}}
     volumes: ["data-3:/data"]
 
   node-4:
     <<: *node
     environment: {PORT: 7004}
-    ports: ["7004:7004", "17004:17004", "9104:9121"]
+    ports: ["7004:7004", "9104:9121"]
+    networks: {cluster: {ipv4_address: 172.28.7.14}}
     volumes: ["data-4:/data"]
 
   node-5:
     <<: *node
     environment: {PORT: 7005}
-    ports: ["7005:7005", "17005:17005", "9105:9121"]
+    ports: ["7005:7005", "9105:9121"]
+    networks: {cluster: {ipv4_address: 172.28.7.15}}
     volumes: ["data-5:/data"]
 
   node-6:
     <<: *node
     environment: {PORT: 7006}
-    ports: ["7006:7006", "17006:17006", "9106:9121"]
+    ports: ["7006:7006", "9106:9121"]
+    networks: {cluster: {ipv4_address: 172.28.7.16}}
     volumes: ["data-6:/data"]
 
-  # Makes the nodes a cluster, once, and ends.
+  # Makes the nodes a cluster and ends. If they are one already, it tells them each other's present addresses.
   create:
     <<: *node
     restart: "no"
@@ -87,22 +95,29 @@ services:
       node-4: {condition: service_healthy}
       node-5: {condition: service_healthy}
       node-6: {condition: service_healthy}
-    environment:
-      HOST: ${ANNOUNCE_IP:-172.28.7.1}
+    networks: [cluster]
     command:
       - sh
       - -c
       - |
-        redis-cli -h $$HOST -p 7001 cluster info | grep -q cluster_state:ok ||
-        redis-cli --cluster create $$(for port in 7001 7002 7003 7004 7005 7006; do echo $$HOST:$$port; done) \
-          --cluster-replicas 1 --cluster-yes
+        set -e
+        nodes=$$(seq -f 172.28.7.%g 11 16)
+        if [ "$$(redis-cli -h 172.28.7.11 cluster nodes | grep -c @)" = 1 ]; then
+          redis-cli --cluster create $$(printf '%s:6379 ' $$nodes) --cluster-replicas 1 --cluster-yes
+        else
+          for node in $$nodes; do
+            printf 'cluster meet %s 6379\n' $$nodes | redis-cli -h $$node >/dev/null
+          done
+        fi
 
+# Nodes know each other by address, so theirs are fixed. Other containers get one from the upper half.
 networks:
   cluster:
     ipam:
       config:
         - subnet: 172.28.7.0/24
           gateway: 172.28.7.1
+          ip_range: 172.28.7.128/25
 
 volumes:
   data-1:
