@@ -200,6 +200,7 @@ mod tests {
     #[test]
     fn a_fault_is_named() {
         let nine: Vec<String> = (0..9).map(|at| format!("n{at},listen=1,host=h")).collect();
+        let nine = nine.join(" ");
         for (text, said) in [
             ("listen=1,host=h", "begins with its name"),
             ("a,host=h", "where its clients arrive"),
@@ -209,7 +210,7 @@ mod tests {
             ("a,listen=1,host=[::1]", "without brackets"),
             ("a,local=10.0.0.0/33,host=h", "a range like"),
             ("a,lisen=1,host=h", "the fields are"),
-            (&nine.join(" "), "At most 8"),
+            (nine.as_str(), "At most 8"),
         ] {
             let fault = read(text).unwrap_err().to_string();
             assert!(fault.contains(said), "{text}: {fault}");
