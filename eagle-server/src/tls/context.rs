@@ -1,0 +1,254 @@
+//! A context: all that the `tls-*` directives and their files say, ready for handshakes. It never changes; a new one
+//! replaces it.
+
+use super::authorities::{self, Authority};
+use super::certificate::{Identity, Summary};
+use super::renewal::Stamp;
+use super::resumption;
+use super::stream::{Acceptor, Connector};
+use super::suites::Offer;
+use super::verify::Verifier;
+use crate::config::topic::Tls;
+use crate::config::{ClientCertificates, MetricsTls, Secret};
+use rustls::client::Resumption;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ServerConfig};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Certificates, authorities and suites, for both sides of a connection.
+pub struct Context {
+    /// What it was made from, with whole paths.
+    pub(super) settings: Tls,
+    /// The state of the files before they were read.
+    pub(super) stamp: Stamp,
+    /// For clients, by `tls-auth-clients`.
+    pub(super) for_clients: Acceptor,
+    /// For other nodes, which must show a certificate.
+    pub(super) for_bus: Acceptor,
+    /// For the metrics port, if it speaks TLS.
+    pub(super) for_metrics: Option<Acceptor>,
+    pub(super) connector: Connector,
+    /// What was asked for and is not offered, for the log.
+    pub(super) notes: Vec<String>,
+    /// Of the certificate in `tls-cert-file` that expires first.
+    pub(super) server_certificate: Summary,
+    /// The same for `tls-client-cert-file`, if that is set.
+    client_certificate: Option<Summary>,
+    /// The same for the authorities, if there are any.
+    authority: Option<Summary>,
+}
+
+impl Context {
+    /// Reads the files. The error is a line for the log.
+    pub(super) fn load(settings: &Tls) -> Result<Context, String> {
+        let settings = &with_whole_paths(settings);
+        let stamp = Stamp::of(settings);
+        let cert_file = path(&settings.tls_cert_file).ok_or("No tls-cert-file configured!")?;
+        let key_file = path(&settings.tls_key_file).ok_or("No tls-key-file configured!")?;
+        let (ca_file, ca_dir) = (&settings.tls_ca_cert_file, &settings.tls_ca_cert_dir);
+        let has_clients = settings.tls_port != 0;
+        let verifies = (has_clients && settings.tls_auth_clients != ClientCertificates::Ignored)
+            || settings.tls_cluster
+            || settings.tls_replication;
+        if verifies && ca_file.is_empty() && ca_dir.is_empty() {
+            return Err(
+                "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, tls-replication or \
+                 tls-auth-clients are enabled!"
+                    .to_owned(),
+            );
+        }
+        if settings.metrics_tls == MetricsTls::Mutual && ca_file.is_empty() && ca_dir.is_empty() {
+            return Err(
+                "'metrics-tls mutual' needs tls-ca-cert-file or tls-ca-cert-dir".to_owned(),
+            );
+        }
+        let offer = Offer::of(settings)?;
+        let server = Identity::read(cert_file, key_file, settings.tls_key_file_pass.as_bytes())?;
+        let client = identity_if_any(
+            path(&settings.tls_client_cert_file),
+            path(&settings.tls_client_key_file),
+            &settings.tls_client_key_file_pass,
+        )?;
+        let parts = Parts::new(offer, authorities::read(path(ca_file), path(ca_dir))?);
+
+        let serve = |clients| parts.server(&server, clients, settings.tls_prefer_server_ciphers);
+        let acceptor = |config| Acceptor(Arc::new(config));
+        let mut for_clients = serve(settings.tls_auth_clients)?;
+        // The client port encrypts its records outside of the connection that has made the handshake.
+        for_clients.enable_secret_extraction = true;
+        resumption::allow(&mut for_clients, settings).map_err(not_configured)?;
+        let for_bus = acceptor(serve(ClientCertificates::Required)?);
+        let for_metrics = match settings.metrics_tls {
+            MetricsTls::No => None,
+            MetricsTls::Yes => Some(acceptor(serve(ClientCertificates::Ignored)?)),
+            MetricsTls::Mutual => Some(for_bus.clone()),
+        };
+        let authorities = parts.authorities.iter().map(|known| &known.summary);
+        Ok(Context {
+            settings: settings.clone(),
+            stamp,
+            for_clients: acceptor(for_clients),
+            for_bus,
+            for_metrics,
+            connector: parts.connector(client.as_ref().or(Some(&server)))?,
+            server_certificate: server.summary,
+            client_certificate: client.map(|client| client.summary),
+            authority: authorities.min_by_key(|summary| summary.ends_at_s).cloned(),
+            notes: parts.offer.notes,
+        })
+    }
+
+    /// The certificates by their role: `server`, and if they are configured `client` and `ca`. Where a role has several,
+    /// the one that expires first.
+    pub fn certificates(&self) -> impl Iterator<Item = (&'static str, &Summary)> {
+        let all = [
+            ("server", Some(&self.server_certificate)),
+            ("client", self.client_certificate.as_ref()),
+            ("ca", self.authority.as_ref()),
+        ];
+        all.into_iter()
+            .filter_map(|(role, summary)| Some((role, summary?)))
+    }
+}
+
+/// The files must be found again after CONFIG SET `dir`.
+fn with_whole_paths(settings: &Tls) -> Tls {
+    let mut settings = settings.clone();
+    for name in [
+        &mut settings.tls_cert_file,
+        &mut settings.tls_key_file,
+        &mut settings.tls_client_cert_file,
+        &mut settings.tls_client_key_file,
+        &mut settings.tls_ca_cert_file,
+        &mut settings.tls_ca_cert_dir,
+    ] {
+        let whole = std::path::absolute(&*name).map(|path| path.into_os_string().into_string());
+        if let Ok(Ok(whole)) = whole {
+            *name = whole;
+        }
+    }
+    settings
+}
+
+/// The files of a client that is not a server, as `redis-cli` takes them.
+#[derive(Clone, Debug, Default)]
+pub struct ClientFiles {
+    /// Authorities. This or `ca_dir` is needed.
+    pub ca_file: Option<PathBuf>,
+    /// A folder of authorities.
+    pub ca_dir: Option<PathBuf>,
+    /// The client's certificate and its chain, for servers that ask for one.
+    pub cert_file: Option<PathBuf>,
+    /// The key of `cert_file`.
+    pub key_file: Option<PathBuf>,
+    /// Empty if the key is not encrypted.
+    pub key_pass: Secret,
+}
+
+impl ClientFiles {
+    /// Reads the files. The error is a line for the user.
+    pub fn connector(&self) -> Result<Connector, String> {
+        let authorities = authorities::read(self.ca_file.as_deref(), self.ca_dir.as_deref())?;
+        if authorities.is_empty() {
+            return Err("TLS needs the certificate of an authority to verify servers".to_owned());
+        }
+        let (cert_file, key_file) = (self.cert_file.as_deref(), self.key_file.as_deref());
+        if cert_file.is_some() != key_file.is_some() {
+            return Err("A client's certificate and its key must be given together".to_owned());
+        }
+        let identity = identity_if_any(cert_file, key_file, &self.key_pass)?;
+        Parts::new(Offer::of(&Tls::default())?, authorities).connector(identity.as_ref())
+    }
+}
+
+/// What both sides of a connection are made from.
+struct Parts {
+    offer: Offer,
+    provider: Arc<CryptoProvider>,
+    authorities: Arc<[Authority]>,
+}
+
+impl Parts {
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange; aws-lc has, and takes minutes to build"
+    )]
+    fn new(offer: Offer, authorities: Vec<Authority>) -> Parts {
+        let provider = CryptoProvider {
+            cipher_suites: offer.suites.clone(),
+            ..ring::default_provider()
+        };
+        Parts {
+            offer,
+            provider: Arc::new(provider),
+            authorities: authorities.into(),
+        }
+    }
+
+    fn verifier(&self, is_required: bool) -> Arc<Verifier> {
+        Arc::new(Verifier {
+            authorities: self.authorities.clone(),
+            algorithms: self.provider.signature_verification_algorithms,
+            is_required,
+        })
+    }
+
+    /// A server's side that resumes no sessions.
+    fn server(
+        &self,
+        own: &Identity,
+        clients: ClientCertificates,
+        prefers_own_order: bool,
+    ) -> Result<ServerConfig, String> {
+        let builder = ServerConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(&self.offer.versions)
+            .map_err(not_configured)?;
+        let builder = match clients {
+            ClientCertificates::Ignored => builder.with_no_client_auth(),
+            ClientCertificates::Optional => builder.with_client_cert_verifier(self.verifier(false)),
+            ClientCertificates::Required => builder.with_client_cert_verifier(self.verifier(true)),
+        };
+        let key = SingleCertAndKey::from(own.key.clone());
+        let mut config = builder.with_cert_resolver(Arc::new(key));
+        config.ignore_client_order = prefers_own_order;
+        resumption::forbid(&mut config);
+        Ok(config)
+    }
+
+    fn connector(&self, own: Option<&Identity>) -> Result<Connector, String> {
+        let builder = ClientConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(&self.offer.versions)
+            .map_err(not_configured)?
+            .dangerous()
+            .with_custom_certificate_verifier(self.verifier(true));
+        let mut config = match own.map(|own| SingleCertAndKey::from(own.key.clone())) {
+            Some(key) => builder.with_client_cert_resolver(Arc::new(key)),
+            None => builder.with_no_client_auth(),
+        };
+        // Links live long. And rustls keeps sessions by host, which does not tell the nodes of one machine apart.
+        config.resumption = Resumption::disabled();
+        Ok(Connector(Arc::new(config)))
+    }
+}
+
+/// As in Redis, a certificate without a key, or a key without a certificate, is ignored.
+fn identity_if_any(
+    cert_file: Option<&Path>,
+    key_file: Option<&Path>,
+    pass: &Secret,
+) -> Result<Option<Identity>, String> {
+    let files = cert_file.zip(key_file);
+    let read = files.map(|(cert, key)| Identity::read(cert, key, pass.as_bytes()));
+    read.transpose()
+}
+
+/// The path in a directive; `None` if it is not set.
+pub(super) fn path(value: &str) -> Option<&Path> {
+    (!value.is_empty()).then(|| Path::new(value))
+}
+
+fn not_configured(error: rustls::Error) -> String {
+    format!("Failed to configure TLS: {error}")
+}
