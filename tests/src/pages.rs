@@ -23,6 +23,9 @@ pub const CHECKED_PAGES: [Page; 4] = [
     Page("moving.md"),
 ];
 
+/// An indented block that calls none of these is taken for a part of a file.
+const PROGRAMS: [&str; 6] = ["eagledb ", "redis-", "docker ", "cargo ", "sudo ", "curl "];
+
 /// A page of the manual, by the name of its file.
 pub struct Page(pub &'static str);
 
@@ -56,6 +59,11 @@ impl Page {
                 block.extend(std::iter::from_fn(|| {
                     lines.next_if(|line| line.starts_with("    "))
                 }));
+                let is_command =
+                    |line: &&str| PROGRAMS.iter().any(|name| line.trim().starts_with(name));
+                if !block.iter().any(is_command) {
+                    block.clear();
+                }
             }
             if !block.is_empty() {
                 blocks.push(Block {

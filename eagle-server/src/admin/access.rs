@@ -1,15 +1,18 @@
 //! How to get into a server: the options for signing in and for TLS, named as those of redis-cli.
 
-use super::client::Client;
+use super::client::{self, Client};
 use super::outcome::shell_word;
 use crate::config::Secret;
+use crate::tls::{BlockingStream, ClientFiles, Connector};
 use clap::{ArgAction, Args};
 use eagle_core::process::title::TitleArea;
 use eagle_core::resp::Reply;
 use std::convert::Infallible;
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Signing in")]
@@ -18,8 +21,70 @@ pub struct Access {
     #[arg(long)]
     pub user: Option<String>,
     /// The password; otherwise that in the environment variable REDISCLI_AUTH, which is safer.
-    #[arg(long, short = 'a', alias = "password", value_name = "PASSWORD", value_parser = secret, allow_hyphen_values = true)]
+    #[arg(long, short = 'a', alias = "password", value_name = "PASSWORD")]
+    #[arg(value_parser = secret, allow_hyphen_values = true)]
     pub pass: Option<Secret>,
+    #[command(flatten)]
+    pub tls: TlsOptions,
+}
+
+#[derive(Args, Clone, Default)]
+#[command(next_help_heading = "TLS")]
+pub struct TlsOptions {
+    /// Speak TLS.
+    #[arg(long)]
+    pub tls: bool,
+    /// The authorities that vouch for the servers. As with redis-cli, the name in a certificate is not compared.
+    #[arg(long, value_name = "FILE", requires = "tls")]
+    pub cacert: Option<PathBuf>,
+    /// A folder of such authorities.
+    #[arg(long, value_name = "FOLDER", requires = "tls")]
+    pub cacertdir: Option<PathBuf>,
+    /// The certificate to show to the servers.
+    #[arg(long, value_name = "FILE", requires_all = ["tls", "key"])]
+    pub cert: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    pub key: Option<PathBuf>,
+    /// The name to tell the servers, if it is not their address.
+    #[arg(long, value_name = "NAME", requires = "tls")]
+    sni: Option<String>,
+    /// The files are read once.
+    #[arg(skip)]
+    connector: OnceLock<Result<Connector, String>>,
+}
+
+impl TlsOptions {
+    pub fn of_files(cacert: PathBuf, cert: PathBuf, key: PathBuf) -> TlsOptions {
+        TlsOptions {
+            tls: true,
+            cacert: Some(cacert),
+            cert: Some(cert),
+            key: Some(key),
+            ..TlsOptions::default()
+        }
+    }
+
+    /// `None` without `--tls`.
+    fn connector(&self) -> io::Result<Option<&Connector>> {
+        let read = || match (&self.cacert, &self.cacertdir) {
+            (None, None) => {
+                Err("--tls needs --cacert or --cacertdir, to verify the server".to_owned())
+            }
+            (ca_file, ca_dir) => ClientFiles {
+                ca_file: ca_file.clone(),
+                ca_dir: ca_dir.clone(),
+                cert_file: self.cert.clone(),
+                key_file: self.key.clone(),
+                ..ClientFiles::default()
+            }
+            .connector(),
+        };
+        let connector = self.tls.then(|| self.connector.get_or_init(read).as_ref());
+        connector
+            .transpose()
+            .map_err(|why| io::Error::new(ErrorKind::InvalidData, why.as_str()))
+    }
 }
 
 /// For commands whose `-h` is the host, as that of redis-cli. Otherwise `backup -h db1 ...` would print its help, do
@@ -48,11 +113,23 @@ impl Access {
 
     /// The options for a command line that is shown to the user, each after a space. The password is not among them.
     pub fn options_to_type(&self) -> String {
-        let user = self
-            .user
-            .as_ref()
-            .map(|user| format!(" --user {}", shell_word(user)));
-        user.unwrap_or_default()
+        let tls = &self.tls;
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let options = [
+            ("--cacert", path(&tls.cacert)),
+            ("--cacertdir", path(&tls.cacertdir)),
+            ("--cert", path(&tls.cert)),
+            ("--key", path(&tls.key)),
+            ("--sni", tls.sni.clone()),
+            ("--user", self.user.clone()),
+        ];
+        let typed = |(name, value): (&str, Option<String>)| {
+            Some(format!(" {name} {}", shell_word(&value?)))
+        };
+        let flag = tls.tls.then(|| " --tls".to_owned());
+        flag.into_iter()
+            .chain(options.into_iter().filter_map(typed))
+            .collect()
     }
 
     /// Connects and signs in.
@@ -64,7 +141,13 @@ impl Access {
 
     /// Connects without signing in.
     pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
-        Client::connect_to(host, port)
+        let name = self.tls.sni.as_deref().unwrap_or(host);
+        let connector = self.tls.connector()?;
+        Client::over(BlockingStream::connect(
+            client::connect(host, port)?,
+            connector,
+            name,
+        )?)
     }
 
     /// Signs in. Returns whether the server took a password: one that has none is used without. An error of the kind
@@ -72,20 +155,29 @@ impl Access {
     pub fn sign_in(&self, client: &mut Client) -> io::Result<bool> {
         let password = self.password();
         let reply = match (&self.user, &password) {
-            (None, None) => client.request(&["PING"])?,
-            (None, Some(password)) => client.request(&[b"AUTH", password.as_bytes()])?,
+            (None, None) => client.request(&["PING"]),
+            (None, Some(password)) => client.request(&[b"AUTH", password.as_bytes()]),
             (Some(user), _) => {
                 let password = password.as_ref().map_or(&[][..], Secret::as_bytes);
-                client.request(&[b"AUTH", user.as_bytes(), password])?
+                client.request(&[b"AUTH", user.as_bytes(), password])
             }
         };
+        let reply = reply.map_err(|error| {
+            let hint = match (self.tls.tls, &self.tls.cert) {
+                _ if error.kind() == ErrorKind::TimedOut => "",
+                (false, _) => "; if it speaks TLS, give --tls",
+                (true, None) => "; if it wants a certificate of its clients, give --cert and --key",
+                (true, Some(_)) => "",
+            };
+            io::Error::new(error.kind(), format!("{error}{hint}"))
+        })?;
         let has_tried = self.user.is_some() || password.is_some();
         let Reply::Error(refusal) = reply else {
             return Ok(has_tried);
         };
         // An error that the server makes of an unknown command quotes its arguments, so it is not shown.
         let refusal = String::from_utf8_lossy(&refusal);
-        let denied = |text: &str| Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        let denied = |text: &str| Err(io::Error::new(ErrorKind::PermissionDenied, text));
         match refusal.split(' ').next().unwrap_or_default() {
             "NOAUTH" => denied("it wants a password: give it by REDISCLI_AUTH or --pass"),
             "DENIED" => denied("it is in protected mode, and lets only its own machine in"),

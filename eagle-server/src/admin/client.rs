@@ -1,10 +1,11 @@
 //! A blocking client for administrative commands.
 
 use super::waiting;
+use crate::tls::BlockingStream;
 use bytes::{Buf, BytesMut};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, ReplyScanner, ReplyStep, Writer};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// The error at the end of the connection.
@@ -16,29 +17,16 @@ const LOOK: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 64 << 10;
 
 pub struct Client {
-    stream: TcpStream,
+    stream: BlockingStream,
     received: BytesMut,
     /// After this silence the connection counts as lost.
     timeout: Duration,
 }
 
 impl Client {
-    pub fn connect_to(host: &str, port: u16) -> io::Result<Client> {
-        let mut failed = ErrorKind::NotFound.into();
-        for address in (host, port).to_socket_addrs()? {
-            match Client::to(&address) {
-                Err(error) => failed = error,
-                connected => return connected,
-            }
-        }
-        Err(failed)
-    }
-
-    fn to(address: &SocketAddr) -> io::Result<Client> {
-        let stream = TcpStream::connect_timeout(address, TIMEOUT)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(LOOK))?;
-        stream.set_write_timeout(Some(LOOK))?;
+    pub fn over(stream: BlockingStream) -> io::Result<Client> {
+        stream.socket().set_read_timeout(Some(LOOK))?;
+        stream.socket().set_write_timeout(Some(LOOK))?;
         Ok(Client {
             stream,
             received: BytesMut::new(),
@@ -125,6 +113,18 @@ impl Client {
             }
         }
     }
+}
+
+/// Connects to the first address of the host that answers.
+pub fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+    let mut failed = ErrorKind::NotFound.into();
+    for address in (host, port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, TIMEOUT) {
+            Err(error) => failed = error,
+            Ok(socket) => return socket.set_nodelay(true).map(|()| socket),
+        }
+    }
+    Err(failed)
 }
 
 pub fn append_request(out: &mut Writer, words: &[impl AsRef<[u8]>]) {

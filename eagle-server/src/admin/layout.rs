@@ -151,8 +151,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Lets the replica `heir` take the place of `primary`, by CLUSTER FAILOVER: the primary holds writes back until the
-    /// replica has them all. The nodes do that by themselves, so nothing depends on this process meanwhile.
+    /// Lets the replica `heir` take the place of `primary`, by CLUSTER FAILOVER: the primary holds writes back until
+    /// the replica has them all. The nodes do that by themselves, so nothing depends on this process meanwhile.
     pub fn hand_over(
         &self,
         access: &Access,

@@ -52,12 +52,19 @@ impl<'a> Peer<'a> {
     }
 
     fn connect(&mut self) -> io::Result<Client> {
-        let mut client = self.access.open(&self.address.host, self.address.port)?;
-        client.set_timeout(TIMEOUT);
-        let signed = self.access.sign_in(&mut client);
-        self.is_denied =
-            matches!(&signed, Err(error) if error.kind() == io::ErrorKind::PermissionDenied);
-        self.has_password = signed?;
+        let connect = || {
+            let mut client = self.access.open(&self.address.host, self.address.port)?;
+            client.set_timeout(TIMEOUT);
+            Ok((self.access.sign_in(&mut client)?, client))
+        };
+        let connected: io::Result<_> = connect();
+        // The second is what TLS makes of a certificate that one side does not accept.
+        let denials = [io::ErrorKind::PermissionDenied, io::ErrorKind::InvalidData];
+        self.is_denied = connected
+            .as_ref()
+            .is_err_and(|error| denials.contains(&error.kind()));
+        let (has_password, client) = connected?;
+        self.has_password = has_password;
         Ok(client)
     }
 
@@ -132,6 +139,11 @@ impl<'a> Peer<'a> {
             },
             _ => None,
         })
+    }
+
+    /// Whether a directive is `yes`.
+    pub fn is_on(&mut self, name: &str) -> Result<bool, Failure> {
+        Ok(self.setting(name)?.is_some_and(|value| value == b"yes"))
     }
 
     pub fn number_setting(&mut self, name: &str) -> Result<Option<u64>, Failure> {

@@ -16,7 +16,9 @@ const PARTS: &[(&str, &[&str])] = &[
     ("eagle-core/src/resp/", &["commands"]),
     ("eagle-core/src/text/", &["commands"]),
     ("eagle-server/src/acl/", &["commands"]),
+    ("eagle-server/src/admin/backup/", &["durability"]),
     ("eagle-server/src/admin/cluster", &["cluster"]),
+    ("eagle-server/src/admin/moving/", &["durability"]),
     ("eagle-server/src/cluster/", &["cluster"]),
     ("eagle-server/src/command/family/cluster", &["cluster"]),
     ("eagle-server/src/command/family/", &["commands"]),
@@ -117,6 +119,10 @@ fn by_file(file: &str) -> Vec<Call> {
             vec![Call::Suite(path.trim_end_matches(".txt").to_owned())]
         }
         ["eagle-server", "docs", "moving.md"] => vec![program("durability", "moving::")],
+        ["eagle-server", "docs", "backups.md" | "applications.md"] => {
+            vec![program("durability", "backups::")]
+        }
+        ["eagle-server", "docs", "clusters.md"] => vec![program("cluster", "local_cluster::")],
         [.., last] if last.ends_with(".md") => Vec::new(),
         ["eagle-core" | "eagle-server", "src", ..] => by_source(file, &parts),
         ["tests", "src", ..] => {

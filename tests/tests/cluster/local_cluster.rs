@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::port::Port;
+use eagledb_tests::tls::Certificates;
 use eagledb_tests::{Client, KEYS_OF_ALL, RoutedClient, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -45,6 +47,12 @@ impl LocalCluster {
 /// Runs `eagledb cluster ORDER --dir DIR`.
 fn order(dir: &Path, order: &[&str]) -> eagledb_tests::tool::Finished {
     admin::run(&[&["cluster"], order, &["--dir", dir.to_str().unwrap()]].concat())
+}
+
+/// The options of the `eagledb cluster start` in a block of the page.
+fn options_in(block: &[String]) -> Vec<&str> {
+    let words = block[0].split_whitespace().skip(3);
+    words.take_while(|word| *word != "#").collect()
 }
 
 fn process_of(client: &mut Client) -> Pid {
@@ -352,11 +360,7 @@ fn the_page_on_clusters_is_followed_and_an_upgrade_loses_nothing() {
     reader.replace("7000", base);
     reader.replace("7003", base + 3);
     let (start, port) = (PAGE.block("start a local cluster"), base.to_string());
-    let words = start[0]
-        .split_whitespace()
-        .skip(3)
-        .take_while(|word| *word != "#");
-    let options: Vec<&str> = words.chain(["--base-port", &port]).collect();
+    let options = [options_in(&start), vec!["--base-port", &port]].concat();
     let local = LocalCluster::start(&reader.path().join("eagledb-cluster"), base, &options);
     reader.follow(&PAGE.block("look at a cluster"));
     let of_each = |field: &str| -> Vec<String> {
@@ -428,5 +432,100 @@ fn a_primary_without_a_replica_is_upgraded_only_if_gaps_are_allowed() {
             .text(),
         "kept"
     );
+    local.stop_by(Signal::INT);
+}
+
+#[test]
+fn a_cluster_with_tls_makes_its_certificates_and_all_commands_reach_it() {
+    let ports = Port::claim_row(2);
+    let base = ports[0].number();
+    let mut reader = Reader::new(&[], &[]);
+    reader.replace("7000", base);
+    let (dir, port) = (reader.path().join("eagledb-cluster"), base.to_string());
+    let start = PAGE.block("start a local cluster with TLS");
+    let options = [
+        options_in(&start),
+        vec!["--nodes", "1", "--base-port", &port],
+    ]
+    .concat();
+    let local = LocalCluster::start(&dir, base, &options);
+    let said = reader.follow(&[PAGE.block("connect with TLS").join("\n")]);
+    assert!(said.starts_with("OK\ncluster_state:ok"), "{said}");
+    for key in ["node.key", "client.key"] {
+        let mode = dir
+            .join("tls")
+            .join(key)
+            .metadata()
+            .unwrap()
+            .permissions()
+            .mode();
+        assert_eq!(mode & 0o077, 0, "{key}");
+    }
+    // What strict clients check, and redis-cli does not.
+    let strictly = "-x509_strict -purpose sslserver -verify_ip 127.0.0.1";
+    reader.run(&format!(
+        "cd eagledb-cluster/tls; openssl verify {strictly} -CAfile ca.crt node.crt"
+    ));
+    let said = local.stop_by(Signal::INT);
+
+    // It stays with TLS, and the line that it has printed connects.
+    let local = LocalCluster::start(&dir, base, &[]);
+    let connect = said
+        .lines()
+        .find(|line| line.contains("redis-cli -c"))
+        .unwrap();
+    assert_eq!(reader.run(&format!("{connect} get foo")), "bar\n");
+    let (_, tls) = connect.split_once(&format!("-p {port} ")).unwrap();
+    reader.run(&format!(
+        "eagledb cluster upgrade -p {port} {tls} --restart 'eagledb cluster restart $NODE_PORT'"
+    ));
+    reader.run(&format!("eagledb backup -h localhost -p {port} {tls} copy"));
+    assert!(
+        reader
+            .run(&format!("eagledb restore -p {port} {tls} --replace copy"))
+            .contains("Restored 1 key")
+    );
+    let status = |options: &[&str]| {
+        admin::run(&[&["cluster", "status", "-p", &port], options].concat()).failure()
+    };
+    assert!(status(&[]).contains("give --tls"));
+    assert!(status(&["--tls"]).contains("needs --cacert"));
+    assert!(
+        status(&[
+            "--tls",
+            "--cacert",
+            dir.join("tls/ca.crt").to_str().unwrap()
+        ])
+        .contains("give --cert")
+    );
+    local.stop_by(Signal::INT);
+}
+
+#[test]
+fn a_cluster_with_tls_takes_certificates_that_it_is_given() {
+    let (ports, certificates, dir) = (
+        Port::claim_row(1),
+        Certificates::make(),
+        TempDir::new().unwrap(),
+    );
+    let (base, given) = (ports[0].number(), certificates.cli_args());
+    let port = base.to_string();
+    let options = ["--nodes", "1", "--base-port", &port]
+        .into_iter()
+        .chain(given.iter().map(String::as_str));
+    let local = LocalCluster::start(dir.path(), base, &options.collect::<Vec<_>>());
+    assert_eq!(
+        Client::connect_tls(base, &certificates)
+            .unwrap()
+            .cluster_info("cluster_state"),
+        "ok"
+    );
+    assert!(!dir.path().join("tls").exists());
+    let stranger = Certificates::make().path("ca.crt");
+    let said = admin::run(&[
+        "cluster", "status", "-p", &port, "--tls", "--cacert", &stranger,
+    ])
+    .failure();
+    assert!(said.contains("certificate"), "{said}");
     local.stop_by(Signal::INT);
 }

@@ -2,6 +2,7 @@
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::replicas::{LONG, assert_same, fill, follow};
+use eagledb_tests::tls::Certificates;
 use eagledb_tests::tool::Finished;
 use eagledb_tests::{Client, Launch, Line, Reply, Server, wait_until};
 use rustix::process::Signal;
@@ -248,4 +249,33 @@ fn a_server_that_ends_before_the_handover_changes_no_role() {
             .contains("The old server was not changed")
     );
     old.client().call(&["SET", "still", "taken"]).ok();
+}
+
+#[test]
+fn servers_that_speak_only_tls_are_moved() {
+    let certificates = Certificates::make();
+    let [old, new] = [old_server(), Launch::eagledb()].map(|launch| {
+        launch
+            .tls(&certificates)
+            .option("tls-replication", "no")
+            .start()
+    });
+    fill(&old);
+    let given = certificates.cli_args();
+    let options: Vec<&str> = given.iter().map(String::as_str).chain(["--yes"]).collect();
+    assert!(
+        run(&old, &new, &options)
+            .failure()
+            .contains("`tls-replication yes` at both")
+    );
+    for server in [&old, &new] {
+        server
+            .client()
+            .call(&["CONFIG", "SET", "tls-replication", "yes"])
+            .ok();
+    }
+    for (from, to) in [(&old, &new), (&new, &old)] {
+        assert!(run(from, to, &options).success().contains(&given.join(" ")));
+        assert_same(to, from);
+    }
 }

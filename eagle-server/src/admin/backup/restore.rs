@@ -23,7 +23,8 @@ use std::path::PathBuf;
 ///
 /// A user who lives in a namespace (user-namespaces) restores into that, and leaves all other keys alone.
 #[derive(Args)]
-#[command(disable_help_flag = true, after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
+#[command(disable_help_flag = true)]
+#[command(after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
 pub struct Restore {
     /// The folder that `eagledb backup` has written, or a single RDB file.
     backup: PathBuf,

@@ -28,7 +28,8 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Each file is of one instant, but the shards of a cluster are not of the same one. While slots move there is no
 /// backup. Users and the configuration are not in it. If the command fails, it leaves no file behind.
 #[derive(Args)]
-#[command(disable_help_flag = true, after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
+#[command(disable_help_flag = true)]
+#[command(after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
 pub struct Backup {
     /// A new or empty folder.
     folder: PathBuf,

@@ -6,6 +6,7 @@
 //! of the cluster in the manifest. Later runs find each node's `nodes.conf` and pool. Then `supervisor` keeps the nodes
 //! running, and takes the orders that come through `control`.
 
+mod certificates;
 mod control;
 mod form;
 mod manifest;

@@ -2,6 +2,7 @@
 //!
 //! A node reads its configuration from standard input, so that no password is in its command line.
 
+use super::certificates::Certificates;
 use crate::admin::access::Access;
 use crate::admin::address::Address;
 use crate::admin::outcome::{Failure, fail, warn};
@@ -51,14 +52,21 @@ impl Settings {
                 "after `--` come options such as `--maxclients 100`; `--include FILE` reads a file",
             );
         }
+        let certificates = Certificates::find(dir, &access.tls)?;
         let dir =
             std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let mut lines = Zeroizing::new(Vec::new());
         add(&mut lines, "logfile", LOG_FILE.as_bytes());
+        let mut access = access.clone();
+        if let Some(certificates) = certificates {
+            add_tls(&mut lines, &certificates)
+                .map_err(|error| format!("can't find the certificates: {error}"))?;
+            access.tls = certificates.for_clients;
+        }
         lines.extend_from_slice(&Zeroizing::new(given.options));
         lines.push(b'\n');
         let startup = load(&folder(&dir, first_port), &lines)?;
-        let access = sign_in_by(&startup, access, &mut lines);
+        let access = sign_in_by(&startup, &access, &mut lines);
         Ok(Settings {
             dir,
             program: std::env::current_exe()
@@ -84,7 +92,12 @@ impl Settings {
             "dir",
             folder(&self.dir, port).as_os_str().as_bytes(),
         );
-        add(&mut text, "port", port.to_string().as_bytes());
+        let (open, closed) = match self.access.tls.tls {
+            true => ("tls-port", "port"),
+            false => ("port", "tls-port"),
+        };
+        add(&mut text, open, port.to_string().as_bytes());
+        add(&mut text, closed, b"0");
         add(&mut text, "bind", b"127.0.0.1");
         add(&mut text, "cluster-enabled", b"yes");
         add(&mut text, "pidfile", PID_FILE.as_bytes());
@@ -112,6 +125,24 @@ fn add(lines: &mut Vec<u8>, name: &str, value: &[u8]) {
     lines.push(b' ');
     quote_into(value, lines);
     lines.push(b'\n');
+}
+
+fn add_tls(lines: &mut Vec<u8>, certificates: &Certificates) -> io::Result<()> {
+    let files = [
+        ("tls-ca-cert-file", &certificates.ca),
+        ("tls-cert-file", &certificates.node_cert),
+        ("tls-key-file", &certificates.node_key),
+    ];
+    for (name, file) in files {
+        add(
+            lines,
+            name,
+            std::path::absolute(file)?.as_os_str().as_bytes(),
+        );
+    }
+    add(lines, "tls-cluster", b"yes");
+    add(lines, "tls-replication", b"yes");
+    Ok(())
 }
 
 fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {

@@ -21,6 +21,9 @@ const PORT_MAX: u32 = 55_535;
 ///
 /// With `-- --requirepass PASSWORD` the nodes have a password, and sign in to each other with it. Options after `--`
 /// are not remembered for the next start.
+///
+/// With --tls, clients and nodes speak only TLS. A small authority and certificates are made in the folder `tls` of the
+/// cluster, which speaks TLS for as long as that is there. With --cacert, --cert and --key the nodes use yours instead.
 #[derive(Args)]
 pub struct Start {
     /// Number of nodes that own slots (3 for a new cluster).
@@ -158,8 +161,8 @@ impl Start {
         };
         if found.is_some() && wanted != base {
             return fail(format!(
-                "{} holds a cluster of {} from port {}; start it without --nodes, --replicas and --base-port, or choose \
-                 another --dir",
+                "{} holds a cluster of {} from port {}; start it without --nodes, --replicas and --base-port, \
+                 or choose another --dir",
                 self.dir.display(),
                 members(&base),
                 base.base_port
@@ -196,17 +199,23 @@ impl Start {
                 "the cluster as a page",
             ));
         }
-        let width = lines
-            .iter()
-            .map(|(command, _)| command.len())
+        // A line that is too long to have a comment after it has it before.
+        const WIDTH_MAX: usize = 80;
+        let widths = lines.iter().map(|(command, _)| command.len());
+        let width = widths
+            .filter(|width| *width <= WIDTH_MAX)
             .max()
             .unwrap_or(0);
-        let row =
-            |(command, use_of_it): &(String, &str)| format!("  {command:width$}   # {use_of_it}\n");
+        let row = |(command, purpose): &(String, &str)| match command.len() <= WIDTH_MAX {
+            true => format!("  {command:width$}   # {purpose}\n"),
+            false => format!("  # {purpose}\n  {command}\n"),
+        };
         let mut text: String = lines.iter().map(row).collect();
         let mut node = settings.peer(port);
         if node.cluster_info().is_ok() && node.has_password() {
-            text.push_str("Both redis-cli and eagledb take the password from the environment variable REDISCLI_AUTH.\n");
+            text.push_str(
+                "redis-cli and eagledb take the password from the variable REDISCLI_AUTH.\n",
+            );
         }
         format!(
             "{text}Data and logs are in {}. Ctrl-C stops the cluster; this command starts it again.",

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// Restart all nodes of a cluster one by one, while clients go on working.
 ///
-/// Replicas come first. A primary hands its slots to a replica, is restarted, and takes them back; no acknowledged write
-/// is lost. The next node's turn comes only when the whole cluster is healthy again. At the first failure the command
-/// stops, and the cluster goes on serving.
+/// Replicas come first. A primary hands its slots to a replica, is restarted, and takes them back; no acknowledged
+/// write is lost. The next node's turn comes only when the whole cluster is healthy again. At the first failure the
+/// command stops, and the cluster goes on serving.
 #[derive(Args)]
 #[command(disable_help_flag = true, after_help = format!(
     "Example: eagledb cluster upgrade --host db1 --port 6379 --to-version 0.2.0 \\\n           \
@@ -57,8 +57,8 @@ impl Upgrade {
             say(&format!("[{}/{}] {}", index + 1, due.len(), member.address));
             self.upgrade(member).map_err(|failure| {
                 failure.and(format!(
-                    "The upgrade has stopped at {}, after {index} of {} nodes; `cluster status` shows how they are. With \
-                     --to-version, a second run leaves out those that are done.",
+                    "The upgrade has stopped at {}, after {index} of {} nodes; `cluster status` shows how they \
+                     are. With --to-version, a second run leaves out those that are done.",
                     member.address,
                     due.len()
                 ))
@@ -97,7 +97,8 @@ impl Upgrade {
         let address = primary.address.clone();
         if !self.allow_gaps {
             return fail(format!(
-                "{address} has no replica, so its slots would not be served while it restarts; --allow-gaps accepts that"
+                "{address} has no replica, so its slots would not be served while it restarts; --allow-gaps \
+                 accepts that"
             ));
         }
         let mut is_set = |name, off: &[u8]| {

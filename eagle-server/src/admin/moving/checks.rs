@@ -46,6 +46,15 @@ impl Findings {
         self.check_replication(old)?;
         self.check_commands(old, new)?;
         self.check_users(old, new)?;
+        // Each of the two follows the other in its time.
+        for name in ["tls-replication", "tls-cluster"] {
+            if old.is_on(name)? != new.is_on(name)? {
+                self.obstacle(format!(
+                    "`{name}` must be the same at {} and {}",
+                    old.address, new.address
+                ));
+            }
+        }
         let last_db = old_info.numbered("db").map(|(db, _)| db).max().unwrap_or(0);
         if !new.has_database(last_db)? {
             let directive = if new_info.is_cluster() {
@@ -86,8 +95,8 @@ impl Findings {
         let is_allowed = old.try_call(&["REPLCONF"])?.is_ok();
         if !is_allowed || matches!(flags_of(old, "psync")?, Known::No) {
             self.obstacle(format!(
-                "{address} lets no replica follow: the user needs +psync +replconf, and neither may be renamed. Managed \
-                 services forbid them; take an RDB file from there, and use `restore`"
+                "{address} lets no replica follow: the user needs +psync +replconf, and neither may be renamed. \
+                 Managed services forbid them; take an RDB file from there, and use `restore`"
             ));
         }
         if let Ok(modules) = old.try_call(&["MODULE", "LIST"])? {
@@ -131,8 +140,8 @@ impl Findings {
         }
         if !writes.is_empty() {
             self.obstacle(format!(
-                "clients of {} write with {}, which {} does not know. If they no longer do, CONFIG RESETSTAT at the old \
-                 server says so",
+                "clients of {} write with {}, which {} does not know. If they no longer do, CONFIG RESETSTAT at \
+                 the old server says so",
                 old.address,
                 writes.join(", "),
                 new.address

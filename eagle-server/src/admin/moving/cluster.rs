@@ -58,9 +58,9 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     };
     work().map_err(|failure: Failure| {
         failure.and(format!(
-            "{moved} of {} shards are handed over, and the cluster serves. New nodes that have joined stay as replicas, \
-             and may take over if their primary fails. The same command goes on from here; `redis-cli --cluster \
-             del-node` removes a node.",
+            "{moved} of {} shards are handed over, and the cluster serves. New nodes that have joined stay as \
+             replicas, and may take over if their primary fails. The same command goes on from here; `redis-cli \
+             --cluster del-node` removes a node.",
             shards.len()
         ))
     })?;

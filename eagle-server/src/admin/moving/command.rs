@@ -47,7 +47,8 @@ pub struct Move {
     #[arg(long, value_name = "USER", help_heading = "Signing in")]
     to_user: Option<String>,
     /// The password there; otherwise that in the environment variable EAGLEDB_TO_AUTH, or that of the old server.
-    #[arg(long, value_name = "PASSWORD", value_parser = secret, allow_hyphen_values = true, help_heading = "Signing in")]
+    #[arg(long, value_name = "PASSWORD", help_heading = "Signing in")]
+    #[arg(value_parser = secret, allow_hyphen_values = true)]
     to_pass: Option<Secret>,
 }
 

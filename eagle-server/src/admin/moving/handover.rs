@@ -4,10 +4,14 @@
 //! at most one of the two takes writes, wherever it is cut short:
 //!
 //! ```text
-//!   1. old: refuse writes, by min-slaves-to-write       3. old: SLAVEOF nowhere; its offset is final now
-//!   2. new: catches up                                  4. new: has that offset? SLAVEOF NO ONE     5. old: SLAVEOF new
+//!   1. old: refuses writes, by min-slaves-to-write
+//!   2. new: catches up
+//!   3. old: SLAVEOF nowhere; its offset is final now
+//!   4. new: if it has that offset, SLAVEOF NO ONE
+//!   5. old: SLAVEOF new
 //! ```
-//! Step 1 alone would not do: scripts of old versions write in spite of it.
+//! Step 1 only lets the replica catch up. That nothing is lost follows from steps 3 and 4, also where something writes
+//! in spite of step 1.
 
 use super::checks::{Known, flags_of};
 use super::follow::{self, Changed};
@@ -94,9 +98,7 @@ pub fn replicate(replica: &mut Peer<'_>, primary: &Address) -> Result<(), Failur
 
 /// The address under which `old` knows `new`.
 fn address_of_replica(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Address, Failure> {
-    let uses_tls = new
-        .setting("tls-replication")?
-        .is_some_and(|value| value == b"yes");
+    let uses_tls = new.is_on("tls-replication")?;
     let port = match new.number_setting("slave-announce-port")? {
         Some(port @ 1..) => port,
         _ => new
@@ -173,7 +175,7 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
         fence.set(old, FENCE, FENCE_REPLICAS)?;
         let offset = old.section("replication")?.number("master_repl_offset");
         follow::wait_for_offset(new, offset, PAUSE_MAX)?;
-        // Not of the new server yet: if that lacked something, a full synchronisation would take it from the old one too.
+        // Not of the new server yet: if that lacked a write, a full synchronisation would delete it here too.
         replicate(old, &Address::local(NO_PORT))?;
         let offset = old.section("replication")?.number("master_repl_offset");
         follow::wait_for_offset(new, offset, Duration::from_secs(2))?;

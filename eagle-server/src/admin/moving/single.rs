@@ -83,6 +83,18 @@ impl Single<'_> {
         if stage == Stage::Apart {
             self.check_new(&new, &mut findings);
         }
+        let speaks_tls = self.options.access.tls.tls;
+        if stage == Stage::Apart
+            && self.options.follow.is_none()
+            && self.new.is_on("tls-replication")? != speaks_tls
+        {
+            findings.obstacle(format!(
+                "{} could not follow at {}: set `tls-replication {}` at both servers, or name another port by --follow",
+                self.new.address,
+                self.old_at,
+                if speaks_tls { "yes" } else { "no" }
+            ));
+        }
         findings.check_pair(&mut self.old, &mut self.new)?;
         findings.tell().map(|()| stage)
     }
@@ -100,8 +112,8 @@ impl Single<'_> {
             "master" => {}
             "slave" => findings.obstacle(format!("{address} is a replica; move its primary, {}", info.primary())),
             role => findings.obstacle(format!(
-                "{address} has the role '{role}'. KeyDB's active replicas cannot be followed: make one of them the only \
-                 primary first"
+                "{address} has the role '{role}'. KeyDB's active replicas cannot be followed: make one of them \
+                 the only primary first"
             )),
         }
         let hellos = old.try_call(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?;
@@ -125,7 +137,8 @@ impl Single<'_> {
         let (address, replaces) = (&self.new.address, self.options.replace);
         if info.is_cluster() {
             findings.obstacle(format!(
-                "{address} is a node of a cluster, and the old server is none; `backup` and `restore` bring its keys there"
+                "{address} is a node of a cluster, and the old server is none; `backup` and `restore` bring its \
+                 keys there"
             ));
         } else if !info.is_primary() && !replaces {
             findings.obstacle(format!(
