@@ -62,6 +62,9 @@ impl From<webpki::Error> for Distrust {
             UnsupportedSignatureAlgorithmContext(_)
             | UnsupportedSignatureAlgorithmForPublicKeyContext(_) => Distrust::Algorithm,
             RequiredEkuNotFoundContext(_) => Distrust::Purpose,
+            EndEntityUsedAsCa | UnsupportedCertVersion => Distrust::Other(
+                "an issuer in its chain is not marked as an authority (CA:TRUE)".to_owned(),
+            ),
             other => Distrust::Other(format!("{other:?}")),
         }
     }
@@ -85,7 +88,7 @@ pub(super) fn date(at_s: i64) -> String {
 }
 
 /// An error of rustls, with a text that says what to look at.
-pub(super) fn explained(error: &Error) -> io::Error {
+pub(crate) fn explained(error: &Error) -> io::Error {
     let text = match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             Distrust::UnknownAuthority.to_string()

@@ -76,6 +76,11 @@ impl LiveTls {
         Some(context.connector.clone())
     }
 
+    /// For any other connection that is to have TLS. `None` if nothing speaks TLS.
+    pub fn connector(&self) -> Option<Connector> {
+        Some(self.context()?.connector.clone())
+    }
+
     /// For the connection to the primary, if `tls-replication` is set.
     pub fn replication_connector(&self) -> Option<Connector> {
         let context = self.context().filter(|c| c.settings.tls_replication)?;
@@ -85,6 +90,12 @@ impl LiveTls {
     /// For connections to the metrics port, if `metrics-tls` is set.
     pub fn metrics_acceptor(&self) -> Option<Acceptor> {
         self.context()?.for_metrics.clone()
+    }
+
+    /// Whether there is anything to [look after](Self::look_after).
+    pub fn has_keys(&self) -> bool {
+        let had_keys = || self.replaced.try_lock().is_none_or(|old| old.is_some());
+        self.context.load().is_some() || had_keys()
     }
 
     /// Takes up files that were renewed, and warns of certificates that end. Call it once a second, on a thread that may
