@@ -87,8 +87,8 @@ impl TlsOptions {
     }
 }
 
-/// For commands whose `-h` is the host, as that of redis-cli. Otherwise `backup -h db1 ...` would print its help, do
-/// nothing, and succeed.
+// For commands whose `-h` is the host, as that of redis-cli. Otherwise `backup -h db1 ...` would print its help, do
+// nothing, and succeed. (Not a doc comment: clap would show it.)
 #[derive(Args)]
 pub struct LongHelp {
     /// Print help.
