@@ -114,7 +114,8 @@ fn a_value_takes_what_it_needs_and_says_so() {
     let told = client.call(&["MEMORY", "USAGE", "value:1"]).int() as u64;
     let taken = (after - before) / VALUES as u64;
     assert!((33_000..37_500).contains(&taken), "{taken}");
-    assert!((33_000..=taken).contains(&told), "{told} of {taken}");
+    // Its share of a table may be more than the mean: up to a small node, if it is alone in its slot.
+    assert!(told.abs_diff(taken) <= 64, "{told} of {taken}");
 }
 
 #[test]
