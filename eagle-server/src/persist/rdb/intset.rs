@@ -53,7 +53,7 @@ mod tests {
             members(&blob(8, 1, &i64::MIN.to_le_bytes())).unwrap(),
             [i64::MIN]
         );
-        assert_eq!(members(&blob(2, 0, &[])).unwrap(), []);
+        assert_eq!(members(&blob(2, 0, &[])).unwrap(), [0i64; 0]);
     }
 
     #[test]
