@@ -192,7 +192,7 @@ impl Verifier {
     }
 }
 
-fn public_key<'a>(der: &'a [u8]) -> Result<SubjectPublicKeyInfoDer<'a>, Distrust> {
+fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Distrust> {
     let certificate = certificate::parse(der).ok_or(Distrust::Damaged)?;
     Ok(certificate.tbs_certificate.subject_pki.raw.into())
 }
