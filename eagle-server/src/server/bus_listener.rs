@@ -1,0 +1,92 @@
+//! What the cluster tells this node and its clients, and asks of them.
+
+use crate::clock::unix_ms;
+use crate::cluster;
+use crate::command;
+use crate::config::special::PrimaryAddress;
+use crate::node::Node;
+use crate::repl::{LinkPhase, Recast};
+use crate::session::{PauseMode, PausedBy};
+use eagle_core::store::Access;
+use std::sync::Weak;
+use std::time::Duration;
+
+/// Connects the cluster with this node and its clients.
+pub(super) struct ClientsOf(pub(super) Weak<Node>);
+
+impl cluster::Listener for ClientsOf {
+    fn published(&self, channel: &[u8], message: &[u8], sharded: bool) {
+        if let Some(node) = self.0.upgrade() {
+            command::deliver_published(&node, channel, message, sharded);
+        }
+    }
+
+    fn replication(&self) -> cluster::ReplicationView {
+        let Some(node) = self.0.upgrade() else {
+            return Default::default();
+        };
+        let link = node.following.link();
+        let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms());
+        // A command that had a slot locked before the pause may still be writing. If all slots can be locked, there
+        // is none, and the offset below is final.
+        let is_still = is_paused
+            && node
+                .keyspace
+                .try_lock(Access::All, Duration::ZERO)
+                .is_some();
+        let is_incomplete = link
+            .as_ref()
+            .is_some_and(|link| link.phase() == LinkPhase::Sync);
+        cluster::ReplicationView {
+            // For other nodes, a replica with offset 0 is one that is still loading.
+            offset: match is_incomplete {
+                true => 0,
+                false => node.keyspace.ring_head(),
+            },
+            data_age_ms: link.and_then(|link| link.data_age_ms(unix_ms())),
+            is_still,
+        }
+    }
+
+    fn pause_writes(&self, until_ms: Option<u64>) {
+        if let Some(node) = self.0.upgrade() {
+            match until_ms {
+                Some(until_ms) => {
+                    let (by, mode) = (PausedBy::Failover, PauseMode::Write);
+                    node.pause.start(by, until_ms, mode, unix_ms());
+                }
+                None => node.pause.end(PausedBy::Failover),
+            }
+        }
+    }
+
+    fn follow(&self, (host, port): (String, u16), has_my_data: bool) {
+        if let Some(node) = self.0.upgrade() {
+            node.following.recast(Recast {
+                primary: Some(PrimaryAddress { host, port }),
+                keeps_copy: has_my_data,
+                flush: false,
+            });
+        }
+    }
+
+    fn lead(&self, flush: bool) {
+        if let Some(node) = self.0.upgrade() {
+            node.following.recast(Recast {
+                primary: None,
+                keeps_copy: false,
+                flush,
+            });
+        }
+    }
+
+    fn reshaped(&self, topology: &cluster::Topology) {
+        if let Some(node) = self.0.upgrade() {
+            node.slot_stats.reset(|slot| !topology.is_my_shards(slot));
+            node.tell_caches(|tracking, to| {
+                tracking.lose_slots(|slot| !topology.is_my_shards(slot), to);
+            });
+            command::follow_slots(&node, |slot| !topology.is_my_shards(slot));
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Passes directives on to the keyspace and the other parts of a node, at the start and when they change.
+
+use crate::cluster;
+use crate::command;
+use crate::config::Config;
+use crate::config::special::EventClasses;
+use crate::log;
+use crate::node::Node;
+use eagle_core::store::Keyspace;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Directives that the storage engine uses.
+const THRESHOLDS: &[&str] = &[
+    "hash-max-listpack-entries",
+    "hash-max-listpack-value",
+    "list-max-listpack-size",
+    "zset-max-listpack-entries",
+    "zset-max-listpack-value",
+    "maxmemory-policy",
+    "notify-keyspace-events",
+    "set-max-intset-entries",
+    "stream-node-max-bytes",
+    "stream-node-max-entries",
+];
+
+fn set_thresholds(keyspace: &Keyspace, config: &Config) {
+    let bound = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
+    let (settings, encoding) = (keyspace.settings(), &config.encoding);
+    settings
+        .clocks_count_uses
+        .store(config.memory.maxmemory_policy.is_lfu(), Ordering::Relaxed);
+    let events = config.monitoring.notify_keyspace_events;
+    settings
+        .note_created
+        .store(events.publish(EventClasses::NEW_KEY), Ordering::Relaxed);
+    settings
+        .hash_packed_entries_max
+        .store(bound(encoding.hash_max_listpack_entries), Ordering::Relaxed);
+    settings
+        .list_fill
+        .store(encoding.list_max_listpack_size, Ordering::Relaxed);
+    settings
+        .hash_packed_value_max
+        .store(bound(encoding.hash_max_listpack_value), Ordering::Relaxed);
+    settings
+        .set_intset_entries_max
+        .store(bound(encoding.set_max_intset_entries), Ordering::Relaxed);
+    settings
+        .stream_node_bytes_max
+        .store(encoding.stream_node_max_bytes, Ordering::Relaxed);
+    settings
+        .stream_node_entries_max
+        .store(encoding.stream_node_max_entries, Ordering::Relaxed);
+    settings
+        .zset_packed_entries_max
+        .store(bound(encoding.zset_max_listpack_entries), Ordering::Relaxed);
+    settings
+        .zset_packed_value_max
+        .store(bound(encoding.zset_max_listpack_value), Ordering::Relaxed);
+}
+
+/// Connects the parts of the server that must act when directives change.
+pub(super) fn follow_config(node: &Arc<Node>) {
+    node.config.on_apply(&["loglevel"], |change| {
+        log::set_level(change.new.process.loglevel as u8);
+        Ok(())
+    });
+    set_thresholds(&node.keyspace, &node.config.load());
+    let keyspace = Arc::downgrade(&node.keyspace);
+    node.config.on_apply(THRESHOLDS, move |change| {
+        if let Some(keyspace) = keyspace.upgrade() {
+            set_thresholds(&keyspace, change.new);
+        }
+        Ok(())
+    });
+    let clients = Arc::downgrade(node);
+    node.config
+        .on_apply(&["maxmemory", "maxmemory-clients"], move |change| {
+            let bytes_max = change.new.client_bytes_max();
+            if let (Some(node), Some(bytes_max)) = (clients.upgrade(), bytes_max) {
+                let limits = &change.new.clients.client_output_buffer_limit;
+                node.clients.recount_memory(bytes_max, limits);
+            }
+            Ok(())
+        });
+    command::follow_slot_stats(node);
+    let acl = node.acl.clone();
+    node.config.on_apply(&["requirepass"], move |change| {
+        acl.set_default_password(change.new.security.requirepass.as_bytes());
+        Ok(())
+    });
+    let evicts = Arc::downgrade(node);
+    node.config.on_apply(&["maxmemory"], move |change| {
+        // The keyspace thread checks whether there is more data than allowed now.
+        if let Some(node) = evicts.upgrade() {
+            let (bytes_max, used) = (change.new.memory.maxmemory, node.bounded_bytes());
+            if bytes_max != 0 && bytes_max < used {
+                tracing::warn!(
+                    "WARNING: the new maxmemory value set via CONFIG SET ({bytes_max}) is smaller than the current memory \
+                     usage ({used}). Keys will be evicted or writes refused, as maxmemory-policy says."
+                );
+            }
+            node.evicting.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    });
+    let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
+        return;
+    };
+    node.config
+        .on_apply(cluster::start::DIRECTIVES, move |change| {
+            match cluster.upgrade() {
+                Some(cluster) => Ok(cluster::start::apply_config(&cluster, change.new)?),
+                None => Ok(()),
+            }
+        });
+}

@@ -1,0 +1,242 @@
+//! Builds a node from its configuration, runs it, and shuts it down.
+//!
+//! ```text
+//!   main thread     listeners, signals, client cron, cluster bus            (one runtime)
+//!   worker-N        connections and their commands                          (one runtime each)
+//!   metrics         the pages for monitoring, if asked for                  (a runtime of its own)
+//!   timeline        records what the page for people shows                  (no runtime)
+//!   keyspace        active expiry, freeing of large deletes                 (no runtime)
+//!   health          measures disks, and judges once a second                (no runtime)
+//! ```
+
+mod bus_listener;
+mod directives;
+mod new_node;
+mod process;
+mod serving;
+
+use self::bus_listener::ClientsOf;
+use self::directives::follow_config;
+use self::process::{raise_descriptor_limit, remove_pidfile, write_pidfile};
+use self::serving::serve_until_shutdown;
+use crate::acl::{Acl, Declaration};
+use crate::clock::unix_ms;
+use crate::cluster;
+use crate::command;
+use crate::command::append_log;
+use crate::command::family::scripting;
+use crate::config::file::Startup;
+use crate::config::topic::PubsubDefault;
+use crate::config::{Config, Live};
+use crate::exposition::{self, Observed};
+use crate::log;
+use crate::net;
+use crate::node::Node;
+use crate::opening;
+use crate::proc_title::ProcTitle;
+use crate::reconfigure;
+use crate::service_manager::ServiceManager;
+use crate::shutdown::SIGNALS;
+use crate::tls::LiveTls;
+use eagle_core::process::Signals;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+use zeroize::Zeroize;
+
+/// Runs a server until it is told to end. `title` is `None` if the process title cannot be changed. The process must
+/// already be in its working directory.
+pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
+    let Startup {
+        config,
+        file,
+        inert,
+        doubts,
+        mut users,
+        ..
+    } = startup;
+    // Must be done before there are other threads.
+    let signals = Signals::take(&SIGNALS).ok();
+    let config = Live::new(config);
+    let settings = config.snapshot();
+    if let Err(error) = log::start(&settings.process.logfile, settings.process.loglevel as u8) {
+        eprintln!("Can't open the log file: {error}");
+        return ExitCode::FAILURE;
+    }
+    for name in inert {
+        tracing::warn!("The directive '{name}' has no effect in EagleDB");
+    }
+    for doubt in doubts {
+        tracing::warn!("{doubt}");
+    }
+    reconfigure::follow(&config);
+    if let Some(title) = title {
+        reconfigure::show_title(&config, title);
+    }
+    let acl = load_users(&settings, &users);
+    users.zeroize();
+    match acl.and_then(|acl| serve(config, file, acl, signals)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            // If the log is a file, the user may not look there, so also print the error.
+            if !settings.process.logfile.is_empty() {
+                eprintln!("{error}");
+            }
+            tracing::error!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Reads the users from the configuration file or the ACL file.
+fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> {
+    let security = &settings.security;
+    if !security.aclfile.is_empty() && !lines.is_empty() {
+        return Err(
+            "Configuring Redis with users defined in redis.conf and at the same setting an ACL file path is invalid. \
+             This setup is very likely to lead to configuration errors and security holes, please define either an \
+             ACL file or declare users directly in your redis.conf, but not both."
+                .to_owned(),
+        );
+    }
+    let acl = Acl::new(command::acl_catalogue());
+    if !security.requirepass.is_empty() {
+        acl.set_default_password(security.requirepass.as_bytes());
+    }
+    let all_channels = security.acl_pubsub_default == PubsubDefault::AllChannels;
+    // Each line was checked when the file was read.
+    let declarations: Vec<Declaration> = lines
+        .iter()
+        .filter_map(|words| Declaration::read(words).ok())
+        .collect();
+    acl.declare(&declarations, all_channels).map_err(|error| {
+        tracing::warn!("{}", String::from_utf8_lossy(&error));
+        "Critical error while loading ACLs. Exiting.".to_owned()
+    })?;
+    if !security.aclfile.is_empty() {
+        acl.load(&security.aclfile, all_channels)
+            .map_err(|faults| {
+                format!(
+                    "Aborting Redis startup because of ACL errors: {}",
+                    String::from_utf8_lossy(&faults)
+                )
+            })?;
+    }
+    Ok(acl)
+}
+
+fn serve(
+    config: Live,
+    config_file: Option<PathBuf>,
+    acl: Acl,
+    signals: Option<Signals>,
+) -> Result<(), String> {
+    let started = Instant::now();
+    let settings = config.snapshot();
+    tracing::warn!("EagleDB is starting");
+    tracing::warn!(
+        "EagleDB version={}, Redis compatibility={}, bits=64, pid={}",
+        env!("CARGO_PKG_VERSION"),
+        crate::config::command_line::REDIS_VERSION,
+        std::process::id()
+    );
+    if config_file.is_some() {
+        tracing::warn!("Configuration loaded");
+    }
+    raise_descriptor_limit(&config)?;
+    let tls = LiveTls::start(&config)?;
+    write_pidfile(&settings);
+    let service_manager = ServiceManager::find(&settings);
+
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| format!("Can't start the runtime: {error}"))?;
+    // Bind before touching the data: another server may be using the port.
+    let listeners = {
+        let _inside = runtime.enter();
+        net::bind_configured(&settings)?
+    };
+    // Log the port, so that whoever started the server can see it.
+    tracing::warn!(
+        "Listening on port {}, PID: {}",
+        settings.main_port(),
+        std::process::id()
+    );
+    if settings.tls.tls_port != 0 {
+        tracing::info!("TLS is spoken on port {}", settings.tls.tls_port);
+    }
+    let observed = Observed::default();
+    let monitoring = exposition::start(&settings, &observed, &tls)?;
+    opening::settle_place(&config)?;
+    let opened = opening::open(&config.snapshot())?;
+    let keyspace = Arc::new(opened.keyspace);
+
+    let mut running = None;
+    if settings.cluster.cluster_enabled {
+        let _inside = runtime.enter();
+        let started = cluster::start::start(&settings, &keyspace)?;
+        started.use_tls(&tls);
+        running = Some(started);
+    }
+    let of_cluster = running.as_ref().map(|running| running.cluster.clone());
+    let node = Node::new(
+        config,
+        config_file,
+        acl,
+        keyspace,
+        of_cluster,
+        (opened.report, opened.took),
+        started,
+    );
+    let node = Arc::new(Node { tls, ..node });
+    if let Some(signals) = signals {
+        node.shutdown.obey(signals);
+    }
+    node.saving.begin_at(unix_ms() / 1000);
+    scripting::load_libraries(&node);
+    // This is the only place that sets it.
+    let _ = observed.set(Arc::downgrade(&node));
+    if let Some(cluster) = &node.cluster {
+        cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node))));
+    }
+    follow_config(&node);
+    append_log::watch(&node);
+    command::follow::start(&node);
+    node.follow_ring();
+    let serving = serve_until_shutdown(
+        &node,
+        listeners,
+        opened.source,
+        running.as_mut(),
+        &service_manager,
+    );
+    let outcome = runtime.block_on(serving);
+    drop(runtime);
+    if let Some(monitoring) = monitoring {
+        monitoring.join();
+    }
+    // These connections must stay open until the process ends.
+    std::mem::forget(node.shutdown.take_open());
+    let ended = take_down(node, running);
+    remove_pidfile(&settings);
+    outcome.and(ended)
+}
+
+/// Completes the shutdown: closes the pool cleanly once nothing uses it.
+fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Result<(), String> {
+    const IN_USE: &str =
+        "The pool is still in use at shutdown; it will be recovered at the next start";
+    let Node {
+        keyspace, cluster, ..
+    } = Arc::into_inner(node).ok_or(IN_USE)?;
+    drop(cluster);
+    if let Some(running) = running {
+        running.join();
+    }
+    let closed = Arc::into_inner(keyspace).ok_or(IN_USE)?.close();
+    closed.map_err(|error| format!("Can't close the pool: {error}"))?;
+    tracing::warn!("EagleDB is now ready to exit, bye bye...");
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! Puts a node together from its parts.
+
+use crate::acl::Acl;
+use crate::clock::unix_ms;
+use crate::cluster::Cluster;
+use crate::command;
+use crate::command::bulk;
+use crate::config::Live;
+use crate::metrics::{SlotStats, Stats};
+use crate::node::{Node, random_hex_id};
+use crate::persist::aof::AppendLog;
+use crate::repl::{History, Replicas};
+use eagle_core::store::{Keyspace, OpenReport};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+impl Node {
+    /// A node that serves `keyspace`.
+    pub(crate) fn new(
+        config: Live,
+        config_file: Option<PathBuf>,
+        acl: Acl,
+        keyspace: Arc<Keyspace>,
+        cluster: Option<Arc<Cluster>>,
+        opened: (OpenReport, Duration),
+        started: Instant,
+    ) -> Node {
+        let history = History::open(&keyspace);
+        let append_log = AppendLog::new(keyspace.clone());
+        Node {
+            config,
+            config_file,
+            acl: Arc::new(acl),
+            tls: Default::default(),
+            keyspace,
+            cluster,
+            clients: Default::default(),
+            watch: Default::default(),
+            blocked: Default::default(),
+            broker: Default::default(),
+            tracking: Default::default(),
+            proxy_shared: Default::default(),
+            relay: Default::default(),
+            event_listeners: Default::default(),
+            caching_clients: Default::default(),
+            monitors: Default::default(),
+            pause: Default::default(),
+            slots_in_transfer: Default::default(),
+            bulk_threads: tokio::sync::Semaphore::new(bulk::THREADS_MAX),
+            transfer_threads: tokio::sync::Semaphore::new(bulk::THREADS_MAX),
+            stats: Stats::new(command::table().entries().len()),
+            errors: Default::default(),
+            health: Default::default(),
+            lazyfreed: Default::default(),
+            defrag: Default::default(),
+            migrate_sockets_kept: Default::default(),
+            slowlog: Default::default(),
+            slot_stats: SlotStats::new(eagle_core::store::SLOTS),
+            tap: Default::default(),
+            latency: Default::default(),
+            scripts: Default::default(),
+            rates: Default::default(),
+            used_peak: Default::default(),
+            shutdown: Default::default(),
+            halt: Default::default(),
+            surrender: Default::default(),
+            run_id: random_hex_id(),
+            history,
+            following: Default::default(),
+            failover: Default::default(),
+            replicas: Arc::new(Replicas::new(unix_ms() / 1000)),
+            syncs: Default::default(),
+            started_at_ms: unix_ms(),
+            started,
+            active_expire: true.into(),
+            forged_payloads: false.into(),
+            cron_paused: false.into(),
+            saving: Default::default(),
+            append_log,
+            loading: Default::default(),
+            loaded: Default::default(),
+            dirty: Default::default(),
+            pool_full_at_ms: Default::default(),
+            pressure: Default::default(),
+            evicting: false.into(),
+            expiry_clock: Default::default(),
+            expire_cycle_us: Default::default(),
+            opened,
+            is_serving: false.into(),
+        }
+    }
+}

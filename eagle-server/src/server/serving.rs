@@ -1,0 +1,169 @@
+//! From the first listener to the last thread: loading, serving, and the order in which all work ends.
+
+use crate::clock::unix_ms;
+use crate::cluster;
+use crate::command;
+use crate::command::append_log;
+use crate::config::Config;
+use crate::cron;
+use crate::net::{Listener, Listening, Pool};
+use crate::node::Node;
+use crate::opening::Source;
+use crate::reconfigure::worker_count;
+use crate::service_manager::ServiceManager;
+use crate::session::{PauseMode, PausedBy};
+use crate::signals;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+pub(super) async fn serve_until_shutdown(
+    node: &Arc<Node>,
+    listeners: Vec<Listener>,
+    source: Option<Source>,
+    bus: Option<&mut cluster::start::Running>,
+    service_manager: &ServiceManager,
+) -> Result<(), String> {
+    let settings = node.config.snapshot();
+    let pool = Pool::start(node, worker_count(&settings))
+        .map_err(|error| format!("Can't start the workers: {error}"))?;
+    tracing::warn!("Server initialized");
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(cron::clients(node.clone()));
+    tasks.spawn(cron::certificates(node.clone()));
+    tasks.spawn(obey_halts(node.clone()));
+    let signals = tasks.spawn(signals::obey(node.clone()));
+    let mut loading = pin!(make_ready(node, source));
+    // If the file is loaded quickly, clients get no LOADING errors: they wait to be accepted.
+    let mut loaded = tokio::select! {
+        biased;
+        loaded = &mut loading => Some(loaded),
+        () = node.loading.shown() => None,
+    };
+    let listening = Listening::start(node, &pool, listeners)
+        .map_err(|error| format!("Can't accept connections: {error}"))?;
+    if loaded.is_none() {
+        loaded = Some(loading.await);
+    }
+    let mut background = None;
+    let outcome = match loaded {
+        // The shutdown has also stopped the loading.
+        _ if node.shutdown.is_requested() => Ok(()),
+        Some(Err(error)) => {
+            node.shutdown.begin();
+            Err(error)
+        }
+        _ => {
+            background = Some(
+                cron::Background::start(node)
+                    .map_err(|error| format!("Can't start the keyspace thread: {error}"))?,
+            );
+            if let Some(bus) = bus {
+                bus.spawn();
+            }
+            if let Some(link) = node.following.link() {
+                command::follow::begin(node, link);
+            }
+            node.is_serving.store(true, Ordering::Release);
+            log_ready(&settings);
+            service_manager.tell_ready(node);
+            Ok(())
+        }
+    };
+
+    node.shutdown.requested().await;
+    // Before the waits below, because a snapshot may need slots that a script has locked.
+    node.scripts.running.end_all();
+    node.saving.close();
+    node.append_log.give_up_rewrite();
+    node.syncs.cancel();
+    service_manager.tell_ending();
+    listening.ended().await;
+    // It was kept until here to handle a second SIGINT.
+    signals.abort();
+    while tasks.join_next().await.is_some() {}
+    // A script that is ending, or a change of the listeners, may still hold it for a moment.
+    while Arc::strong_count(&pool) > 1 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    if let Ok(pool) = Arc::try_unwrap(pool) {
+        pool.join();
+    }
+    if let Some(background) = background {
+        background.join();
+    }
+    node.following.join();
+    // No thread is left that could start another snapshot or change anything.
+    node.saving.join();
+    node.append_log.close();
+    outcome
+}
+
+/// Logs the lines that start scripts wait for, worded as in Redis.
+fn log_ready(settings: &Config) {
+    let network = &settings.network;
+    let mode = match settings.cluster.cluster_enabled {
+        true => "cluster",
+        false => "standalone",
+    };
+    tracing::info!("Running mode={mode}, port={}.", network.port);
+    tracing::info!("Ready to accept connections");
+    if !network.unixsocket.is_empty() {
+        tracing::info!(
+            "The server is now ready to accept connections at {}",
+            network.unixsocket
+        );
+    }
+}
+
+/// Loads a file if there is one, and starts the append-only file if it is enabled.
+async fn make_ready(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
+    if !node.config.load().persistence.appendonly {
+        return load(node, source).await;
+    }
+    // Clients that are connected already must not write between the end of the loading and the start of the
+    // append-only file.
+    node.pause
+        .start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
+    let mut outcome = load(node, source).await;
+    if outcome.is_ok() && !node.shutdown.is_requested() {
+        let owner = node.clone();
+        let mut starting = tokio::task::spawn_blocking(move || append_log::start(&owner));
+        let started = tokio::select! {
+            started = &mut starting => started,
+            () = node.shutdown.requested() => {
+                node.append_log.give_up_rewrite();
+                starting.await
+            }
+        };
+        outcome = started.unwrap_or_else(|error| Err(error.to_string()));
+    }
+    node.pause.end(PausedBy::Server);
+    outcome
+}
+
+/// Loads a file, if there is one, while this thread continues with other work. Stops if the server is shut down.
+async fn load(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
+    let Some(source) = source else {
+        return Ok(());
+    };
+    let owner = node.clone();
+    let mut loading = tokio::task::spawn_blocking(move || source.load_into(&owner));
+    let loaded = tokio::select! {
+        loaded = &mut loading => loaded,
+        () = node.shutdown.requested() => {
+            node.loading.cancel();
+            loading.await
+        }
+    };
+    loaded.map_err(|error| format!("Loading failed: {error}"))?
+}
+
+/// Blocks this thread's runtime, and so the cluster bus, during DEBUG SLEEP.
+async fn obey_halts(node: Arc<Node>) {
+    tokio::select! {
+        () = node.shutdown.requested() => {}
+        () = node.halt.obey() => {}
+    }
+}
