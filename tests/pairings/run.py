@@ -200,9 +200,6 @@ def run(masters, replicas, tls):
     wait(f"{master} to come back as a replica", lambda: master.follows(replica))
     wait("all to know that", lambda: all(node.knows_as_replica(master) for node in nodes))
     for source, target in [(masters[0], replica), (replica, masters[0])]:
-        # RESTORE does not take what Valkey 9 dumps.
-        if int(str(source.info("server").get("valkey_version", 0)).split(".")[0]) >= 9:
-            continue
         tls.manage("reshard", addresses[0], "--cluster-from", source.id(), "--cluster-to", target.id(), "--cluster-slots", "30")
         wait("all to agree on the slots", lambda: len({node.slots() for node in nodes}) == 1)
     load.goes_on()

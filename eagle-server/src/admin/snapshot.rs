@@ -75,7 +75,7 @@ pub fn fetch(
     peer.close();
     contents.map_err(|failure| match is_valkey && failure.to_string().ends_with(client::CLOSED) {
         true => failure.and(
-            "Valkey 9 does that if it has hashes whose fields expire: EagleDB cannot read its form of them.",
+            "Valkey 9 does that if it has hashes whose fields expire: it sends them only to its own kind. Its dump.rdb can be restored.",
         ),
         false => failure,
     })

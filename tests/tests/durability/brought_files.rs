@@ -103,6 +103,20 @@ fn members_that_expire_are_kept_so_or_refused() {
     );
 }
 
+#[test]
+fn fields_of_valkey_9_keep_their_expiry() {
+    let (never, at) = ([0xff; 8], LATER_MS.to_le_bytes());
+    let hash: [&[u8]; 4] = [b"\xfe\0\x16\x01h\x02\x01f\x01a", &never, b"\x01g\x01b", &at];
+    let server = start_with(Launch::eagledb(), &dump("VALKEY080", &hash));
+    let times = server
+        .client()
+        .call(&["HPEXPIRETIME", "h", "FIELDS", "2", "f", "g"]);
+    assert_eq!(times.items()[0].int(), -1);
+    assert_eq!(times.items()[1].int(), LATER_MS as i64);
+    let said = refusal(&dump("REDIS0012", &hash));
+    assert!(said.contains("22"), "{said}");
+}
+
 /// The first versions with streams miscounted their length when trimming.
 #[test]
 fn a_stream_that_says_another_length_is_read() {

@@ -7,9 +7,9 @@
 use std::fmt;
 
 use super::cursor::Cursor;
-use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED};
+use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY};
 use super::value::{SET_LISTPACK, STREAM_3, Value};
-use super::{DecodeError, VERSION, VERSION_TIMED, crc64};
+use super::{DecodeError, VERSION, VERSION_TIMED, VERSION_VALKEY, crc64};
 
 /// Version and checksum.
 const TRAILER_BYTES: usize = 2 + 8;
@@ -56,6 +56,7 @@ fn version_of(kind: u8) -> u16 {
     match kind {
         SET_LISTPACK | STREAM_3 => 11,
         HASH_TIMED | HASH_LISTPACK_TIMED => VERSION_TIMED,
+        HASH_TIMED_VALKEY => VERSION_VALKEY,
         _ => VERSION,
     }
 }
@@ -106,7 +107,10 @@ pub fn open(payload: &[u8]) -> Result<&[u8], DumpError> {
     let Some((checked, (value, version), checksum)) = envelope else {
         return Err(DumpError::VersionOrChecksum);
     };
-    let known = u16::from_le_bytes(*version) <= VERSION_TIMED;
+    let known = matches!(
+        u16::from_le_bytes(*version),
+        ..=VERSION_TIMED | VERSION_VALKEY
+    );
     if known && crc64::checksum(checked) == u64::from_le_bytes(*checksum) {
         Ok(value)
     } else {
@@ -185,6 +189,24 @@ mod tests {
             read(&sealed_as(11, body)),
             Ok(Value::Set(vec![b"5"[..].into()]))
         );
+    }
+
+    #[test]
+    fn payloads_of_valkey_9_are_read() {
+        // DUMP of a string, and of a hash whose field g expires, from Valkey 9.1.2.
+        let text = b"\x00\x01vP\x00^\"\x07#\x87j\xed:";
+        let hash = b"\x16\x02\x01f\x01a\xff\xff\xff\xff\xff\xff\xff\xff\x01g\x01b\x00@\x94R\xa3\x03\x00\x00P\x00\xe9\x86\x8d\x92\xea\x17\xdb\x8f";
+        assert_eq!(read(text), Ok(Value::String(b"v"[..].into())));
+        let fields = vec![
+            (b"f"[..].into(), b"a"[..].into(), None),
+            (b"g"[..].into(), b"b"[..].into(), Some(4_000_000_000_000)),
+        ];
+        assert_eq!(read(hash), Ok(Value::TimedHash(fields)));
+        let (body, _) = hash.split_last_chunk::<10>().unwrap();
+        assert_eq!(seal(body.to_vec()), hash);
+        // Trial versions of Redis 7.4 have used that number for another form.
+        let unknown = DecodeError::UnsupportedType(HASH_TIMED_VALKEY);
+        assert_eq!(read(&sealed_as(12, body)), Err(DumpError::Value(unknown)));
     }
 
     #[test]

@@ -40,3 +40,6 @@ pub const VERSION: u16 = 10;
 
 /// The version written for values that 7.0 cannot represent: hashes with expiring fields.
 pub const VERSION_TIMED: u16 = 12;
+
+/// The version of Valkey 9. It is version 11 and a type of its own for hashes with expiring fields; it is only read.
+pub const VERSION_VALKEY: u16 = 80;

@@ -5,6 +5,7 @@ use std::io::Read;
 
 use super::cursor::Cursor;
 use super::read_error::{self, ReadError, Writer};
+use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
 use super::writer::{
     AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, MAGIC, RESIZE_DB, SELECT_DB, Use,
@@ -122,7 +123,7 @@ impl<R: Read> Reader<R> {
             let bytes = &self.window[self.passed..];
             let mut cursor = Cursor::partial(bytes, self.behind);
             let mut db = self.db;
-            let parsed = parse(&mut cursor, &mut db);
+            let parsed = parse(&mut cursor, &mut db, self.version);
             let len = bytes.len() - cursor.remaining();
             let at = self.window_at + self.passed as u64;
             match parsed {
@@ -243,7 +244,11 @@ fn module_name(id: u64) -> String {
     (0..9).rev().map(letter).collect()
 }
 
-fn parse<'a>(cursor: &mut Cursor<'a>, db: &mut u64) -> Result<Parsed<'a>, DecodeError> {
+fn parse<'a>(
+    cursor: &mut Cursor<'a>,
+    db: &mut u64,
+    version: u32,
+) -> Result<Parsed<'a>, DecodeError> {
     let (mut expires_at_ms, mut last_use) = (None, Use::Unknown);
     loop {
         let mut behind_opcode = cursor.clone();
@@ -304,6 +309,10 @@ fn parse<'a>(cursor: &mut Cursor<'a>, db: &mut u64) -> Result<Parsed<'a>, Decode
             END => {
                 *cursor = behind_opcode;
                 return Ok(Parsed::End);
+            }
+            // Trial versions of Redis 7.4 have used that number for another form.
+            HASH_TIMED_VALKEY if !VERSIONS_OF_VALKEY.contains(&version) => {
+                return Ok(Parsed::Unknown(opcode));
             }
             kind => {
                 *cursor = behind_opcode;

@@ -1,6 +1,7 @@
-//! Hashes with expiring fields, as Redis 7.4 and later write them (versions 12 and up).
+//! Hashes with expiring fields, as Redis 7.4 and later write them (versions 12 and up), and as Valkey 9 does (version 80).
 //!
 //! ```text
+//! 22  hash: count, (string field, string value, expiry in eight bytes or -1); only read, and only in version 80
 //! 24  hash: first expiry, count, (offset, string field, string value)
 //! 25  hash: first expiry, string with a listpack of (field, value, expiry)
 //!
@@ -21,6 +22,7 @@ use super::string::{self, Compression};
 use super::value::{HashForm, listpack_strings, unpack};
 use super::{DecodeError, integer, length, listpack};
 
+pub(super) const HASH_TIMED_VALKEY: u8 = 22;
 pub(super) const HASH_TIMED: u8 = 24;
 pub(super) const HASH_LISTPACK_TIMED: u8 = 25;
 
@@ -35,10 +37,14 @@ pub(super) fn read<'a>(
     kind: u8,
     cursor: &mut Cursor<'a>,
 ) -> Result<Vec<TimedField<'a>>, DecodeError> {
-    let first = u64::from_le_bytes(cursor.array()?);
-    let fields = match kind {
-        HASH_TIMED => read_counted(cursor, first)?,
-        _ => packed(unpack(string::read(cursor)?, listpack_strings)?)?,
+    let fields = if kind == HASH_TIMED_VALKEY {
+        read_valkey(cursor)?
+    } else {
+        let first = u64::from_le_bytes(cursor.array()?);
+        match kind {
+            HASH_TIMED => read_counted(cursor, first)?,
+            _ => packed(unpack(string::read(cursor)?, listpack_strings)?)?,
+        }
     };
     if fields.is_empty() {
         return Err(DecodeError::EmptyCollection);
@@ -64,6 +70,21 @@ fn read_counted<'a>(
             after => Some(instant(first.checked_add(after - 1))?),
         };
         fields.push((string::read(cursor)?, string::read(cursor)?, at));
+    }
+    Ok(fields)
+}
+
+fn read_valkey<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<TimedField<'a>>, DecodeError> {
+    const FIELD_BYTES_MIN: usize = 10;
+    let count = length::read_count(cursor, FIELD_BYTES_MIN)?;
+    let mut fields = Vec::new();
+    for _ in 0..count {
+        let (name, value) = (string::read(cursor)?, string::read(cursor)?);
+        let at = match i64::from_le_bytes(cursor.array()?) {
+            -1 => None,
+            at => Some(instant(u64::try_from(at).ok())?),
+        };
+        fields.push((name, value, at));
     }
     Ok(fields)
 }

@@ -20,7 +20,7 @@
 //! 21  stream, as Redis 7.2 writes it (only read)
 //! 17  sorted set: string with a listpack, members and scores alternating
 //! 20  set: string with a listpack (only read: later versions write it)
-//! 24, 25  hash whose fields expire: see `timed_hash` (version 12)
+//! 22, 24, 25  hash whose fields expire: see `timed_hash` (versions 80 and 12)
 //! ```
 
 use std::borrow::Cow;
@@ -33,7 +33,7 @@ use super::element::Element;
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2, LIST_ZIPLIST};
 use super::packed_string::PackedString;
 use super::string::{self, Compression, Whole};
-use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED, TimedField};
+use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY, TimedField};
 use super::{
     DecodeError, double, integer, intset, length, listpack, stream, ziplist, zipmap, zset,
 };
@@ -171,7 +171,7 @@ impl<'a> Value<'a> {
                 .map(Value::PackedHash),
             HASH_LISTPACK => hash_of(paired(unpack(string::read(cursor)?, listpack_strings)?)?)
                 .map(Value::PackedHash),
-            kind @ (HASH_TIMED | HASH_LISTPACK_TIMED) => {
+            kind @ (HASH_TIMED | HASH_LISTPACK_TIMED | HASH_TIMED_VALKEY) => {
                 timed_hash::read(kind, cursor).map(Value::TimedHash)
             }
             ZSET_TEXT => zset::read(cursor, double::read_text).map(Value::Zset),
