@@ -16,11 +16,16 @@ use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
 /// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: [Page; 4] = [
+pub const CHECKED_PAGES: [Page; 9] = [
     Page("applications.md"),
     Page("backups.md"),
     Page("clusters.md"),
+    Page("configuration.md"),
+    Page("durability.md"),
+    Page("installing.md"),
+    Page("monitoring.md"),
     Page("moving.md"),
+    Page("tls.md"),
 ];
 
 /// An indented block that calls none of these is taken for a part of a file.

@@ -33,5 +33,6 @@ mod server_commands;
 mod subscribers;
 mod tls;
 mod tls_files;
+mod tls_page;
 mod typed_files;
 mod waiting;
