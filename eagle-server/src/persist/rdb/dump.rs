@@ -109,7 +109,7 @@ pub fn open(payload: &[u8]) -> Result<&[u8], DumpError> {
     };
     let known = matches!(
         u16::from_le_bytes(*version),
-        ..=VERSION_TIMED | VERSION_VALKEY
+        0..=VERSION_TIMED | VERSION_VALKEY
     );
     if known && crc64::checksum(checked) == u64::from_le_bytes(*checksum) {
         Ok(value)
