@@ -53,6 +53,14 @@ compile_ahead() {
   trap end_jobs EXIT
 }
 
+# Once its phase has come, a compilation must not wait for other programs. Only root may raise a priority.
+hurry_jobs() {
+  local job
+  for job in $(jobs -rp); do
+    renice -n 0 -g "$job" >/dev/null 2>&1 || true
+  done
+}
+
 end_jobs() {
   local job
   for job in $(jobs -rp); do
@@ -131,6 +139,7 @@ times=()
 for index in "${!phases[@]}"; do
   phase=${phases[index]} started=$SECONDS
   echo "== $phase"
+  hurry_jobs
   case "$phase ${phases[index + 1]:-}" in
     'redis unit' | 'integration loom') build && compile_ahead "${phases[index + 1]}" ;;
   esac

@@ -2,6 +2,7 @@
 
 mod before_login;
 mod blocking;
+mod changed_rights;
 mod clients;
 mod commands_data;
 mod config;

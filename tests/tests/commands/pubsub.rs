@@ -178,6 +178,51 @@ fn keyspace_events_are_those_of_redis() {
 }
 
 #[test]
+fn events_of_collections_are_those_of_redis() {
+    agree(
+        &[("notify-keyspace-events", "EAn")],
+        2,
+        &[
+            (0, "PSUBSCRIBE __keyevent@*__:*"),
+            (1, "RPUSH l a b c d e"),
+            (1, "LINSERT l BEFORE b x"),
+            (1, "LSET l 0 y"),
+            (1, "LREM l 1 x"),
+            (1, "LTRIM l 0 3"),
+            (1, "LMOVE l m LEFT RIGHT"),
+            (1, "LPOP l 2"),
+            (1, "RPOP l"),
+            (1, "SORT m ALPHA STORE sorted"),
+            (1, "SADD s a b c d e f"),
+            (1, "SREM s a"),
+            (1, "SMOVE s t b"),
+            (1, "SUNIONSTORE u t s"),
+            (1, "SINTERSTORE u t s"),
+            (1, "ZADD z 1 a 2 b 3 c 4 d"),
+            (1, "ZINCRBY z 1 a"),
+            (1, "ZRANGESTORE y z 0 1"),
+            (1, "ZUNIONSTORE y 2 y z"),
+            (1, "ZREM z a"),
+            (1, "ZPOPMIN z"),
+            (1, "ZREMRANGEBYRANK z 0 -1"),
+            (1, "XADD x 1-1 f v"),
+            (1, "XADD x MAXLEN 1 2-1 f v"),
+            (1, "XGROUP CREATE x g 0"),
+            (1, "XREADGROUP GROUP g c STREAMS x >"),
+            (1, "XDEL x 2-1"),
+            (1, "XGROUP DESTROY x g"),
+            (1, "SETBIT bits 7 1"),
+            (1, "PFADD count a"),
+            // With one member, chance has no part in the reply.
+            (1, "SADD one a"),
+            (1, "SPOP one"),
+            (1, "SADD one a"),
+            (1, "SPOP one 2"),
+        ],
+    );
+}
+
+#[test]
 fn caches_are_told_of_changes_as_in_redis() {
     agree(
         &[],

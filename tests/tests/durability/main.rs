@@ -6,6 +6,7 @@ mod append_only_read;
 mod backups;
 mod brought_files;
 mod busy_machine;
+mod chance;
 mod copied_pools;
 mod damaged_append_only;
 mod eviction;
