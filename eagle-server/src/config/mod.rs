@@ -6,6 +6,7 @@
 
 pub mod client_networks;
 pub mod command_line;
+pub mod dialect;
 pub mod directive;
 pub mod elsewhere;
 pub mod file;
@@ -18,6 +19,7 @@ pub mod topic;
 #[cfg(test)]
 mod conformance;
 
+pub use dialect::{Dialect, Manners};
 use eagle_core::store::DATABASES_MAX;
 pub use kind::{ByteBound, Choice, Reject, Secret};
 pub use live::{Caller, Change, Live, Refusal, SetError, Snapshot};
@@ -52,6 +54,12 @@ impl Config {
         let mut config = Config::default();
         dir.clone_into(&mut config.process.dir);
         config
+    }
+
+    /// How the server answers where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
+    #[inline]
+    pub fn manners(&self) -> &'static Manners {
+        self.process.dialect.manners()
     }
 
     /// The port that stands for the server in logs and reports: the plain one, or the TLS port if there is no other.

@@ -1,5 +1,6 @@
 //! The process: working directory, logs, signals, threads and operating system settings.
 
+use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
@@ -81,6 +82,8 @@ topic! {
     databases: u32 = 16, "databases", int(1, DATABASES_MAX as i128), IMMUTABLE;
     /// Threads that serve clients; 0 means one per core.
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
+    /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
+    dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
     /// Detach from the terminal.
     daemonize: bool = false, "daemonize", YesNo, IMMUTABLE;
     /// The service manager to report to.
