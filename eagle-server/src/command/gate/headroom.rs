@@ -35,15 +35,15 @@ pub(super) fn before(
     if node.pressure.is_idle() {
         return None;
     }
+    let mut evictor = Evictor {
+        node,
+        worker: &mut *thread.worker.try_borrow_mut().ok()?,
+        candidates: &mut thread.candidates.borrow_mut(),
+        turn: Some(&thread.turn),
+    };
     let spent = batch.made_room_for.get();
     if spent < BATCH_TIME {
         let started = Instant::now();
-        let mut evictor = Evictor {
-            node,
-            worker: &mut *thread.worker.try_borrow_mut().ok()?,
-            candidates: &mut thread.candidates.borrow_mut(),
-            turn: Some(&thread.turn),
-        };
         if evictor.make_headroom(&batch.config, target, REQUEST_TIME) == Headway::Exhausted {
             node.pressure.note_idle();
             return None;
@@ -54,7 +54,12 @@ pub(super) fn before(
     let room = node.keyspace.headroom();
     let kept = (room.margin() / 4).max(node.pressure.walk.kept_bytes.load(Relaxed));
     let needed = kept + request_bytes(session, argv).min(room.margin() / 2);
-    (room.free < needed.min(target)).then_some(WAIT_FOR_ROOM)
+    let lacking = needed.min(target).saturating_sub(room.free);
+    if lacking == 0 {
+        return None;
+    }
+    evictor.evict_ahead(&batch.config, lacking);
+    Some(WAIT_FOR_ROOM)
 }
 
 fn may_allocate(session: &Session, entry: &Entry) -> bool {

@@ -7,7 +7,8 @@
 //! 1. Deleted values are freed.
 //! 2. A slab is emptied into the gaps of others. That moves fewer bytes than it frees.
 //! 3. If the slabs with gaps hold parts of large collections, the keyspace thread walks through all keys to empty them
-//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last.
+//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last. A cache [evicts ahead](Evictor::evict_ahead)
+//!    rather than let them wait for long.
 //! 4. Threads return the pages that they keep for their next writes.
 //! 5. Keys are evicted, if the policy allows it, even below `maxmemory`: the data itself does not fit.
 //!
@@ -29,6 +30,12 @@ const EVICT_KEYS: usize = 8;
 
 /// A walk is worth it for one part in this many of the data.
 pub const WALK_SHARE: u64 = 128;
+
+/// While writes wait for a walk, the data may fall below `maxmemory` by one part in this many.
+const AHEAD_SHARE: u64 = 12;
+
+/// So many bytes are evicted then for each that is lacking: a page is free only when all keys in it have gone.
+const AHEAD_FACTOR: u64 = 4;
 
 /// How long a request works for its room before other clients of the thread are served.
 const TURN: Duration = Duration::from_millis(2);
@@ -114,6 +121,9 @@ impl Evictor<'_> {
         pressure.ask(demand.bytes);
         pressure.call();
         let headway = self.make_headroom(config, demand.bytes, TURN);
+        if headway == Headway::Coming {
+            self.evict_ahead(config, demand.bytes);
+        }
         let waited = demand.since.elapsed();
         let waits = match headway {
             Headway::Enough => return true,
@@ -124,6 +134,30 @@ impl Evictor<'_> {
         };
         demand.is_last = !waits || self.node.shutdown.is_requested();
         demand.is_last
+    }
+
+    /// Evicts keys for a write that lacks `bytes` until a walk has ended. A walk takes time in proportion to all data,
+    /// and frees most of its pages last. Keys that were written together share pages, and mostly grow old together: their
+    /// eviction frees some at once, and leaves more for the next walk to gain.
+    pub fn evict_ahead(&mut self, config: &Config, bytes: u64) {
+        let keyspace = &self.node.keyspace;
+        if !self.node.pressure.walk.is_urgent.load(Relaxed) {
+            return;
+        }
+        let limit = config.memory.maxmemory.min(keyspace.headroom().ceiling);
+        let enough = keyspace.used_bytes().saturating_sub(AHEAD_FACTOR * bytes);
+        let enough = enough.max(limit - limit / AHEAD_SHARE);
+        let started = Instant::now();
+        while keyspace.used_bytes() > enough && started.elapsed() < TURN {
+            // A deleted value counts until it is freed.
+            let goes_on = match keyspace.has_trash() {
+                true => keyspace.reap_step(self.worker, REAP_BLOCKS) || !keyspace.has_trash(),
+                false => self.evict_some(config),
+            };
+            if !goes_on {
+                break;
+            }
+        }
     }
 
     fn step(&mut self, config: &Config) -> Headway {
