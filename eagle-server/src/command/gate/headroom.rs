@@ -58,7 +58,7 @@ pub(super) fn before(
     if lacking == 0 {
         return None;
     }
-    evictor.evict_ahead(&batch.config, lacking);
+    evictor.get_ahead(&batch.config, lacking);
     Some(WAIT_FOR_ROOM)
 }
 

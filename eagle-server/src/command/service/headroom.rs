@@ -7,8 +7,8 @@
 //! 1. Deleted values are freed.
 //! 2. A slab is emptied into the gaps of others. That moves fewer bytes than it frees.
 //! 3. If the slabs with gaps hold parts of large collections, the keyspace thread walks through all keys to empty them
-//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last. A cache [evicts ahead](Evictor::evict_ahead)
-//!    rather than let them wait for long.
+//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last. If they have to wait for that, later
+//!    walks [begin with more free pages](Evictor::get_ahead).
 //! 4. Threads return the pages that they keep for their next writes.
 //! 5. Keys are evicted, if the policy allows it, even below `maxmemory`: the data itself does not fit.
 //!
@@ -31,10 +31,10 @@ const EVICT_KEYS: usize = 8;
 /// A walk is worth it for one part in this many of the data.
 pub const WALK_SHARE: u64 = 128;
 
-/// While writes wait for a walk, the data may fall below `maxmemory` by one part in this many.
+/// So that writes need not wait for walks, up to one part in this many of the pool is kept free.
 const AHEAD_SHARE: u64 = 12;
 
-/// So many bytes are evicted then for each that is lacking: a page is free only when all keys in it have gone.
+/// So many more bytes are freed for each that a write lacks: a page is free only when all keys in it have gone.
 const AHEAD_FACTOR: u64 = 4;
 
 /// How long a request works for its room before other clients of the thread are served.
@@ -60,7 +60,9 @@ pub enum Headway {
 
 /// The free bytes that all threads aim at.
 pub fn target(node: &Node) -> u64 {
-    node.keyspace.headroom().margin().max(node.pressure.asked())
+    let pressure = &node.pressure;
+    let margin = node.keyspace.headroom().margin();
+    margin.max(pressure.asked()).max(pressure.walk.lead())
 }
 
 /// What a request of `bytes` asks for when it has failed for room, having asked for `before`.
@@ -122,7 +124,7 @@ impl Evictor<'_> {
         pressure.call();
         let headway = self.make_headroom(config, demand.bytes, TURN);
         if headway == Headway::Coming {
-            self.evict_ahead(config, demand.bytes);
+            self.get_ahead(config, demand.bytes);
         }
         let waited = demand.since.elapsed();
         let waits = match headway {
@@ -136,17 +138,19 @@ impl Evictor<'_> {
         demand.is_last
     }
 
-    /// Evicts keys for a write that lacks `bytes` until a walk has ended. A walk takes time in proportion to all data,
-    /// and frees most of its pages last. Keys that were written together share pages, and mostly grow old together: their
-    /// eviction frees some at once, and leaves more for the next walk to gain.
-    pub fn evict_ahead(&mut self, config: &Config, bytes: u64) {
-        let keyspace = &self.node.keyspace;
-        if !self.node.pressure.walk.is_urgent.load(Relaxed) {
+    /// For a write that lacks `bytes` until a walk has come further. A walk takes time in proportion to all data, and
+    /// frees most of its pages last. So the next ones begin earlier, and a cache evicts some keys now: those that were
+    /// written together share pages, and mostly grow old together.
+    pub fn get_ahead(&mut self, config: &Config, bytes: u64) {
+        let (keyspace, walk) = (&self.node.keyspace, &self.node.pressure.walk);
+        if !walk.is_urgent.load(Relaxed) {
             return;
         }
-        let limit = config.memory.maxmemory.min(keyspace.headroom().ceiling);
-        let enough = keyspace.used_bytes().saturating_sub(AHEAD_FACTOR * bytes);
-        let enough = enough.max(limit - limit / AHEAD_SHARE);
+        let (room, more) = (keyspace.headroom(), AHEAD_FACTOR * bytes);
+        let lead_max = room.ceiling / AHEAD_SHARE;
+        walk.raise_lead((walk.lead().max(room.margin()) + more).min(lead_max));
+        let used = keyspace.used_bytes();
+        let enough = used.saturating_sub(more).max(room.ceiling - lead_max);
         let started = Instant::now();
         while keyspace.used_bytes() > enough && started.elapsed() < TURN {
             // A deleted value counts until it is freed.
