@@ -17,13 +17,13 @@ use crate::metrics::tap::Tap;
 use crate::metrics::{
     Counter, ErrorStats, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats, WorkerStats,
 };
-use crate::persist::aof::AppendLog;
+use crate::persist::aof::{AofPlace, AppendLog, Manifest};
 use crate::persist::{Loading, Saving};
 use crate::pressure::{self, Pressure};
 use crate::propagation::Stream;
 use crate::pubsub::{Broker, RemoteListeners};
 pub use crate::repl::random_hex_id;
-use crate::repl::{Failover, Following, History, Replicas, Syncs};
+use crate::repl::{Failover, Following, History, Link, Replicas, Syncs};
 use crate::script;
 use crate::session::{
     BlockedTable, CachingFlags, ClientInfo, Monitors, Pause, Registry, WatchTable,
@@ -143,8 +143,18 @@ pub struct Node {
     pub expire_cycle_us: AtomicU64,
     /// What opening the pool found, and how long it took.
     pub opened: (OpenReport, Duration),
+    pub sources: Sources,
     /// Clients are served: the listeners are open and the workers run.
     pub is_serving: AtomicBool,
+}
+
+/// What sends requests to a node besides its clients. Commands start these (REPLICAOF, DEBUG LOADAOF) and these run
+/// commands, so whoever puts the node together connects the two.
+pub struct Sources {
+    /// Follows a primary until the link has ended.
+    pub follow_primary: fn(&Arc<Node>, &Arc<Link>),
+    /// Loads the append-only files of a manifest. The error text is meant as the last line in the log about it.
+    pub replay: fn(&Arc<Node>, &AofPlace, &Manifest) -> Result<(), String>,
 }
 
 /// What a loaded file contained.

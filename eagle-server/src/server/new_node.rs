@@ -58,6 +58,7 @@ impl Node {
             slowlog: Default::default(),
             slot_stats: SlotStats::new(eagle_core::store::SLOTS),
             tap: Default::default(),
+            sources: command::SOURCES,
             latency: Default::default(),
             scripts: Default::default(),
             rates: Default::default(),

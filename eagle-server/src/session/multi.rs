@@ -1,5 +1,6 @@
 //! Commands queued between MULTI and EXEC.
 
+use std::rc::Rc;
 use zeroize::Zeroize;
 
 /// One queued command. It owns its arguments.
@@ -45,7 +46,8 @@ impl Queued {
 /// An open transaction.
 #[derive(Default)]
 pub struct Multi {
-    queue: Vec<Queued>,
+    /// Shared with the request of EXEC while that runs.
+    queue: Rc<Vec<Queued>>,
     bytes: usize,
     /// A command could not be queued, so EXEC will fail.
     pub aborted: bool,
@@ -58,15 +60,17 @@ pub struct Multi {
 impl Multi {
     pub fn push(&mut self, queued: Queued) {
         self.bytes += queued.bytes();
-        self.queue.push(queued);
+        let queue = Rc::get_mut(&mut self.queue).expect("nothing is queued while EXEC runs");
+        queue.push(queued);
     }
 
     pub fn queue(&self) -> &[Queued] {
         &self.queue
     }
 
-    pub fn into_queue(self) -> Vec<Queued> {
-        self.queue
+    /// The queue, for a reader that also changes the session.
+    pub fn shared_queue(&self) -> Rc<Vec<Queued>> {
+        self.queue.clone()
     }
 
     pub fn len(&self) -> usize {

@@ -7,7 +7,9 @@ use crate::command::request::blocking;
 use crate::command::request::client_line::{describe, describe_listed};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler, Scope};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, Handler, Scope, Traits,
+};
 use crate::command::run::routing;
 use crate::session::{ClientFilter, ClientKind, PauseMode, PausedBy, ReplyMode, Routing, WaitEnd};
 use eagle_core::text::integer;
@@ -51,7 +53,8 @@ const CLIENT: Command = Command::new(
     &tracking::TRACKINGINFO,
     &UNBLOCK,
     &UNPAUSE,
-]);
+])
+.is(Traits::KEEPS_CACHING);
 
 const OWN: &[Flags] = &[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE];
 /// With these nodes begin a connection, also if it is to end a slow script.
@@ -463,7 +466,7 @@ const UNPAUSE: Command = {
         "Resume processing of clients that were paused",
     )
     .complexity("O(N) Where N is the number of paused clients");
-    admin("unpause", 2, unpause, docs)
+    admin("unpause", 2, unpause, docs).is(Traits::ENDS_PAUSE)
 };
 
 fn unpause(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {

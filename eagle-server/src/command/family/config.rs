@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
 use crate::config::directive::{self, Flags as DirectiveFlags};
 use crate::config::live::matching;
 use crate::config::special::os_error_text;
@@ -27,7 +27,8 @@ const CONFIG: Command = Command::new(
     )
     .complexity("Depends on subcommand."),
 )
-.subcommands(&[&GET, &HELP, &RESETSTAT, &REWRITE, &SET]);
+.subcommands(&[&GET, &HELP, &RESETSTAT, &REWRITE, &SET])
+.is(Traits::OF_SERVER);
 
 const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
     Command::new(name, arity, handler, docs).flags(&[

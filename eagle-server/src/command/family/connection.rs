@@ -7,7 +7,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission;
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::session::ReplyMode;
 use eagle_core::resp::Protocol;
 use std::sync::atomic::Ordering;
@@ -39,7 +39,11 @@ const PING: Command = Command::new(
 .flags(&[Flags::FAST])
 .family(Categories::CONNECTION)
 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-.forwarded(Forwarding::Anywhere);
+.forwarded(Forwarding::Anywhere)
+.is(Traits::AMONG_MESSAGES)
+.is(Traits::PROBES_DISK)
+.is(Traits::REPEATABLE)
+.is(Traits::FRAMES_STREAM);
 
 fn ping(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 {
@@ -71,7 +75,8 @@ const ECHO: Command = Command::new(
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
 .family(Categories::CONNECTION)
-.forwarded(Forwarding::Anywhere);
+.forwarded(Forwarding::Anywhere)
+.is(Traits::REPEATABLE);
 
 fn echo(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.reply_bulk(args.word()?)
@@ -91,7 +96,9 @@ const SELECT: Command = Command::new(
     .syntax("index"),
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::REPEATABLE)
+.is(Traits::FRAMES_STREAM);
 
 fn select(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let index = args.db_number()?;
@@ -118,7 +125,10 @@ const QUIT: Command = Command::new(
     Docs::new("connection", "1.0.0", "Close the connection").complexity("O(1)"),
 )
 .flags(OPEN)
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::AMONG_MESSAGES)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::ENDS_QUEUE);
 
 fn quit(cx: &mut Context<'_>, _args: Args<'_>) -> Outcome {
     cx.session.closing = true;
@@ -279,7 +289,10 @@ const RESET: Command = Command::new(
     Docs::new("connection", "6.2.0", "Reset the connection").complexity("O(1)"),
 )
 .flags(OPEN)
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::AMONG_MESSAGES)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::ENDS_QUEUE);
 
 fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if cx.session.info.is_replica.load(Ordering::Relaxed) {

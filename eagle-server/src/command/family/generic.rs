@@ -7,7 +7,9 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Traits,
+};
 use crate::config::EvictionPolicy;
 use crate::config::special::EventClasses;
 use eagle_core::store::{Entry, Text};
@@ -130,7 +132,8 @@ const TOUCH: Command = Command::new(
 .forwarded(Forwarding::Split {
     words: 1,
     merge: Merge::Sum,
-});
+})
+.is(Traits::TOUCHES);
 
 fn touch(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let mut found = 0;

@@ -6,7 +6,7 @@ use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::scan::{ScanOptions, parse_cursor};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::saving;
 use crate::node::Thread;
 use crate::session::OUTPUT_BYTES_FREE;
@@ -349,7 +349,8 @@ const SWAPDB: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .scope(Scope::All)
-.family(Categories::KEYSPACE.with(Categories::DANGEROUS));
+.family(Categories::KEYSPACE.with(Categories::DANGEROUS))
+.is(Traits::LEAVES_NAMESPACE);
 
 fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.is_clustered() {

@@ -8,7 +8,9 @@ use super::info::process::{client_bytes, percent, ratio};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
-use crate::command::request::spec::{Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope};
+use crate::command::request::spec::{
+    Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
+};
 use crate::metrics::process;
 use eagle_core::store::{Entry, Kind, Overhead, StreamRef, Usage, View};
 use std::sync::atomic::Ordering::Relaxed;
@@ -30,7 +32,8 @@ const MEMORY: Command = Command::new(
     )
     .complexity("Depends on subcommand."),
 )
-.subcommands(&[&DOCTOR, &HELP, &MALLOC_STATS, &PURGE, &STATS, &USAGE]);
+.subcommands(&[&DOCTOR, &HELP, &MALLOC_STATS, &PURGE, &STATS, &USAGE])
+.is(Traits::OF_SERVER);
 
 const REPORT_TIPS: &[&str] = &[
     "nondeterministic_output",

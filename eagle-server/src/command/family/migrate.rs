@@ -10,7 +10,9 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::keys::{KeyRef, KeyRefs};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Traits,
+};
 use crate::command::run::apply;
 use crate::command::run::bulk;
 use crate::command::run::redirect::entrance;
@@ -74,7 +76,9 @@ const MIGRATE: Command = Command::new(
 ])
 .find_keys(find_keys)
 .forwarded(Forwarding::Errand)
-.tips(&["nondeterministic_output"]);
+.tips(&["nondeterministic_output"])
+.is(Traits::SENDS_KEYS)
+.is(Traits::LEAVES_NAMESPACE);
 
 /// Position of the key, or of the empty string that stands for it when KEYS is given.
 const KEY_AT: usize = 3;

@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::command::service::append_log;
 use crate::command::service::saving::{self, SaveError};
 
@@ -27,7 +27,8 @@ const SAVE: Command = Command::new(
     Flags::NOSCRIPT,
     Flags::NO_ASYNC_LOADING,
     Flags::NO_MULTI,
-]);
+])
+.is(Traits::OF_SERVER);
 
 fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if cx.node.saving.in_background() {
@@ -53,7 +54,8 @@ const BGSAVE: Command = Command::new(
         .syntax("[SCHEDULE]{3.2.2}")
         .history(&[("3.2.2", "Added the `SCHEDULE` option.")]),
 )
-.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING]);
+.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+.is(Traits::OF_SERVER);
 
 fn bgsave(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 || (!args.is_empty() && !args.accept("SCHEDULE")) {
@@ -92,7 +94,8 @@ const BGREWRITEAOF: Command = Command::new(
     )
     .complexity("O(1)"),
 )
-.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING]);
+.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+.is(Traits::OF_SERVER);
 
 fn bgrewriteaof(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let node = &cx.thread.node;
@@ -135,7 +138,8 @@ const LASTSAVE: Command = Command::new(
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
 .family(Categories::ADMIN.with(Categories::DANGEROUS))
-.tips(&["nondeterministic_output"]);
+.tips(&["nondeterministic_output"])
+.is(Traits::OF_SERVER);
 
 fn lastsave(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_integer(cx.node.saving.past().saved_at_s as i64)

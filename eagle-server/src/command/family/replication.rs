@@ -6,7 +6,7 @@ use crate::command::request::client_line::describe;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Command, Docs, Family, Flags, Scope};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::replication;
@@ -235,7 +235,8 @@ const REPLCONF: Command = Command::new(
     Flags::STALE,
     Flags::ALLOW_BUSY,
 ])
-.forwarded(Forwarding::Here);
+.forwarded(Forwarding::Here)
+.is(Traits::FRAMES_STREAM);
 
 fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let words = args.rest();

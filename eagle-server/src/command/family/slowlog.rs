@@ -3,7 +3,7 @@
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Traits};
 
 pub const FAMILY: Family = Family {
     name: "slowlog",
@@ -20,7 +20,8 @@ const SLOWLOG: Command = Command::new(
     Docs::new("server", "2.2.12", "A container for slow log commands")
         .complexity("Depends on subcommand."),
 )
-.subcommands(&[&GET, &HELP, &LEN, &RESET]);
+.subcommands(&[&GET, &HELP, &LEN, &RESET])
+.is(Traits::OF_SERVER);
 
 /// SLOWLOG GET [count] -- returns the newest entries: 10 by default, all for -1.
 const GET: Command = Command::new(

@@ -3,10 +3,9 @@
 //! A key's clock is 24 bits of its blob. Writes always set it. Reads store it only if `maxmemory-policy` needs it,
 //! since that dirties pages of the pool. A clock that counts seconds is stored at most once a second.
 
+use crate::command::request::Request;
 use crate::command::request::context::Context;
-use crate::command::request::keys;
-use crate::command::request::spec::{Categories, Command, Flags, KeyFlags};
-use crate::command::request::table::Entry as TableEntry;
+use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, Traits};
 use crate::config::EvictionPolicy;
 use eagle_core::store::Entry;
 use std::sync::atomic::Ordering::Relaxed;
@@ -68,21 +67,20 @@ impl Context<'_> {
     /// Updates the clocks of the keys that the command is about to use, if the eviction policy needs them. With CLIENT
     /// NO-TOUCH, only the command TOUCH does.
     #[inline]
-    pub(in crate::command) fn count_uses(&mut self, entry: &'static TableEntry, argv: &[&[u8]]) {
+    pub(in crate::command) fn count_uses(&mut self, request: &Request<'_>) {
         if counts_uses(self.config.memory.maxmemory_policy) {
-            self.move_clocks(entry, argv);
+            self.move_clocks(request);
         }
     }
 
     #[inline(never)]
-    fn move_clocks(&mut self, entry: &'static TableEntry, argv: &[&[u8]]) {
-        if !is_use(entry.command)
-            || (self.session.info.no_touch.load(Relaxed) && entry.command.name != "touch")
+    fn move_clocks(&mut self, request: &Request<'_>) {
+        if !is_use(request.entry.command)
+            || (self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES))
         {
             return;
         }
-        for key in keys::find(entry, argv) {
-            let key = argv[key.position];
+        for key in request.keys().map(|key| key.name) {
             if let Some(entry) = self.view.find(self.db(), key) {
                 self.view
                     .touch(self.db(), key, self.clock_after_use(&entry));

@@ -2,11 +2,11 @@
 
 use super::caches::tell_caches;
 use crate::cluster::proxy::Channel;
+use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::event::{Event, EventsMark, Notice};
 use crate::command::request::keys;
-use crate::command::request::spec::KeyFlags;
-use crate::command::request::table::Entry;
+use crate::command::request::spec::{KeyFlags, Traits};
 use crate::config::special::EventClasses;
 use crate::node::Node;
 use crate::pubsub::{EventChannel, KeyEvent, PublishGuard};
@@ -151,31 +151,26 @@ impl Context<'_> {
 
     /// Completes the events of the command begun at `mark`.
     #[inline]
-    pub(in crate::command) fn end_events(
-        &mut self,
-        mark: &EventsMark,
-        entry: &Entry,
-        argv: &[&[u8]],
-    ) {
+    pub(in crate::command) fn end_events(&mut self, mark: &EventsMark, request: &Request<'_>) {
         let wanted = self.config.monitoring.notify_keyspace_events;
         if self.view.has_met() || !wanted.is_empty() {
-            self.raise_ended(mark, entry, argv);
+            self.raise_ended(mark, request);
         }
         // The events of EXEC were placed by the commands that it ran.
-        let places = entry.command.name != "exec";
+        let places = !request.is(Traits::RUNS_QUEUE);
         self.events.end(mark, self.out.mark(), places);
     }
 
     /// Raises the events that are known only at the end of a command.
     #[inline(never)]
-    fn raise_ended(&mut self, mark: &EventsMark, entry: &Entry, argv: &[&[u8]]) {
+    fn raise_ended(&mut self, mark: &EventsMark, request: &Request<'_>) {
         let is_wanted = !self.config.monitoring.notify_keyspace_events.is_empty();
         if is_wanted && self.events.missed(mark) {
             self.raise_noted();
-            self.raise_misses(mark, entry, argv);
+            self.raise_misses(mark, request);
         }
         // These go before the `keymiss` events: the key was gone before it was missed.
-        self.remove_met(mark, entry, argv);
+        self.remove_met(mark, request);
         if is_wanted {
             self.raise_noted();
         }
@@ -212,7 +207,7 @@ impl Context<'_> {
     }
 
     /// Removes the expired fields and keys that the command came across, if their slots are locked.
-    fn remove_met(&mut self, mark: &EventsMark, entry: &Entry, argv: &[&[u8]]) {
+    fn remove_met(&mut self, mark: &EventsMark, request: &Request<'_>) {
         if !self.view.has_met() || !self.view.may_write() {
             return;
         }
@@ -225,8 +220,7 @@ impl Context<'_> {
         }
         if self.view.met_expired() {
             let db = self.db();
-            let keys = keys::find(entry, argv);
-            let keys = keys.iter().map(|key| (db, argv[key.position]));
+            let keys = request.keys().map(|key| (db, key.name));
             self.remove_met_keys(mark, keys);
         }
         if !met.keys.is_empty() {
@@ -269,13 +263,14 @@ impl Context<'_> {
     }
 
     /// Raises `keymiss` for the keys that the command looked up and did not find.
-    fn raise_misses(&mut self, mark: &EventsMark, entry: &Entry, argv: &[&[u8]]) {
+    fn raise_misses(&mut self, mark: &EventsMark, request: &Request<'_>) {
         let wanted = self.config.monitoring.notify_keyspace_events;
         if !wanted.publish(EventClasses::KEY_MISS) {
             return;
         }
         let (db, name) = (self.db(), "keymiss");
-        let keys = keys::find(entry, argv);
+        let argv = request.argv;
+        let keys = keys::find(request.entry, argv);
         let missing = |key: &[u8]| self.view.find(db, key).is_none();
         let notice = |key: &[u8]| Notice::Key {
             db,

@@ -4,6 +4,7 @@ use super::blocking::Blocked;
 use super::effect::Effects;
 use super::errors::{self, CommandError};
 use super::event::Events;
+use super::facts::Request;
 use super::table::Entry;
 use crate::clock::Moment;
 use crate::config::Snapshot;
@@ -54,6 +55,8 @@ pub type Outcome = Result<Flow, CommandError>;
 /// What a command that has to run again needs locked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Again {
+    /// The slot that it shared with other writers, for itself alone.
+    Alone,
     /// The slots of its keys.
     WithKeys,
     /// All slots.
@@ -76,6 +79,8 @@ pub struct Context<'a> {
     pub view: View<'a>,
     /// The command being run.
     pub entry: &'static Entry,
+    /// The commands of the transaction that EXEC is about to run.
+    pub(in crate::command) queue: &'a [Request<'a>],
     /// Unix time in milliseconds, the same for everything this command does.
     pub now_ms: u64,
     /// When the previous command ended.

@@ -8,12 +8,11 @@ use super::client_line;
 use super::errors::CommandError;
 use super::keys;
 use super::spec::{Categories, Flags, KeyFlags};
-use super::table::Entry;
+use super::table::{self, Entry};
 use crate::acl::{
     AccessRequest, Catalogue, ChannelUse, CommandRow, Denial, DenialContext, Identity, KeyUse,
     LogEntry, Reason,
 };
-use crate::command::FAMILIES;
 use crate::node::Node;
 use crate::session::{ClientInfo, Session};
 use smallvec::SmallVec;
@@ -24,7 +23,7 @@ pub fn catalogue() -> &'static Catalogue {
     static CATALOGUE: OnceLock<Catalogue> = OnceLock::new();
     CATALOGUE.get_or_init(|| {
         let mut rows = Vec::new();
-        for command in FAMILIES.iter().flat_map(|family| family.commands) {
+        for command in table::rows() {
             let container = rows.len();
             rows.push(CommandRow {
                 name: command.name,

@@ -11,9 +11,6 @@ use crate::shutdown::ShutdownRequest;
 use std::io;
 use std::sync::Arc;
 
-/// Loads the files of a manifest. The error text is meant as the last line in the log about it.
-pub(in crate::command) type Replay = fn(&Arc<Node>, &AofPlace, &Manifest) -> Result<(), String>;
-
 /// Directives that say how the file is written and synced.
 const TERMS: &[&str] = &[
     "appendfsync",

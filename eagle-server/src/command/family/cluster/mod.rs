@@ -13,7 +13,7 @@ use crate::cluster::state::AdminError;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -176,7 +176,8 @@ const ASKING: Command = Command::new(
     ),
 )
 .flags(&[Flags::FAST])
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::ASKS);
 
 fn asking(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cluster(cx)?;

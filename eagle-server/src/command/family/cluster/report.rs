@@ -5,7 +5,7 @@ use crate::cluster::state::{Direction, NodeEndpoint, ShardNode};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
@@ -335,7 +335,8 @@ pub(super) const GETKEYSINSLOT: Command = report(
     ),
 )
 .looks_anywhere()
-.tips(NONDETERMINISTIC);
+.tips(NONDETERMINISTIC)
+.is(Traits::LEAVES_NAMESPACE);
 
 fn getkeysinslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cluster(cx)?;

@@ -25,7 +25,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::KeyRef;
 use crate::command::request::keys::KeyRefs;
 use crate::command::request::scan::ScanOptions;
-use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, KeySpec, Traits};
 use eagle_core::store::{SLOTS, key_slot};
 use eagle_core::text::integer;
 use smallvec::SmallVec;
@@ -51,7 +51,8 @@ pub(super) const CLUSTERSCAN: Command = Command::new(
     "nondeterministic_output",
     "request_policy:special",
     "response_policy:special",
-]);
+])
+.is(Traits::LEAVES_NAMESPACE);
 
 /// The cursor determines the slot, except for the first cursor.
 fn routed_words(argv: &[&[u8]]) -> KeyRefs {

@@ -16,7 +16,7 @@ use crate::command::notify::clock::{CLOCK_MASK, lru_clock};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Scope};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use crate::config::special::os_error_text;
 use crate::propagation::request;
 use eagle_core::store::DATABASES_MAX;
@@ -48,7 +48,9 @@ const DEBUG: Command = Command::new(
     Flags::PROTECTED,
 ])
 // Any key may be read, and a digest must see all keys at the same instant.
-.scope(Scope::All);
+.scope(Scope::All)
+.is(Traits::DEBUGS)
+.is(Traits::OF_SERVER);
 
 /// The first argument is the subcommand's name.
 type Run = fn(&mut Context<'_>, &[&[u8]]) -> Outcome;

@@ -12,7 +12,7 @@ mod tls;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::forwarding::{Forwarding, Gather};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::metrics::info::Report;
 
 pub const FAMILY: Family = Family {
@@ -45,7 +45,8 @@ const INFO: Command = Command::new(
     "nondeterministic_output",
     "request_policy:all_shards",
     "response_policy:special",
-]);
+])
+.is(Traits::OF_SERVER);
 
 /// The requests that include a section.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

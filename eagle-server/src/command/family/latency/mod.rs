@@ -6,7 +6,7 @@ mod graph;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
 use crate::command::request::table::{Entry, table};
 use eagle_core::text::c_string::c_string;
 use std::collections::HashMap;
@@ -30,7 +30,8 @@ const LATENCY: Command = Command::new(
 )
 .subcommands(&[
     &DOCTOR, &GRAPH, &HELP, &HISTOGRAM, &HISTORY, &LATEST, &RESET,
-]);
+])
+.is(Traits::OF_SERVER);
 
 const fn row(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
     Command::new(name, arity, handler, docs)

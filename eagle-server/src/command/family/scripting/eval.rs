@@ -5,7 +5,7 @@ use super::{KEYS, KEYS_NOTED, KEYS_RO, KEYS_RO_NOTED};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
 use crate::script::{Given, Script as Compiled, Sha};
 
@@ -40,7 +40,8 @@ pub(super) const EVAL: Command = Command::new(
 .flags(FLAGS)
 .keys(KEYS_NOTED)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_BODY);
 
 /// EVALSHA sha1 numkeys [key ...] [arg ...] -- runs a script from the cache.
 pub(super) const EVALSHA: Command = Command::new(
@@ -54,7 +55,8 @@ pub(super) const EVALSHA: Command = Command::new(
 .flags(FLAGS)
 .keys(KEYS)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_SHA);
 
 /// EVAL_RO script numkeys [key ...] [arg ...] -- runs a script that only reads.
 pub(super) const EVAL_RO: Command = Command::new(
@@ -72,7 +74,8 @@ pub(super) const EVAL_RO: Command = Command::new(
 .flags(FLAGS_RO)
 .keys(KEYS_RO_NOTED)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_BODY);
 
 /// EVALSHA_RO sha1 numkeys [key ...] [arg ...] -- runs a script from the cache that only reads.
 pub(super) const EVALSHA_RO: Command = Command::new(
@@ -90,7 +93,8 @@ pub(super) const EVALSHA_RO: Command = Command::new(
 .flags(FLAGS_RO)
 .keys(KEYS_RO)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_SHA);
 
 const NO_SCRIPT: CommandError = CommandError::new("NOSCRIPT No matching script. Please use EVAL.");
 

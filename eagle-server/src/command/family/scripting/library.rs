@@ -60,7 +60,8 @@ const LOAD: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn load(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let mut policy = Policy::Append;
@@ -107,7 +108,8 @@ const DELETE: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn delete(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
@@ -131,7 +133,8 @@ const FLUSH: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 {
@@ -343,7 +346,8 @@ const RESTORE: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 2 {

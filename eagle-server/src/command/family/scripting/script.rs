@@ -115,7 +115,8 @@ const FLUSH: Command = Command::new(
 )
 .flags(&[Flags::NOSCRIPT])
 .family(Categories::SCRIPTING)
-.tips(TO_ALL);
+.tips(TO_ALL)
+.forwarded(Forwarding::Library);
 
 fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 || !(args.is_empty() || args.accept("SYNC") || args.accept("ASYNC")) {
@@ -208,7 +209,8 @@ const LOAD: Command = Command::new(
 )
 .flags(&[Flags::NOSCRIPT, Flags::STALE])
 .family(Categories::SCRIPTING)
-.tips(TO_ALL);
+.tips(TO_ALL)
+.forwarded(Forwarding::Library);
 
 fn load(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let body = args.word()?;

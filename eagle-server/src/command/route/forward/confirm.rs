@@ -1,14 +1,12 @@
 //! WAIT for writes that went to other nodes: each of these is asked how many of its replicas have them.
 
-use super::Lane;
+use super::lane::Lane;
 use crate::cluster::proxy::Peer;
 use crate::cluster::proxy::{Order, encode};
 use crate::command::request::args::parse_integer;
 use crate::command::request::blocking::wait_refusal;
 use crate::command::request::context::Flow;
 use crate::command::request::errors;
-use crate::command::request::forwarding::Forwarding;
-use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect};
 use crate::command::service::replication::ask_for_acks;
@@ -24,16 +22,15 @@ use std::time::{Duration, Instant};
 const REST_MIN: Duration = Duration::from_millis(1);
 const REST_MAX: Duration = Duration::from_millis(50);
 
-/// Replies how many replicas have the client's writes, wherever these went: the fewest of any node. Nothing if all were made
-/// here, or the words are wrong: that is the command's own to say.
+/// Replies how many replicas have the client's writes, wherever these went: the fewest of any node. `None`: no other node has
+/// writes of this client, or the arguments are invalid. Then WAIT itself replies.
 pub(in crate::command) fn confirm(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
     argv: &[&[u8]],
 ) -> Option<Flow> {
-    if entry.command.forwarding() != Forwarding::Confirm || session.order.wrote_at().is_empty() {
+    if session.order.wrote_at().is_empty() {
         return None;
     }
     let &[_, wanted, timeout] = argv else {

@@ -4,7 +4,6 @@
 //! the replication stream is the same throughout.
 
 use crate::cluster::Cluster;
-use crate::command::FOLLOW_PRIMARY;
 use crate::command::request::blocking;
 use crate::config::special::PrimaryAddress;
 use crate::node::{Node, unix_ms};
@@ -113,7 +112,7 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
             if let Some(before) = before {
                 let _ = before.join();
             }
-            FOLLOW_PRIMARY(&node, &link);
+            (node.sources.follow_primary)(&node, &link);
         });
         thread
             .map_err(|error| {
