@@ -168,6 +168,24 @@ pub(super) enum Progress {
     Closing,
 }
 
+/// What the loop of a connection does after a turn.
+enum Next {
+    /// Another turn, without waiting.
+    Turn,
+    /// Waits for the socket. With `Some(bytes)` it also reads, and the buffer should have room for that many.
+    Wait(Option<usize>),
+    End,
+}
+
+/// What the loop of a connection remembers from one wait to the next.
+#[derive(Default)]
+struct Waits {
+    /// The read buffer was released. It is allocated again when bytes arrive.
+    is_trimmed: bool,
+    /// Waits in a row that were only for requests.
+    calm: u32,
+}
+
 impl Connection {
     /// Serves the connection until it ends. `connection` is declared last, so it is dropped first: the client leaves
     /// all registries before its socket is closed.
@@ -178,126 +196,26 @@ impl Connection {
         mut connection: Box<Connection>,
     ) {
         let info = connection.session.info.clone();
-        let node = connection.thread.node.clone();
-        let mut is_trimmed = false;
-        let mut calm_waits = 0;
+        let mut waits = Waits::default();
         loop {
-            connection.collect_mail();
-            if !connection.input.is_empty() {
-                node.following.catch_up();
-            }
-            let unfinished = connection.unfinished.take();
-            let has_ended_turn = unfinished.as_ref().is_some_and(|work| work.has_ended_turn);
-            let progress = unfinished.map_or_else(|| connection.process(), |work| work.progress);
-            connection.replies.push(&mut connection.out);
-            if !has_ended_turn {
-                connection.end_turn(&progress);
-            }
-            connection.collect_mail();
-            connection.note_sizes();
-            if connection.is_over_output_limit() {
+            let Some(progress) = connection.take_turn() else {
                 return;
-            }
-            connection.count_memory();
-            if info.is_killed() {
-                return;
-            }
+            };
             // Usually the socket takes all replies at once.
             let Ok(written) = connection.write_now(&mut stream).await else {
                 return;
             };
-            // Whether to read before the next step, and how much room the buffer should have for that.
-            let (mut read, mut needed) = (true, READ_BYTES);
             if !matches!(progress, Progress::Drained { .. }) {
-                calm_waits = 0;
+                waits.calm = 0;
             }
-            match progress {
-                Progress::Drained { room } => needed = room,
-                Progress::Yield => {
-                    tokio::task::yield_now().await;
-                    continue;
-                }
-                Progress::OutputFull if written > 0 => continue,
-                Progress::OutputFull => {
-                    read = connection.input.len() < connection.query_bytes_max()
-                }
-                Progress::Closing => {
-                    connection.finish(&mut stream).await;
-                    return;
-                }
-                Progress::Replica(feed) => {
-                    connection.feed(&mut stream, feed).await;
-                    return;
-                }
-                Progress::Paused(hold) => {
-                    let pause = &node.pause;
-                    info.blocked
-                        .store(pause.current(unix_ms()).is_some(), Ordering::Relaxed);
-                    // Earlier replies are sent meanwhile. The request may be waiting for just that, so it is tried
-                    // again then.
-                    let mut ended = pin!(pause.wait(hold.wait_ms));
-                    loop {
-                        let reads_on = hold.ends_with_client;
-                        match connection
-                            .wait_on(&mut stream, reads_on, ended.as_mut())
-                            .await
-                        {
-                            Event::Alert(Alert::Killed) | Event::Ended => return,
-                            Event::Read(count) => connection.count_read(count),
-                            Event::Sent(count) => break connection.count_sent(count),
-                            Event::Alert(_) | Event::Other(()) => break,
-                        }
-                    }
-                    info.blocked.store(false, Ordering::Relaxed);
-                    continue;
-                }
-                Progress::Later(reply) => {
-                    if std::mem::take(&mut connection.session.awaits_end)
-                        && let Ok(second) = SockRef::from(&stream).try_clone()
-                    {
-                        node.shutdown.keep_open(second);
-                        // The client waits for the end of the process, and would take TLS's goodbye for it.
-                        connection.tls.iter().for_each(|tls| tls.omit_goodbye());
-                    }
-                    if connection.reply_later(&mut stream, reply).await.is_none() {
-                        // Closes the connection even if another descriptor of the socket is open.
-                        let _ = SockRef::from(&stream).shutdown(Shutdown::Both);
-                        return;
-                    }
-                    continue;
-                }
-                Progress::Blocked(blocked) => {
-                    let mut answer = pin!(blocked.answer());
-                    let answer = loop {
-                        match connection.wait_on(&mut stream, true, answer.as_mut()).await {
-                            Event::Alert(Alert::Killed) | Event::Ended => return,
-                            Event::Alert(_) => connection.collect_mail(),
-                            Event::Sent(count) => connection.count_sent(count),
-                            Event::Read(count) => connection.count_read(count),
-                            Event::Other(answer) => break answer,
-                        }
-                    };
-                    if let Some(slot) = connection.awaited_slot.take() {
-                        let usage = SlotUsage {
-                            bytes_out: answer.reply.len() as u64,
-                            ..SlotUsage::default()
-                        };
-                        node.slot_stats.add(slot, usage);
-                    }
-                    connection.replies.push(&mut connection.out);
-                    connection.replies.push_message(answer.reply.into());
-                    connection.note_written();
-                    connection.session.closing |= answer.closing;
-                    continue;
-                }
-            }
+            let room = match connection.follow_up(&mut stream, progress, written).await {
+                Next::Turn => continue,
+                Next::Wait(room) => room,
+                Next::End => return,
+            };
             connection.shrink_input();
-            if calm_waits >= CALM_WAITS_MIN
-                && connection.input.is_empty()
-                && connection.replies.is_empty()
-                && !connection.tls.as_deref().is_some_and(Records::has_unread)
-            {
-                calm_waits = 0;
+            if waits.calm >= CALM_WAITS_MIN && connection.is_idle() {
+                waits.calm = 0;
                 parking.put(connection);
                 let Ok((back, event)) = stream.serve_in(&reactor, &parking).await else {
                     return;
@@ -306,20 +224,15 @@ impl Connection {
                 (connection, stream) = (parked, back);
                 // Replies that were held for the disk are now sent with the rest.
                 connection.held_for = 0;
-                is_trimmed = connection.input_size == 0;
+                waits.is_trimmed = connection.input_size == 0;
                 if let Event::Alert(Alert::Killed) = event {
                     return;
                 }
                 continue;
             }
-            let room = connection.input.capacity() - connection.input.len();
-            if read && !is_trimmed && room < needed.min(READ_BYTES / 2) {
-                connection.make_room(needed);
-                connection.note_sizes();
-            }
-            let mut input = std::mem::take(&mut connection.input);
-            let event = if !is_trimmed && input.is_empty() && connection.replies.is_empty() {
-                calm_waits += 1;
+            let mut input = connection.lend_input(room.filter(|_| !waits.is_trimmed));
+            let event = if !waits.is_trimmed && input.is_empty() && connection.replies.is_empty() {
+                waits.calm += 1;
                 // If a slow script blocks this thread, its hook finds the connection there and serves it.
                 parking.put(connection);
                 let event = poll_fn(|cx| poll_parked(&info, &parking, &mut stream, &mut input, cx));
@@ -328,48 +241,220 @@ impl Connection {
                 connection = parked;
                 event
             } else {
-                // Waiting for the disk counts like waiting for a request.
-                if !connection.replies.wait_for_disk() {
-                    calm_waits = 0;
-                }
-                // A read buffer that was released is allocated again only when bytes arrive.
+                let input = room.map(|_| &mut input);
+                connection.wait_busy(&mut stream, input, &mut waits).await
+            };
+            connection.return_input(input);
+            if !connection.note_event(&mut stream, event, &mut waits).await {
+                return;
+            }
+        }
+    }
+
+    /// Runs the requests that have arrived, and queues their replies. `None` if the connection must end.
+    fn take_turn(&mut self) -> Option<Progress> {
+        self.collect_mail();
+        if !self.input.is_empty() {
+            self.thread.node.following.catch_up();
+        }
+        let unfinished = self.unfinished.take();
+        let has_ended_turn = unfinished.as_ref().is_some_and(|work| work.has_ended_turn);
+        let progress = unfinished.map_or_else(|| self.process(), |work| work.progress);
+        self.replies.push(&mut self.out);
+        if !has_ended_turn {
+            self.end_turn(&progress);
+        }
+        self.collect_mail();
+        self.note_sizes();
+        if self.is_over_output_limit() {
+            return None;
+        }
+        self.count_memory();
+        (!self.session.info.is_killed()).then_some(progress)
+    }
+
+    /// Does what a turn has left to do. The socket has taken `written` bytes since the turn.
+    async fn follow_up<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        progress: Progress,
+        written: usize,
+    ) -> Next {
+        match progress {
+            Progress::Drained { room } => Next::Wait(Some(room)),
+            Progress::Yield => {
+                tokio::task::yield_now().await;
+                Next::Turn
+            }
+            Progress::OutputFull if written > 0 => Next::Turn,
+            Progress::OutputFull => {
+                Next::Wait((self.input.len() < self.query_bytes_max()).then_some(READ_BYTES))
+            }
+            Progress::Closing => {
+                self.finish(stream).await;
+                Next::End
+            }
+            Progress::Replica(feed) => {
+                self.feed(stream, feed).await;
+                Next::End
+            }
+            Progress::Paused(hold) => self.wait_paused(stream, hold).await,
+            Progress::Later(reply) => self.wait_for_reply(stream, reply).await,
+            Progress::Blocked(blocked) => self.wait_blocked(stream, blocked).await,
+        }
+    }
+
+    /// Waits until a request that was held may be tried again.
+    async fn wait_paused<S: ClientStream>(&mut self, stream: &mut S, hold: Hold) -> Next {
+        let (node, info) = (self.thread.node.clone(), self.session.info.clone());
+        let is_paused = node.pause.current(unix_ms()).is_some();
+        info.blocked.store(is_paused, Ordering::Relaxed);
+        // Earlier replies are sent meanwhile. The request may be waiting for just that, so it is tried again then.
+        let mut ended = pin!(node.pause.wait(hold.wait_ms));
+        loop {
+            let reads_on = hold.ends_with_client;
+            match self.wait_on(stream, reads_on, ended.as_mut()).await {
+                Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
+                Event::Read(count) => self.count_read(count),
+                Event::Sent(count) => break self.count_sent(count),
+                Event::Alert(_) | Event::Other(()) => break,
+            }
+        }
+        info.blocked.store(false, Ordering::Relaxed);
+        Next::Turn
+    }
+
+    /// Waits for a reply that comes from another node or from a job in the background.
+    async fn wait_for_reply<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        reply: Pin<Box<dyn Future<Output = Vec<u8>>>>,
+    ) -> Next {
+        if std::mem::take(&mut self.session.awaits_end)
+            && let Ok(second) = SockRef::from(&*stream).try_clone()
+        {
+            self.thread.node.shutdown.keep_open(second);
+            // The client waits for the end of the process, and would take TLS's goodbye for it.
+            self.tls.iter().for_each(|tls| tls.omit_goodbye());
+        }
+        if self.reply_later(stream, reply).await.is_none() {
+            // Closes the connection even if another descriptor of the socket is open.
+            let _ = SockRef::from(&*stream).shutdown(Shutdown::Both);
+            return Next::End;
+        }
+        Next::Turn
+    }
+
+    /// Waits for the answer to a blocking command.
+    async fn wait_blocked<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        blocked: Box<Blocked>,
+    ) -> Next {
+        let mut answer = pin!(blocked.answer());
+        let answer = loop {
+            match self.wait_on(stream, true, answer.as_mut()).await {
+                Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
+                Event::Alert(_) => self.collect_mail(),
+                Event::Sent(count) => self.count_sent(count),
+                Event::Read(count) => self.count_read(count),
+                Event::Other(answer) => break answer,
+            }
+        };
+        if let Some(slot) = self.awaited_slot.take() {
+            let usage = SlotUsage {
+                bytes_out: answer.reply.len() as u64,
+                ..SlotUsage::default()
+            };
+            self.thread.node.slot_stats.add(slot, usage);
+        }
+        self.replies.push(&mut self.out);
+        self.replies.push_message(answer.reply.into());
+        self.note_written();
+        self.session.closing |= answer.closing;
+        Next::Turn
+    }
+
+    /// Whether no request waits to be run and no reply to be sent.
+    fn is_idle(&self) -> bool {
+        self.input.is_empty()
+            && self.replies.is_empty()
+            && !self.tls.as_deref().is_some_and(Records::has_unread)
+    }
+
+    /// Takes the read buffer out of the connection for a wait, with room for `needed` more bytes.
+    fn lend_input(&mut self, needed: Option<usize>) -> BytesMut {
+        let room = self.input.capacity() - self.input.len();
+        if let Some(needed) = needed
+            && room < needed.min(READ_BYTES / 2)
+        {
+            self.make_room(needed);
+            self.note_sizes();
+        }
+        std::mem::take(&mut self.input)
+    }
+
+    fn return_input(&mut self, input: BytesMut) {
+        // Requests served during a script may have left bytes in the buffer.
+        if self.input.is_empty() {
+            self.input = input;
+        } else {
+            self.input.extend_from_slice(&input);
+        }
+    }
+
+    /// Waits while the connection cannot be parked: it has unsent replies, a part of a request, or no read buffer.
+    /// Reads into `input`, if there is one.
+    async fn wait_busy<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        input: Option<&mut BytesMut>,
+        waits: &mut Waits,
+    ) -> Event<()> {
+        // Waiting for the disk counts like waiting for a request.
+        if !self.replies.wait_for_disk() {
+            waits.calm = 0;
+        }
+        match input {
+            // A read buffer that was released is allocated again only when bytes arrive.
+            Some(input) if waits.is_trimmed => {
                 let mut first = BytesMut::new();
-                if is_trimmed && read {
-                    first.reserve(1);
-                }
-                let buffer = if is_trimmed { &mut first } else { &mut input };
-                let event = connection
-                    .wait(&mut stream, read.then_some(buffer), pending::<()>())
-                    .await;
-                if is_trimmed && matches!(event, Event::Read(_)) {
-                    is_trimmed = false;
+                first.reserve(1);
+                let event = self.wait(stream, Some(&mut first), pending()).await;
+                if matches!(event, Event::Read(_)) {
+                    waits.is_trimmed = false;
                     input.reserve(READ_BYTES);
-                    connection.input_size = input.capacity();
+                    self.input_size = input.capacity();
                     input.extend_from_slice(&first);
                 }
                 event
-            };
-            // Requests served during a script may have left bytes in the buffer.
-            if connection.input.is_empty() {
-                connection.input = input;
-            } else {
-                connection.input.extend_from_slice(&input);
             }
-            match event {
-                // The client may have closed its side after its last request, and still expect replies that are held
-                // for the disk.
-                Event::Ended if connection.replies.wait_for_disk() => {
-                    connection.finish(&mut stream).await;
-                    return;
-                }
-                Event::Alert(Alert::Killed) | Event::Ended => return,
-                Event::Alert(Alert::Trim) => is_trimmed = connection.give_back_input(),
-                Event::Alert(Alert::Mail) => {}
-                Event::Other(()) => calm_waits = 0,
-                Event::Sent(count) => connection.count_sent(count),
-                Event::Read(count) => connection.count_read(count),
-            }
+            input => self.wait(stream, input, pending()).await,
         }
+    }
+
+    /// Acts on the event that ended a wait. Returns whether the connection goes on.
+    async fn note_event<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        event: Event<()>,
+        waits: &mut Waits,
+    ) -> bool {
+        match event {
+            // The client may have closed its side after its last request, and still expect replies that are held for
+            // the disk.
+            Event::Ended if self.replies.wait_for_disk() => {
+                self.finish(stream).await;
+                return false;
+            }
+            Event::Alert(Alert::Killed) | Event::Ended => return false,
+            Event::Alert(Alert::Trim) => waits.is_trimmed = self.give_back_input(),
+            Event::Alert(Alert::Mail) => {}
+            Event::Other(()) => waits.calm = 0,
+            Event::Sent(count) => self.count_sent(count),
+            Event::Read(count) => self.count_read(count),
+        }
+        true
     }
 
     /// Writes what the socket takes without waiting. Returns the number of bytes.
