@@ -1,6 +1,7 @@
 //! Periodic work. What concerns clients runs with the control tasks. What concerns the keyspace has its own thread,
 //! so that it never delays a heartbeat of the cluster bus.
 
+use crate::affinity::Work;
 use crate::clock::unix_ms;
 use crate::command::append_log;
 use crate::command::blocking::post_ready;
@@ -206,7 +207,7 @@ impl Background {
         for (name, run) in jobs {
             let (node, stop) = (node.clone(), background.stop.clone());
             let thread = std::thread::Builder::new().name(name.into());
-            match thread.spawn(move || run(&node, &stop)) {
+            match thread.spawn(Work::Background.pinned(move || run(&node, &stop))) {
                 Ok(thread) => background.threads.push(thread),
                 Err(error) => {
                     background.join();

@@ -515,6 +515,9 @@ impl Thread {
         let mut parked = self.parked.borrow_mut();
         if parked.len() == parked.capacity() {
             parked.retain(|other| other.strong_count() > 0);
+            // So that the next search comes only after as many more.
+            let kept = parked.len();
+            parked.reserve(kept);
         }
         parked.push(connection);
     }

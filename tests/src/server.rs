@@ -115,6 +115,15 @@ impl Launch {
         self
     }
 
+    /// Makes EagleDB give its connections to its threads in turn, for good. Tests that look for races need that: otherwise
+    /// one thread would serve all their clients.
+    pub fn on_all_threads(self) -> Launch {
+        match self.kind {
+            Kind::EagleDb => self.option("worker-assignment", "fixed"),
+            Kind::Redis => self,
+        }
+    }
+
     /// Makes the server's only port a TLS port. [`Server::client`] and [`Server::cli`] then speak TLS.
     pub fn tls(self, certificates: &Certificates) -> Launch {
         Launch {

@@ -2,6 +2,7 @@
 //! for slot locks: a thread that holds slot locks may be waiting for the bus.
 
 use super::{SlotSet, Topology};
+use crate::affinity::Work;
 use crate::propagation::Stream;
 use arc_swap::ArcSwapOption;
 use eagle_core::store::{Access, DATABASES_MAX, Keyspace, StoreError, View};
@@ -36,6 +37,7 @@ impl SlotCleaner {
         let thread = std::thread::Builder::new()
             .name("slot-cleaner".into())
             .spawn(move || {
+                Work::Background.pin();
                 let mut worker = keyspace.worker();
                 while wait(&received, &leftovers) {
                     while let Some(slot) = leftovers.first() {

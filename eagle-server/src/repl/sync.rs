@@ -13,6 +13,7 @@
 use super::history::{History, random_hex_id};
 use super::replicas::{Phase, Replica};
 use super::transfer::{End, Transfer};
+use crate::affinity::Work;
 use crate::persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
 use bytes::Bytes;
 use eagle_core::store::{Keyspace, Snapshot};
@@ -128,7 +129,7 @@ impl Syncs {
         let guarded = Guarded(batch);
         let thread = std::thread::Builder::new()
             .name("synchronise".to_owned())
-            .spawn(move || work(&guarded.0, &watched))?;
+            .spawn(Work::Snapshot.pinned(move || work(&guarded.0, &watched)))?;
         *running = Some(Running { progress, thread });
         Ok(())
     }

@@ -20,6 +20,7 @@ use self::directives::follow_config;
 use self::process::{raise_descriptor_limit, remove_pidfile, write_pidfile};
 use self::serving::serve_until_shutdown;
 use crate::acl::{Acl, Declaration};
+use crate::affinity;
 use crate::clock::unix_ms;
 use crate::cluster;
 use crate::command;
@@ -70,6 +71,7 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
     for doubt in doubts {
         tracing::warn!("{doubt}");
     }
+    affinity::start(&settings.process);
     reconfigure::follow(&config);
     if let Some(title) = title {
         reconfigure::show_title(&config, title);

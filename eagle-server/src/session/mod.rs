@@ -43,7 +43,6 @@ use crate::pressure::Demand;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
@@ -68,7 +67,7 @@ pub enum Routing {
     Proxy,
 }
 
-/// The state of one client connection. Only the connection's worker uses it; [`ClientInfo`] is the part that other
+/// The state of one client connection. Only the worker that serves the connection uses it; [`ClientInfo`] is the part that other
 /// threads may read.
 pub struct Session {
     pub info: Arc<ClientInfo>,
@@ -85,7 +84,7 @@ pub struct Session {
     pub multi: Option<Multi>,
     pub watched: Watched,
     /// The keys watched at another node (`cluster-routing proxy`).
-    pub watched_elsewhere: Option<Rc<WatchedElsewhere>>,
+    pub watched_elsewhere: Option<Arc<WatchedElsewhere>>,
     /// EXEC is running the commands of a transaction.
     pub in_exec: bool,
     /// In EXEC, the slot that scripts must stay in: that of the transaction's first key.
@@ -122,7 +121,7 @@ pub struct Session {
     /// Messages to send after the reply that is being written.
     pub behind_reply: Vec<Bytes>,
     /// The client's requests that were forwarded to other nodes and are not answered yet.
-    pub order: Rc<Order>,
+    pub order: Arc<Order>,
     /// Close the connection once the replies so far are sent.
     pub closing: bool,
     /// The client asked for SHUTDOWN; its connection ends with the server.
@@ -174,7 +173,7 @@ impl Session {
             offer: ReplicaOffer::default(),
             written: 0,
             behind_reply: Vec::new(),
-            order: Rc::default(),
+            order: Arc::default(),
             closing: false,
             awaits_end: false,
             wants_debugger: false,
@@ -184,6 +183,12 @@ impl Session {
             redacted: SmallVec::new(),
             held_secrets: false,
         }
+    }
+
+    /// Whether the client has requests or a connection at another node. These belong to the thread that serves it.
+    #[inline]
+    pub fn is_tied_to_thread(&self) -> bool {
+        self.watched_elsewhere.is_some() || Arc::strong_count(&self.order) > 1
     }
 
     /// Selects database `db`.

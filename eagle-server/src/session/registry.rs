@@ -366,7 +366,7 @@ impl ClientInfo {
         self.killed.load(Ordering::Acquire)
     }
 
-    /// Completes when the connection has something to do besides its socket. Only the connection's task may call it.
+    /// Completes when the connection has something to do besides its socket. Only who serves the connection may call it.
     pub fn poll_alert(&self, cx: &mut Context<'_>) -> Poll<Alert> {
         self.outbox.register(cx.waker());
         match self.alert() {
@@ -549,6 +549,11 @@ impl Registry {
 
     /// Sends a message to `client`. Closes the client if more output waits than `limits` allow.
     pub fn send(&self, client: &ClientInfo, message: Bytes, limits: &OutputLimits) {
+        self.send_lent(client, &message, limits);
+    }
+
+    /// The same for a message that others get too.
+    pub fn send_lent(&self, client: &ClientInfo, message: &Bytes, limits: &OutputLimits) {
         if client.is_killed() {
             return;
         }

@@ -47,7 +47,7 @@ pub const CRATES: [Layers; 2] = [
                 "cluster", "persist", "pubsub", "repl", "script", "session", "socket", "tracking",
             ],
             &["acl"],
-            &["oom_score", "proc_title"],
+            &["affinity", "oom_score", "proc_title"],
             &["metrics"],
             &["tls"],
             &["config"],

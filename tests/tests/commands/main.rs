@@ -32,6 +32,7 @@ mod scripting;
 mod secrets;
 mod server_commands;
 mod subscribers;
+mod threads;
 mod tls;
 mod tls_files;
 mod tls_page;

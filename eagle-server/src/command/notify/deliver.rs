@@ -93,9 +93,7 @@ impl Context<'_> {
                 self.node,
                 guard,
                 (channel, payload, sharded),
-                &mut |client, message| {
-                    self.node.clients.send(client, message, limits);
-                },
+                |client, message| self.node.clients.send_lent(client, message, limits),
             );
         }
         let receivers = receivers();
@@ -374,12 +372,9 @@ fn send_message(
     node: &Node,
     guard: &PublishGuard<'_>,
     (channel, payload, is_sharded): (&[u8], &[u8], bool),
-    to: &mut dyn FnMut(&Arc<ClientInfo>, Bytes),
+    to: impl FnMut(&Arc<ClientInfo>, &Bytes),
 ) -> usize {
-    let count = match is_sharded {
-        true => guard.publish_sharded(channel, payload, to),
-        false => guard.publish(channel, payload, to),
-    };
+    let count = guard.publish_lent(channel, payload, is_sharded, to);
     if let Some(cluster) = &node.cluster {
         cluster.publish(channel, payload, is_sharded);
     }
@@ -422,6 +417,7 @@ fn send(
             payload,
             sharded,
         } => {
+            let to = |client: &Arc<ClientInfo>, message: &Bytes| to(client, message.clone());
             send_message(node, guard, (channel, payload, *sharded), to);
         }
     }

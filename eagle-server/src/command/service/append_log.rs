@@ -1,6 +1,7 @@
 //! The append-only file of a node: started at startup or by CONFIG SET, and rewritten on command or when it has grown.
 
 use super::saving;
+use crate::affinity::Work;
 use crate::config::{Change, Config};
 use crate::node::{Node, unix_ms};
 use crate::persist::aof::written::Resume;
@@ -180,6 +181,7 @@ pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
     let (owner, job) = (node.clone(), job(config));
     let thread = std::thread::Builder::new().name("rewrite".to_owned());
     let thread = thread.spawn(move || {
+        Work::Rewrite.pin();
         // The stream must be kept before the cut.
         owner.follow_ring();
         // Errors are in the log and in INFO.

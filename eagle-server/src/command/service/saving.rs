@@ -1,6 +1,7 @@
 //! Snapshot files (RDB): written by a command or at a save point, and loaded at startup. For the last one, before the
 //! server ends, see [`ending`](super::ending).
 
+use crate::affinity::Work;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
 use crate::command::service::libraries::load_libraries;
 use crate::config::{Config, EvictionPolicy};
@@ -44,6 +45,7 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
     let thread = std::thread::Builder::new()
         .name("snapshot".to_owned())
         .spawn(move || {
+            Work::Snapshot.pin();
             let guard = owner.saving.begin(unix_ms() / 1000, true);
             let Some(guard) = guard else { return };
             // These lines are worded as in Redis, since scripts wait for them.

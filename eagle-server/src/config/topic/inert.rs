@@ -18,10 +18,6 @@ topic! {
     /// See `worker-threads`.
     io_threads: u32 = 1, "io-threads", int(1, 128), IMMUTABLE, INERT;
     io_threads_do_reads: bool = false, "io-threads-do-reads", YesNo, IMMUTABLE, INERT;
-    server_cpulist: String = String::new(), "server_cpulist", TEXT, IMMUTABLE, INERT;
-    bio_cpulist: String = String::new(), "bio_cpulist", TEXT, IMMUTABLE, INERT;
-    aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE, INERT;
-    bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE, INERT;
     /// Pieces of a list are never compressed.
     list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX), INERT;
     /// Keys are agreed on elliptic curves only.

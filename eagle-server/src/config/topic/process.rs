@@ -72,6 +72,16 @@ choices! {
     }
 }
 
+choices! {
+    /// How clients are assigned to worker threads.
+    pub enum Assignment {
+        /// One thread serves all while it keeps up; others join when there is more work.
+        OnDemand = "on-demand",
+        /// Connections go to the threads in turn, and stay there.
+        Fixed = "fixed",
+    }
+}
+
 topic! {
     /// The process and its surroundings.
     Process at process;
@@ -80,8 +90,18 @@ topic! {
     dir: String = ".".to_owned(), "dir", Directory, PROTECTED, DENY_LOADING;
     /// Number of databases; a cluster node uses `cluster-databases`.
     databases: u32 = 16, "databases", int(1, DATABASES_MAX as i128), IMMUTABLE;
-    /// Threads that serve clients; 0 means one per core.
+    /// The most threads that serve clients; 0 means one per core.
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
+    /// Which of those threads serves a client.
+    worker_assignment: Assignment = Assignment::OnDemand, "worker-assignment", OneOf, IMMUTABLE, OWN;
+    /// The processors that the server runs on, such as `0-3,8` or `0-7:2`; empty means any.
+    server_cpulist: String = String::new(), "server_cpulist", TEXT, IMMUTABLE;
+    /// The same for its threads in the background; empty means those of the server.
+    bio_cpulist: String = String::new(), "bio_cpulist", TEXT, IMMUTABLE;
+    /// The same for rewriting the append-only file.
+    aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE;
+    /// The same for writing snapshots, to a file or to replicas.
+    bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE;
     /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
     dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
     /// Detach from the terminal.

@@ -20,6 +20,7 @@ use super::durable::Durable;
 use super::files::Files;
 use super::manifest::AofPlace;
 use super::written::Resume;
+use crate::affinity::Work;
 use crate::config::topic::Fsync;
 use crate::persist::snapshot::{Cut, Progress};
 use eagle_core::store::{Keyspace, RingReader};
@@ -314,7 +315,7 @@ impl AppendLog {
         self.state.lock().ends_at = None;
         let thread = std::thread::Builder::new()
             .name("append".to_owned())
-            .spawn(move || super::writer::run(&log, reader))?;
+            .spawn(Work::Background.pinned(move || super::writer::run(&log, reader)))?;
         self.state.lock().writer = Some(thread.thread().clone());
         *writer = Some(thread);
         Ok(())

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use eagle_core::resp::Protocol;
 use eagle_core::text::integer;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The nodes are asked again after this time, and then after twice as long each time.
@@ -86,7 +87,7 @@ struct Asker {
     /// The stream position behind what the client has written here, if it has.
     written: Option<u64>,
     places: Vec<(String, u16)>,
-    order: Rc<Order>,
+    order: Arc<Order>,
 }
 
 impl Asker {

@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
@@ -243,7 +244,7 @@ fn run_aside<T: 'static>(
     work: impl AsyncFnOnce(&Rc<Thread>, &mut Session) -> T + 'static,
 ) -> JoinHandle<T> {
     let thread: Rc<Thread> = batch.thread.clone();
-    let order: Rc<Order> = session.order.clone();
+    let order: Arc<Order> = session.order.clone();
     let ticket = order.ticket(0, dialect(session, protocol));
     ticket.disturb();
     // A session of its own: the client's goes on, and waits for the ticket.

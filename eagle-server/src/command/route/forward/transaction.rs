@@ -37,6 +37,7 @@ use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -337,7 +338,7 @@ pub(super) fn watch(
 /// A request on the connection that watches.
 struct Watched {
     thread: Rc<Thread>,
-    watched: Rc<WatchedElsewhere>,
+    watched: Arc<WatchedElsewhere>,
     dialect: Dialect,
     until: Instant,
 }

@@ -408,7 +408,7 @@ impl Waiting {
 
     /// Has the owner end the wait of the client that `link` is there.
     fn unblock(&self, target: &ForwardTarget, link: &Link, until: Instant) {
-        let ticket = Rc::new(Order::default()).ticket(0, Dialect::default());
+        let ticket = Arc::new(Order::default()).ticket(0, Dialect::default());
         let bytes = encode_unblock(link.id());
         let (request, _) = ForwardedRequest::new(bytes, true, until, Dialect::default(), 0, ticket);
         self.thread.proxy.submit(target.peer(), request);
