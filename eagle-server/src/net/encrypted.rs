@@ -35,7 +35,10 @@ impl EncryptedStream {
 
     /// Tells the client that the stream ends here, if the socket takes that at once.
     fn say_goodbye(&self) {
-        if let (Some(socket), Some(record)) = (&self.socket, self.records.close()) {
+        // Without the socket the connection goes on, so its records must stay open.
+        if let Some(socket) = &self.socket
+            && let Some(record) = self.records.close()
+        {
             let _ = SockRef::from(socket).send(&record);
         }
     }
