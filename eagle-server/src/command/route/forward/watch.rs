@@ -72,7 +72,7 @@ pub(super) fn watch(
 /// A request on the connection that watches.
 pub(super) struct Watched {
     thread: Rc<Thread>,
-    watched: Rc<WatchedElsewhere>,
+    watched: Arc<WatchedElsewhere>,
     dialect: Dialect,
     until: Instant,
 }
@@ -80,7 +80,7 @@ pub(super) struct Watched {
 impl Watched {
     pub(super) fn new(
         batch: &Batch<'_>,
-        watched: Rc<WatchedElsewhere>,
+        watched: Arc<WatchedElsewhere>,
         dialect: Dialect,
     ) -> Watched {
         Watched {
