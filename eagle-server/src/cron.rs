@@ -255,6 +255,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let mut defragmenter = Defragmenter::default();
     let mut asked_at = Instant::now();
     let mut own_key = None;
+    let mut census = crate::command::key_sizes::Census::default();
     let mut spare = SpareTime::default();
     while !stop.load(Ordering::Acquire) {
         node.halt.sit_out();
@@ -340,6 +341,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             expire_own(node, &mut worker, &mut own_key);
         }
         if !node.cron_paused.load(Ordering::Relaxed) {
+            census.step(node, &mut worker);
             let usage = node.keyspace.usage();
             if usage.retired > 0 {
                 // If no commands run, memory that was only kept for earlier commands is not released by itself.

@@ -15,7 +15,8 @@ use crate::metrics::DefragStats;
 use crate::metrics::health::Signs;
 use crate::metrics::tap::Tap;
 use crate::metrics::{
-    Counter, ErrorStats, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats, WorkerStats,
+    Counter, ErrorStats, KeySizes, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats,
+    WorkerStats,
 };
 use crate::persist::aof::AppendLog;
 use crate::persist::{Loading, Saving};
@@ -87,6 +88,11 @@ pub struct Node {
     /// Active defragmentation.
     pub defrag: DefragStats,
     pub slowlog: Slowlog,
+    /// The other two logs of COMMANDLOG.
+    pub large_requests: Slowlog,
+    pub large_replies: Slowlog,
+    /// How many keys there are of which size (INFO keysizes).
+    pub key_sizes: KeySizes,
     /// Counters of each slot, if they are enabled.
     pub slot_stats: SlotStats,
     /// Whether requests are looked at, for these counters or for samples of their keys.
@@ -179,10 +185,12 @@ impl Node {
         self.keyspace.ring_is_on() && !self.following.is_replica()
     }
 
-    /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, and
-    /// on a replica, whose primary sends the deletions.
+    /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
+    /// a replica, whose primary sends the deletions, and in `import-mode`, where a client does.
     pub fn keeps_expired(&self, now_ms: u64) -> bool {
-        self.following.is_replica() || self.pause.current(now_ms).is_some()
+        self.following.is_replica()
+            || self.pause.current(now_ms).is_some()
+            || self.config.load().memory.import_mode
     }
 
     /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.

@@ -43,8 +43,8 @@ pub use request::context::{Context, Flow, Hold, Outcome};
 pub use request::errors::{self, CommandError};
 pub use request::keys::{KeyRef, KeyRefs, find as find_keys, find_routed, slots as key_slots};
 pub use request::permission::{
-    catalogue as acl_catalogue, check as check_permission, may_access_channel, may_read_any_key,
-    note_denial, note_unknown_certificate, script_reason,
+    catalogue as acl_catalogue, check_user as check_permission, may_access_channel,
+    may_read_any_key, note_denial, note_unknown_certificate, script_reason,
 };
 pub use request::table::{Entry, Lookup, Table, is_declared, rename, table};
 pub use request::{forwarding, spec};
@@ -55,7 +55,7 @@ pub use run::invoke::run_queued;
 pub use run::plan::named_at;
 pub use run::section::{changes_keys, only_reads};
 pub use service::{
-    append_log, ending, evict, failover, follow, headroom, health, libraries, pool_file,
+    append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
     replication, saving,
 };
 pub use source::replay;

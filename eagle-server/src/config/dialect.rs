@@ -5,6 +5,7 @@
 //! never asks which dialect is in force.
 
 use super::kind::choices;
+use eagle_core::resp::Syntax;
 
 choices! {
     /// The server whose answers are given.
@@ -14,6 +15,58 @@ choices! {
         Valkey91 = "valkey-9.1",
     }
 }
+
+/// The name and version that the server gives as its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Product {
+    /// In fields that programs read.
+    pub name: &'static str,
+    /// In sentences.
+    pub title: &'static str,
+    pub version: &'static str,
+}
+
+impl Product {
+    /// Redis in this version.
+    pub const fn redis(version: &'static str) -> Product {
+        Product {
+            name: "redis",
+            title: "Redis",
+            version,
+        }
+    }
+}
+
+/// What INFO errorstats says of errors whose codes found no room.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ErrorOverflow {
+    /// Nothing.
+    Ignored,
+    /// `ERRORSTATS_DISABLED` takes the place of all counts.
+    EndsCounting,
+    /// `ERRORSTATS_OVERFLOW` counts them.
+    CountedApart,
+}
+
+const VALKEY: Product = Product {
+    name: "valkey",
+    title: "Valkey",
+    version: "9.1.2",
+};
+
+const VALKEY_DEFAULTS: &[(&str, &str)] = &[
+    ("commandlog-reply-larger-than", "1048576"),
+    ("commandlog-request-larger-than", "1048576"),
+    ("hide-user-data-from-log", "yes"),
+    ("lazyfree-lazy-eviction", "yes"),
+    ("lazyfree-lazy-expire", "yes"),
+    ("lazyfree-lazy-server-del", "yes"),
+    ("lazyfree-lazy-user-del", "yes"),
+    ("lazyfree-lazy-user-flush", "yes"),
+    ("repl-backlog-size", "10mb"),
+    ("replica-lazy-flush", "yes"),
+    ("syslog-ident", "valkey"),
+];
 
 /// Makes [`Manners`] of rows `name: Type = [Redis 7.0, Redis 8.0, Valkey 9.1];`.
 macro_rules! differences {
@@ -47,8 +100,74 @@ differences! {
     redis_version: &'static str = ["7.0.15", "8.0.6", "7.2.4"];
     /// Patterns of CONFIG GET find the directives and names that came after 7.0.
     lists_later_directives: bool = [false, true, true];
+    /// Who the server is in HELLO, LOLWUT, `--version` and errors; see [`Config::product`](super::Config::product).
+    product: Product = [Product::redis("7.0.15"), Product::redis("8.0.6"), VALKEY];
+    /// The directives whose defaults are not those of their rows.
+    defaults: &'static [(&'static str, &'static str)] = [&[], &[], VALKEY_DEFAULTS];
+    /// CONFIG GET lists directives by name.
+    sorts_directives: bool = [false, false, true];
+    /// The last line of every HELP.
+    help_on_help: &'static str = ["    Prints this help.", "    Print this help.", "    Print this help."];
+    /// COMMAND INFO gives an empty list of subcommands as a set, not as an array.
+    no_subcommands_are_a_set: bool = [true, true, false];
+    /// INFO has the fields that both families added after 7.0.
+    info_has_later_fields: bool = [false, true, true];
+    /// INFO has the fields that only Valkey has.
+    info_has_valkey_fields: bool = [false, false, true];
+    /// INFO has the section `keysizes` without being asked for it by name.
+    info_has_key_sizes: bool = [false, true, false];
+    /// The field of INFO that counts expired fields of hashes.
+    expired_fields_in_info: Option<&'static str> = [None, Some("expired_subkeys"), Some("expired_fields")];
 
     // Clients, users and reports.
+    /// The fields of CLIENT LIST that came after 7.0; `lib-name` and `lib-ver` are there even if they are empty.
+    client_line_has_watch_and_library: bool = [false, true, true];
+    /// CLIENT LIST has `io-thread`.
+    client_line_has_thread: bool = [false, true, false];
+    /// CLIENT LIST has `capa`, `tot-net-in`, `tot-net-out` and `tot-cmds`. For that, commands are counted by client.
+    client_line_has_totals: bool = [false, false, true];
+    /// `qbuf` of CLIENT LIST includes the request that is being run.
+    query_buffer_holds_running_request: bool = [true, true, false];
+    /// ID is a filter of CLIENT LIST and KILL like any other: it takes several ids, and adds them to earlier ones.
+    client_ids_add_up: bool = [false, false, true];
+    /// CLIENT PAUSE refuses a time that is beyond the clock, instead of ignoring it.
+    refuses_endless_pause: bool = [false, true, true];
+    /// READONLY and READWRITE are accepted outside of a cluster.
+    readonly_without_cluster: bool = [false, false, true];
+    /// HELLO changes nothing unless all of its options are right.
+    hello_is_all_or_nothing: bool = [false, true, true];
+    /// A client that has not logged in does not learn whether a command exists.
+    login_comes_first: bool = [false, false, true];
+    /// Lines of requests must end with CR LF, and a quoted word of an inline request may go on behind the quote.
+    request_syntax: Syntax = [Syntax::Redis, Syntax::Redis, Syntax::Valkey];
+    /// Commands that abort a transaction, besides those with the flag `no_multi`.
+    also_refused_in_multi: &'static [&'static str] = [&[], &[], &["multi", "watch", "client|reply"]];
+    /// The error for a command that may not be part of a transaction names it.
+    names_command_refused_in_multi: bool = [false, false, true];
+    /// Messages that a client causes for itself follow the whole reply. Otherwise they may stand before it.
+    own_messages_follow_reply: bool = [false, true, true];
+    /// ACL shows the rules about commands as they were given, not as they follow from the permissions.
+    shows_rules_as_given: bool = [false, true, true];
+    /// ACL shows the flags `sanitize-payload` and `skip-sanitize-payload`.
+    shows_sanitize_flags: bool = [true, true, false];
+    /// A new user has the flag `sanitize-payload`.
+    users_start_sanitizing: bool = [false, true, false];
+    /// ACL GETUSER has the field `databases`, even for a user that may use all.
+    shows_databases_of_users: bool = [false, false, true];
+    /// Errors of ACL have the words of 7.2, which name the user.
+    denials_name_user: bool = [false, true, true];
+    /// Entries of ACL LOG have an id and time stamps.
+    acl_log_has_ids: bool = [false, true, true];
+    /// SLOWLOG hides the arguments of ACL GETUSER and ACL DELUSER.
+    hides_user_names: bool = [false, true, true];
+    /// LATENCY LATEST has the sum and the number of an event's samples.
+    latency_has_totals: bool = [false, false, true];
+    /// What INFO says if there were more error codes than are counted.
+    error_overflow: ErrorOverflow = [ErrorOverflow::Ignored, ErrorOverflow::EndsCounting, ErrorOverflow::CountedApart];
+    /// A client that caches keys is told of changes of those that its script declared, not of those that it read.
+    scripts_track_declared_keys: bool = [true, false, false];
+    /// RANDOMKEY names an expired key if all have expired, and may not be deleted now.
+    randomkey_names_kept_key: bool = [false, true, true];
 
     // Scripts and functions.
 

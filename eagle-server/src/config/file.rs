@@ -144,16 +144,21 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
             doubts: Vec::new(),
         },
         accumulated: Vec::new(),
-        is_pool_named: false,
+        named: Vec::new(),
         depth: 0,
         around,
     };
     loader.read_text(&sources.defaults)?;
     loader.accumulated.clear();
     loader.read_text(&text)?;
-    let is_pool_named = loader.is_pool_named;
-    let mut startup = loader.startup;
-    if !is_pool_named {
+    let Loader {
+        mut startup, named, ..
+    } = loader;
+    let dialect = startup.config.process.dialect;
+    startup
+        .config
+        .take_defaults(dialect, |name| !named.contains(&name));
+    if !named.contains(&"pool-path") {
         startup.config.pool.pool_path = pool_beside(&startup.config.persistence.dbfilename);
     }
     startup.config.settle();
@@ -165,8 +170,8 @@ struct Loader<'a, 'b> {
     startup: Startup,
     /// Directives that were read and whose further lines add up.
     accumulated: Vec<&'static str>,
-    /// There was a line with `pool-path`.
-    is_pool_named: bool,
+    /// The directives for which there was a line.
+    named: Vec<&'static str>,
     depth: usize,
     around: &'a Surroundings<'b>,
 }
@@ -247,7 +252,9 @@ impl Loader<'_, '_> {
                 .map_err(|_| Reject::from("Unbalanced quotes in configuration line"))?;
             words = split.iter().map(Vec::as_slice).collect();
         }
-        self.is_pool_named |= directive.name == "pool-path";
+        if !self.named.contains(&directive.name) {
+            self.named.push(directive.name);
+        }
         let config = &mut self.startup.config;
         if directive.flags.has(Flags::ACCUMULATES) {
             if !self.accumulated.contains(&directive.name) {

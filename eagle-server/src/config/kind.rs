@@ -325,13 +325,30 @@ impl<T: Choice> Kind<T> for OneOf {
     }
 }
 
+/// One name of an enumeration, of which the error lists only so many: the others came after Redis 7.0.
+pub struct OneOfFirst(pub usize);
+
+impl<T: Choice> Kind<T> for OneOfFirst {
+    fn read(&self, words: &[&[u8]], _: &T) -> Result<T, Reject> {
+        choice_listing(only(words)?, self.0)
+    }
+
+    fn show(&self, value: &T) -> Vec<u8> {
+        OneOf.show(value)
+    }
+}
+
 /// The variant with this name, ignoring case.
 pub fn choice<T: Choice>(word: &[u8]) -> Result<T, Reject> {
+    choice_listing(word, T::NAMES.len())
+}
+
+fn choice_listing<T: Choice>(word: &[u8], listed: usize) -> Result<T, Reject> {
     let found = T::NAMES
         .iter()
         .find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
     found.map(|(_, variant)| *variant).ok_or_else(|| {
-        let names: Vec<&str> = T::NAMES.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&str> = T::NAMES[..listed].iter().map(|(name, _)| *name).collect();
         format!(
             "argument(s) must be one of the following: {}",
             names.join(", ")

@@ -113,7 +113,7 @@ pub struct Live {
 impl Live {
     pub fn new(config: Config) -> Live {
         Live {
-            current: Shared::new(config),
+            current: Shared::new(config.derive()),
             writing: Mutex::new(()),
             hooks: RwLock::new(Vec::new()),
         }
@@ -141,7 +141,7 @@ impl Live {
     }
 
     fn publish(&self, new: Config) {
-        self.current.store(new);
+        self.current.store(new.derive());
     }
 
     /// Adds a hook for later changes of the directives in `names`. It may change the configuration only through
@@ -261,8 +261,11 @@ fn admissible(
             ));
         };
         // Some tools set everything that they have read before. They do not know which of our own directives are
-        // immutable, so allow the same value.
-        let changes_nothing = directive.flags.has(Flags::OWN) && directive.show(current) == *value;
+        // immutable, so allow the same value. Nor do tools for later versions, where some inert ones may be set.
+        let is_inert =
+            directive.flags.has(Flags::INERT) && current.manners().lists_later_directives;
+        let is_unexpected = directive.flags.has(Flags::OWN) || is_inert;
+        let changes_nothing = is_unexpected && directive.show(current) == *value;
         if directive.flags.has(Flags::IMMUTABLE) && !changes_nothing {
             return Err(refusal(name, "can't set immutable config".into()));
         }
@@ -334,6 +337,9 @@ pub fn matching(patterns: &[&[u8]], manners: &Manners) -> Vec<(Vec<u8>, &'static
                 }
             }
         }
+    }
+    if manners.sorts_directives {
+        found.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     }
     found
 }

@@ -49,7 +49,7 @@ pub fn rewrite(
 /// Updates the text `old`.
 fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
     let mut page = Page::read(old);
-    let mut default = Config::default();
+    let mut default = Config::defaults_of(config.process.dialect);
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     for directive in all() {

@@ -427,11 +427,13 @@ impl Connection {
 
     pub(super) fn count_sent(&self, bytes: usize) {
         self.thread.stats.net_output_bytes.add(bytes as u64);
+        self.session.info.bytes_out.add(bytes as u64);
         self.thread.stats.writes_processed.add(1);
     }
 
     pub(super) fn count_read(&self, bytes: usize) {
         self.thread.stats.net_input_bytes.add(bytes as u64);
+        self.session.info.bytes_in.add(bytes as u64);
         self.thread.stats.reads_processed.add(1);
     }
 

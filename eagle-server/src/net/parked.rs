@@ -216,6 +216,7 @@ impl Connection {
             };
             self.input.extend_from_slice(&bytes[..count]);
             self.thread.stats.net_input_bytes.add(count as u64);
+            self.session.info.bytes_in.add(count as u64);
             let progress = self.process();
             if std::mem::take(&mut self.has_wiped) {
                 bytes.zeroize();

@@ -149,5 +149,6 @@ fn limits(batch: &Batch<'_>, session: &Session) -> Limits {
         args_max: ARGUMENTS_MAX,
         bulk_bytes_max: batch.config.clients.proto_max_bulk_len as usize,
         unauthenticated: !session.authenticated,
+        syntax: batch.config.manners().request_syntax,
     }
 }

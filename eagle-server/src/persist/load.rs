@@ -192,7 +192,10 @@ fn take(
         Record::Note(name, value) => loaded.notes.push((name.into_owned(), value.into_owned())),
         Record::Function(code) => loaded.functions.push(code.into_owned()),
         Record::Empty { key, .. } => {
-            tracing::info!("rdb: skipping empty key: {}", key.escape_ascii());
+            tracing::info!(
+                "rdb: skipping empty key: {}",
+                crate::log::user_data(key.escape_ascii())
+            );
             members.behind(None);
             loaded.empty += 1;
         }

@@ -64,6 +64,7 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
         eprintln!("Can't open the log file: {error}");
         return ExitCode::FAILURE;
     }
+    reconfigure::set_log(&settings);
     for name in inert {
         tracing::warn!("The directive '{name}' has no effect in EagleDB");
     }
@@ -100,7 +101,7 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
                 .to_owned(),
         );
     }
-    let acl = Acl::new(command::acl_catalogue());
+    let acl = Acl::new(command::acl_catalogue()).showing(settings.manners());
     if !security.requirepass.is_empty() {
         acl.set_default_password(security.requirepass.as_bytes());
     }
@@ -138,7 +139,7 @@ fn serve(
     tracing::warn!(
         "EagleDB version={}, Redis compatibility={}, bits=64, pid={}",
         env!("CARGO_PKG_VERSION"),
-        crate::config::command_line::REDIS_VERSION,
+        settings.manners().redis_version,
         std::process::id()
     );
     if config_file.is_some() {

@@ -104,6 +104,8 @@ pub struct Session {
     pub asking: bool,
     /// READONLY was run: a replica may serve this client's reads.
     pub readonly: bool,
+    /// CLIENT IMPORT-SOURCE ON: in `import-mode`, the client sees expired keys.
+    pub imports: bool,
     pub routing: Option<Routing>,
     /// It runs a part of a client's command: the reply is not the client's.
     pub is_part: bool,
@@ -166,6 +168,7 @@ impl Session {
             caching_said: false,
             asking: false,
             readonly: false,
+            imports: false,
             routing: None,
             is_part: false,
             knows_cluster: Cell::new(false),

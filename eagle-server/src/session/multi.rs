@@ -1,5 +1,6 @@
 //! Commands queued between MULTI and EXEC.
 
+use eagle_core::text::integer::parse_i64;
 use zeroize::Zeroize;
 
 /// One queued command. It owns its arguments.
@@ -53,12 +54,25 @@ pub struct Multi {
     pub slot: Option<u16>,
     /// The address of the node that owned the keys when they were queued, if it is another one.
     pub elsewhere: Option<String>,
+    /// The database that the last queued SELECT names.
+    selected: Option<usize>,
 }
 
 impl Multi {
     pub fn push(&mut self, queued: Queued) {
+        if let [name, index] = &*queued.argv
+            && name.eq_ignore_ascii_case(b"select")
+        {
+            let index = parse_i64(index).and_then(|index| usize::try_from(index).ok());
+            self.selected = index.or(self.selected);
+        }
         self.bytes += queued.bytes();
         self.queue.push(queued);
+    }
+
+    /// The database in which the next queued command will run, if the transaction selects one and that exists.
+    pub fn selected(&self) -> Option<usize> {
+        self.selected
     }
 
     pub fn queue(&self) -> &[Queued] {

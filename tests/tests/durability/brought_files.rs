@@ -226,7 +226,7 @@ fn text_files_of_all_editors_are_read() {
     let mut client = server.client();
     client.call(&["AUTH", "app", "pw"]).ok();
     client.call(&["ACL", "LOAD"]).ok();
-    // ACL LOAD has disconnected the clients of all users except the default one.
+    assert_eq!(client.call(&["ACL", "WHOAMI"]).text(), "app");
     let mut client = server.client();
 
     let mark = "\u{feff}";

@@ -44,7 +44,7 @@ const COMMAND: Command = row(
 fn all(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.out.array(table().top_level().count());
     for entry in table().top_level() {
-        write_info(cx.out, table(), entry);
+        write_info(cx.out, table(), entry, cx.config.manners());
     }
     Ok(Flow::Done)
 }
@@ -87,7 +87,7 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.out.array(args.len());
     for name in args.rest() {
         match table().by_full_name(name) {
-            Some(entry) => write_info(cx.out, table(), entry),
+            Some(entry) => write_info(cx.out, table(), entry, cx.config.manners()),
             None => cx.out.null(),
         }
     }

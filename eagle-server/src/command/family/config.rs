@@ -9,6 +9,7 @@ use crate::config::live::matching;
 use crate::config::special::os_error_text;
 use crate::config::{Caller, Permission, SetError};
 use std::io;
+use std::sync::atomic::Ordering;
 
 pub const FAMILY: Family = Family {
     name: "config",
@@ -187,6 +188,11 @@ const RESETSTAT: Command = admin(
 fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.node.stats.reset();
     cx.node.errors.reset();
+    cx.node.acl.log.reset_counts();
+    cx.node
+        .clients
+        .output_limit_disconnections
+        .store(0, Ordering::Relaxed);
     cx.node.health.replicas.lock().forget();
     cx.node.defrag.reset();
     cx.node.rates.reset();

@@ -1,4 +1,4 @@
-//! Connection commands: PING, ECHO, SELECT, QUIT, AUTH, HELLO, RESET. CLIENT has a file of its own.
+//! Connection commands: PING, ECHO, SELECT, QUIT, AUTH, HELLO, RESET. CLIENT has a folder of its own.
 
 use super::client::check_name;
 use super::info::data::with_primary;
@@ -205,22 +205,17 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let len = args.argv().len();
         (len - args.len()..len).for_each(|position| cx.session.redact(position));
     })?;
-    if !cx.session.authenticated {
-        return Err(CommandError::new(
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> \
-             <pass> option can be used to authenticate the client and select the RESP protocol version at the \
-             same time",
-        ));
-    }
     if let Some(protocol) = protocol {
         cx.out.set_protocol(protocol);
         cx.session.info.set_protocol(protocol);
     }
-    cx.out.map(7);
+    let product = cx.config.product();
+    let has_zone = !cx.config.process.availability_zone.is_empty();
+    cx.out.map(7 + usize::from(has_zone));
     cx.out.bulk("server");
-    cx.out.bulk("redis");
+    cx.out.bulk(product.name);
     cx.out.bulk("version");
-    cx.out.bulk(crate::config::command_line::REDIS_VERSION);
+    cx.out.bulk(product.version);
     cx.out.bulk("proto");
     cx.out.integer(cx.session.info.resp().into());
     cx.out.bulk("id");
@@ -236,30 +231,34 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.out.bulk(if is_replica { "replica" } else { "master" });
     cx.out.bulk("modules");
     cx.out.array(0);
+    if has_zone {
+        cx.out.bulk("availability_zone");
+        cx.out.bulk(&cx.config.process.availability_zone);
+    }
     Ok(Flow::Done)
 }
 
-/// Does what the options of HELLO ask for, up to the first that is wrong. The protocol, if one is chosen.
+/// Does what the options of HELLO ask for: each at once, or the last of each kind when all were read. The protocol, if
+/// one is chosen.
 fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protocol>, CommandError> {
-    let mut protocol = None;
-    if !args.is_empty() {
-        let version = args.integer().map_err(|_| {
-            CommandError::new("ERR Protocol version is not an integer or out of range")
-        })?;
-        protocol = Some(match version {
-            2 => Protocol::Resp2,
-            3 => Protocol::Resp3,
-            _ => return Err(CommandError::new("NOPROTO unsupported protocol version")),
-        });
-    }
+    let protocol = args.peek().map(|_| read_protocol(args)).transpose()?;
+    let is_deferred = cx.config.manners().hello_is_all_or_nothing;
+    let (mut login, mut name) = (None, None);
     while let Some(option) = args.peek() {
         if args.len() > 2 && args.accept("AUTH") {
-            let position = args.argv().len() - args.len();
-            cx.session.redact(position);
-            cx.session.redact(position + 1);
-            authenticate(cx, args.argv()[0], args.word()?, args.word()?)?;
+            cx.session.redact(args.position());
+            cx.session.redact(args.position() + 1);
+            let (user, password) = (args.word()?, args.word()?);
+            match is_deferred {
+                true => login = Some((user, password)),
+                false => authenticate(cx, args.argv()[0], user, password)?,
+            }
         } else if args.len() > 1 && args.accept("SETNAME") {
-            cx.session.info.set_name(check_name(args.word()?)?);
+            let checked = check_name(args.word()?)?;
+            match is_deferred {
+                true => name = Some(checked),
+                false => cx.session.info.set_name(checked),
+            }
         } else {
             return Err(CommandError::quoting(&[
                 b"ERR Syntax error in HELLO option '",
@@ -268,7 +267,36 @@ fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protoc
             ]));
         }
     }
+    if let Some((user, password)) = login {
+        authenticate(cx, args.argv()[0], user, password)?;
+    }
+    if !cx.session.authenticated {
+        let form = if is_deferred {
+            "HELLO <proto>"
+        } else {
+            "HELLO"
+        };
+        return Err(CommandError::owned(format!(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the {form} AUTH <user> \
+             <pass> option can be used to authenticate the client and select the RESP protocol version at the \
+             same time"
+        )));
+    }
+    if let Some(name) = name {
+        cx.session.info.set_name(name);
+    }
     Ok(protocol)
+}
+
+fn read_protocol(args: &mut Args<'_>) -> Result<Protocol, CommandError> {
+    match args.integer() {
+        Ok(2) => Ok(Protocol::Resp2),
+        Ok(3) => Ok(Protocol::Resp3),
+        Ok(_) => Err(CommandError::new("NOPROTO unsupported protocol version")),
+        Err(_) => Err(CommandError::new(
+            "ERR Protocol version is not an integer or out of range",
+        )),
+    }
 }
 
 /// RESET -- makes the connection as good as new.
@@ -297,6 +325,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     session.reply = ReplyMode::On;
     session.asking = false;
     session.readonly = false;
+    session.imports = false;
     session.knows_cluster.set(false);
     session.routing = None;
     session.log_out(cx.node.acl.default_user());
@@ -307,6 +336,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         &session.info.no_evict,
         &session.info.no_touch,
         &session.info.readonly,
+        &session.info.imports,
     ] {
         flag.store(false, Ordering::Relaxed);
     }

@@ -8,6 +8,7 @@ pub(super) mod bitmap;
 pub mod client;
 mod cluster;
 mod command;
+mod commandlog;
 mod config;
 mod connection;
 mod debug;
@@ -74,6 +75,7 @@ pub const FAMILIES: &[&Family] = &[
     &info::FAMILY,
     &latency::FAMILY,
     &slowlog::FAMILY,
+    &commandlog::FAMILY,
     &memory::FAMILY,
     &module::FAMILY,
     &wait::FAMILY,

@@ -162,8 +162,13 @@ fn take_over(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
 /// Returns the client as CLIENT LIST shows it.
 fn client_of(cx: &Context<'_>) -> String {
     let mut client = String::new();
-    describe(cx.now_ms, &cx.session.info, &mut client);
-    client.trim_end().to_owned()
+    describe(
+        cx.now_ms,
+        &cx.session.info,
+        cx.config.manners(),
+        &mut client,
+    );
+    crate::log::user_data(client.trim_end())
 }
 
 fn become_replica(cx: &mut Context<'_>, feed: Feed) -> Flow {

@@ -9,7 +9,7 @@ use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
 use crate::command::service::append_log;
 use crate::command::service::ending;
 use crate::command::service::replication;
-use crate::config::command_line::REDIS_VERSION;
+use crate::config::Product;
 use crate::node::Node;
 use crate::repl::Phase;
 use crate::shutdown::ShutdownRequest;
@@ -127,10 +127,11 @@ fn lolwut(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 && args.accept("VERSION") {
         args.integer()?;
     }
+    let Product { title, version, .. } = cx.config.product();
     cx.out.verbatim(
         b"txt",
         format!(
-            "{EAGLE}\nEagleDB {}. Redis ver. {REDIS_VERSION}\n",
+            "{EAGLE}\nEagleDB {}. {title} ver. {version}\n",
             env!("CARGO_PKG_VERSION")
         ),
     );

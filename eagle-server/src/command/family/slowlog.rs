@@ -4,6 +4,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Family, Flags};
+use crate::metrics::Slowlog;
 
 pub const FAMILY: Family = Family {
     name: "slowlog",
@@ -42,12 +43,7 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     const COUNT_DEFAULT: usize = 10;
     let count = match args.rest() {
         [] => COUNT_DEFAULT,
-        [word] => parse_integer(word)
-            .ok()
-            .and_then(count_of)
-            .ok_or(CommandError::new(
-                "ERR count should be greater than or equal to -1",
-            ))?,
+        [word] => parse_count(word)?,
         _ => {
             return Err(CommandError::owned(format!(
                 "ERR unknown subcommand or wrong number of arguments for '{}'. Try SLOWLOG HELP.",
@@ -55,7 +51,12 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             )));
         }
     };
-    let entries = cx.node.slowlog.newest(count);
+    reply_entries(cx, &cx.node.slowlog, count)
+}
+
+/// Replies the newest `count` entries of `log`.
+pub(super) fn reply_entries(cx: &mut Context<'_>, log: &Slowlog, count: usize) -> Outcome {
+    let entries = log.newest(count);
     cx.out.array(entries.len());
     for entry in entries {
         cx.out.array(6);
@@ -72,7 +73,15 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// Parses the count of SLOWLOG GET. `None` if it is invalid.
+/// Parses how many entries are asked for.
+pub(super) fn parse_count(word: &[u8]) -> Result<usize, CommandError> {
+    let count = parse_integer(word).ok().and_then(count_of);
+    count.ok_or(CommandError::new(
+        "ERR count should be greater than or equal to -1",
+    ))
+}
+
+/// The count of SLOWLOG GET. `None` if it is invalid.
 fn count_of(number: i64) -> Option<usize> {
     match number {
         -1 => Some(usize::MAX),

@@ -3,6 +3,7 @@
 use super::headroom;
 use super::young_script;
 use crate::cluster::route::Route;
+use crate::command::request::blocking;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::namespace;
@@ -223,12 +224,12 @@ fn authenticated(request: &GateRequest<'_, '_>) -> Result<(), CommandError> {
 
 #[inline]
 fn allowed_in_multi(request: &GateRequest<'_, '_>) -> Result<(), CommandError> {
-    if request.session.in_multi() && request.entry.has(Flags::NO_MULTI) {
-        return Err(CommandError::new(
-            "ERR Command not allowed inside a transaction",
-        ));
+    if !request.session.in_multi() {
+        return Ok(());
     }
-    Ok(())
+    let (entry, manners) = (request.entry, request.batch.config.manners());
+    errors::refused_in_multi(&entry.full_name, entry.has(Flags::NO_MULTI), manners)
+        .map_or(Ok(()), Err)
 }
 
 /// Some commands name keys outside of the client's namespace.
@@ -258,12 +259,12 @@ fn allowed_by_rules(request: &GateRequest<'_, '_>) -> Result<(), CommandError> {
         argv,
         ..
     } = *request;
-    let Err(denial) = permission::check(&session.user, entry, argv) else {
+    let Err(denial) = permission::check(session, &batch.config, entry, argv) else {
         return Ok(());
     };
     let (node, context) = (&batch.thread.node, permission::denial_context(session));
     permission::note_denial(node, session, entry, argv, denial, context, batch.now_ms);
-    Err(permission::refusal(denial, entry))
+    Err(permission::refusal(denial, session, &batch.config, entry))
 }
 
 /// `maxmemory`: evicts keys, or refuses commands that need memory. A full pool is detected by the write itself.
@@ -381,6 +382,14 @@ fn served_by_replica(request: &GateRequest<'_, '_>) -> Result<(), CommandError> 
     }
     let writes = request.flags.has(Flags::WRITE)
         || (is_exec && queue_has(&request.batch.thread.node, request.session, Flags::WRITE));
+    let reads = request.flags.has(Flags::READONLY)
+        || (is_exec && queue_has(&request.batch.thread.node, request.session, Flags::READONLY));
+    if (writes || (reads && !request.session.readonly))
+        && let Some(error) =
+            blocking::redirection(&request.batch.thread.node, &request.session.info)
+    {
+        return Err(error);
+    }
     let needs_data =
         !request.flags.has(Flags::STALE) || (is_exec && queue_lacks(request, Flags::STALE));
     follow::allowed(

@@ -46,6 +46,20 @@ impl Context<'_> {
         }
     }
 
+    /// Remembers keys for a command that reads in a script: the script's or the command's, as the dialect has it.
+    pub(in crate::command) fn remember_script_read(
+        &mut self,
+        script: &Entry,
+        script_argv: &[&[u8]],
+        entry: &Entry,
+        argv: &[&[u8]],
+    ) {
+        match self.config.manners().scripts_track_declared_keys {
+            true => self.remember_keys(script, script_argv),
+            false => self.remember_keys(entry, argv),
+        }
+    }
+
     /// Remembers the keys of a command, if its client caches keys and wants these tracked.
     pub(in crate::command) fn remember_keys(&mut self, entry: &Entry, argv: &[&[u8]]) {
         let info = &self.session.info;

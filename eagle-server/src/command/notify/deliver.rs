@@ -313,14 +313,19 @@ pub(in crate::command) fn deliver(
     // Loaded once, not for each message, which may have many receivers.
     let config = node.config.load();
     let limits = &config.clients.client_output_buffer_limit;
+    let behind_reply = config
+        .manners()
+        .own_messages_follow_reply
+        .then(|| out.mark());
     for event in &events {
+        let at = behind_reply.unwrap_or(event.at);
         send(node, &guard, &event.notice, &mut |client, message| {
             // A client that has turned replies off still gets messages, but not through the reply buffer.
             if client.id == session.info.id && session.reply == ReplyMode::On {
                 // Messages that others have sent to it before come first, as for any other client.
                 let earlier = client.outbox.take_any();
-                own.extend(earlier.into_iter().map(|message| (event.at, message)));
-                own.push((event.at, message));
+                own.extend(earlier.into_iter().map(|message| (at, message)));
+                own.push((at, message));
             } else {
                 node.clients.send(client, message, limits);
             }

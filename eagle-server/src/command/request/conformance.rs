@@ -4,6 +4,7 @@
 use super::describe::{arguments_of, write_docs, write_info};
 use super::syntax::{self, Argument, ArgumentKind};
 use super::table::{Entry, table};
+use crate::config::Dialect;
 use crate::reference::Reference;
 use eagle_core::resp::{Protocol, Writer};
 use eagledb_tests::Reply;
@@ -77,7 +78,7 @@ fn info_is_that_of_7_0_15() {
         let Reply::Array(theirs) = &reply.items()[0] else {
             continue;
         };
-        let ours = written(|out| write_info(out, table(), entry));
+        let ours = written(|out| write_info(out, table(), entry, Dialect::Redis70.manners()));
         for ((field, ours), theirs) in INFO_FIELDS.iter().zip(ours.items()).zip(theirs) {
             let differs = normal(ours) != normal(theirs);
             assert!(
@@ -250,11 +251,18 @@ const OWN: &[&str] = &["client|namespace", "client|routing"];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "client|capa",
+    "client|import-source",
     "client|no-touch",
     "client|setinfo",
     "clusterscan",
     "cluster|myshardid",
     "cluster|slot-stats",
+    "commandlog",
+    "commandlog|get",
+    "commandlog|help",
+    "commandlog|len",
+    "commandlog|reset",
     "delex",
     "delifeq",
     "digest",

@@ -115,8 +115,9 @@ impl Context<'_> {
     }
 
     /// Whether what ends at this time has no time left. What comes from a primary always has: it says itself when it goes.
+    /// The same holds in `import-mode`.
     pub fn is_past(&self, at_ms: u64) -> bool {
-        at_ms <= self.now_ms && !self.session.is_primary
+        at_ms <= self.now_ms && !self.session.is_primary && !self.config.memory.import_mode
     }
 
     /// The database the client has selected.
@@ -206,7 +207,7 @@ impl Context<'_> {
             self.out.simple(line);
         }
         self.out.simple("HELP");
-        self.out.simple("    Prints this help.");
+        self.out.simple(self.config.manners().help_on_help);
         Ok(Flow::Done)
     }
 }
@@ -215,5 +216,8 @@ impl Context<'_> {
 pub(in crate::command) fn reply_error(thread: &Thread, out: &mut Writer, error: &CommandError) {
     thread.stats.error_replies.add(1);
     thread.node.errors.record(error.code());
-    out.error(error.as_bytes());
+    match error.in_name_of(|| thread.node.config.load().product().title) {
+        Some(text) => out.error(text),
+        None => out.error(error.as_bytes()),
+    }
 }

@@ -102,6 +102,7 @@ pub(in crate::command) fn said<'w>(
 const OF_SERVER: &[&str] = &[
     "bgrewriteaof",
     "bgsave",
+    "commandlog",
     "config",
     "debug",
     "info",

@@ -5,6 +5,7 @@ use crate::command::request::context::reply_error;
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Events;
+use crate::command::request::permission;
 use crate::command::request::table::Entry;
 use crate::config::Snapshot;
 use crate::node::{Thread, unix_ms};
@@ -160,6 +161,7 @@ pub(in crate::command) fn refuse(
     error: &CommandError,
 ) {
     let node = &batch.thread.node;
+    let error = permission::told(node, session, &batch.config, entry, error);
     if let Some(entry) = entry {
         batch.thread.stats.commands[entry.id].rejected.add(1);
         if entry.command.name == "exec" {

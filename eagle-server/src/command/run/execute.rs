@@ -252,6 +252,9 @@ pub(in crate::command) fn in_context<'a, T>(
         // A primary sends the deletions of expired keys itself, and its requests never wait.
         cx.view.set_now_ms(0);
         cx.may_block = false;
+    } else if cx.session.imports && cx.config.memory.import_mode {
+        // The server whose data it copies says when a key has expired.
+        cx.view.set_now_ms(0);
     }
     let reply_at = cx.out.mark();
     let result = work(&mut cx);

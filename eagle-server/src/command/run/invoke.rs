@@ -107,8 +107,8 @@ pub(in crate::command) fn invoke(
         counters.latencies.record(nanos);
     }
     cx.thread.stats.commands_processed.add(1);
-    let is_blocked = matches!(flow, Flow::Blocked(_));
-    account_slow(cx, entry, argv, nanos, is_blocked);
+    let reply_at = (!matches!(flow, Flow::Blocked(_))).then_some(mark);
+    account_slow(cx, entry, argv, nanos, reply_at);
     if monitored && shown(entry) == Shown::After {
         cx.show(argv);
     }
@@ -154,7 +154,7 @@ pub fn run_queued(cx: &mut Context<'_>, queue: &[Queued]) {
     for queued in queue {
         cx.entry = queued_entry(queued);
         let words = queued.words();
-        if let Err(denial) = permission::check(&cx.session.user, cx.entry, &words) {
+        if let Err(denial) = permission::check(cx.session, &cx.config, cx.entry, &words) {
             permission::note_denial(
                 cx.node,
                 cx.session,

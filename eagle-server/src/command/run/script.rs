@@ -344,11 +344,13 @@ impl<'x> ScriptHost<'_, 'x> {
             return refuse(some, "This Redis command is not allowed from script");
         }
         let cx = &mut *self.cx;
-        if let Err(denial) = permission::check(&cx.session.user, entry, argv) {
+        if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {
             let context = DenialContext::Script;
             permission::note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
-            let reason = permission::script_reason(denial);
-            return refuse(some, &format!("The user executing the script {reason}"));
+            return refuse(
+                some,
+                &permission::refusal_in_script(denial, cx.session, &cx.config, entry),
+            );
         }
         if self.read_only && (entry.has(Flags::WRITE) || entry.has(Flags::MAY_REPLICATE)) {
             return refuse(
@@ -519,11 +521,11 @@ impl<'x> ScriptHost<'_, 'x> {
         self.cx.session.in_script = true;
         let events = self.cx.events.len();
         let stream = self.cx.stream.mark();
-        // Whatever a script reads, its client is told of changes of the keys it declared: afterwards where a lock is held, as
-        // for commands outside of scripts.
+        // Keys are remembered afterwards where a lock is held, as for commands outside of scripts.
         let (reads, is_locked) = (entry.has(Flags::READONLY), self.cx.view.may_write());
         if reads && !is_locked {
-            self.cx.remember_keys(self.entry, self.argv);
+            self.cx
+                .remember_script_read(self.entry, self.argv, entry, argv);
         }
         let before = self.cx.view.touched().len();
         let outer = self.cx.session.take_redacted();
@@ -531,7 +533,8 @@ impl<'x> ScriptHost<'_, 'x> {
         self.cx.session.take_redacted();
         self.cx.session.put_redacted(outer);
         if reads && is_locked {
-            self.cx.remember_keys(self.entry, self.argv);
+            self.cx
+                .remember_script_read(self.entry, self.argv, entry, argv);
         }
         let changes = before..self.cx.view.touched().len();
         self.cx.events.note_maker(changes, Maker::None);
@@ -652,7 +655,7 @@ impl Host for ScriptHost<'_, '_> {
         let Lookup::Found(entry) = table().lookup(argv) else {
             return None;
         };
-        Some(permission::check(&self.cx.session.user, entry, argv).is_ok())
+        Some(permission::check(self.cx.session, &self.cx.config, entry, argv).is_ok())
     }
 
     fn interrupt(&mut self) -> Option<Vec<u8>> {

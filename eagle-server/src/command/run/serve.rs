@@ -13,6 +13,7 @@ use crate::command::request::blocking::{Abroad, Served, Task, fail};
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::CommandError;
+use crate::command::request::permission;
 use crate::node::Thread;
 use crate::session::{Answer, ReadyKey, Session, Waiter, has_hung_up};
 use eagle_core::resp::Writer;
@@ -161,7 +162,8 @@ fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Se
     let savepoint = cx.view.savepoint();
     let mark = cx.out.mark();
     let events = cx.events.begin(mark);
-    let outcome = (task.serve)(cx, key);
+    // The user may have lost the right while the client waited.
+    let outcome = permission::require(cx, task.entry, argv).and_then(|()| (task.serve)(cx, key));
     let failed = outcome.is_err();
     let served = outcome.unwrap_or_else(|error| {
         cx.view.rollback_to(savepoint);

@@ -64,7 +64,7 @@ impl Evictor<'_> {
         if self.fits(bytes_max) || self.node.pause.current(now_ms).is_some() {
             return Room::Enough;
         }
-        if memory.maxmemory_policy == EvictionPolicy::NoEviction {
+        if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
         }
         let started = Instant::now();
@@ -234,6 +234,7 @@ pub fn can_evict(node: &Node, config: &Config) -> bool {
     };
     config.memory.maxmemory != 0
         && policy != EvictionPolicy::NoEviction
+        && !config.memory.import_mode
         && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
         && (0..config.databases() as u8).any(has_keys)
 }

@@ -7,6 +7,7 @@ pub mod failover;
 pub mod follow;
 pub mod headroom;
 pub mod health;
+pub mod key_sizes;
 pub mod libraries;
 pub mod pool_file;
 pub mod replication;

@@ -16,7 +16,7 @@ topic! {
     /// The pool's allocator is not jemalloc.
     jemalloc_bg_thread: bool = true, "jemalloc-bg-thread", YesNo, INERT;
     /// See `worker-threads`.
-    io_threads: u32 = 1, "io-threads", int(1, 128), IMMUTABLE, INERT;
+    io_threads: u32 = 1, "io-threads", int(1, 256), IMMUTABLE, INERT;
     io_threads_do_reads: bool = false, "io-threads-do-reads", YesNo, IMMUTABLE, INERT;
     server_cpulist: String = String::new(), "server_cpulist", TEXT, IMMUTABLE, INERT;
     bio_cpulist: String = String::new(), "bio_cpulist", TEXT, IMMUTABLE, INERT;

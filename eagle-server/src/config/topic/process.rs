@@ -2,7 +2,7 @@
 
 use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, TEXT, Text, YesNo, choices, int};
+use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, OneOfFirst, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
 use eagle_core::store::DATABASES_MAX;
 
@@ -13,6 +13,7 @@ choices! {
         Verbose = "verbose",
         Notice = "notice",
         Warning = "warning",
+        Nothing = "nothing",
     }
 }
 
@@ -114,7 +115,7 @@ topic! {
     /// File that holds the process id while the server runs; empty means none unless daemonized.
     pidfile: String = String::new(), "pidfile", TEXT, IMMUTABLE;
     /// The least severe message that is logged.
-    loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOf;
+    loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOfFirst(4);
     /// File to log to; empty means standard output.
     logfile: String = String::new(), "logfile", TEXT, IMMUTABLE;
     /// The form of a log line.

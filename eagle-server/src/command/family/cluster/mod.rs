@@ -224,7 +224,10 @@ fn readwrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 }
 
 fn set_readonly(cx: &mut Context<'_>, readonly: bool) -> Outcome {
-    cluster(cx)?;
+    let takes_redirects = cx.session.info.takes_redirects.load(Ordering::Relaxed);
+    if !takes_redirects && !cx.config.manners().readonly_without_cluster {
+        cluster(cx)?;
+    }
     cx.session.readonly = readonly;
     cx.session.info.readonly.store(readonly, Ordering::Relaxed);
     cx.reply_ok()

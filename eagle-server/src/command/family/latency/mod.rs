@@ -60,11 +60,16 @@ fn latest(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.out.array(events.len());
     for (name, event) in events {
         let (time, latest_ms) = event.samples.last().copied().unwrap_or_default();
-        cx.out.array(4);
+        let has_totals = cx.config.manners().latency_has_totals;
+        cx.out.array(if has_totals { 6 } else { 4 });
         cx.out.bulk(name);
         cx.out.integer(time as i64);
         cx.out.integer(latest_ms as i64);
         cx.out.integer(event.max_ms as i64);
+        if has_totals {
+            cx.out.integer(event.sum_ms as i64);
+            cx.out.integer(event.count as i64);
+        }
     }
     Ok(Flow::Done)
 }

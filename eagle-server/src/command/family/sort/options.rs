@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::permission::may_read_any_key;
+use crate::command::request::permission::may_follow_patterns;
 use std::ops::Range;
 
 /// What to sort by.
@@ -47,7 +47,7 @@ impl<'a> Options<'a> {
         let may_look_up = |option: &str| {
             let reason = if cx.is_clustered() && cx.session.namespace().is_none() {
                 "in Cluster mode."
-            } else if !may_read_any_key(&cx.session.user, cx.entry, argv) {
+            } else if !may_follow_patterns(cx, argv) {
                 "due to insufficient ACL permissions."
             } else {
                 return Ok(());

@@ -50,7 +50,7 @@ mod role;
 mod timeout;
 
 pub use abroad::Abroad;
-pub use role::{disconnect_all, wait_refusal};
+pub use role::{disconnect_all, redirection, wait_refusal};
 pub use timeout::{milliseconds, seconds};
 
 use super::context::{Context, Flow, Outcome};
@@ -297,6 +297,7 @@ fn answer_with(node: &Node, waiter: &Waiter, answer: Answer) -> bool {
     let Some(claim) = waiter.claim() else {
         return false;
     };
+    waiter.client.commands.add(1);
     claim.answer(&node.blocked, node.keyspace.awaited(), answer);
     true
 }

@@ -210,7 +210,7 @@ pub(in crate::command) fn exec(
             Some(target) => travels(session, entry, &words, target),
             None => keyless(entry, "another node"),
         };
-        let denied = permission::check(&session.user, entry, &words).err();
+        let denied = permission::check(session, &batch.config, entry, &words).err();
         let denied = denied.map(permission::refusal_in_exec);
         if let Some(error) = allowed.err().or(denied) {
             return ExecOutcome::Refused(errors::exec_aborted(&error));
