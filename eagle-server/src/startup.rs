@@ -36,7 +36,9 @@ pub fn main() -> ExitCode {
         Invocation::Version => {
             let mut sources = Sources::from_args(&words[1..]);
             sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
-            println!("{}", version_text_of(sources.dialect()));
+            // Scripts read the first line and close the pipe, which is no error.
+            let text = version_text_of(sources.dialect()) + "\n";
+            let _ = io::Write::write_all(&mut io::stdout(), text.as_bytes());
         }
         Invocation::Help => print!("{}", help_text(&program)),
         Invocation::TestMemory(None) => {

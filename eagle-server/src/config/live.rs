@@ -264,7 +264,8 @@ fn admissible(
         // immutable, so allow the same value. Nor do tools for later versions, where some inert ones may be set.
         let is_inert =
             directive.flags.has(Flags::INERT) && current.manners().lists_later_directives;
-        let is_unexpected = directive.flags.has(Flags::OWN) || is_inert;
+        let is_unexpected =
+            directive.flags.has(Flags::OWN) || directive.flags.has(Flags::LATER) || is_inert;
         let changes_nothing = is_unexpected && directive.show(current) == *value;
         if directive.flags.has(Flags::IMMUTABLE) && !changes_nothing {
             return Err(refusal(name, "can't set immutable config".into()));

@@ -56,6 +56,10 @@ const TYPES: [Categories; 9] = [
 
 /// Whether the command counts as an access to its keys. Reading only a key's metadata does not.
 fn is_use(command: &Command) -> bool {
+    // Their key specs say `access`, for ACL.
+    if matches!(command.name, "ttl" | "pttl" | "expiretime" | "pexpiretime") {
+        return false;
+    }
     let accesses = command
         .keys
         .iter()
