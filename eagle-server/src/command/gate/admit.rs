@@ -5,6 +5,7 @@
 use super::{checks, headroom, young_script};
 use crate::cluster::route::Route;
 use crate::command::request::Request;
+use crate::command::request::blocking;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Flags;
@@ -62,8 +63,8 @@ fn pass_gates(
     if !session.authenticated {
         checks::open_to_all(batch, request)?;
     }
-    if request.has(Flags::NO_MULTI) {
-        checks::outside_multi(session)?;
+    if session.in_multi() {
+        checks::allowed_in_multi(batch, request)?;
     }
     if !session.user.is_unrestricted() {
         checks::allowed_by_rules(batch, session, request)?;
@@ -93,7 +94,7 @@ fn pass_gates_here(
         checks::followed_by_enough(batch, request)?;
     }
     if node.following.is_replica() {
-        checks::served_by_replica(batch, request)?;
+        checks::served_by_replica(batch, session, request)?;
     }
     if client.subscriptions.any() {
         checks::allowed_among_messages(session, request)?;

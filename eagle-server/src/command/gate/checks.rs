@@ -2,6 +2,7 @@
 //! request.
 
 use crate::command::request::Request;
+use crate::command::request::blocking;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::namespace;
 use crate::command::request::permission;
@@ -59,14 +60,10 @@ pub(super) fn open_to_all(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
     if open { Ok(()) } else { Err(errors::NO_AUTH) }
 }
 
-#[cold]
-pub(super) fn outside_multi(session: &Session) -> Checked {
-    if session.in_multi() {
-        return Err(CommandError::new(
-            "ERR Command not allowed inside a transaction",
-        ));
-    }
-    Ok(())
+#[inline(never)]
+pub(super) fn allowed_in_multi(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+    let (name, is_flagged) = (&request.entry.full_name, request.has(Flags::NO_MULTI));
+    errors::refused_in_multi(name, is_flagged, batch.config.manners()).map_or(Ok(()), Err)
 }
 
 /// Checks the ACL rules of the client's user.
@@ -77,12 +74,12 @@ pub(super) fn allowed_by_rules(
     request: &Request<'_>,
 ) -> Checked {
     let (entry, argv) = (request.entry, request.argv);
-    let Err(denial) = permission::check(&session.user, entry, argv) else {
+    let Err(denial) = permission::check(session, &batch.config, entry, argv) else {
         return Ok(());
     };
     let (node, context) = (&batch.thread.node, permission::denial_context(session));
     permission::note_denial(node, session, entry, argv, denial, context, batch.now_ms);
-    Err(permission::refusal(denial, entry))
+    Err(permission::refusal(denial, session, &batch.config, entry))
 }
 
 /// Some commands name keys outside of the client's namespace.
@@ -163,13 +160,19 @@ pub(super) fn followed_by_enough(batch: &Batch<'_>, request: &Request<'_>) -> Ch
 /// On a replica: refuses writes, which only its primary may send, and reads of stale data if the configuration says
 /// so.
 #[inline(never)]
-pub(super) fn served_by_replica(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+pub(super) fn served_by_replica(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Checked {
     let node = &batch.thread.node;
     if request.is(Traits::RUNS_QUEUE) || request.entry.runs_script() {
         // It may write without saying so. If the cluster has made this node a primary, that must hold before it does.
         follow::follow_cluster(node);
     }
     let (needs_data, writes) = (!request.has(Flags::STALE), request.has(Flags::WRITE));
+    let reads = (request.commands().iter()).any(|command| command.has(Flags::READONLY));
+    if (writes || reads && !session.readonly)
+        && let Some(error) = blocking::redirection(node, &session.info)
+    {
+        return Err(error);
+    }
     follow::allowed(node, &batch.config, needs_data, writes)
 }
 

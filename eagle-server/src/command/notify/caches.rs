@@ -45,6 +45,18 @@ impl Context<'_> {
         }
     }
 
+    /// Remembers keys for a command that reads in a script: the script's or the command's, as the dialect has it.
+    pub(in crate::command) fn remember_script_read(
+        &mut self,
+        script: &Request<'_>,
+        call: &Request<'_>,
+    ) {
+        match self.config.manners().scripts_track_declared_keys {
+            true => self.remember_keys(script),
+            false => self.remember_keys(call),
+        }
+    }
+
     /// Remembers the keys of a command, if its client caches keys and wants these tracked.
     pub(in crate::command) fn remember_keys(&mut self, request: &Request<'_>) {
         let info = &self.session.info;

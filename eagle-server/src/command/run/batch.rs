@@ -6,6 +6,7 @@ use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Events;
 use crate::command::request::spec::Traits;
+use crate::command::request::permission;
 use crate::command::request::table::Entry;
 use crate::config::Snapshot;
 use crate::node::{Thread, unix_ms};
@@ -180,6 +181,7 @@ pub(in crate::command) fn refuse(
     error: &CommandError,
 ) {
     let node = &batch.thread.node;
+    let error = permission::told(node, session, &batch.config, entry, error);
     if let Some(entry) = entry {
         batch.thread.stats.commands[entry.id].rejected.add(1);
         if entry.is(Traits::RUNS_QUEUE) {

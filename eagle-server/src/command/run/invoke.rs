@@ -147,8 +147,8 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepo
     cx.clock = Moment::now();
     let nanos = cx.clock.nanos_since(started);
     count(cx, entry, nanos);
-    let is_blocked = matches!(flow, Flow::Blocked(_));
-    account_slow(cx, entry, argv, nanos, is_blocked);
+    let reply_at = (!matches!(flow, Flow::Blocked(_))).then_some(before.reply);
+    account_slow(cx, entry, argv, nanos, reply_at);
     if monitored && shown(entry) == Shown::After {
         cx.show(argv);
     }

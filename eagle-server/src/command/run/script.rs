@@ -275,11 +275,13 @@ impl ScriptHost<'_, '_> {
             return refuse(some, "This Redis command is not allowed from script");
         }
         let cx = &mut *self.cx;
-        if let Err(denial) = permission::check(&cx.session.user, entry, argv) {
+        if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {
             let context = DenialContext::Script;
             permission::note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
-            let reason = permission::script_reason(denial);
-            return refuse(some, &format!("The user executing the script {reason}"));
+            return refuse(
+                some,
+                &permission::refusal_in_script(denial, cx.session, &cx.config, entry),
+            );
         }
         if self.read_only && (entry.has(Flags::WRITE) || entry.has(Flags::MAY_REPLICATE)) {
             return refuse(

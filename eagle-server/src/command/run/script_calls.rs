@@ -47,11 +47,10 @@ impl ScriptHost<'_, '_> {
         self.cx.session.in_script = true;
         let events = self.cx.events.len();
         let stream = self.cx.stream.mark();
-        // Whatever a script reads, its client is told of changes of the keys it declared: afterwards where a lock is held, as
-        // for commands outside of scripts.
+        // Keys are remembered afterwards where a lock is held, as for commands outside of scripts.
         let (reads, is_locked) = (entry.has(Flags::READONLY), self.cx.view.may_write());
         if reads && !is_locked {
-            self.cx.remember_keys(self.request);
+            self.cx.remember_script_read(self.request, call);
         }
         let before = self.cx.view.touched().len();
         let outer = self.cx.session.take_redacted();
@@ -59,7 +58,7 @@ impl ScriptHost<'_, '_> {
         self.cx.session.take_redacted();
         self.cx.session.put_redacted(outer);
         if reads && is_locked {
-            self.cx.remember_keys(self.request);
+            self.cx.remember_script_read(self.request, call);
         }
         let changes = before..self.cx.view.touched().len();
         self.cx.events.note_maker(changes, Maker::None);
@@ -166,7 +165,7 @@ impl Host for ScriptHost<'_, '_> {
         let Lookup::Found(entry) = table().lookup(argv) else {
             return None;
         };
-        Some(permission::check(&self.cx.session.user, entry, argv).is_ok())
+        Some(permission::check(self.cx.session, &self.cx.config, entry, argv).is_ok())
     }
 
     fn interrupt(&mut self) -> Option<Vec<u8>> {

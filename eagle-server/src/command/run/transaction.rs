@@ -43,7 +43,7 @@ fn run_queue<'a>(cx: &mut Context<'a>, queue: &[Request<'a>]) {
     for request in queue {
         let (entry, argv) = (request.entry, request.argv);
         cx.entry = entry;
-        if let Err(denial) = permission::check(&cx.session.user, entry, argv) {
+        if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {
             let context = DenialContext::Transaction;
             permission::note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
             reply_error(cx.thread, cx.out, &permission::refusal_in_exec(denial));

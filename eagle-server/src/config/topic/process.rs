@@ -2,7 +2,7 @@
 
 use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, TEXT, Text, YesNo, choices, int};
+use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, OneOfFirst, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
 use eagle_core::store::DATABASES_MAX;
 
@@ -13,6 +13,26 @@ choices! {
         Verbose = "verbose",
         Notice = "notice",
         Warning = "warning",
+        Nothing = "nothing",
+    }
+}
+
+choices! {
+    /// The form of a log line.
+    pub enum LogFormat {
+        Legacy = "legacy",
+        Logfmt = "logfmt",
+        Json = "json",
+    }
+}
+
+choices! {
+    /// The form of the time in a log line.
+    pub enum LogTime {
+        Legacy = "legacy",
+        Iso8601 = "iso8601",
+        /// Since the Unix epoch.
+        Milliseconds = "milliseconds",
     }
 }
 
@@ -104,6 +124,10 @@ topic! {
     bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE;
     /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
     dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
+    /// In Valkey's dialect, use Redis's name where clients may look for it.
+    extended_redis_compatibility: bool = false, "extended-redis-compatibility", YesNo, LATER;
+    /// Where this server runs. INFO and HELLO show it, for clients that prefer a near replica.
+    availability_zone: String = String::new(), "availability-zone", TEXT, LATER;
     /// Detach from the terminal.
     daemonize: bool = false, "daemonize", YesNo, IMMUTABLE;
     /// The service manager to report to.
@@ -111,9 +135,15 @@ topic! {
     /// File that holds the process id while the server runs; empty means none unless daemonized.
     pidfile: String = String::new(), "pidfile", TEXT, IMMUTABLE;
     /// The least severe message that is logged.
-    loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOf;
+    loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOfFirst(4);
     /// File to log to; empty means standard output.
     logfile: String = String::new(), "logfile", TEXT, IMMUTABLE;
+    /// The form of a log line.
+    log_format: LogFormat = LogFormat::Legacy, "log-format", OneOf, LATER;
+    /// The form of the time in a log line.
+    log_timestamp_format: LogTime = LogTime::Legacy, "log-timestamp-format", OneOf, LATER;
+    /// Keep keys, values and names of users out of the log.
+    hide_user_data_from_log: bool = false, "hide-user-data-from-log", YesNo, LATER;
     /// Log to syslog as well.
     syslog_enabled: bool = false, "syslog-enabled", YesNo, IMMUTABLE;
     /// Program name in syslog messages.

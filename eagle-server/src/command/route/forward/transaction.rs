@@ -198,7 +198,7 @@ pub(in crate::command) fn exec(
         _ => {}
     }
     let queue = request.commands();
-    match may_be_sent(session, queue, target.as_ref()) {
+    match may_be_sent(batch, session, queue, target.as_ref()) {
         Ok(()) => send(batch, session, protocol, queue, topology, target),
         Err(error) => ExecOutcome::Refused(errors::exec_aborted(&error)),
     }
@@ -206,6 +206,7 @@ pub(in crate::command) fn exec(
 
 /// Whether all commands of a transaction may go to `target`, or else to the node at which keys are watched.
 fn may_be_sent(
+    batch: &Batch<'_>,
     session: &Session,
     queue: &[Request<'_>],
     target: Option<&ForwardTarget>,
@@ -215,7 +216,7 @@ fn may_be_sent(
             Some(target) => travels(session, queued, target)?,
             None => keyless(queued.entry, "another node")?,
         }
-        permission::check(&session.user, queued.entry, queued.argv)
+        permission::check(session, &batch.config, queued.entry, queued.argv)
             .map_err(permission::refusal_in_exec)?;
     }
     Ok(())

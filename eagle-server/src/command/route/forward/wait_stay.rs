@@ -13,7 +13,6 @@ use crate::node::Node;
 use crate::session::{Answer, Arrival, Awaited, Waiter};
 use bytes::Bytes;
 use eagle_core::store::Kind;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;

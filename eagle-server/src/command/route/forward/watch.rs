@@ -17,6 +17,7 @@ use bytes::Bytes;
 use eagle_core::resp::{Protocol, Writer};
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
