@@ -6,7 +6,7 @@
 use super::error::ScriptError;
 use super::host::{self, Host};
 use super::state::{self, Registered, State};
-use super::{ReplyErrors, convert, library, raise, sandbox};
+use super::{ReplyErrors, Shared, convert, library, raise, sandbox};
 use bstr::BStr;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::c_string::c_string;
@@ -136,16 +136,16 @@ impl Drop for Engine {
 
 impl Engine {
     /// The error is the reply's text.
-    pub(super) fn new(mode: Mode, memory: &Memory) -> Result<Engine, ScriptError> {
-        Engine::make(mode, memory)
+    pub(super) fn new(mode: Mode, shared: &Shared) -> Result<Engine, ScriptError> {
+        Engine::make(mode, shared)
             .map_err(|error| format!("ERR Can't start the Lua interpreter: {error}").into())
     }
 
-    fn make(mode: Mode, memory: &Memory) -> mlua::Result<Engine> {
+    fn make(mode: Mode, shared: &Shared) -> mlua::Result<Engine> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let options = LuaOptions::new().catch_rust_panics(false);
         let lua = Lua::new_with(libraries, options)?;
-        State::install(&lua);
+        State::install(&lua, shared.manners);
         let next = lua.globals().get("next")?;
         let loadstring = lua.globals().get("loadstring")?;
         let sandbox = sandbox::make(&lua, mode)?;
@@ -157,8 +157,8 @@ impl Engine {
             sandbox,
             next,
             total: match mode {
-                Mode::Eval => memory.scripts.clone(),
-                Mode::Functions => memory.functions.clone(),
+                Mode::Eval => shared.memory.scripts.clone(),
+                Mode::Functions => shared.memory.functions.clone(),
             },
             noted: Cell::new(0),
             collect_at: Cell::new(0),
@@ -339,6 +339,10 @@ impl Engine {
 
     /// The error reply for an error that a script did not catch.
     fn failure(&self, name: &str, error: &Value) -> Failure {
+        let name = State::of(&self.lua)
+            .manners
+            .errors_name_script
+            .then_some(name);
         let Value::Table(table) = error else {
             let text = match error {
                 Value::String(text) => text.as_bytes().to_vec(),
@@ -347,7 +351,8 @@ impl Engine {
             // Free the memory that the script used when it ran out.
             let _ = self.lua.gc_collect();
             let text = &text[..text.len().min(100)];
-            let prefix = format!("ERR Error running script {name}, ");
+            let name = name.map(|name| format!(" {name}")).unwrap_or_default();
+            let prefix = format!("ERR Error running script{name}, ");
             return Failure {
                 text: [prefix.as_bytes(), text].concat(),
                 counted: false,
@@ -363,7 +368,8 @@ impl Engine {
         if let (Ok(Value::String(source)), Some(line)) = (&source, line) {
             let line = String::from_utf8_lossy(&line.as_bytes()).into_owned();
             let source = String::from_utf8_lossy(&source.as_bytes()).into_owned();
-            text.extend(format!(" script: {name}, on {source}:{line}.").bytes());
+            let name = name.map(|name| format!(" {name},")).unwrap_or_default();
+            text.extend(format!(" script:{name} on {source}:{line}.").bytes());
         }
         Failure { text, counted }
     }
@@ -395,7 +401,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_but_for_small_values() {
-        let engine = Engine::new(Mode::Eval, &Memory::default()).unwrap();
+        let engine = Engine::new(Mode::Eval, &Shared::default()).unwrap();
         let bound = || {
             let bound = engine.lua.set_memory_limit(MEMORY_BYTES_MAX).unwrap();
             engine.lua.set_memory_limit(bound).unwrap();

@@ -7,6 +7,7 @@ use super::functions::Function;
 use super::host;
 use super::library::Random;
 use super::raise::Raised;
+use crate::config::Manners;
 use mlua::{AppDataRef, Error, HookTriggers, Lua, RegistryKey, VmState};
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -17,6 +18,7 @@ const STEPS: u32 = 100_000;
 
 /// The state of one interpreter outside of Lua.
 pub(super) struct State {
+    pub(super) manners: &'static Manners,
     pub(super) random: Random,
     loading: RefCell<Option<Loading>>,
     /// Set if the script must end, whatever errors it catches.
@@ -38,8 +40,9 @@ pub(super) struct Registered {
 
 impl State {
     /// Gives a new interpreter its state.
-    pub(super) fn install(lua: &Lua) {
+    pub(super) fn install(lua: &Lua, manners: &'static Manners) {
         lua.set_app_data(State {
+            manners,
             random: Random::new(),
             loading: RefCell::default(),
             stopping: RefCell::default(),

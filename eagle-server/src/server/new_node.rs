@@ -28,6 +28,7 @@ impl Node {
     ) -> Node {
         let history = History::open(&keyspace);
         let append_log = AppendLog::new(keyspace.clone());
+        let manners = config.load().manners();
         Node {
             config,
             config_file,
@@ -59,7 +60,7 @@ impl Node {
             slot_stats: SlotStats::new(eagle_core::store::SLOTS),
             tap: Default::default(),
             latency: Default::default(),
-            scripts: Default::default(),
+            scripts: crate::script::Shared::new(manners),
             rates: Default::default(),
             used_peak: Default::default(),
             shutdown: Default::default(),

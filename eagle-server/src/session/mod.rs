@@ -98,6 +98,8 @@ pub struct Session {
     pub granted: Option<Demand>,
     /// A script is running commands.
     pub in_script: bool,
+    /// What TIME has told the running script, as the time since the Unix epoch.
+    pub script_time: Option<std::time::Duration>,
     /// CLIENT CACHING was run: it applies to the next command or transaction.
     pub caching_said: bool,
     /// ASKING was run: it applies to the next command.
@@ -163,6 +165,7 @@ impl Session {
             demand: None,
             granted: None,
             in_script: false,
+            script_time: None,
             caching_said: false,
             asking: false,
             readonly: false,

@@ -27,6 +27,7 @@ mod page;
 mod pubsub;
 mod script_commands;
 mod script_counts;
+mod script_dialects;
 mod script_threads;
 mod scripting;
 mod secrets;

@@ -191,6 +191,7 @@ fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.node.defrag.reset();
     cx.node.rates.reset();
     cx.node.lazyfreed.reset();
+    cx.node.scripts.sources.reset_evicted();
     cx.node.slot_stats.reset(|_| true);
     cx.node.used_peak.reset();
     cx.node.replicas.reset_counts();

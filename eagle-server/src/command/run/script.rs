@@ -310,9 +310,6 @@ struct ScriptHost<'h, 'x> {
     rollback: bool,
 }
 
-/// What a killed script is told, at the next interruption or when it is about to write.
-const KILLED: &[u8] = b"ERR Script killed by user with SCRIPT KILL...";
-
 fn told<T>(text: impl Into<Vec<u8>>) -> Result<T, Refusal> {
     Err(Refusal::Told(text.into()))
 }
@@ -329,19 +326,21 @@ impl<'x> ScriptHost<'_, 'x> {
         argv: &[&[u8]],
     ) -> Result<&'static Entry, (Option<&'static Entry>, Refusal)> {
         let refuse = |entry, text: &str| Err((entry, Refusal::Told(text.as_bytes().to_vec())));
+        let manners = self.cx.config.manners();
         let Lookup::Found(entry) = table().lookup(argv) else {
-            return refuse(None, "Unknown Redis command called from script");
+            return refuse(None, manners.script_calls_unknown);
         };
         let some = Some(entry);
         if !entry.command.accepts(argv.len()) {
-            return refuse(
-                some,
-                "Wrong number of args calling Redis command from script",
-            );
+            return refuse(some, manners.script_calls_wrong_arity);
         }
         let scripts = &self.cx.node.scripts;
-        if entry.has(Flags::NOSCRIPT) && !scripts.unrestricted.load(Ordering::Relaxed) {
-            return refuse(some, "This Redis command is not allowed from script");
+        if entry.has(Flags::NOSCRIPT)
+            && !(manners.scripts_call_blocking
+                && (entry.has(Flags::BLOCKING) || entry.command.name == "wait"))
+            && !scripts.unrestricted.load(Ordering::Relaxed)
+        {
+            return refuse(some, manners.script_calls_forbidden);
         }
         let cx = &mut *self.cx;
         if let Err(denial) = permission::check(&cx.session.user, entry, argv) {
@@ -549,6 +548,15 @@ impl<'x> ScriptHost<'_, 'x> {
         self.scratch.move_to(reply);
     }
 
+    /// What a killed script is told, at the next interruption or when it is about to write.
+    fn killed(&self) -> &'static [u8] {
+        let manners = self.cx.config.manners();
+        match self.script.is_eval {
+            true => manners.script_killed.as_bytes(),
+            false => manners.function_killed.as_bytes(),
+        }
+    }
+
     /// The script has run for too long: others are told, and it can be killed.
     fn become_slow(&mut self, elapsed: Duration) {
         let (name, is_eval) = (&*self.script.name, self.script.is_eval);
@@ -585,7 +593,7 @@ impl ScriptHost<'_, '_> {
         };
         if entry.has(Flags::WRITE) {
             if self.run.as_ref().is_some_and(|run| !run.begin_write()) {
-                return told([b"-", KILLED].concat());
+                return told([b"-", self.killed()].concat());
             }
             self.wrote = true;
         }
@@ -664,7 +672,7 @@ impl Host for ScriptHost<'_, '_> {
         if let Some(run) = &self.run {
             if run.is_killed() {
                 tracing::warn!("Lua script killed by user with SCRIPT KILL.");
-                return Some(KILLED.to_vec());
+                return Some(self.killed().to_vec());
             }
             if self.served.elapsed() >= SERVE_EVERY {
                 self.cx.thread.serve_parked();

@@ -4,7 +4,7 @@
 //! ends at its first zero byte.
 
 use super::super::raise;
-use super::cjson::{Settings, null};
+use super::cjson::{ARRAY_MARK, Settings, null};
 use mlua::{Error, Lua, Table, Value};
 
 /// Deeper nesting is refused whatever the settings say, to protect the C stack.
@@ -300,6 +300,9 @@ impl Decoder<'_> {
     fn array(&mut self) -> mlua::Result<Table> {
         self.descend()?;
         let table = self.lua.create_table()?;
+        if self.settings.marks_arrays.get() {
+            table.set_metatable(Some(self.lua.create_table_from([(ARRAY_MARK, true)])?))?;
+        }
         let mut token = self.next();
         if let Kind::ArrayEnd = token.kind {
             self.depth -= 1;

@@ -123,6 +123,9 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
         ("reply_buffer_shrinks", 0),
         ("reply_buffer_expands", 0),
     ]);
+    if cx.config.manners().eval_scripts_max.is_some() {
+        report.field("evicted_scripts", node.scripts.sources.evicted());
+    }
 }
 
 /// The counters of every command and subcommand, in table order.

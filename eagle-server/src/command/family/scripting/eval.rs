@@ -92,7 +92,9 @@ pub(super) const EVALSHA_RO: Command = Command::new(
 .scope(Scope::Keys)
 .family(Categories::SCRIPTING);
 
-const NO_SCRIPT: CommandError = CommandError::new("NOSCRIPT No matching script. Please use EVAL.");
+pub(super) fn no_script(cx: &Context<'_>) -> CommandError {
+    CommandError::new(cx.config.manners().no_script)
+}
 
 fn eval(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.session.wants_debugger {
@@ -110,11 +112,12 @@ fn evalsha(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let sha = args.word()?;
     let argv = args.argv();
     if sha.len() != size_of::<Sha>() {
-        return Err(NO_SCRIPT);
+        return Err(no_script(cx));
     }
     let given = given(&mut args, parse_integer)?;
     let named = cx.thread.engines.script_named(&cx.node.scripts, sha)?;
-    run(cx, argv, &named.ok_or(NO_SCRIPT)?, given)
+    let compiled = named.ok_or_else(|| no_script(cx))?;
+    run(cx, argv, &compiled, given)
 }
 
 fn run(cx: &mut Context<'_>, argv: &[&[u8]], compiled: &Compiled, given: Given<'_>) -> Outcome {
@@ -135,6 +138,7 @@ fn run(cx: &mut Context<'_>, argv: &[&[u8]], compiled: &Compiled, given: Given<'
             }
         }
     };
+    cx.session.script_time = None;
     let thread = cx.thread.clone();
     execute(cx, argv, &script, |host| {
         let scripts = &thread.node.scripts;

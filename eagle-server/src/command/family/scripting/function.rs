@@ -80,6 +80,7 @@ fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             }
         }
     };
+    cx.session.script_time = None;
     let thread = cx.thread.clone();
     let scripts = &thread.node.scripts;
     let _common = library.has_variables.then(|| scripts.common.lock());

@@ -228,7 +228,8 @@ impl<'k> ReadRequest<'k> {
 }
 
 fn read(cx: &mut Context<'_>, args: Args<'_>, is_group: bool) -> Outcome {
-    let request = ReadRequest::parse(args, is_group, cx.session.in_script, cx.now_ms)?;
+    let refuses_block = cx.session.in_script && !cx.config.manners().scripts_call_blocking;
+    let request = ReadRequest::parse(args, is_group, refuses_block, cx.now_ms)?;
     let starts = request.starts(cx)?;
     cx.effects.none();
     let mut header = None;
