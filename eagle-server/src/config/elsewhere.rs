@@ -87,7 +87,6 @@ const COMMANDS: &[&str] = &[
     "vrem",
     "vsetattr",
     "vsim",
-    "waitaof",
 ];
 
 /// Looks up a directive of a later version by its name in lower case. Returns its name and what it means here.

@@ -578,6 +578,10 @@ pub struct SignalShutdown {
     pub now: bool,
     /// Shut down even if saving fails.
     pub force: bool,
+    /// Do not shut down a primary with slots.
+    pub safe: bool,
+    /// Have a replica take the slots first.
+    pub failover: bool,
 }
 
 /// One or more shutdown words.
@@ -594,6 +598,18 @@ impl Kind<SignalShutdown> for ShutdownWords {
         }
         let mut shutdown = SignalShutdown::default();
         for word in words {
+            // The error for other words names only those of Redis.
+            let later = [
+                ("safe", &mut shutdown.safe),
+                ("failover", &mut shutdown.failover),
+            ];
+            if let Some((_, is_set)) = later
+                .into_iter()
+                .find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()))
+            {
+                *is_set = true;
+                continue;
+            }
             match choice::<ShutdownWord>(word)? {
                 ShutdownWord::Default => {}
                 ShutdownWord::Save => shutdown.save = true,
@@ -614,6 +630,8 @@ impl Kind<SignalShutdown> for ShutdownWords {
             (value.no_save, "nosave"),
             (value.now, "now"),
             (value.force, "force"),
+            (value.safe, "safe"),
+            (value.failover, "failover"),
         ];
         if *value == SignalShutdown::default() {
             return b"default".to_vec();

@@ -59,6 +59,8 @@ pub struct Replica {
     phase: AtomicU8,
     /// The last stream position that it acknowledged.
     acked: AtomicU64,
+    /// One more than the last position that it has in its synced append-only files; 0 if it has not told of any.
+    synced_end: AtomicU64,
     /// When it last sent something (Unix seconds).
     heard_at_s: AtomicU64,
     /// It has sent an acknowledgement.
@@ -77,6 +79,7 @@ impl Replica {
             acknowledges,
             phase: AtomicU8::new(Phase::Waiting as u8),
             acked: AtomicU64::new(0),
+            synced_end: AtomicU64::new(0),
             heard_at_s: AtomicU64::new(0),
             has_acked: AtomicBool::new(false),
             took_at_s: AtomicU64::new(0),
@@ -109,6 +112,12 @@ impl Replica {
         self.acked.fetch_max(position, RELAXED);
         self.note_heard(now_s);
         self.has_acked.store(true, Ordering::Release);
+    }
+
+    /// Records that its append-only files have everything before `position`, and are synced.
+    pub fn note_synced(&self, position: u64) {
+        self.synced_end
+            .fetch_max(position.saturating_add(1), RELAXED);
     }
 
     /// Records that it has sent something. While it loads its snapshot, that is only empty lines.
@@ -309,6 +318,11 @@ impl Replicas {
     /// How many have acknowledged everything before `position`.
     pub fn count_acked(&self, position: u64) -> usize {
         self.count(|replica| replica.acked() >= position)
+    }
+
+    /// How many have everything before `position` in their synced append-only files.
+    pub fn count_synced(&self, position: u64) -> usize {
+        self.count(|replica| replica.synced_end.load(RELAXED) > position)
     }
 
     /// How many have sent something in the last `lag_max_s` seconds.

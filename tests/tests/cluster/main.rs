@@ -17,6 +17,7 @@ mod mixed;
 mod namespace;
 mod one_order_cluster;
 mod order_cluster;
+mod planned_ends;
 mod proxy;
 mod proxy_caching;
 mod proxy_channels;

@@ -40,3 +40,4 @@ mod shared_folder;
 mod shutdown_races;
 mod snapshots;
 mod tls_replication;
+mod wait_aof;

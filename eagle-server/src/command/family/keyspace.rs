@@ -209,7 +209,7 @@ fn flushdb(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let keys = cx.view.len(db);
     cx.view.flush_db(db)?;
     cx.node.keyspace.note_flushed(keys);
-    if is_lazy {
+    if counts_as_lazy(cx, is_lazy) {
         cx.note_lazyfreed(keys);
     }
     cx.signal_database(db);
@@ -246,7 +246,7 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     cx.view.flush_all()?;
     cx.node.keyspace.note_flushed(keys);
-    if is_lazy {
+    if counts_as_lazy(cx, is_lazy) {
         cx.note_lazyfreed(keys);
     }
     for db in 0..DATABASES_MAX as u8 {
@@ -258,6 +258,10 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.node.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
     after_flush(cx, is_lazy, saves)
+}
+
+fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {
+    is_lazy || cx.may_block && cx.config.manners().awaited_flush_is_lazy
 }
 
 /// The reply. The tables are dropped already; unless they are to be freed lazily it comes once they are. If it `saves`,

@@ -6,6 +6,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
 use crate::command::service::append_log;
 use crate::command::service::saving::{self, SaveError};
+use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
     name: "persistence",
@@ -43,19 +44,25 @@ fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     })))
 }
 
-/// BGSAVE [SCHEDULE] -- writes a snapshot in the background.
+/// BGSAVE [SCHEDULE | CANCEL] -- writes a snapshot in the background, or gives that up.
 const BGSAVE: Command = Command::new(
     "bgsave",
     -1,
     bgsave,
     Docs::new("server", "1.0.0", "Asynchronously save the dataset to disk")
         .complexity("O(1)")
-        .syntax("[SCHEDULE]{3.2.2}")
-        .history(&[("3.2.2", "Added the `SCHEDULE` option.")]),
+        .syntax("operation=[SCHEDULE{3.2.2} | CANCEL{8.1.0}]")
+        .history(&[
+            ("3.2.2", "Added the `SCHEDULE` option."),
+            ("8.1.0", "Added the `CANCEL` option."),
+        ]),
 )
 .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING]);
 
 fn bgsave(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if args.len() == 1 && args.accept("CANCEL") {
+        return cancel(cx);
+    }
     if args.len() > 1 || (!args.is_empty() && !args.accept("SCHEDULE")) {
         return Err(errors::SYNTAX);
     }
@@ -78,6 +85,18 @@ fn bgsave(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             Err(CommandError::new("ERR"))
         }
     }
+}
+
+fn cancel(cx: &mut Context<'_>) -> Outcome {
+    let Some((progress, _)) = cx.node.saving.current() else {
+        return Err(CommandError::new(
+            "ERR Background saving is currently not in progress or scheduled",
+        ));
+    };
+    tracing::info!("Background saving will be aborted due to user request");
+    progress.is_cancelled.store(true, Relaxed);
+    cx.out.simple("Background saving cancelled");
+    Ok(Flow::Done)
 }
 
 /// BGREWRITEAOF -- rewrites the append-only files in the background.

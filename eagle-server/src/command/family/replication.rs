@@ -242,7 +242,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if !words.len().is_multiple_of(2) {
         return Err(errors::SYNTAX);
     }
-    for pair in words.chunks_exact(2) {
+    for (at, pair) in words.chunks_exact(2).enumerate() {
         let (option, value) = (pair[0], pair[1]);
         let offer = &mut cx.session.offer;
         match option.to_ascii_lowercase().as_slice() {
@@ -263,7 +263,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 offer.takes_new_ids |= value.eq_ignore_ascii_case(b"psync2");
             }
             b"ack" => {
-                acknowledge(cx, value);
+                acknowledge(cx, value, &words[2 * at + 2..]);
                 return Ok(Flow::Done);
             }
             // Only replicas reply to this.
@@ -291,16 +291,21 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-/// REPLCONF ACK: records the offset that the replica has reached.
-fn acknowledge(cx: &mut Context<'_>, value: &[u8]) {
+/// REPLCONF ACK offset \[FACK offset\]: records what the replica has applied, and what it has on its disk.
+fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
     let replicas = &cx.node.replicas;
     let info = &cx.session.info;
-    let position = parse_integer(value)
-        .ok()
-        .and_then(|value| u64::try_from(value).ok());
+    let position = |word| u64::try_from(parse_integer(word).ok()?).ok();
+    let synced = match rest {
+        [option, value, ..] if option.eq_ignore_ascii_case(b"fack") => position(*value),
+        _ => None,
+    };
     if info.is_replica.load(Relaxed)
-        && let (Some(replica), Some(position)) = (replicas.find(info.id), position)
+        && let (Some(replica), Some(position)) = (replicas.find(info.id), position(value))
     {
+        if let Some(synced) = synced {
+            replica.note_synced(synced);
+        }
         replica.acknowledge(position, cx.now_ms / 1000);
         replicas.acknowledged.notify_waiters();
     }

@@ -271,11 +271,15 @@ const LATER: &[&str] = &[
     "hsetex",
     "httl",
     "msetex",
+    "script|show",
+    "waitaof",
 ];
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
 const EXTENDED: &[(&str, &[&str])] = &[
+    ("bgsave", &["history", "syntax"]),
     ("set", &["history", "syntax"]),
+    ("shutdown", &["history", "syntax"]),
     ("zrank", &["arity", "history", "syntax"]),
     ("zrevrank", &["arity", "history", "syntax"]),
 ];

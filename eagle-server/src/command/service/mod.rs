@@ -1,6 +1,7 @@
 //! What the node does by itself, or on a command: eviction, snapshots, following a primary, failover, ending.
 
 pub mod append_log;
+pub mod confirmation;
 pub mod ending;
 pub mod evict;
 pub mod failover;
@@ -11,3 +12,4 @@ pub mod libraries;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;
+pub mod step_down;

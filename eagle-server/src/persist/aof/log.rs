@@ -19,6 +19,7 @@
 use super::durable::Durable;
 use super::files::Files;
 use super::manifest::AofPlace;
+use super::on_disk::OnDisk;
 use super::written::Resume;
 use crate::config::topic::Fsync;
 use crate::persist::snapshot::{Cut, Progress};
@@ -73,6 +74,7 @@ impl Default for Terms {
 /// The append-only file of a node.
 pub struct AppendLog {
     pub durable: Arc<Durable>,
+    pub on_disk: OnDisk,
     pub(super) keyspace: Arc<Keyspace>,
     pub(super) files: Mutex<Option<Files>>,
     pub(super) state: Mutex<State>,
@@ -102,6 +104,8 @@ pub(super) struct State {
     pub writer: Option<Thread>,
     /// The writer must end once everything before this position is written.
     pub ends_at: Option<u64>,
+    /// The last base, which is synced whatever the policy, has everything before this position.
+    pub base_at: Option<u64>,
     pub buffered_bytes: u64,
     /// Bytes of all files in use: now, and after the last rewrite. As of the last call of `AppendLog::figures` that
     /// did not find the files locked.
@@ -156,6 +160,7 @@ impl AppendLog {
     pub fn new(keyspace: Arc<Keyspace>) -> Arc<AppendLog> {
         Arc::new(AppendLog {
             durable: Arc::default(),
+            on_disk: OnDisk::default(),
             keyspace,
             files: Mutex::default(),
             state: Mutex::default(),
@@ -247,6 +252,12 @@ impl AppendLog {
         if let Some(writer) = &state.writer {
             writer.unpark();
         }
+    }
+
+    /// Call it when the stream may have been replaced: what is on disk of the old one must not count for the new one.
+    pub fn doubt_on_disk(&self) {
+        self.on_disk.forget();
+        self.wake_writer();
     }
 
     /// Wakes the writer for something other than new data in the ring.
@@ -358,7 +369,9 @@ impl AppendLog {
         }
         let mut state = self.state.lock();
         (state.mode, state.is_scheduled) = (Mode::Off, false);
+        state.base_at = None;
         self.settle(&mut state);
+        self.on_disk.forget();
         self.trouble.store(0, Relaxed);
     }
 
@@ -412,6 +425,7 @@ impl AppendLog {
     pub(super) fn break_off(&self) {
         self.give_up_rewrite();
         let mut state = self.state.lock();
+        state.base_at = None;
         if state.ends_at.is_none() {
             tracing::warn!("The dataset is another one: the append-only file begins anew");
             (state.mode, state.is_scheduled) = (Mode::First, true);

@@ -72,6 +72,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         waker: Waker::from(Arc::new(Unpark(std::thread::current()))),
     };
     writer.run();
+    log.on_disk.forget();
 }
 
 struct Unpark(Thread);
@@ -116,10 +117,11 @@ struct Syncing {
 impl Writer<'_> {
     fn run(mut self) {
         loop {
-            let (mode, terms, ends_at) = {
+            let (mode, terms, ends_at, base_at) = {
                 let state = self.log.state.lock();
-                (state.mode, state.terms, state.ends_at)
+                (state.mode, state.terms, state.ends_at, state.base_at)
             };
+            let round = self.log.on_disk.round();
             let Ok((read, ends_between)) = self.read() else {
                 return self.log.break_off();
             };
@@ -134,6 +136,9 @@ impl Writer<'_> {
                 return self.end();
             }
             self.sync(mode, terms);
+            let is_whole = mode == Mode::On && self.log.trouble.load(Relaxed) & SYNC_FAILED == 0;
+            let on_disk = self.synced.max(base_at).filter(|_| is_whole);
+            self.log.on_disk.note(round, on_disk);
             self.rest(read);
         }
     }

@@ -17,6 +17,7 @@
 //! Who may do what is decided here, before anything is sent: the other node knows only that this node asks. What that node
 //! alone could decide, the calls of a script, is refused for users who may not do everything.
 
+mod await_sync;
 mod confirm;
 mod gather;
 mod kill;

@@ -123,6 +123,9 @@ impl<'t> Applier<'t> {
             link: self.link.clone(),
         }));
         wire.begin_stream()?;
+        node.append_log.doubt_on_disk();
+        // Where the primary has asked, until that is on disk: a WAITAOF may wait for it.
+        let mut asked_at = None;
         loop {
             node.halt.sit_out();
             // Registered each time, as an alert wakes it only once.
@@ -137,9 +140,16 @@ impl<'t> Applier<'t> {
                 std::thread::sleep(Duration::from_millis(1));
             }
             self.thread.send_stream();
-            if std::mem::take(&mut self.is_asked) || wire.is_due() {
+            if self.is_asked {
+                asked_at = asked_at.or(Some(node.keyspace.ring_head()));
+            }
+            let on_disk = &node.append_log.on_disk;
+            let has_synced = asked_at
+                .take_if(|at| on_disk.position() >= Some(*at))
+                .is_some();
+            if std::mem::take(&mut self.is_asked) || has_synced || wire.is_due() {
                 // If the primary is gone, what it had sent is still read. The end of that ends the link.
-                let _ = wire.acknowledge(node.keyspace.ring_head());
+                let _ = wire.acknowledge_with(node.keyspace.ring_head(), on_disk.position());
             }
             if is_drained {
                 let read = wire.read_more();
