@@ -28,6 +28,7 @@ impl Node {
     ) -> Node {
         let history = History::open(&keyspace);
         let append_log = AppendLog::new(keyspace.clone());
+        let manners = config.load().manners();
         Node {
             config,
             config_file,
@@ -63,7 +64,7 @@ impl Node {
             tap: Default::default(),
             sources: command::SOURCES,
             latency: Default::default(),
-            scripts: Default::default(),
+            scripts: crate::script::Shared::new(manners),
             rates: Default::default(),
             used_peak: Default::default(),
             shutdown: Default::default(),

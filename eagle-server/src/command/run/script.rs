@@ -260,19 +260,21 @@ impl ScriptHost<'_, '_> {
         argv: &[&[u8]],
     ) -> Result<&'static Entry, (Option<&'static Entry>, Refusal)> {
         let refuse = |entry, text: &str| Err((entry, Refusal::Told(text.as_bytes().to_vec())));
+        let manners = self.cx.config.manners();
         let Lookup::Found(entry) = table().lookup(argv) else {
-            return refuse(None, "Unknown Redis command called from script");
+            return refuse(None, manners.script_calls_unknown);
         };
         let some = Some(entry);
         if !entry.command.accepts(argv.len()) {
-            return refuse(
-                some,
-                "Wrong number of args calling Redis command from script",
-            );
+            return refuse(some, manners.script_calls_wrong_arity);
         }
         let scripts = &self.cx.node.scripts;
-        if entry.has(Flags::NOSCRIPT) && !scripts.unrestricted.load(Ordering::Relaxed) {
-            return refuse(some, "This Redis command is not allowed from script");
+        if entry.has(Flags::NOSCRIPT)
+            && !(manners.scripts_call_blocking
+                && (entry.has(Flags::BLOCKING) || entry.command.name == "wait"))
+            && !scripts.unrestricted.load(Ordering::Relaxed)
+        {
+            return refuse(some, manners.script_calls_forbidden);
         }
         let cx = &mut *self.cx;
         if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {

@@ -20,9 +20,6 @@ use std::time::{Duration, Instant};
 /// How often others are served on the thread of a slow script.
 const SERVE_EVERY: Duration = Duration::from_millis(10);
 
-/// What a killed script is told, at the next interruption or when it is about to write.
-const KILLED: &[u8] = b"ERR Script killed by user with SCRIPT KILL...";
-
 impl ScriptHost<'_, '_> {
     /// Counts a call that did not run, as the client's own would be.
     fn refused(&self, entry: Option<&'static Entry>, refusal: &Refusal) {
@@ -76,6 +73,15 @@ impl ScriptHost<'_, '_> {
         self.scratch.move_to(reply);
     }
 
+    /// What a killed script is told, at the next interruption or when it is about to write.
+    fn killed(&self) -> &'static [u8] {
+        let manners = self.cx.config.manners();
+        match self.script.is_eval {
+            true => manners.script_killed.as_bytes(),
+            false => manners.function_killed.as_bytes(),
+        }
+    }
+
     /// The script has run for too long: others are told, and it can be killed.
     fn become_slow(&mut self, elapsed: Duration) {
         let (name, is_eval) = (&*self.script.name, self.script.is_eval);
@@ -110,7 +116,7 @@ impl ScriptHost<'_, '_> {
         };
         if entry.has(Flags::WRITE) {
             if self.run.as_ref().is_some_and(|run| !run.begin_write()) {
-                return told([b"-", KILLED].concat());
+                return told([b"-", self.killed()].concat());
             }
             self.wrote = true;
         }
@@ -177,7 +183,7 @@ impl Host for ScriptHost<'_, '_> {
         if let Some(run) = &self.run {
             if run.is_killed() {
                 tracing::warn!("Lua script killed by user with SCRIPT KILL.");
-                return Some(KILLED.to_vec());
+                return Some(self.killed().to_vec());
             }
             if self.served.elapsed() >= SERVE_EVERY {
                 self.cx.thread.serve_parked();
