@@ -20,12 +20,17 @@ const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
 const DECIMALS: usize = 17;
 
 /// An 80-bit floating point number, never a `nan` when read from text.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
     /// Positive zero: the value of a key or field that does not exist.
     pub const ZERO: Self = Self(X87DoubleExtended::ZERO);
+
+    /// The largest finite number.
+    pub fn largest() -> Self {
+        Self(X87DoubleExtended::largest())
+    }
 
     /// Parses a stored value or an increment. `inf` and hexadecimal numbers are accepted; `nan`, white space and
     /// numbers out of range are not.
@@ -102,6 +107,14 @@ impl std::ops::Add for LongDouble {
     /// The sum rounded to nearest, ties to even.
     fn add(self, other: Self) -> Self {
         Self((self.0 + other.0).value)
+    }
+}
+
+impl std::ops::Neg for LongDouble {
+    type Output = Self;
+
+    fn neg(self) -> Self {
+        Self(-self.0)
     }
 }
 

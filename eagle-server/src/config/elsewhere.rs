@@ -47,8 +47,6 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("repl-mptcp", Later::Inert),
     ("replica-full-sync-buffer-limit", Later::Inert),
     ("server-cpulist", Later::Is("server_cpulist")),
-    ("set-max-listpack-entries", Later::Inert),
-    ("set-max-listpack-value", Later::Inert),
     ("slot-migration-max-failover-repl-bytes", Later::Inert),
 ];
 
@@ -63,8 +61,6 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("rdb-version-check", "strict"),
     ("repl-mptcp", "no"),
     ("replica-full-sync-buffer-limit", "0"),
-    ("set-max-listpack-entries", "128"),
-    ("set-max-listpack-value", "64"),
     ("slot-migration-max-failover-repl-bytes", "0"),
 ];
 

@@ -35,5 +35,6 @@ mod subscribers;
 mod tls;
 mod tls_files;
 mod tls_page;
+mod type_dialects;
 mod typed_files;
 mod waiting;

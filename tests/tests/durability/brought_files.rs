@@ -253,26 +253,24 @@ fn configurations_of_later_versions_and_hardened_ones_start() {
     let server = Launch::eagledb()
         .config_file(
             "rename-command BGREWRITEAOF \"\"\nrename-command failover secret\nrename-command KEYS \"\"\n\
-             locale-collate \"\"\nset-max-listpack-entries 256\nset-max-listpack-value 64\nprimaryauth word\n\
+             locale-collate \"\"\nset-max-listpack-entries 256\nevents-per-io-thread 4\nprimaryauth word\n\
              commandlog-execution-slower-than 77\n",
         )
         .start();
     let mut client = server.client();
+    assert_eq!(get(&mut client, "set-max-listpack-entries"), "256");
     assert_eq!(get(&mut client, "masterauth"), "word");
     assert_eq!(get(&mut client, "slowlog-log-slower-than"), "77");
     client.call(&["KEYS", "*"]).expect_error();
     assert!(
         server
             .log()
-            .contains("'set-max-listpack-entries' has no effect")
+            .contains("'events-per-io-thread' has no effect")
     );
     client.call(&["CONFIG", "REWRITE"]).ok();
     let rewritten = fs::read_to_string(server.config_path()).unwrap();
     assert!(!rewritten.contains("primaryauth"), "{rewritten}");
-    assert!(
-        rewritten.contains("set-max-listpack-value 64"),
-        "{rewritten}"
-    );
+    assert!(rewritten.contains("events-per-io-thread 4"), "{rewritten}");
 }
 
 #[test]

@@ -9,6 +9,8 @@
 //! So the server keeps no state for it, and tables may grow or shrink meanwhile. It fits 31 bits because some clients
 //! read it into a C `int`, `redis-cli --cluster import` among them.
 
+use std::ops::Range;
+
 use crate::store::blocks::{Blob, Reader, entry_of};
 use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{NodeRef, Record};
@@ -48,13 +50,39 @@ impl<'a> View<'a> {
         count: usize,
         visit: &mut dyn FnMut(&Entry<'a>, bool),
     ) -> u64 {
+        self.scan_slots(db, 0..SLOTS as u64, cursor, count, visit)
+    }
+
+    /// Like [`View::scan`], with the same cursors, but leaves out the keys of all slots but one.
+    pub fn scan_only(
+        &self,
+        db: u8,
+        slot: u16,
+        cursor: u64,
+        count: usize,
+        visit: &mut dyn FnMut(&Entry<'a>, bool),
+    ) -> u64 {
+        let slot = u64::from(slot);
+        self.scan_slots(db, slot..slot + 1, cursor, count, visit)
+    }
+
+    fn scan_slots(
+        &self,
+        db: u8,
+        slots: Range<u64>,
+        cursor: u64,
+        count: usize,
+        visit: &mut dyn FnMut(&Entry<'a>, bool),
+    ) -> u64 {
+        let cursor = cursor.max(slots.start << CURSOR_BITS);
         let (mut slot, mut position) = (
             cursor >> CURSOR_BITS,
             (cursor & ((1 << CURSOR_BITS) - 1)) << FINE_BITS,
         );
         let mut visited = 0;
-        while slot < SLOTS as u64 {
-            let Some(filled) = self.next_filled(db, slot as u16) else {
+        while slot < slots.end {
+            let filled = self.next_filled(db, slot as u16);
+            let Some(filled) = filled.filter(|filled| u64::from(*filled) < slots.end) else {
                 return 0;
             };
             if u64::from(filled) != slot {
@@ -71,7 +99,7 @@ impl<'a> View<'a> {
                 break;
             }
         }
-        if slot < SLOTS as u64 {
+        if slot < slots.end {
             slot << CURSOR_BITS | position >> FINE_BITS
         } else {
             0

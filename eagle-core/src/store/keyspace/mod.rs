@@ -364,13 +364,21 @@ impl Keyspace {
         &self.uncounted
     }
 
-    pub(super) fn add_expired(&self, keys: usize) {
+    /// Starts the counts of expired keys and fields from zero.
+    pub fn reset_expired(&self) {
+        self.expired_keys.store(0, Relaxed);
+        self.expired_fields.store(0, Relaxed);
+    }
+
+    /// Counts keys as expired.
+    pub fn add_expired(&self, keys: usize) {
         if keys > 0 {
             self.expired_keys.fetch_add(keys as u64, Relaxed);
         }
     }
 
-    pub(super) fn add_expired_fields(&self, fields: usize) {
+    /// Counts fields of hashes as expired.
+    pub fn add_expired_fields(&self, fields: usize) {
         self.expired_fields.fetch_add(fields as u64, Relaxed);
     }
 

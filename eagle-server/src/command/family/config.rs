@@ -189,6 +189,7 @@ fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.node.errors.reset();
     cx.node.health.replicas.lock().forget();
     cx.node.defrag.reset();
+    cx.node.keyspace.reset_expired();
     cx.node.rates.reset();
     cx.node.lazyfreed.reset();
     cx.node.slot_stats.reset(|_| true);

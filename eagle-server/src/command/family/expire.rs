@@ -144,12 +144,7 @@ fn expire_at(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
                 return Ok(Flow::Done);
             }
             // The time is in the past: delete the key now.
-            _ => {
-                cx.view.remove(db, key)?;
-                cx.notify(EventClasses::GENERIC, "del", key);
-                let is_lazy = cx.config.memory.lazyfree_lazy_expire;
-                cx.effects.removal_instead(db, key, is_lazy);
-            }
+            _ => cx.remove_past(key)?,
         };
     }
     cx.reply_bool(allowed)
@@ -157,19 +152,19 @@ fn expire_at(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
 
 /// Conditions on the present expiry for the new one to be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Condition {
+pub(super) struct Condition {
     /// There must be no expiry.
-    nx: bool,
+    pub(super) nx: bool,
     /// There must be an expiry.
-    xx: bool,
+    pub(super) xx: bool,
     /// The new one must be later; no expiry counts as the latest.
-    gt: bool,
+    pub(super) gt: bool,
     /// The new one must be earlier.
-    lt: bool,
+    pub(super) lt: bool,
 }
 
 impl Condition {
-    fn parse(words: &[&[u8]]) -> Result<Condition, CommandError> {
+    pub(super) fn parse(words: &[&[u8]]) -> Result<Condition, CommandError> {
         const NX_WITH_OTHERS: CommandError = CommandError::new(
             "ERR NX and XX, GT or LT options at the same time are not compatible",
         );

@@ -1,5 +1,6 @@
 //! Commands on keys of any type: DEL, EXISTS, TYPE, RENAME, COPY, MOVE, TOUCH, OBJECT and kin.
 
+use super::encoding;
 use super::long_value::{self, RelocationKind};
 use super::within;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_decayed, lru_clock};
@@ -7,7 +8,9 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope,
+};
 use crate::config::EvictionPolicy;
 use crate::config::special::EventClasses;
 use eagle_core::store::{Entry, Text};
@@ -463,7 +466,8 @@ const OBJECT_ENCODING: Command = object(
         "2.2.3",
         "Inspect the internal encoding of a Redis object",
     ),
-);
+)
+.scope(Scope::Keys);
 
 /// The key that is asked about. Its look-up counts, but that it is missing is no event.
 fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<Entry<'a>> {
@@ -478,7 +482,7 @@ fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<Entry<'a>> {
 
 fn object_encoding(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     match examined(cx, args.word()?) {
-        Some(entry) => cx.reply_bulk(entry.encoding().name().as_bytes()),
+        Some(entry) => cx.reply_bulk(encoding::name(cx, &entry).as_bytes()),
         None => cx.reply_null(),
     }
 }
@@ -518,6 +522,7 @@ pub(super) fn refcount(cx: &Context<'_>, key: &[u8]) -> Option<i64> {
         Ok(Some(Text::Int(value))) => !needs_clock && (0..SHARED_INTEGERS).contains(&value),
         _ => false,
     };
+    let shared = shared && cx.config.manners().shares_small_integers;
     Some(if shared { SHARED } else { 1 })
 }
 

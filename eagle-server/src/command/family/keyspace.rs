@@ -5,12 +5,12 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
-use crate::command::request::scan::{ScanOptions, parse_cursor};
+use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_pattern};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope};
 use crate::command::service::saving;
 use crate::node::Thread;
 use crate::session::OUTPUT_BYTES_FREE;
-use eagle_core::store::{DATABASES_MAX, TrashLeft};
+use eagle_core::store::{DATABASES_MAX, Entry, TrashLeft};
 use eagle_core::text::{glob, integer};
 use std::rc::Rc;
 use std::time::Duration;
@@ -88,7 +88,7 @@ fn list_keys(cx: &mut Context<'_>, pattern: &[u8]) {
     let (out, mut count) = (&mut *cx.out, 0);
     // What begins with a length that is known last has no part in the fixed buffer of Redis's clients.
     let bytes_max = out.bytes_max().saturating_sub(OUTPUT_BYTES_FREE);
-    cx.view.for_each(cx.session.db, &mut |entry| {
+    let visit = &mut |entry: &Entry<'_>| {
         if out.has_overflowed() {
             return;
         }
@@ -99,7 +99,11 @@ fn list_keys(cx: &mut Context<'_>, pattern: &[u8]) {
                 out.overflow();
             }
         }
-    });
+    };
+    match slot_of_pattern(pattern) {
+        Some(slot) => cx.view.slot_keys(cx.session.db, slot, usize::MAX, visit),
+        None => cx.view.for_each(cx.session.db, visit),
+    }
     cx.out.finish_array(header, count);
 }
 
@@ -125,15 +129,16 @@ fn scan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if let Some(namespace) = cx.session.namespace() {
         return within::scan(cx, namespace, args);
     }
-    let cursor = parse_cursor(args.word()?)?;
-    let options = ScanOptions::parse(args, true)?;
+    let cursor = read_cursor(args.word()?, cx.config.manners())?;
+    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.manners())?;
     let db = cx.db();
     let mut found: Vec<&[u8]> = Vec::new();
-    let next = cx
-        .view
-        .scan(db, cursor, options.count, &mut |entry, is_live| {
-            options.take((&cx.view, db), entry, is_live, &mut found);
-        });
+    let view = &cx.view;
+    let visit = &mut |entry: &_, is_live| options.take((view, db), entry, is_live, &mut found);
+    let next = match options.pattern.and_then(slot_of_pattern) {
+        Some(slot) => view.scan_only(db, slot, cursor, options.count, visit),
+        None => view.scan(db, cursor, options.count, visit),
+    };
     cx.out.array(2);
     cx.out.bulk_display(next);
     cx.out.array(found.len());

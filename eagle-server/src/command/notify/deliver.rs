@@ -220,7 +220,7 @@ impl Context<'_> {
         if self.node.keeps_expired(self.now_ms) {
             return;
         }
-        if !met.fields.is_empty() {
+        if !met.fields.is_empty() && !self.config.manners().leaves_expired_fields {
             self.remove_met_fields(mark, &met.fields);
         }
         if self.view.met_expired() {

@@ -23,6 +23,9 @@ pub(in crate::command) fn remove_expired(thread: &Thread, met: &Met) {
             remove_if_expired(thread, &mut worker, &guard, locks, met.db, &met.key);
         }
     }
+    if node.config.load().manners().leaves_expired_fields {
+        return;
+    }
     for (db, key, fields) in by_hash(&met.fields) {
         remove_lapsed(thread, &mut worker, &guard, (db, key), &fields);
     }

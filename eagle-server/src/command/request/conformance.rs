@@ -250,6 +250,7 @@ const OWN: &[&str] = &["client|namespace", "client|routing"];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "blmovem",
     "client|no-touch",
     "client|setinfo",
     "clusterscan",
@@ -270,14 +271,26 @@ const LATER: &[&str] = &[
     "hpttl",
     "hsetex",
     "httl",
+    "increx",
+    "lmovem",
     "msetex",
+    "sdiffcard",
+    "sunioncard",
 ];
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
 const EXTENDED: &[(&str, &[&str])] = &[
+    ("geosearch", &["syntax"]),
+    ("geosearchstore", &["syntax"]),
+    ("hscan", &["syntax"]),
     ("set", &["history", "syntax"]),
+    ("zinter", &["syntax"]),
+    ("zinterstore", &["syntax"]),
     ("zrank", &["arity", "history", "syntax"]),
     ("zrevrank", &["arity", "history", "syntax"]),
+    ("zscan", &["syntax"]),
+    ("zunion", &["syntax"]),
+    ("zunionstore", &["syntax"]),
 ];
 
 fn is_extended(name: &str, field: &str) -> bool {

@@ -47,6 +47,8 @@ pub enum Timeout {
     Last,
     /// The first argument after the name, in seconds.
     First,
+    /// The argument at this position, in seconds.
+    At(u8),
     /// The argument after the first BLOCK, in milliseconds. Without BLOCK the command does not wait.
     Block,
 }

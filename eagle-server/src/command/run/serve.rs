@@ -101,7 +101,7 @@ fn serve_key(
         if !waiter.is_concerned_by(holds) {
             let has_ended = holds.is_none() && view.met_expired();
             drop(view);
-            if has_ended {
+            if has_ended && batch.config.manners().waking_removes_expired {
                 remove_if_expired(thread, &mut worker, batch.guard, section.lend(), db, key);
             }
             found = Some(holds);

@@ -375,7 +375,7 @@ fn error(_: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 }
 
 fn digest(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
-    let digest = digest::of_databases(&cx.view, 0..DATABASES_MAX as u8)?;
+    let digest = digest::of_databases(&cx.view, 0..DATABASES_MAX as u8, cx.config.manners())?;
     cx.out.simple(digest.to_string());
     Ok(Flow::Done)
 }
@@ -383,7 +383,7 @@ fn digest(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
 fn digest_value(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     cx.out.array(words.len() - 1);
     for key in &words[1..] {
-        let digest = digest::of_value(&cx.view, cx.session.db, key)?;
+        let digest = digest::of_value(&cx.view, cx.session.db, key, cx.config.manners())?;
         cx.out.simple(digest.to_string());
     }
     Ok(Flow::Done)
@@ -412,7 +412,7 @@ fn describe_object(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
         "Value at:{:p} refcount:{} encoding:{}{length} lru:{} lru_seconds_idle:{idle_s}",
         entry.key().as_ptr(),
         refcount(cx, words[1]).unwrap_or(1),
-        entry.encoding().name(),
+        super::encoding::name(cx, &entry),
         entry.clock(),
     );
     cx.out.simple(text);

@@ -65,6 +65,7 @@ pub(super) fn timeout_at_word(timeout: Timeout, argv: &[&[u8]]) -> Option<Timeou
     match timeout {
         Timeout::First => Some(seconds(1)),
         Timeout::Last => Some(seconds(argv.len() - 1)),
+        Timeout::At(position) => Some(seconds(usize::from(position))),
         Timeout::Block => {
             let mut position = 1;
             loop {
@@ -123,7 +124,7 @@ impl Waiting {
         let deadline = if timeout.is_ms {
             blocking::milliseconds(word, batch.now_ms)
         } else {
-            blocking::seconds(word, batch.now_ms)
+            blocking::seconds_in(batch.config.manners(), word, batch.now_ms)
         };
         Waiting {
             timeout: Some(timeout),
