@@ -35,6 +35,8 @@ pub enum Kind {
 #[derive(Clone, Debug)]
 pub struct Launch {
     kind: Kind,
+    /// The program, if it is not the usual one of this kind.
+    program: Option<PathBuf>,
     options: Vec<String>,
     /// Text of the configuration file, if there is one.
     config_file: Option<String>,
@@ -84,6 +86,7 @@ impl Launch {
     pub fn sentinel(config: &str) -> Launch {
         Launch {
             kind: Kind::Redis,
+            program: None,
             options: vec!["--sentinel".to_owned()],
             config_file: Some(format!("bind 127.0.0.1\n{config}")),
             under: Vec::new(),
@@ -96,6 +99,7 @@ impl Launch {
     fn new(kind: Kind) -> Launch {
         let launch = Launch {
             kind,
+            program: None,
             options: Vec::new(),
             config_file: None,
             under: Vec::new(),
@@ -107,6 +111,14 @@ impl Launch {
             .option("bind", "127.0.0.1")
             .option("save", "")
             .option("enable-debug-command", "yes")
+    }
+
+    /// Runs this program instead of the usual one, such as a later version of the reference server.
+    pub fn program(self, program: PathBuf) -> Launch {
+        Launch {
+            program: Some(program),
+            ..self
+        }
     }
 
     /// Adds `--name value`.
@@ -247,7 +259,7 @@ impl Server {
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
             .args(&self.launch.under)
-            .arg(program)
+            .arg(self.launch.program.as_deref().unwrap_or(program))
             .args(self.launch.config_file.as_ref().map(|_| self.config_path()))
             .args(self.port_options())
             .arg("--dir")

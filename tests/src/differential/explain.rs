@@ -34,7 +34,7 @@ pub(super) fn is_order_of_swap(steps: &[Step], ours: &Heard, theirs: &Heard) -> 
 }
 
 /// The last of `steps`; if it is an EXEC, also the commands queued for it.
-fn run_by_last(steps: &[Step]) -> impl Iterator<Item = &Step> + Clone {
+pub(super) fn run_by_last(steps: &[Step]) -> impl Iterator<Item = &Step> + Clone {
     let is_named = |step: &Step, name: &str| step.args[0].eq_ignore_ascii_case(name.as_bytes());
     let last = steps.last();
     let queued = steps.iter().rev().skip(1).filter(move |step| {
