@@ -109,6 +109,8 @@ differences! {
     sorts_by_patterns_of_one_slot: bool = [false, true, true];
     /// Errors of geo searches name the missing member, and BYPOLYGON among the shapes.
     geo_errors_say_more: bool = [false, false, true];
+    /// COMMAND GETKEYS names the one destination that GEORADIUS writes to, not the first of each option.
+    getkeys_names_last_destination: bool = [false, false, true];
     /// Commands on expiring fields search for FIELDS, and take the options of SET and EXPIRE before it, with their errors.
     searches_for_fields: bool = [false, false, true];
     /// The latest time for a field to expire, in Unix milliseconds.

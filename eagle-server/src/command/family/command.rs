@@ -188,7 +188,7 @@ const GETKEYS: Command = row(
 
 fn key_names(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let request = args.rest();
-    let keys = keys_of(request)?;
+    let keys = keys_of(cx, request)?;
     cx.out.array(keys.len());
     for key in keys {
         cx.out.bulk(request[key.position]);
@@ -211,7 +211,7 @@ const GETKEYSANDFLAGS: Command = row(
 
 fn keys_with_flags(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let request = args.rest();
-    let keys = keys_of(request)?;
+    let keys = keys_of(cx, request)?;
     cx.out.array(keys.len());
     for key in keys {
         cx.out.array(2);
@@ -221,7 +221,7 @@ fn keys_with_flags(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-fn keys_of(request: &[&[u8]]) -> Result<KeyRefs, CommandError> {
+fn keys_of(cx: &Context<'_>, request: &[&[u8]]) -> Result<KeyRefs, CommandError> {
     let Lookup::Found(entry) = table().lookup(request) else {
         return Err(CommandError::new("ERR Invalid command specified"));
     };
@@ -239,7 +239,11 @@ fn keys_of(request: &[&[u8]]) -> Result<KeyRefs, CommandError> {
             "ERR Invalid number of arguments specified for command",
         ));
     }
-    let keys = keys::find_declared(entry, request);
+    let is_geo = entry.command.family.has(Categories::GEO);
+    let keys = match is_geo && cx.config.manners().getkeys_names_last_destination {
+        true => keys::find(entry, request),
+        false => keys::find_declared(entry, request),
+    };
     if keys.is_empty() && !entry.has(Flags::NO_MANDATORY_KEYS) {
         return Err(CommandError::new(
             "ERR Invalid arguments specified for command",
