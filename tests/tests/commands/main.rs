@@ -40,5 +40,6 @@ mod threads;
 mod tls;
 mod tls_files;
 mod tls_page;
+mod type_dialects;
 mod typed_files;
 mod waiting;

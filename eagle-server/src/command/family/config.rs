@@ -196,6 +196,7 @@ fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         .store(0, Ordering::Relaxed);
     cx.node.health.replicas.lock().forget();
     cx.node.defrag.reset();
+    cx.node.keyspace.reset_expired();
     cx.node.rates.reset();
     cx.node.lazyfreed.reset();
     cx.node.scripts.sources.reset_evicted();

@@ -251,6 +251,7 @@ const OWN: &[&str] = &["client|namespace", "client|routing"];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "blmovem",
     "client|capa",
     "client|import-source",
     "client|no-touch",
@@ -278,18 +279,30 @@ const LATER: &[&str] = &[
     "hpttl",
     "hsetex",
     "httl",
+    "increx",
+    "lmovem",
     "msetex",
     "script|show",
     "waitaof",
+    "sdiffcard",
+    "sunioncard",
 ];
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
 const EXTENDED: &[(&str, &[&str])] = &[
     ("bgsave", &["history", "syntax"]),
+    ("geosearch", &["syntax"]),
+    ("geosearchstore", &["syntax"]),
+    ("hscan", &["syntax"]),
     ("set", &["history", "syntax"]),
     ("shutdown", &["history", "syntax"]),
+    ("zinter", &["syntax"]),
+    ("zinterstore", &["syntax"]),
     ("zrank", &["arity", "history", "syntax"]),
     ("zrevrank", &["arity", "history", "syntax"]),
+    ("zscan", &["syntax"]),
+    ("zunion", &["syntax"]),
+    ("zunionstore", &["syntax"]),
 ];
 
 fn is_extended(name: &str, field: &str) -> bool {
