@@ -45,6 +45,8 @@ differences! {
 
     /// `redis_version` in INFO.
     redis_version: &'static str = ["7.0.15", "8.0.6", "7.2.4"];
+    /// Patterns of CONFIG GET find the directives and names that came after 7.0.
+    lists_later_directives: bool = [false, true, true];
 
     // Clients, users and reports.
 

@@ -219,16 +219,9 @@ impl Loader<'_, '_> {
         if let Some(directive) = find(&name) {
             return Ok(self.assign(directive, values)?);
         }
-        match elsewhere::directive(&name) {
-            Some((_, Later::Is(other))) => {
-                let directive = find(other.as_bytes()).expect("a test looks for them");
-                return Ok(self.assign(directive, values)?);
-            }
-            Some((name, Later::Inert)) => {
-                self.set_inert(name, elsewhere::is_default(name, &values.join(&b' ')));
-                return Ok(());
-            }
-            None => {}
+        if let Some((name, Later::Inert)) = elsewhere::directive(&name) {
+            self.set_inert(name, elsewhere::is_default(name, &values.join(&b' ')));
+            return Ok(());
         }
         match (name.as_slice(), values) {
             // Directives of old versions, which no longer have a meaning but are still in old files.

@@ -18,7 +18,6 @@ use hashbrown::HashMap;
 
 use super::Config;
 use super::directive::{all, find};
-use super::elsewhere::{self, Later};
 use super::file::trimmed;
 use super::kind::Line;
 use super::topic::pool_beside;
@@ -93,11 +92,7 @@ impl Page {
             page.is_signed |= line == SIGNATURE;
             if let Some(name) = words.as_ref().and_then(|words| words.first()) {
                 let name = name.to_ascii_lowercase();
-                let name = match (find(&name), elsewhere::directive(&name)) {
-                    (Some(directive), _) => directive.name.as_bytes().to_vec(),
-                    (_, Some((_, Later::Is(other)))) => other.as_bytes().to_vec(),
-                    _ => name,
-                };
+                let name = find(&name).map_or(name, |directive| directive.name.into());
                 page.mentions
                     .entry(name)
                     .or_default()

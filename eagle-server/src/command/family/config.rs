@@ -83,7 +83,7 @@ const GET: Command = admin(
 );
 
 fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let found = matching(args.rest());
+    let found = matching(args.rest(), cx.config.manners());
     // This must include a CONFIG SET earlier in the same pipeline.
     let config = cx.node.config.snapshot();
     cx.out.map(found.len());

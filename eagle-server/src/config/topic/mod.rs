@@ -25,7 +25,9 @@ pub use monitoring::{Monitoring, ShowKeys};
 pub use network::Network;
 pub use persistence::{Fsync, Persistence};
 pub use pool::{POOL_NAME, Pool, PoolLog, SNAPSHOT_NAME, pool_beside};
-pub use process::{LogLevel, OomScoreAdjust, Process, Supervision, SyslogFacility};
+pub use process::{
+    LogFormat, LogLevel, LogTime, OomScoreAdjust, Process, Supervision, SyslogFacility,
+};
 pub use replication::{DisklessLoad, Replication, SanitizeDump};
 pub use security::{Permission, PubsubDefault, Security};
 pub use tls::{CertificateUser, ClientCertificates, MetricsTls, Tls};

@@ -17,6 +17,25 @@ choices! {
 }
 
 choices! {
+    /// The form of a log line.
+    pub enum LogFormat {
+        Legacy = "legacy",
+        Logfmt = "logfmt",
+        Json = "json",
+    }
+}
+
+choices! {
+    /// The form of the time in a log line.
+    pub enum LogTime {
+        Legacy = "legacy",
+        Iso8601 = "iso8601",
+        /// Since the Unix epoch.
+        Milliseconds = "milliseconds",
+    }
+}
+
+choices! {
     /// The service manager to notify when the server is ready.
     pub enum Supervision {
         Upstart = "upstart",
@@ -84,6 +103,10 @@ topic! {
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
     /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
     dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
+    /// In Valkey's dialect, use Redis's name where clients may look for it.
+    extended_redis_compatibility: bool = false, "extended-redis-compatibility", YesNo, LATER;
+    /// Where this server runs. INFO and HELLO show it, for clients that prefer a near replica.
+    availability_zone: String = String::new(), "availability-zone", TEXT, LATER;
     /// Detach from the terminal.
     daemonize: bool = false, "daemonize", YesNo, IMMUTABLE;
     /// The service manager to report to.
@@ -94,6 +117,12 @@ topic! {
     loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOf;
     /// File to log to; empty means standard output.
     logfile: String = String::new(), "logfile", TEXT, IMMUTABLE;
+    /// The form of a log line.
+    log_format: LogFormat = LogFormat::Legacy, "log-format", OneOf, LATER;
+    /// The form of the time in a log line.
+    log_timestamp_format: LogTime = LogTime::Legacy, "log-timestamp-format", OneOf, LATER;
+    /// Keep keys, values and names of users out of the log.
+    hide_user_data_from_log: bool = false, "hide-user-data-from-log", YesNo, LATER;
     /// Log to syslog as well.
     syslog_enabled: bool = false, "syslog-enabled", YesNo, IMMUTABLE;
     /// Program name in syslog messages.
