@@ -4,6 +4,7 @@
 //! Other subcommands of Redis are unknown here, so that a test notices.
 
 mod digest;
+mod ignored;
 mod populate;
 mod protocol;
 mod reload;
@@ -160,11 +161,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
     ),
     subcommand(
         "OBJECT",
-        (1, 1),
+        (1, 2),
         object,
         &[
-            "OBJECT <key>",
-            "    Show low level info about `key` and associated value.",
+            "OBJECT <key> [FAST]",
+            "    Show low level info about `key` and associated value. FAST leaves out the",
+            "    serialized length, which takes long for a large value.",
         ],
     ),
     subcommand(
@@ -227,15 +229,6 @@ const SUBCOMMANDS: &[Subcommand] = &[
         ],
     ),
     subcommand(
-        "REPLYBUFFER",
-        (2, 2),
-        replybuffer,
-        &[
-            "REPLYBUFFER (PEAK-RESET-TIME|RESIZING) <value>",
-            "    Checked and ignored: reply buffers are not resized.",
-        ],
-    ),
-    subcommand(
         "SET-ACTIVE-EXPIRE",
         (1, 1),
         set_active_expire,
@@ -274,18 +267,18 @@ const SUBCOMMANDS: &[Subcommand] = &[
     ),
 ];
 
+fn subcommands() -> impl Iterator<Item = &'static Subcommand> {
+    SUBCOMMANDS.iter().chain(ignored::SUBCOMMANDS)
+}
+
 fn debug(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let word = args.word()?;
     let words = args.rest();
     if words.is_empty() && word.eq_ignore_ascii_case(b"help") {
-        let lines: Vec<&str> = SUBCOMMANDS
-            .iter()
-            .flat_map(|row| row.help)
-            .copied()
-            .collect();
+        let lines: Vec<&str> = subcommands().flat_map(|row| row.help).copied().collect();
         return cx.reply_help(&lines);
     }
-    let row = SUBCOMMANDS.iter().find(|row| {
+    let row = subcommands().find(|row| {
         word.eq_ignore_ascii_case(row.name.as_bytes())
             && (row.words.0..=row.words.1).contains(&words.len())
     });
@@ -409,14 +402,17 @@ fn describe_object(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     const FRAME_BYTES: usize = 1 + 2 + 8;
     let db = cx.db();
     let entry = cx.view.find(db, words[1]).ok_or(errors::NO_SUCH_KEY)?;
-    let payload = dump::payload(&cx.view, db, &entry, cx.compression())?;
+    let mut length = String::new();
+    if !(words.get(2)).is_some_and(|word| word.eq_ignore_ascii_case(b"fast")) {
+        let payload = dump::payload(&cx.view, db, &entry, cx.compression())?;
+        length = format!(" serializedlength:{}", payload.len() - FRAME_BYTES);
+    }
     let idle_s = lru_clock(cx.now_ms).wrapping_sub(entry.clock()) & CLOCK_MASK;
     let text = format!(
-        "Value at:{:p} refcount:{} encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{idle_s}",
+        "Value at:{:p} refcount:{} encoding:{}{length} lru:{} lru_seconds_idle:{idle_s}",
         entry.key().as_ptr(),
         refcount(cx, words[1]).unwrap_or(1),
         entry.encoding().name(),
-        payload.len() - FRAME_BYTES,
         entry.clock(),
     );
     cx.out.simple(text);
@@ -483,15 +479,6 @@ fn quicklist_packed_threshold(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome 
     }
 }
 
-fn replybuffer(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
-    let is = |name: &str| words[1].eq_ignore_ascii_case(name.as_bytes());
-    if is("resizing") || is("peak-reset-time") {
-        cx.reply_ok()
-    } else {
-        Err(refusal(words[0]))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -499,7 +486,7 @@ mod tests {
     #[test]
     fn rows_are_sorted_and_explained() {
         assert!(SUBCOMMANDS.is_sorted_by_key(|row| row.name));
-        for row in SUBCOMMANDS {
+        for row in subcommands() {
             assert!(row.help[0].starts_with(row.name), "{}", row.name);
         }
     }
