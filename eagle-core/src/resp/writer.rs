@@ -251,6 +251,11 @@ impl Writer {
         }
     }
 
+    /// An integer that may be above the range of a signed one.
+    pub fn unsigned(&mut self, value: u64) {
+        self.raw_line(b':', itoa::Buffer::new().format(value).as_bytes());
+    }
+
     /// A byte string.
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         self.bulk_of(b'$', bytes.as_ref());

@@ -95,6 +95,7 @@ impl Checker<'_> {
                     trash::Kind::Stream => self.trashed_stream(node),
                     trash::Kind::Sorted => self.sorted(node, node + 24, None),
                     trash::Kind::String => self.large_string(node, false),
+                    trash::Kind::Sparse => self.sparse(node, false),
                     trash::Kind::Slot => self.trashed_table(node, node, node + 24),
                 };
                 self.dues.clear();
@@ -230,6 +231,9 @@ impl Checker<'_> {
         }
         if blob.encoding() == Encoding::Stream {
             self.stream(blob.value_word(&self.reader));
+        }
+        if blob.encoding() == Encoding::Sparse {
+            self.sparse(blob.value_word(&self.reader), true);
         }
         if blob.encoding() == Encoding::Intset && !Intset::is_sound(blob.value(&self.reader)) {
             self.fault(format!("blob {:#x} is no proper intset", record.blob()));

@@ -15,7 +15,7 @@
 //! ```text
 //! open  check  snapshot  staging  expiry  reaper  defrag      work on the whole keyspace
 //! keys  catalogue                                             keys of any type, whole databases; what is no key
-//! string  hash  list  set  zset  stream                       the types: form, reads, changes and check of each
+//! string  hash  list  set  zset  stream  array                the types: form, reads, changes and check of each
 //! view                                                        one command's transaction
 //! change                                                      one change in it: find a key's place, put, remove
 //! keyspace                                                    what all threads share: slots, counts, settings
@@ -26,6 +26,7 @@
 //! root  entry  error  key_slot                                layout, and words that all use
 //! ```
 
+mod array;
 mod blocks;
 mod btree;
 mod catalogue;
@@ -61,6 +62,7 @@ mod trash;
 mod view;
 mod zset;
 
+pub use array::{ArrayElement, ArrayRef, Deleted};
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
@@ -90,9 +92,9 @@ pub use snapshot::names::Names;
 pub use snapshot::{SNAPSHOTS_MAX, Snapshot, SnapshotSink};
 pub use staging::staged;
 pub use stream::{
-    ConsumerImage, ConsumerRef, GroupImage, GroupRef, NodeEntry, NodeImage, Pending, PendingImage,
-    StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage, StreamNode, StreamRef, Trim,
-    TrimTo,
+    ConsumerImage, ConsumerRef, DeliveryOrder, GroupImage, GroupRef, NodeEntry, NodeImage, Pending,
+    PendingImage, RELEASED, StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage,
+    StreamNode, StreamRef, Trim, TrimTo,
 };
 pub use string::large::{LARGE_STRING_BYTES_MIN, Piece};
 pub use string::read::StringRead;

@@ -2,6 +2,7 @@
 //!
 //! Large values found in a root array are pushed on the same list, so that each is freed in bounded steps of its own.
 
+use super::array::Sparse;
 use super::blocks::{Blob, Writer, WriterState};
 use super::btree::Tree;
 use super::dash::layout::Record;
@@ -123,6 +124,7 @@ fn step(
                     })?
             }
             Kind::List => list::discard(writer, node, &mut freed)?,
+            Kind::Sparse => Sparse { header: node }.discard(writer, &mut freed)?,
             Kind::String => string::large::discard(writer, node, &mut freed)?,
             Kind::Stream => stream::discard::step(writer, head_at, node, &mut freed)?,
             Kind::Array => {

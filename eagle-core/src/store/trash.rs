@@ -9,7 +9,7 @@
 //! ```text
 //!   link                 byte offset of a trash node | kind (bits 0..3), or 0
 //!   collection header    { root word, count, link, cursor }
-//!   stream, group, consumer   the same, but the fourth word says which of them it is
+//!   stream, group, consumer, array   the same, but the fourth word says which of them it is
 //!   large string         { length, directory, link, cursor }
 //!   of a sorted set, or of a hash whose fields expire   the same, and the root word of its tree
 //!   table of a slot      the same, made when a slot is flushed; the second word is its tree of expiring hashes
@@ -40,6 +40,8 @@ pub(super) enum Kind {
     Stream,
     /// A large string.
     String,
+    /// A value of the type array. It shares the code of a stream, and is known by [`SPARSE_MARK`].
+    Sparse,
 }
 
 impl Kind {
@@ -51,6 +53,7 @@ impl Kind {
             Encoding::Stream => Some(Kind::Stream),
             Encoding::Skiplist | Encoding::HashtableEx => Some(Kind::Sorted),
             Encoding::Chunked => Some(Kind::String),
+            Encoding::Sparse => Some(Kind::Sparse),
             _ => None,
         }
     }
@@ -61,7 +64,7 @@ impl Kind {
             Kind::Collection => 2,
             Kind::Slot => 3,
             Kind::List => 5,
-            Kind::Stream => 6,
+            Kind::Stream | Kind::Sparse => 6,
             Kind::Sorted => 4,
             Kind::String => 7,
         }
@@ -76,6 +79,7 @@ impl Kind {
             | Kind::Sorted
             | Kind::List
             | Kind::Stream
+            | Kind::Sparse
             | Kind::String => node + 16,
         }
     }
@@ -84,19 +88,24 @@ impl Kind {
 /// Bytes of a collection's header and of a flushed slot's node.
 pub(super) const HEADER_BYTES: usize = 32;
 
+/// Byte offset of the word that tells apart the nodes whose links have the code 6, and what it is in an array's header.
+pub(super) const MARK_AT: u64 = 24;
+pub(super) const SPARSE_MARK: u64 = 4;
+
 /// Reads a link: kind, node, and the node's own link. `None` for zero, or for a word that is no link.
 pub(super) fn follow<W: Words>(words: &W, link: u64) -> Option<(Kind, u64, u64)> {
+    let node = link & !7;
     let kind = match link & 7 {
         1 => Kind::Array,
         2 => Kind::Collection,
         3 => Kind::Slot,
         5 => Kind::List,
+        6 if words.load(node + MARK_AT) == SPARSE_MARK => Kind::Sparse,
         6 => Kind::Stream,
         4 => Kind::Sorted,
         7 => Kind::String,
         _ => return None,
     };
-    let node = link & !7;
     Some((kind, node, words.load(kind.link(node))))
 }
 

@@ -56,6 +56,32 @@ differences! {
 
     // Streams.
 
+    /// XINFO shows when a consumer was last given an entry: `inactive` and `active-time`.
+    shows_consumer_activity: bool = [false, true, true];
+    /// A consumer that asks for entries is made, and counts as seen, also if it gets none.
+    sees_consumer_without_entries: bool = [false, true, true];
+    /// XREADGROUP counts as a change also if it only reads what is pending.
+    history_read_is_change: bool = [true, false, false];
+    /// A blocked XREAD or XREADGROUP runs again when a key is ready: it replies from all its streams, with no limit of
+    /// its own, and fails as a new one would if a key or group is gone.
+    repeats_blocked_stream_read: bool = [false, true, true];
+    /// XREAD and XREADGROUP with BLOCK are an error in a script, instead of not waiting.
+    refuses_stream_block_in_scripts: bool = [true, false, false];
+    /// The lag of a group includes entries that were trimmed before it read them.
+    lag_counts_trimmed: bool = [false, false, true];
+    /// XSETID refuses an ID below the highest one that was deleted.
+    refuses_last_id_below_deleted: bool = [false, true, true];
+    /// XADD `ms-*` says that the ID is too low if the millisecond has no sequence number left.
+    full_sequence_is_low_id: bool = [false, true, true];
+    /// XREADGROUP says why it does not take `+`, instead of calling it an invalid ID.
+    explains_last_entry_to_groups: bool = [false, true, true];
+    /// How the errors of XREAD and of XREADGROUP for keys without IDs name the command, and what it takes.
+    unbalanced_streams: [(&'static str, &'static str); 2] = [
+        [("XREAD", "ID or '$'"); 2],
+        [("'xread'", "ID, '+', or '$'"), ("'xreadgroup'", "ID or '>'")],
+        [("'xread'", "ID or '$'"), ("'xreadgroup'", "ID or '>'")],
+    ];
+
     // Files, payloads and replication.
 
     // Clusters.

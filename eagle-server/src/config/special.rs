@@ -226,11 +226,12 @@ impl EventClasses {
     pub const MODULE: EventClasses = EventClasses(1 << 12);
     /// New keys (`n`); not part of `A`.
     pub const NEW_KEY: EventClasses = EventClasses(1 << 13);
-    /// The classes of `A`.
+    pub const ARRAY: EventClasses = EventClasses(1 << 14);
+    /// The classes that are shown as `A`. It stands for [`Self::ARRAY`] too, which older servers do not have.
     pub const ALL: EventClasses = EventClasses(0b1_0111_1111_1100);
 
     /// The letters, in the order of CONFIG GET.
-    const LETTERS: [(u8, EventClasses); 14] = [
+    const LETTERS: [(u8, EventClasses); 15] = [
         (b'g', Self::GENERIC),
         (b'$', Self::STRING),
         (b'l', Self::LIST),
@@ -241,6 +242,7 @@ impl EventClasses {
         (b'e', Self::EVICTED),
         (b't', Self::STREAM),
         (b'd', Self::MODULE),
+        (b'a', Self::ARRAY),
         (b'n', Self::NEW_KEY),
         (b'K', Self::KEYSPACE),
         (b'E', Self::KEYEVENT),
@@ -262,7 +264,8 @@ impl EventClasses {
         let mut letters = if has_all { vec![b'A'] } else { Vec::new() };
         for (letter, class) in Self::LETTERS {
             // As in Redis, `n` is only shown if `A` is not.
-            let is_covered = has_all && (Self::ALL.has(class) || class == Self::NEW_KEY);
+            let is_covered =
+                has_all && (Self::ALL.has(class) || [Self::NEW_KEY, Self::ARRAY].contains(&class));
             if self.has(class) && !is_covered {
                 letters.push(letter);
             }
@@ -285,7 +288,7 @@ impl Kind<EventClasses> for EventLetters {
                 .iter()
                 .find(|(letter, _)| letter == byte);
             classes.0 |= match (byte, known) {
-                (b'A', _) => EventClasses::ALL.0,
+                (b'A', _) => EventClasses::ALL.0 | EventClasses::ARRAY.0,
                 (_, Some((_, class))) => class.0,
                 _ => return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into()),
             };

@@ -123,7 +123,7 @@ pub const FLOORS: &[Floors] = &[
             // What commands do with keys of any type, and with what is no key.
             &["catalogue", "keys"],
             // The types of values.
-            &["hash", "list", "set", "stream", "string", "zset"],
+            &["array", "hash", "list", "set", "stream", "string", "zset"],
             // A command's view of the keyspace, and one change in it.
             &["view"],
             &["change"],

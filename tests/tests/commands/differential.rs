@@ -186,7 +186,15 @@ fn protocol_errors_are_the_same() {
 }
 
 /// Commands that also take arguments of later versions. The server's conformance test lists the differences.
-const EXTENDED: [&str; 3] = ["set", "zrank", "zrevrank"];
+const EXTENDED: [&str; 7] = [
+    "set",
+    "xadd",
+    "xread",
+    "xreadgroup",
+    "xtrim",
+    "zrank",
+    "zrevrank",
+];
 
 /// `COMMAND INFO` and `COMMAND DOCS` must say the same as Redis about every command we have.
 #[test]

@@ -17,6 +17,7 @@ use crate::store::field_index;
 use crate::store::field_index::move_due;
 use crate::store::hash::timed_table::TimedTable;
 use crate::store::stream::index::{ById, Index};
+use crate::store::stream::order::Deliveries;
 use crate::store::stream::{LEN_AT, PENDING_CONSUMER_AT, TREE_AT, id_of_block};
 use crate::store::zset::sorted::{Member, Sorted};
 
@@ -198,11 +199,8 @@ impl<'a> Change<'_, 'a> {
     }
 
     /// Moves a pending, to which the trees of its group and of its consumer refer.
-    pub(super) fn move_pending(
-        &mut self,
-        group: Tree<ById>,
-        position: u64,
-    ) -> Result<(), StoreError> {
+    pub(super) fn move_pending(&mut self, group_at: u64, position: u64) -> Result<(), StoreError> {
+        let group = Tree::<ById>::new(group_at + TREE_AT);
         let (place, _) = group.seek_weight(&self.writer, position);
         let Some(entry) = place.entry(&self.writer) else {
             return Ok(());
@@ -215,6 +213,9 @@ impl<'a> Change<'_, 'a> {
         let fresh = btree::Entry { b: at, ..entry };
         group.replace(&mut self.writer, &place, fresh)?;
         Index::at(consumer + TREE_AT).replace(&mut self.writer, id, at)?;
+        if let Some(order) = Deliveries::of(&reader, group_at) {
+            order.replace(&mut self.writer, at)?;
+        }
         self.writer.free(entry.b)
     }
 

@@ -2,6 +2,7 @@
 
 mod arrays;
 pub(super) mod interest;
+mod layout;
 mod locking;
 pub(super) mod prefetch;
 mod ring;

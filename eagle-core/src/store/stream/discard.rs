@@ -1,6 +1,7 @@
 //! Frees a stream, group or consumer from the trash in bounded steps.
 
 use super::index::Index;
+use super::order::Deliveries;
 use super::{Part, TABLE_AT, TABLE_CURSOR_AT, TREE_AT};
 use crate::store::blocks::{Blob, Writer};
 use crate::store::dash::{WordsMut, walk};
@@ -15,6 +16,10 @@ pub(in crate::store) fn step(
     at: u64,
     freed: &mut usize,
 ) -> Result<bool, StoreError> {
+    if let Some(order) = Deliveries::of(writer, at) {
+        order.discard(writer)?;
+        return Ok(false);
+    }
     let part = Part::of(writer, at);
     let gone =
         Index::at(at + TREE_AT).dismantle(writer, &mut |writer: &mut Writer<'_, '_>, block| {

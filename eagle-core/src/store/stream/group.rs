@@ -3,10 +3,12 @@
 use super::edit::StreamEdit;
 use super::id::StreamId;
 use super::index::Index;
+use super::order::Deliveries;
 use super::read::{ConsumerRef, GroupRef, Pending};
 use super::{
-    LAST_AT, LEN_AT, PENDING_CONSUMER_AT, PENDING_WORDS, Part, READ_AT, SEEN_AT, TABLE_AT,
-    TABLE_LEN_AT, TREE_AT, alloc_part, store_changed, store_id,
+    DELIVERED_AT, DELIVERIES_AT, LAST_AT, LEN_AT, PART_AT, PENDING_CONSUMER_AT, PENDING_WORDS,
+    Part, READ_AT, SEEN_AT, TABLE_AT, TABLE_LEN_AT, TREE_AT, alloc_part, consumer_word,
+    store_changed, store_id,
 };
 use crate::store::blocks::{Blob, Draft, Writer};
 use crate::store::dash::layout::NodeRef;
@@ -48,8 +50,13 @@ pub(super) fn make_group(
 }
 
 /// A consumer in fresh memory, which nothing refers to yet.
-pub(super) fn make_consumer(writer: &mut Writer<'_, '_>, seen_ms: u64) -> Result<u64, StoreError> {
-    alloc_part(writer, Part::Consumer, &[(SEEN_AT, seen_ms)])
+pub(super) fn make_consumer(
+    writer: &mut Writer<'_, '_>,
+    seen_ms: u64,
+    active_ms: Option<u64>,
+) -> Result<u64, StoreError> {
+    let words = [(PART_AT, consumer_word(active_ms)), (SEEN_AT, seen_ms)];
+    alloc_part(writer, Part::Consumer, &words)
 }
 
 /// A pending in fresh memory.
@@ -114,6 +121,18 @@ fn unlink(writer: &mut Writer<'_, '_>, owner: u64, id: StreamId) -> Result<(), S
     Index::at(owner + TREE_AT).remove(writer, id)
 }
 
+/// Takes a pending out of the trees of its group.
+fn unlink_from_group(
+    writer: &mut Writer<'_, '_>,
+    group: u64,
+    pending: &Pending<'_>,
+) -> Result<(), StoreError> {
+    if let Some(order) = Deliveries::of(writer, group) {
+        order.remove(writer, pending.at)?;
+    }
+    unlink(writer, group, pending.id)
+}
+
 /// The block of the consumer that a blob names.
 fn consumer_of(writer: &Writer<'_, '_>, blob: u64) -> u64 {
     let reader = writer.reader();
@@ -171,20 +190,36 @@ impl<'a> StreamEdit<'_, '_, 'a> {
     ) -> Result<ConsumerRef<'a>, StoreError> {
         self.settle();
         let writer = &mut self.change.writer;
-        let consumer = make_consumer(writer, now_ms)?;
+        let consumer = make_consumer(writer, now_ms, None)?;
         insert_named(writer, group.at, name, consumer)?;
         self.note(1);
         Ok(group.consumer(name).expect("just made"))
     }
 
-    /// Notes when a consumer was last active. Counts no change.
+    /// Notes when a consumer last came. Counts no change.
     pub fn see_consumer(
         &mut self,
         consumer: &ConsumerRef<'_>,
         now_ms: u64,
     ) -> Result<(), StoreError> {
         self.settle();
+        // A consumer that an older program made takes its time of activity from the word that changes now.
+        self.note_active(consumer, consumer.active_ms())?;
         store_changed(&mut self.change.writer, consumer.at + SEEN_AT, now_ms)
+    }
+
+    /// Notes when a consumer was last given an entry. Counts no change.
+    pub fn note_active(
+        &mut self,
+        consumer: &ConsumerRef<'_>,
+        at_ms: Option<u64>,
+    ) -> Result<(), StoreError> {
+        self.settle();
+        store_changed(
+            &mut self.change.writer,
+            consumer.at + PART_AT,
+            consumer_word(at_ms),
+        )
     }
 
     /// Removes a consumer, and what it had not acknowledged from its group.
@@ -197,7 +232,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let pendings: Vec<Pending<'a>> = consumer.pending_from(StreamId::MIN).collect();
         for pending in pendings {
             let writer = &mut self.change.writer;
-            unlink(writer, group.at, pending.id)?;
+            unlink_from_group(writer, group.at, &pending)?;
             writer.free(pending.at)?;
         }
         // What is left of the consumer is its tree, whose pendings are gone: the trash does not look at them.
@@ -218,13 +253,24 @@ impl<'a> StreamEdit<'_, '_, 'a> {
     ) -> Result<(), StoreError> {
         self.settle();
         let writer = &mut self.change.writer;
+        let order = Deliveries::of(writer, group.at);
         let Some(pending) = group.pending(id) else {
             let pending = make_pending(writer, id, delivered_ms, deliveries, consumer.blob_at)?;
             link(writer, group.at, id, pending)?;
+            if let Some(order) = order {
+                order.insert(writer, pending)?;
+            }
             return link(writer, consumer.at, id, pending);
         };
-        store_changed(writer, pending.at + 16, delivered_ms)?;
-        store_changed(writer, pending.at + 24, deliveries)?;
+        let order = order.filter(|_| pending.delivered_ms != delivered_ms);
+        if let Some(order) = order {
+            order.remove(writer, pending.at)?;
+        }
+        store_changed(writer, pending.at + DELIVERED_AT, delivered_ms)?;
+        store_changed(writer, pending.at + DELIVERIES_AT, deliveries)?;
+        if let Some(order) = order {
+            order.insert(writer, pending.at)?;
+        }
         if pending.consumer_blob != consumer.blob_at {
             let before = consumer_of(writer, pending.consumer_blob);
             unlink(writer, before, id)?;
@@ -243,7 +289,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         self.settle();
         let writer = &mut self.change.writer;
         let consumer = consumer_of(writer, pending.consumer_blob);
-        unlink(writer, group.at, pending.id)?;
+        unlink_from_group(writer, group.at, pending)?;
         unlink(writer, consumer, pending.id)?;
         writer.free(pending.at)
     }

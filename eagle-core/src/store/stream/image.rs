@@ -78,6 +78,8 @@ pub struct GroupImage {
 pub struct ConsumerImage {
     pub name: Vec<u8>,
     pub seen_ms: u64,
+    /// When it was last given an entry, if ever.
+    pub active_ms: Option<u64>,
 }
 
 /// An entry delivered and not acknowledged.
@@ -175,6 +177,7 @@ impl GroupImage {
                 .map(|consumer| ConsumerImage {
                     name: consumer.name().to_vec(),
                     seen_ms: consumer.seen_ms(),
+                    active_ms: consumer.active_ms(),
                 })
                 .collect(),
         }
@@ -184,7 +187,7 @@ impl GroupImage {
         let mut consumers = Vec::with_capacity(self.consumers.len());
         let mut records = Vec::with_capacity(self.consumers.len());
         for consumer in &self.consumers {
-            let block = make_consumer(writer, consumer.seen_ms)?;
+            let block = make_consumer(writer, consumer.seen_ms, consumer.active_ms)?;
             let record = name_draft(&consumer.name, &block.to_le_bytes()).write(writer)?;
             consumers.push((block, record.blob(), Build::<ById>::default(), 0));
             records.push((writer.hasher.hash(&consumer.name), record));

@@ -94,6 +94,7 @@ fn value_bytes(
         Kind::Stream => view
             .stream(db, key)?
             .map_or(0, |stream| stream_bytes(&stream, samples)),
+        Kind::Array => view.array(db, key)?.map_or(0, |array| array.bytes(samples)),
         // It is packed into its entry.
         _ if members == 0 => 0,
         Kind::Set => members,

@@ -4,6 +4,7 @@
 use crate::command::request::spec::Family;
 
 mod acl;
+mod array;
 pub(super) mod bitmap;
 pub mod client;
 mod cluster;
@@ -54,6 +55,7 @@ pub const FAMILIES: &[&Family] = &[
     &hyperloglog::FAMILY,
     &hash::FAMILY,
     &stream::FAMILY,
+    &array::FAMILY,
     &list::FAMILY,
     &set::FAMILY,
     &sort::FAMILY,

@@ -42,13 +42,14 @@ fn counts_uses(policy: EvictionPolicy) -> bool {
 }
 
 /// Categories of commands that use the values of keys.
-const TYPES: [Categories; 9] = [
+const TYPES: [Categories; 10] = [
     Categories::STRING,
     Categories::HASH,
     Categories::LIST,
     Categories::SET,
     Categories::SORTEDSET,
     Categories::STREAM,
+    Categories::ARRAY,
     Categories::BITMAP,
     Categories::HYPERLOGLOG,
     Categories::GEO,

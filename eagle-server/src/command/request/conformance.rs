@@ -250,6 +250,24 @@ const OWN: &[&str] = &["client|namespace", "client|routing"];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "arcount",
+    "ardel",
+    "ardelrange",
+    "arget",
+    "argetrange",
+    "argrep",
+    "arinfo",
+    "arinsert",
+    "arlastitems",
+    "arlen",
+    "armget",
+    "armset",
+    "arnext",
+    "arop",
+    "arring",
+    "arscan",
+    "arseek",
+    "arset",
     "client|no-touch",
     "client|setinfo",
     "clusterscan",
@@ -271,11 +289,18 @@ const LATER: &[&str] = &[
     "hsetex",
     "httl",
     "msetex",
+    "xackdel",
+    "xdelex",
+    "xnack",
 ];
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
 const EXTENDED: &[(&str, &[&str])] = &[
     ("set", &["history", "syntax"]),
+    ("xadd", &["history", "syntax"]),
+    ("xread", &["syntax"]),
+    ("xreadgroup", &["syntax"]),
+    ("xtrim", &["history", "syntax"]),
     ("zrank", &["arity", "history", "syntax"]),
     ("zrevrank", &["arity", "history", "syntax"]),
 ];

@@ -133,6 +133,7 @@ impl Categories {
     pub const CONNECTION: Categories = Categories(1 << 18);
     pub const TRANSACTION: Categories = Categories(1 << 19);
     pub const SCRIPTING: Categories = Categories(1 << 20);
+    pub const ARRAY: Categories = Categories(1 << 21);
 
     /// Names by bit position, in the order Redis lists categories.
     pub const NAMES: &'static [&'static str] = &[
@@ -157,6 +158,7 @@ impl Categories {
         "connection",
         "transaction",
         "scripting",
+        "array",
     ];
 
     pub const fn with(self, other: Categories) -> Categories {

@@ -1,7 +1,7 @@
 //! A base made of requests (`aof-use-rdb-preamble no`).
 
 use crate::propagation::request;
-use eagle_core::store::{Entry, Kind, StoreError, StreamId, StreamRef, View};
+use eagle_core::store::{ArrayRef, Entry, Kind, StoreError, StreamId, StreamRef, View};
 use eagle_core::text::double::DoubleText;
 use itoa::Buffer;
 
@@ -88,6 +88,7 @@ pub fn write_key(
                 }
             }
         }
+        Kind::Array => write_array(out, key, &view.array(db, key)?.expect(LOCKED)),
         Kind::Stream => write_stream(out, key, &view.stream(db, key)?.expect(LOCKED)),
     }
     if let Some(at_ms) = entry.ttl_at() {
@@ -145,6 +146,18 @@ impl<'o> Many<'o> {
         self.bytes.clear();
         self.ends.clear();
         self.count = 0;
+    }
+}
+
+fn write_array(out: &mut Vec<u8>, key: &[u8], array: &ArrayRef<'_>) {
+    let mut elements = Many::new(out, b"ARMSET", key);
+    for (index, value) in array.iter() {
+        elements.add(&[Buffer::new().format(index).as_bytes(), value]);
+    }
+    elements.end();
+    if array.next_index() > 0 {
+        let next = array.next_index().to_string();
+        request(out, &[b"ARSEEK", key, next.as_bytes()]);
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use super::array::{ARRAY, VERSION_ARRAY};
 use super::cursor::Cursor;
 use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY};
 use super::value::{SET_LISTPACK, STREAM_3, Value};
@@ -57,6 +58,7 @@ fn version_of(kind: u8) -> u16 {
         SET_LISTPACK | STREAM_3 => 11,
         HASH_TIMED | HASH_LISTPACK_TIMED => VERSION_TIMED,
         HASH_TIMED_VALKEY => VERSION_VALKEY,
+        ARRAY => VERSION_ARRAY,
         _ => VERSION,
     }
 }
@@ -109,7 +111,7 @@ pub fn open(payload: &[u8]) -> Result<&[u8], DumpError> {
     };
     let known = matches!(
         u16::from_le_bytes(*version),
-        0..=VERSION_TIMED | VERSION_VALKEY
+        0..=VERSION_ARRAY | VERSION_VALKEY
     );
     if known && crc64::checksum(checked) == u64::from_le_bytes(*checksum) {
         Ok(value)

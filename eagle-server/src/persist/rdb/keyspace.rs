@@ -9,6 +9,7 @@ use eagle_core::store::{
 };
 use itoa::Buffer;
 
+use super::array;
 use super::list;
 use super::list::NodeLimits;
 use super::string::Compression;
@@ -73,6 +74,7 @@ pub fn write_value(
             let stream = view.stream(db, key)?.expect(LOCKED);
             value::write_stream(out, &stream, compression);
         }
+        Kind::Array => array::write(out, &view.array(db, key)?.expect(LOCKED), compression),
         Kind::List => {
             let list = view.list(db, key)?.expect(LOCKED);
             let settings = view.settings();
@@ -132,6 +134,7 @@ pub fn store_value(
             view.make_string(db, key, &[], packed.len(), ttl, &mut part)
         }
         Value::Stream(image) => view.set_stream(db, key, image, ttl),
+        Value::Array(image) => image.store(view, db, key, ttl),
         Value::Zset(members) => view.set_zset(db, key, &by_ref(members), ttl),
         Value::PackedZset(members) => view.set_packed_zset(db, key, &by_ref(members), ttl),
         Value::Hash(pairs) => view.set_hash(db, key, &untimed(pairs), ttl),

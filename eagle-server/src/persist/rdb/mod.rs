@@ -5,6 +5,7 @@
 //! after its type byte), `dump` (the format of DUMP and RESTORE). Beside them, `keyspace` encodes keys and stores
 //! decoded values, and `writer` and `reader` handle whole files.
 
+pub mod array;
 pub mod crc64;
 pub mod cursor;
 pub mod double;

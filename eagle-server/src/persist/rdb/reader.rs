@@ -14,7 +14,7 @@ use super::{DecodeError, crc64, function, length, stream, string};
 
 /// The newest version accepted, that of Redis 8.6. Type bytes that came after version 10 are mostly unknown here;
 /// they are refused when one is found.
-const VERSION_MAX: u32 = 13;
+const VERSION_MAX: u32 = 14;
 /// Valkey has its own version numbers, from this one on, after its own signature.
 const VERSIONS_OF_VALKEY: std::ops::RangeInclusive<u32> = 80..=80;
 const MAGIC_OF_VALKEY: &[u8] = b"VALKEY";

@@ -395,9 +395,11 @@ fn read_group(
     for number in 0..length::read_count(cursor, CONSUMER_BYTES_MIN)? {
         let name = string::read(cursor)?.into_owned();
         let seen_ms = u64::from_le_bytes(cursor.array()?);
-        if form >= Form::Third {
-            let _active_ms: [u8; 8] = cursor.array()?;
-        }
+        let active_ms = match form >= Form::Third {
+            // -1: never.
+            true => u64::try_from(i64::from_le_bytes(cursor.array()?)).ok(),
+            false => Some(seen_ms),
+        };
         for _ in 0..length::read_count(cursor, 16)? {
             let id = StreamId::from_be_bytes(cursor.array()?);
             let Some(&at) = index.get(&id) else {
@@ -412,7 +414,11 @@ fn read_group(
         if names.insert(name.clone(), ()).is_some() {
             return Err(DecodeError::Corrupt("Duplicate stream consumer detected"));
         }
-        group.consumers.push(ConsumerImage { name, seen_ms });
+        group.consumers.push(ConsumerImage {
+            name,
+            seen_ms,
+            active_ms,
+        });
     }
     if group
         .pendings

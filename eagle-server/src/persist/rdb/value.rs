@@ -21,6 +21,7 @@
 //! 17  sorted set: string with a listpack, members and scores alternating
 //! 20  set: string with a listpack (only read: later versions write it)
 //! 22, 24, 25  hash whose fields expire: see `timed_hash` (versions 80 and 12)
+//! 28  array: see `array` (version 14)
 //! ```
 
 use std::borrow::Cow;
@@ -28,6 +29,7 @@ use std::collections::HashSet;
 
 use eagle_core::store::{HashField, StreamImage, StreamRef, StringRead};
 
+use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
 use super::element::Element;
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2, LIST_ZIPLIST};
@@ -74,6 +76,7 @@ pub enum Value<'a> {
     /// At least one member, none twice, in the order of the input.
     Set(Vec<Cow<'a, [u8]>>),
     Stream(StreamImage),
+    Array(ArrayImage<'a>),
     /// At least one member, none twice, in the order of the input.
     Zset(Vec<zset::Scored<'a>>),
     /// The same, from a packed encoding.
@@ -184,6 +187,7 @@ impl<'a> Value<'a> {
                 zset::of_pairs(paired(unpack(string::read(cursor)?, listpack_strings)?)?)
                     .map(Value::PackedZset)
             }
+            ARRAY => array::read(cursor).map(Value::Array),
             other => match stream::Form::of(other) {
                 Some(form) => stream::read(cursor, form).map(Value::Stream),
                 None => Err(DecodeError::UnsupportedType(other)),

@@ -226,7 +226,9 @@ fn fingerprint_of(cx: &Context<'_>, topology: &Topology, slot: u16) -> String {
     (xxh3_64_with_seed(node.as_bytes(), order) | 1).to_string()
 }
 
-const KINDS: [&[u8]; 6] = [b"string", b"list", b"set", b"zset", b"hash", b"stream"];
+const KINDS: [&[u8]; 7] = [
+    b"string", b"list", b"set", b"zset", b"hash", b"stream", b"array",
+];
 
 type Words<'a> = SmallVec<[&'a [u8]; 8]>;
 

@@ -47,6 +47,16 @@ impl Digest {
         self.0 = Sha1::digest(self.0).into();
     }
 
+    /// Mixes a run of missing elements of an array. Redis 8.8 mixes a word for each, which never ends for a high index;
+    /// here a long run is one word with its length.
+    fn mix_gap(&mut self, missing: u64) {
+        const SINGLE_MAX: u64 = 1024;
+        match missing {
+            ..=SINGLE_MAX => (0..missing).for_each(|_| self.mix(b"(null)")),
+            _ => self.mix(format!("(null) {missing}").as_bytes()),
+        }
+    }
+
     /// Mixes the value of a key into this digest.
     fn value(&mut self, view: &View<'_>, db: u8, entry: &Entry<'_>) -> Result<(), StoreError> {
         self.mix(&type_number(entry.kind()).to_be_bytes());
@@ -94,6 +104,14 @@ impl Digest {
                     }
                 }
             }
+            Kind::Array => {
+                let (array, mut next) = (view.array(db, entry.key())?, 0);
+                for (index, value) in array.iter().flat_map(|array| array.iter()) {
+                    self.mix_gap(index - next);
+                    self.mix(value);
+                    next = index + 1;
+                }
+            }
             Kind::List => {
                 let list = view.list(db, entry.key())?;
                 for element in list.iter().flat_map(|list| list.iter()) {
@@ -131,6 +149,7 @@ fn type_number(kind: Kind) -> u32 {
         Kind::Zset => 3,
         Kind::Hash => 4,
         Kind::Stream => 6,
+        Kind::Array => 7,
     }
 }
 

@@ -80,7 +80,7 @@ pub(super) fn timeout_at_word(timeout: Timeout, argv: &[&[u8]]) -> Option<Timeou
                 }
                 position += match word.to_ascii_lowercase().as_slice() {
                     b"group" => 3,
-                    b"count" => 2,
+                    b"count" | b"maxcount" | b"maxsize" | b"claim" => 2,
                     _ => 1,
                 };
             }
