@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Random commands on arrays and streams, sent to EagleDB and to Redis 8.8: the replies must be the same.
 
-After each round the arrays cross over by DUMP and RESTORE, and a Redis 7.0 replica or any other, if one is named, must
-have the streams that EagleDB has. Where the two differ on purpose (`docs/arrays.md`, `docs/streams.md`) is left out.
+After each round the arrays cross over by DUMP and RESTORE, and the follower, if one is named, must
+have the streams that EagleDB has. Where the two differ on purpose (see the pages on arrays and streams) is left out.
 
 usage: tests/.venv/bin/python tests/pairings/later_types.py EAGLEDB_BINARY REDIS_8_8_BINARY [--follower BINARY] [--seconds N]
 """

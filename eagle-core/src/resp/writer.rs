@@ -251,9 +251,12 @@ impl Writer {
         }
     }
 
-    /// An integer that may be above the range of a signed one.
+    /// An integer; above the range of a signed one, a big number.
     pub fn unsigned(&mut self, value: u64) {
-        self.raw_line(b':', itoa::Buffer::new().format(value).as_bytes());
+        match i64::try_from(value) {
+            Ok(value) => self.integer(value),
+            Err(_) => self.big_number(itoa::Buffer::new().format(value)),
+        }
     }
 
     /// A byte string.

@@ -28,6 +28,7 @@ pub mod docs;
 mod explain;
 mod generate;
 mod grammar;
+mod lag;
 mod lua;
 pub mod payloads;
 mod policy;

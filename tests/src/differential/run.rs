@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use super::crossing::cross_over;
 use super::explain::{has_met_damage, is_explained, is_of_unsound_payload, is_order_of_swap};
+use super::lag::forgiven;
 use super::side::Side;
 use super::{Compare, same};
 use crate::client::WRITE_BYTES;
@@ -232,6 +233,7 @@ impl Pair {
             }
             let [heard_here, heard_there] = heard.map(Vec::into_iter);
             for ((step, ours), theirs) in joined.iter().zip(heard_here).zip(heard_there) {
+                let [ours, theirs] = [ours, theirs].map(|heard| forgiven(&steps[..=at], heard));
                 let served = match has_served.get_mut(step.connection) {
                     Some(served) => std::mem::replace(served, serves),
                     None => serves,

@@ -1,5 +1,6 @@
 //! What commands do, seen by one client or by many: replies, order, memory and time, beside redis-server 7.0.15.
 
+mod arrays;
 mod before_login;
 mod blocking;
 mod changed_rights;
@@ -14,6 +15,7 @@ mod generated_scripts;
 mod growth;
 mod hot_slot;
 mod image;
+mod later_streams;
 mod linearizable;
 mod linearizable_faults;
 mod log_lines;

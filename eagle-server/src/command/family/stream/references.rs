@@ -54,7 +54,7 @@ impl Removal<'_> {
         effects: &mut Effects,
     ) -> Result<u64, StoreError> {
         let before = stream.stream();
-        if self.references == References::Keep || before.group_count() == 0 {
+        if self.references == References::Keep {
             return self.trim_front(stream, trim, effects);
         }
         let groups = before.groups();
@@ -133,7 +133,8 @@ fn pending_among(group: &GroupRef<'_>, ids: &[StreamId]) -> Vec<StreamId> {
 }
 
 /// The entries that a trim removes if it spares those that one of `groups` needs, and how many of them come before the
-/// first one that is spared. As in Redis, it goes node by node, and ends with the first that it may not take whole.
+/// first one that is spared. As in Redis, it goes node by node, and ends with the first that it may not take whole,
+/// even with `~`.
 fn to_remove(
     stream: &StreamRef<'_>,
     trim: &Trim,
@@ -144,7 +145,7 @@ fn to_remove(
     'nodes: for node in stream.iter_nodes() {
         let (removed, live) = (ids.len() as u64, u64::from(node.counts().0));
         let is_whole = is_taken_whole(&node, trim.to, stream.len() - removed);
-        if trim.limit > 0 && removed + live > trim.limit || trim.approximate && !is_whole {
+        if trim.limit > 0 && removed + live > trim.limit {
             break;
         }
         for entry in node.entries().filter(|entry| !entry.deleted) {
