@@ -6,7 +6,14 @@ use crate::Reply;
 
 /// Words of requests after which the two may differ.
 const CAUSES: [&str; 8] = [
-    "xdel", "xtrim", "maxlen", "minid", "xsetid", "entriesread", "setid", "restore",
+    "xdel",
+    "xtrim",
+    "maxlen",
+    "minid",
+    "xsetid",
+    "entriesread",
+    "setid",
+    "restore",
 ];
 
 /// What was heard of the last of `steps`, without the two figures if it is an XINFO after one of the causes. Either may
@@ -32,10 +39,17 @@ pub(super) fn without(reply: &Reply, names: &[&str]) -> Reply {
     match reply {
         Reply::Array(items) => {
             let before = std::iter::once(None).chain(items.iter().map(Some));
-            Reply::Array(before.zip(items).map(|(name, item)| value(name, item)).collect())
+            Reply::Array(
+                before
+                    .zip(items)
+                    .map(|(name, item)| value(name, item))
+                    .collect(),
+            )
         }
         Reply::Map(pairs) => {
-            let pairs = pairs.iter().map(|(name, item)| (name.clone(), value(Some(name), item)));
+            let pairs = pairs
+                .iter()
+                .map(|(name, item)| (name.clone(), value(Some(name), item)));
             Reply::Map(pairs.collect())
         }
         other => other.clone(),

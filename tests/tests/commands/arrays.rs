@@ -50,7 +50,9 @@ fn change(rng: &mut SmallRng, model: &mut Model) -> (Vec<String>, i64) {
     let mut words = vec!["ARSET".to_owned(), "a".to_owned(), first.to_string()];
     for index in first..first + len {
         let bytes = [0, 3, 10, 40, 100, 700][rng.random_range(0..6)];
-        let value = char::from(rng.random_range(b'a'..=b'z')).to_string().repeat(bytes);
+        let value = char::from(rng.random_range(b'a'..=b'z'))
+            .to_string()
+            .repeat(bytes);
         model.insert(index, value.clone());
         words.push(value);
     }
@@ -86,7 +88,9 @@ fn an_array_follows_its_model_and_survives_kill_9() {
         }
         client.receive().expect("the first is acknowledged");
         check(&mut server);
-        model = scan(&mut server.client(), "a", "0", LAST).into_iter().collect();
+        model = scan(&mut server.client(), "a", "0", LAST)
+            .into_iter()
+            .collect();
         assert!(states[1..].contains(&model), "no state between two changes");
         assert_holds(&mut server.client(), "a", &model);
     }
@@ -114,8 +118,16 @@ fn an_array_is_copied_saved_and_rewritten_whole() {
         assert_eq!(call(&mut client, "ARNEXT c").int(), 77);
     }
     assert_eq!(call(&mut client, "TYPE c").text(), "array");
-    assert_eq!(call(&mut client, "OBJECT ENCODING c").text(), "sliced-array");
-    assert_eq!(call(&mut client, "SCAN 0 COUNT 20000 TYPE array").items()[1].items().len(), 2);
+    assert_eq!(
+        call(&mut client, "OBJECT ENCODING c").text(),
+        "sliced-array"
+    );
+    assert_eq!(
+        call(&mut client, "SCAN 0 COUNT 20000 TYPE array").items()[1]
+            .items()
+            .len(),
+        2
+    );
     assert_eq!(call(&mut client, "ACL CAT array").items().len(), 18);
     let bytes: usize = model.values().map(String::len).sum();
     let usage = call(&mut client, "MEMORY USAGE c SAMPLES 0").int() as usize;
@@ -131,25 +143,44 @@ fn arrays_reply_as_redis_does() {
     let mut client = server.client();
     client.call(&[b"RESTORE", &b"a"[..], b"0", PAYLOAD]).ok();
     for (line, wanted) in [
-        ("ARGETRANGE a 10 5", r#"["", "1.0", "longlonglongstring", "1.5", "12", "hello"]"#),
+        (
+            "ARGETRANGE a 10 5",
+            r#"["", "1.0", "longlonglongstring", "1.5", "12", "hello"]"#,
+        ),
         ("ARNEXT a", ":3"),
-        ("DEBUG DIGEST-VALUE a", "[+33ca31c7f7e7162c84fddd9e459727e72c122321]"),
+        (
+            "DEBUG DIGEST-VALUE a",
+            "[+33ca31c7f7e7162c84fddd9e459727e72c122321]",
+        ),
         ("AROP a 0 99 SUM", r#""14.5""#),
         ("AROP a 0 99 XOR", ":12"),
         ("ARGREP a - + RE ^(LONG){3} MATCH . NOCASE", "[:7, :8, :9]"),
-        ("ARGREP a + - GLOB *l* LIMIT 1 WITHVALUES", r#"[[:8, "longlonglongstring"]]"#),
-        ("ARGREP a - + RE [a", "-ERR invalid regular expression: Missing ']'"),
+        (
+            "ARGREP a + - GLOB *l* LIMIT 1 WITHVALUES",
+            r#"[[:8, "longlonglongstring"]]"#,
+        ),
+        (
+            "ARGREP a - + RE [a",
+            "-ERR invalid regular expression: Missing ']'",
+        ),
         ("ARRING r 3 a b c d", ":0"),
         ("ARLASTITEMS r 9", r#"["b", "c", "d"]"#),
         ("ARRING r 5 e", ":3"),
         ("ARGETRANGE r 0 3", r#"["b", "c", "d", "e"]"#),
-        ("ARSET h 18446744073709551614 x y", "-ERR array index overflow"),
+        (
+            "ARSET h 18446744073709551614 x y",
+            "-ERR array index overflow",
+        ),
         ("ARSET h 18446744073709551614 x", ":1"),
         ("ARLEN h", r#""18446744073709551615""#),
         ("ARDELRANGE h 0 18446744073709551614", ":1"),
         ("EXISTS h", ":0"),
     ] {
-        assert_eq!(shown(&mut client, line).replace("\\'", "'"), wanted, "{line}");
+        assert_eq!(
+            shown(&mut client, line).replace("\\'", "'"),
+            wanted,
+            "{line}"
+        );
     }
 }
 
@@ -166,7 +197,12 @@ fn only_a_pool_that_needs_it_gets_layout_version_5() {
             u64::from_le_bytes(word)
         };
         let mut client = server.client();
-        for line in ["XADD s 1-1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "ARGET a 0"] {
+        for line in [
+            "XADD s 1-1 f v",
+            "XGROUP CREATE s g 0",
+            "XREADGROUP GROUP g c STREAMS s >",
+            "ARGET a 0",
+        ] {
             assert_eq!(call(&mut client, line).error(), None);
         }
         assert_eq!(version(), 4);

@@ -19,7 +19,10 @@ fn fill(client: &mut Client, entries: u32) {
 
 /// The IDs that XREAD or XREADGROUP has replied, stream by stream.
 fn ids(reply: &Reply) -> String {
-    let entries = reply.items().iter().flat_map(|stream| stream.items()[1].items());
+    let entries = reply
+        .items()
+        .iter()
+        .flat_map(|stream| stream.items()[1].items());
     let ids: Vec<String> = entries.map(|entry| entry.items()[0].text()).collect();
     ids.join(" ")
 }
@@ -28,13 +31,19 @@ fn ids(reply: &Reply) -> String {
 fn field(client: &mut Client, line: &str, name: &str) -> Option<Reply> {
     let reply = call(client, line);
     let mut pairs = reply.items()[0].items().chunks(2);
-    pairs.find(|pair| pair[0].text() == name).map(|pair| pair[1].clone())
+    pairs
+        .find(|pair| pair[0].text() == name)
+        .map(|pair| pair[1].clone())
 }
 
 fn block(waiter: &mut Client, other: &mut Client, line: &str) {
-    waiter.send(&line.split(' ').collect::<Vec<_>>()).expect("sent");
+    waiter
+        .send(&line.split(' ').collect::<Vec<_>>())
+        .expect("sent");
     waiter.flush().expect("sent");
-    wait_until("a blocked client", Duration::from_secs(60), || other.info("blocked_clients") == "1");
+    wait_until("a blocked client", Duration::from_secs(60), || {
+        other.info("blocked_clients") == "1"
+    });
 }
 
 #[test]
@@ -45,9 +54,15 @@ fn the_lag_leaves_out_what_was_trimmed() {
         fill(client, 5);
         call(client, "XREADGROUP GROUP g c COUNT 1 STREAMS s >");
         call(client, "XTRIM s MAXLEN 1");
-        assert_eq!(field(client, "XINFO GROUPS s", "lag"), Some(Reply::Int(lag)));
+        assert_eq!(
+            field(client, "XINFO GROUPS s", "lag"),
+            Some(Reply::Int(lag))
+        );
         call(client, "XREADGROUP GROUP g c STREAMS s >");
-        assert_eq!(field(client, "XINFO GROUPS s", "entries-read"), Some(Reply::Int(5)));
+        assert_eq!(
+            field(client, "XINFO GROUPS s", "entries-read"),
+            Some(Reply::Int(5))
+        );
         // A consumer that has never been given anything.
         call(client, "XGROUP CREATECONSUMER s g a");
         let inactive = (dialect != "redis-7.0").then_some(Reply::Int(-1));
@@ -78,7 +93,11 @@ fn a_blocked_claim_gets_what_is_given_back_or_has_waited() {
     let (client, waiter) = (&mut server.client(), &mut server.client());
     fill(client, 200);
     call(client, "XREADGROUP GROUP g c STREAMS s >");
-    block(waiter, client, "XREADGROUP GROUP g d BLOCK 0 CLAIM 9000000 STREAMS s >");
+    block(
+        waiter,
+        client,
+        "XREADGROUP GROUP g d BLOCK 0 CLAIM 9000000 STREAMS s >",
+    );
     assert_eq!(call(client, "XNACK s g FAIL IDS 2 9 3").int(), 2);
     assert_eq!(ids(&waiter.receive().expect("served")), "9-0 3-0");
     // Nothing happens but that time passes.
@@ -109,7 +128,10 @@ fn a_replica_of_redis_7_0_follows_the_later_commands() {
         ("XADD s DELREF MINID 5 10 f v", r#""10-0""#),
         ("XNACK s g FATAL IDS 1 7", ":1"),
         ("XPENDING s g", r#"[:3, "6-0", "8-0", [["c", "2"]]]"#),
-        ("XPENDING s g 7 7 1", r#"[["7-0", "", :-1, :9223372036854775807]]"#),
+        (
+            "XPENDING s g 7 7 1",
+            r#"[["7-0", "", :-1, :9223372036854775807]]"#,
+        ),
         ("WAIT 1 0", ":1"),
     ] {
         assert_eq!(format!("{:?}", call(client, line)), wanted, "{line}");

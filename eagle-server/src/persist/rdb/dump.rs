@@ -176,7 +176,7 @@ mod tests {
         }
         let (body, _) = good.split_last_chunk::<10>().unwrap();
         assert_eq!(
-            read(&sealed_as(VERSION_TIMED + 1, body)),
+            read(&sealed_as(VERSION_ARRAY + 1, body)),
             Err(DumpError::VersionOrChecksum)
         );
         assert!(read(&sealed_as(6, body)).is_ok());
