@@ -33,6 +33,7 @@ mod families;
 mod generate;
 mod grammar;
 mod later;
+mod lag;
 mod lua;
 pub mod payloads;
 mod policy;

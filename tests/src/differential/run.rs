@@ -24,6 +24,7 @@ use super::crossing::cross_over;
 use super::explain::{
     has_met_damage, is_explained, is_of_unsound_payload, is_order_of_swap, run_by_last,
 };
+use super::lag::forgiven;
 use super::side::Side;
 use super::{Compare, Families, Reference, same};
 use crate::client::WRITE_BYTES;
@@ -253,6 +254,7 @@ impl Pair {
             for ((step, mut ours), mut theirs) in joined.iter().zip(heard_here).zip(heard_there) {
                 ours.reply = self.version.comparable(ours.reply);
                 theirs.reply = self.version.comparable(theirs.reply);
+                let [ours, theirs] = [ours, theirs].map(|heard| forgiven(&steps[..=at], heard));
                 let served = match has_served.get_mut(step.connection) {
                     Some(served) => std::mem::replace(served, serves),
                     None => serves,

@@ -251,6 +251,24 @@ const OWN: &[&str] = &["client|namespace", "client|routing"];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "arcount",
+    "ardel",
+    "ardelrange",
+    "arget",
+    "argetrange",
+    "argrep",
+    "arinfo",
+    "arinsert",
+    "arlastitems",
+    "arlen",
+    "armget",
+    "armset",
+    "arnext",
+    "arop",
+    "arring",
+    "arscan",
+    "arseek",
+    "arset",
     "blmovem",
     "client|capa",
     "client|import-source",
@@ -286,6 +304,9 @@ const LATER: &[&str] = &[
     "waitaof",
     "sdiffcard",
     "sunioncard",
+    "xackdel",
+    "xdelex",
+    "xnack",
 ];
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
@@ -295,6 +316,10 @@ const EXTENDED: &[(&str, &[&str])] = &[
     ("geosearchstore", &["syntax"]),
     ("hscan", &["syntax"]),
     ("set", &["history", "syntax"]),
+    ("xadd", &["history", "syntax"]),
+    ("xread", &["syntax"]),
+    ("xreadgroup", &["syntax"]),
+    ("xtrim", &["history", "syntax"]),
     ("shutdown", &["history", "syntax"]),
     ("zinter", &["syntax"]),
     ("zinterstore", &["syntax"]),
