@@ -56,5 +56,10 @@ differences! {
 
     // Files, payloads and replication.
 
+    /// The RDB version of snapshot files, and of the payloads of DUMP and FUNCTION DUMP.
+    rdb_version: u16 = [10, 12, 80];
+    /// A key that RESTORE replaces by an expired one is deleted as `lazyfree-lazy-server-del` says, at replicas too.
+    restore_deletes_lazily: bool = [false, true, true];
+
     // Clusters.
 }

@@ -50,6 +50,11 @@ impl ErrorStats {
         );
     }
 
+    /// Counts a request of a primary that was not run at all.
+    pub fn count_unexpected(&self) {
+        self.unexpected.fetch_add(1, Relaxed);
+    }
+
     /// How many such errors there were.
     pub fn unexpected(&self) -> u64 {
         self.unexpected.load(Relaxed)

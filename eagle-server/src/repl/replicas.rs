@@ -15,7 +15,9 @@
 //! While there are replicas, a separate thread makes sure that a slow one does not block writers ([`Unsent`]). The
 //! threads that serve clients cannot do that: they may be the ones that are blocked.
 
+use super::source::{Barrier, Recoding};
 use super::unsent::Unsent;
+use crate::persist::rdb::Format;
 use crate::session::{ClientInfo, ReplicaOffer};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -183,6 +185,8 @@ pub struct Replicas {
     asked_at: AtomicU64,
     /// Since when no replica has followed the stream (Unix seconds).
     left_at_s: AtomicU64,
+    /// For replicas whose stream is recoded.
+    pub barrier: Barrier,
     /// Number of full, partial, and refused partial synchronisations.
     pub full: AtomicU64,
     pub partial: AtomicU64,
@@ -207,6 +211,7 @@ impl Replicas {
             acknowledged: Notify::new(),
             asked_at: AtomicU64::new(0),
             left_at_s: AtomicU64::new(now_s),
+            barrier: Barrier::default(),
             full: AtomicU64::new(0),
             partial: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -221,6 +226,10 @@ impl Replicas {
         acknowledges: bool,
     ) -> Membership {
         let replica = Arc::new(Replica::new(client.clone(), offer, acknowledges));
+        if let Some(version) = replica.offer.limit {
+            let recoding = Recoding::new(Format::limited(version), &self.barrier);
+            replica.unsent.lock().recoding = Some(recoding);
+        }
         if !replica.offer.snapshot_only {
             self.followers.fetch_add(1, Ordering::AcqRel);
             self.keep_up();

@@ -11,7 +11,7 @@ use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::replication;
 use crate::config::special::PrimaryAddress;
-use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
+use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer, limit_of};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_core::store::Access;
 use eagle_core::text::split_args::split_args;
@@ -88,7 +88,11 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             "ERR SYNC and PSYNC are invalid with pending output",
         ));
     }
-    let offer = cx.session.offer.clone();
+    let mut offer = cx.session.offer.clone();
+    // Tools that keep a snapshot or show the stream use SYNC, and get everything.
+    if from.is_some() && !offer.snapshot_only {
+        offer.limit = limit_of(&offer, cx.config.replication.repl_oldest_redis);
+    }
     if offer.is_filtered && !offer.takes_marks {
         return Err(CommandError::new(
             "ERR Filtered replica requires EOF capability",
@@ -105,7 +109,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     })?;
     tracing::info!("Replica {} asks for synchronization", offer.name(&info));
     if let Some((id, offset)) = offset {
-        if let Some(start) = partial(cx, id, offset) {
+        if let Some(start) = partial(cx, id, offset, offer.limit.is_some()) {
             replicas.partial.fetch_add(1, Relaxed);
             let feed = Feed::new(join(), start);
             tracing::info!(
@@ -173,7 +177,7 @@ fn become_replica(cx: &mut Context<'_>, feed: Feed) -> Flow {
 }
 
 /// Returns how to continue at `offset`, if the stream with this replication ID is still available from there on.
-fn partial(cx: &Context<'_>, id: &[u8], offset: i64) -> Option<Start> {
+fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option<Start> {
     let identity = cx.node.history.tell();
     let mut names = identity.names();
     let is_known = names.any(|(name, end)| {
@@ -193,6 +197,15 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64) -> Option<Start> {
     // The first byte of the stream has offset 1.
     let position = u64::try_from(offset).ok()?.checked_sub(1)?;
     let keyspace = &cx.node.keyspace;
+    if is_recoded
+        && cx
+            .node
+            .replicas
+            .barrier
+            .is_between(position, keyspace.ring_head())
+    {
+        return None;
+    }
     // The log ring may hold more than is configured, as it shrinks only some time after a configuration change. Do not
     // rely on that part.
     let is_kept = keyspace.ring_head().saturating_sub(position) <= cx.config.kept_log_bytes();
@@ -261,7 +274,12 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             b"capa" => {
                 offer.takes_marks |= value.eq_ignore_ascii_case(b"eof");
                 offer.takes_new_ids |= value.eq_ignore_ascii_case(b"psync2");
+                offer.is_eagledb |= value.eq_ignore_ascii_case(b"eagledb");
+                offer.is_redis_8 |= value.eq_ignore_ascii_case(b"rdb-channel-repl");
             }
+            b"version" => offer.valkey_major = Some(major_of(value)?),
+            // By this Valkey finds the replica that takes over when it ends.
+            b"set-cluster-node-id" if cx.config.cluster.cluster_enabled => {}
             b"ack" => {
                 acknowledge(cx, value);
                 return Ok(Flow::Done);
@@ -289,6 +307,22 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
     }
     cx.reply_ok()
+}
+
+/// The first of the three numbers of a version.
+fn major_of(version: &[u8]) -> Result<u32, CommandError> {
+    let number = |part| u8::try_from(parse_integer(part).ok()?).ok();
+    let numbers: Vec<_> = version
+        .splitn(3, |byte| *byte == b'.')
+        .map(number)
+        .collect();
+    match numbers[..] {
+        [Some(major), Some(_), Some(_)] => Ok(major.into()),
+        _ => Err(CommandError::quoting(&[
+            b"ERR Unrecognized version format: ",
+            version,
+        ])),
+    }
 }
 
 /// REPLCONF ACK: records the offset that the replica has reached.
@@ -408,7 +442,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if node
         .following
         .link()
-        .is_some_and(|link| link.primary == primary)
+        .is_some_and(|link| link.primary == primary && link.obstacle().is_none())
     {
         tracing::info!(
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation \

@@ -176,7 +176,11 @@ impl Context<'_> {
         let db = u8::try_from(index)
             .ok()
             .filter(|db| usize::from(*db) < databases);
-        db.ok_or(errors::DB_OUT_OF_RANGE)
+        let is_configured = (0..i64::from(self.config.process.databases)).contains(&index.into());
+        db.ok_or(match is_configured && !self.is_clustered() {
+            true => errors::DB_BEYOND_POOL,
+            false => errors::DB_OUT_OF_RANGE,
+        })
     }
 
     /// Whether this node is part of a cluster.

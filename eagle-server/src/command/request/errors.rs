@@ -99,6 +99,9 @@ pub const INDEX_OUT_OF_RANGE: CommandError = CommandError::new("ERR index out of
 pub const OUT_OF_INT_RANGE: CommandError =
     CommandError::new("ERR value is out of range, value must between -2147483648 and 2147483647");
 pub const DB_OUT_OF_RANGE: CommandError = CommandError::new("ERR DB index is out of range");
+pub const DB_BEYOND_POOL: CommandError = CommandError::new(
+    "ERR DB index is out of range: EagleDB has the databases 0 to 127, whatever 'databases' says",
+);
 pub const STRING_TOO_LONG: CommandError =
     CommandError::new("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 pub const INCREMENT_OVERFLOWS: CommandError =

@@ -4,7 +4,6 @@ use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
-use eagle_core::store::DATABASES_MAX;
 
 choices! {
     /// The least severe message that is logged.
@@ -78,8 +77,8 @@ topic! {
 
     /// Working directory, absolute: where the pool, snapshots and logs with relative names live.
     dir: String = ".".to_owned(), "dir", Directory, PROTECTED, DENY_LOADING;
-    /// Number of databases; a cluster node uses `cluster-databases`.
-    databases: u32 = 16, "databases", int(1, DATABASES_MAX as i128), IMMUTABLE;
+    /// Number of databases; a cluster node uses `cluster-databases`. Only the first 128 can be used.
+    databases: u32 = 16, "databases", int(1, INT_MAX), IMMUTABLE;
     /// Threads that serve clients; 0 means one per core.
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
     /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.

@@ -14,9 +14,10 @@ use super::list::NodeLimits;
 use super::string::Compression;
 use super::value::{self, FieldValue, HashForm, Value};
 use super::zset::Scored;
+use super::{Format, Lack, VERSION_ACTIVE, timed_hash};
 
-/// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. The format is that of version 10,
-/// or of version 12 for a hash with expiring fields.
+/// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. Nothing is left out, and the
+/// type byte is the oldest one that allows this.
 pub fn write_value(
     out: &mut Vec<u8>,
     view: &View<'_>,
@@ -24,12 +25,25 @@ pub fn write_value(
     entry: &Entry<'_>,
     compression: Compression,
 ) -> Result<(), StoreError> {
+    let format = Format::whole(VERSION_ACTIVE);
+    write_value_for(out, view, db, entry, format, compression).map(drop)
+}
+
+/// The same for a reader of `format`. Returns what that reader lacks; after [`Lack::Type`] it must not get the value.
+pub fn write_value_for(
+    out: &mut Vec<u8>,
+    view: &View<'_>,
+    db: u8,
+    entry: &Entry<'_>,
+    format: Format,
+    compression: Compression,
+) -> Result<Option<Lack>, StoreError> {
     const LOCKED: &str = "the entry was found in this view, whose slot is locked";
     let packed_or_table = |encoding| match encoding {
         Encoding::Listpack | Encoding::ListpackEx => HashForm::Listpack,
         _ => HashForm::Table,
     };
-    let key = entry.key();
+    let (key, start, mut lack) = (entry.key(), out.len(), None);
     match entry.kind() {
         Kind::String => {
             let wrote = view.with_string(db, key, |string| match string.text() {
@@ -50,7 +64,7 @@ pub fn write_value(
                 .map(|field| field.name.len() + field.value.len());
             make_room(out, fields.len(), lens);
             if fields.clone().any(|field| field.ttl_at.is_some()) {
-                value::write_timed_hash(out, fields, form, compression);
+                lack = timed_hash::write_for(out, fields, form, format, compression);
             } else {
                 let pairs = fields.map(|field| (field.name, field.value));
                 value::write_hash(out, pairs, form, compression);
@@ -71,7 +85,7 @@ pub fn write_value(
         }
         Kind::Stream => {
             let stream = view.stream(db, key)?.expect(LOCKED);
-            value::write_stream(out, &stream, compression);
+            value::write_stream(out, &stream, format, compression);
         }
         Kind::List => {
             let list = view.list(db, key)?.expect(LOCKED);
@@ -94,7 +108,7 @@ pub fn write_value(
             value::write_zset(out, members, form, compression);
         }
     }
-    Ok(())
+    Ok(lack.or_else(|| format.lack_of(out[start])))
 }
 
 /// Reserves memory for `count` elements, estimated from the first ones. Growing by doubling might copy a long buffer

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use super::DecodeError;
+use super::{DecodeError, module};
 
 /// Why a file cannot be read.
 #[derive(Debug)]
@@ -118,7 +118,11 @@ impl fmt::Display for ReadError {
                 "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}"
             ),
             ReadError::Module { name, key } => {
-                write!(f, "The RDB file contains data of the module type '{name}'")?;
+                let known_as = module::explained(name);
+                write!(
+                    f,
+                    "The RDB file contains data of the module type '{name}'{known_as}"
+                )?;
                 if let Some(key) = key {
                     write!(f, " at the key '{}'", key.escape_ascii())?;
                 }

@@ -40,8 +40,8 @@ pub enum Form {
     Third,
 }
 
-/// Appends a stream in the second form.
-pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, compression: Compression) {
+/// Appends a stream in the second or the third form.
+pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, form: Form, compression: Compression) {
     length::write(out, stream.node_count());
     for node in stream.iter_nodes() {
         string::write(out, &node.id().to_be_bytes(), Compression::Off);
@@ -56,7 +56,7 @@ pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, compression: Compression
     length::write(out, groups.len() as u64);
     groups
         .iter()
-        .for_each(|group| write_group(out, group, compression));
+        .for_each(|group| write_group(out, group, form, compression));
 }
 
 fn write_id(out: &mut Vec<u8>, id: StreamId) {
@@ -64,7 +64,7 @@ fn write_id(out: &mut Vec<u8>, id: StreamId) {
     length::write(out, id.seq);
 }
 
-fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, compression: Compression) {
+fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, form: Form, compression: Compression) {
     string::write(out, group.name(), compression);
     write_id(out, group.last_id());
     length::write(out, group.entries_read().unwrap_or(u64::MAX));
@@ -79,6 +79,10 @@ fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, compression: Compression
     for consumer in consumers {
         string::write(out, consumer.name(), compression);
         out.extend_from_slice(&consumer.seen_ms().to_le_bytes());
+        if form >= Form::Third {
+            let active_ms = consumer.seen_ms();
+            out.extend_from_slice(&active_ms.to_le_bytes());
+        }
         length::write(out, consumer.pending_len());
         for pending in consumer.pending_from(StreamId::MIN) {
             out.extend_from_slice(&pending.id.to_be_bytes());

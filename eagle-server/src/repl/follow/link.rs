@@ -57,6 +57,8 @@ pub struct Link {
     copy_until_s: AtomicU64,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
+    /// What the primary has that this server cannot take, while that keeps the link down.
+    obstacle: Mutex<Option<String>>,
     pub(super) arrivals: Arc<Arrivals>,
     /// Bytes of the stream received, applied or not.
     pub read_offset: AtomicU64,
@@ -75,6 +77,7 @@ impl Link {
             down_since_s: AtomicU64::new(0),
             copy_until_s: AtomicU64::new(copy_until_s),
             heard_at_s: AtomicU64::new(0),
+            obstacle: Mutex::default(),
             arrivals,
             read_offset: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
@@ -104,6 +107,15 @@ impl Link {
             }
             _ => {}
         }
+    }
+
+    /// What the primary has that this server cannot take, while that keeps the link down.
+    pub fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().clone()
+    }
+
+    pub fn set_obstacle(&self, obstacle: Option<String>) {
+        *self.obstacle.lock() = obstacle;
     }
 
     /// Whether the stream is being received.

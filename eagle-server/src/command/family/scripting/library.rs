@@ -10,6 +10,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
 use crate::command::run::script::BUSY_SCRIPT;
+use crate::command::service::saving;
 use crate::persist::rdb::{Compression, dump, function};
 use crate::script::{Busy, Libraries, Library, Policy};
 use eagle_core::text::glob::{self, Case};
@@ -324,7 +325,7 @@ fn dump(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     for library in cx.node.scripts.functions.snapshot().iter() {
         function::write(&mut bytes, &library.code, compression);
     }
-    cx.reply_bulk(&dump::seal(bytes))
+    cx.reply_bulk(&dump::seal_for(bytes, saving::format(&cx.config)))
 }
 
 /// FUNCTION RESTORE serialized-value [FLUSH | APPEND | REPLACE]
@@ -362,7 +363,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         ));
     };
     let invalid = CommandError::new("ERR DUMP payload version or checksum are wrong");
-    let bytes = dump::open(payload).map_err(|_| invalid)?;
+    let bytes = dump::open_of(saving::versions(&cx.config), payload).map_err(|_| invalid)?;
     let footer = payload.len() - bytes.len();
     let scripts = &cx.node.scripts;
     let mut restored = Libraries::default();
