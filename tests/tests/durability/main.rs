@@ -28,6 +28,8 @@ mod move_command;
 mod moving;
 mod one_history;
 mod operations;
+mod other_readers;
+mod other_writers;
 mod out_of_step;
 mod pure_cache;
 mod replica_append_only;
