@@ -95,8 +95,8 @@ impl Recoder {
     pub fn recode(&mut self, mut input: &[u8], out: &mut Vec<u8>) -> Result<(), DoesNotFit> {
         while !input.is_empty() {
             let (len, stop) = self.scanner.advance(input);
-            let piece;
-            (piece, input) = input.split_at(len);
+            let (piece, rest) = input.split_at(len);
+            input = rest;
             match self.rule {
                 Some(Rule::Pass) => out.extend_from_slice(piece),
                 _ => self.held.extend_from_slice(piece),

@@ -75,12 +75,8 @@ fn write_later_things(client: &mut Client) {
     call(client, "HINCRBYFLOAT float f 0.5");
     call(client, "HPERSIST stream FIELDS 1 g");
     call(client, "EXEC");
-    // Requests of each length, around those that need another stand-in.
-    for len in 40..70 {
-        let field = "f".repeat(len);
-        call(client, &format!("HSET short {field} 1"));
-        call(client, &format!("HPEXPIRE short 1 FIELDS 1 {field}"));
-    }
+    call(client, "HSET short f 1");
+    call(client, "HPEXPIRE short 50 FIELDS 1 f");
     restore(client, "valkey", OF_VALKEY).ok();
     // Packed, it is much shorter than in any other form.
     for field in 0..50 {
@@ -145,6 +141,38 @@ fn redis_7_0_follows_whatever_is_stored_and_has_the_same_offsets() {
     wait_until("the handover", LONG, || theirs.info("role") == "master");
     wait_linked(&primary);
     assert_eq!(number(&mut theirs, "sync_full"), 0);
+}
+
+#[test]
+fn arrays_are_left_out_by_name_for_a_replica_without_them() {
+    // DUMP of Redis 8.8: an array with one element.
+    const ARRAY: &[u8] = b"\x1c\x01\0\0\x03\x01x\x0e\0\xadV\x8e\x03\x97b\x8e\x9c";
+    let primary = at_once().start();
+    let old = Launch::redis()
+        .option("propagation-error-behavior", "panic")
+        .start();
+    follow(&old, &primary);
+    let mut client = primary.client();
+    call(&mut client, "SET replaced 1");
+    let words = ["DEBUG", "REPLICATE", "RESTORE", "replaced", "0"].map(str::as_bytes);
+    client
+        .call(&[&words[..], &[ARRAY, b"REPLACE"]].concat())
+        .ok();
+    // Requests of each length, around those that need another stand-in.
+    for len in (1..10).chain(80..100) {
+        let value = "v".repeat(len);
+        call(&mut client, &format!("DEBUG REPLICATE ARSET a 0 {value}"));
+    }
+    call(&mut client, "SET last 1");
+    wait_until("the replica to have everything", LONG, || {
+        call(&mut client, "WAIT 1 100").int() == 1
+    });
+    let keys = old.client().call(&["KEYS", "*"]);
+    assert_eq!(
+        keys.items().iter().map(Reply::text).collect::<Vec<_>>(),
+        ["last"]
+    );
+    assert_eq!(primary.log().matches("version 10: arrays").count(), 1);
 }
 
 /// Plays a replica that says `options`. Returns the snapshot, and the connection with the stream after it.

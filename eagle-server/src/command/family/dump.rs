@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::config::special::EventClasses;
 use crate::node::{Node, unix_ms};
 use crate::persist::rdb::dump::{self, DumpError};
-use crate::persist::rdb::{Compression, DecodeError, Format, Value, convert, keyspace};
+use crate::persist::rdb::{Compression, DecodeError, Format, VERSION, Value, convert, keyspace};
 use crate::propagation::Stream;
 use bytes::Bytes;
 use eagle_core::resp::Writer;
@@ -107,8 +107,18 @@ fn payload_for(
     Ok(dump::seal_for(bytes, format))
 }
 
-/// The same for another server, in the oldest version that holds all of the value.
+/// The same in the version of Redis 7.0, as far as that has the type.
 pub(super) fn payload(
+    view: &View<'_>,
+    db: u8,
+    entry: &Entry<'_>,
+    compression: Compression,
+) -> Result<Vec<u8>, CommandError> {
+    payload_for(view, db, entry, Format::whole(VERSION), compression)
+}
+
+/// The same for another server, in the oldest version that holds all of the value.
+pub(super) fn portable(
     view: &View<'_>,
     db: u8,
     entry: &Entry<'_>,

@@ -2,7 +2,7 @@
 //! and deletes here the keys that the other server has accepted. The head of that module explains why no write is
 //! lost.
 
-use super::dump::payload;
+use super::dump::portable;
 use crate::cluster::migrate::{Credentials, Item, SlotClaim, Target, Transfer, TransferError};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome, reply_error};
@@ -267,7 +267,7 @@ fn item(
     Ok(Item {
         key: entry.key().to_vec(),
         expires_at_ms: entry.ttl_at(),
-        payload: payload(view, db, entry, compression)?,
+        payload: portable(view, db, entry, compression)?,
     })
 }
 
@@ -486,7 +486,7 @@ impl Removal {
             };
             let unchanged = entry.ttl_at() == item.expires_at_ms
                 && (!is_disturbed
-                    || payload(view, self.db, &entry, self.compression)? == item.payload);
+                    || portable(view, self.db, &entry, self.compression)? == item.payload);
             if unchanged {
                 view.remove(self.db, &item.key)?;
                 if wanted.publish(EventClasses::GENERIC) {

@@ -26,7 +26,7 @@ pub(super) const HASH_TIMED_VALKEY: u8 = 22;
 pub(super) const HASH_TIMED: u8 = 24;
 pub(super) const HASH_LISTPACK_TIMED: u8 = 25;
 
-/// Redis accepts no later expiry.
+/// Redis accepts no later expiry. One of Valkey that is later is written as this one in the forms of Redis.
 const AT_MS_MAX: u64 = (1 << 48) - 1;
 
 /// A field, its value and its expiry. Borrowed from the input where possible.
@@ -82,8 +82,9 @@ fn read_valkey<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<TimedField<'a>>, Decod
         let (name, value) = (string::read(cursor)?, string::read(cursor)?);
         let at = match i64::from_le_bytes(cursor.array()?) {
             -1 => None,
-            // Valkey accepts later times. Nobody will see the difference.
-            at => Some(instant(u64::try_from(at.min(AT_MS_MAX as i64)).ok())?),
+            // Valkey accepts any time. Zero becomes 1, as in `instant`.
+            at @ 0.. => Some(at.max(1) as u64),
+            _ => return Err(DecodeError::Corrupt("an expiry is negative")),
         };
         fields.push((name, value, at));
     }
