@@ -194,6 +194,12 @@ fn any_number_of_databases_starts_and_the_first_that_cannot_be_had_says_so() {
     ];
     let text = run_to_exit(dir.path(), &arguments).failure();
     assert!(text.contains("128 databases at most"), "{text}");
+    let dir = tempfile::tempdir().unwrap();
+    let file = "*2\r\n$6\r\nSELECT\r\n$3\r\n256\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n";
+    fs::write(dir.path().join("appendonly.aof"), file).unwrap();
+    let arguments = [&arguments[..], &["--appendonly", "yes"]].concat();
+    let text = run_to_exit(dir.path(), &arguments).failure();
+    assert!(text.contains("128 databases at most"), "{text}");
 }
 
 /// Their keys are kept, and the log mentions them.

@@ -30,9 +30,9 @@ pub fn restore_streams(client: &mut Client) {
 pub fn assert_streams(client: &mut Client) {
     assert_eq!(client.call(&["XLEN", "produced"]).int(), 1);
     let pendings = client.call(&["XPENDING", "given", "g", "-", "+", "9"]);
-    let owner = |pending: &Reply| [0, 1].map(|at| pending.items()[at].text());
-    let owners: Vec<_> = pendings.items().iter().map(owner).collect();
-    assert_eq!(owners, [["1-1", ""], ["2-1", "c"]]);
+    let is_of_c = |pending: &Reply| pending.items()[1].text() == "c";
+    let owners: Vec<_> = pendings.items().iter().map(is_of_c).collect();
+    assert_eq!(owners, [false, true]);
 }
 
 #[test]

@@ -83,6 +83,7 @@ pub fn padded(mut value: Vec<u8>, len: usize, format: Format) -> Option<Vec<u8>>
 pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
     /// The most that a count or a time takes.
     const NUMBER_BYTES: usize = 9;
+    const CONSUMER_BYTES: usize = 64;
     let string_bytes = |bytes: &[u8]| bytes.len() + if bytes.len() < 64 { 1 } else { 5 };
     let kind = dump::read_kind(&mut Cursor::new(payload)).ok()?;
     let elements: usize = match value {
@@ -94,7 +95,7 @@ pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
             .sum(),
         // Each group may get one more consumer.
         Value::Stream(image) if kind == STREAM_5 => {
-            payload.len() + image.groups.len() * 3 * NUMBER_BYTES
+            payload.len() + image.groups.len() * CONSUMER_BYTES
         }
         _ => return None,
     };

@@ -10,11 +10,14 @@
 //! ```
 //!
 //! What a stream remembers of idempotent producers is dropped: it serves only XADD with IDMP. Pendings that were given
-//! back have no consumer. In the earlier forms they belong to the one with the empty name, as XPENDING shows them.
+//! back have no consumer. In the earlier forms they belong to the one that holds such pendings in the store.
 
 use super::cursor::Cursor;
 use super::value::{STREAM_3, STREAM_4, STREAM_5};
-use super::{DecodeError, length, string};
+use super::{Compression, DecodeError, length, string};
+
+/// The consumer that holds what others have given back.
+const RELEASED: &[u8] = b"__eagledb_released__";
 
 const ID_BYTES: usize = 16;
 const TIME_BYTES: usize = 8;
@@ -59,7 +62,6 @@ fn rewrite_group(
     to: u8,
     out: &mut Vec<u8>,
 ) -> Result<(), DecodeError> {
-    const NO_NAME: &[u8] = &[0];
     const NEVER: &[u8; 2 * TIME_BYTES] = b"\0\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff";
     out.extend_from_slice(spanned(cursor, |cursor| {
         string::read(cursor)?;
@@ -70,6 +72,8 @@ fn rewrite_group(
         }
         Ok(())
     })?);
+    let mut holder = Vec::new();
+    string::write(&mut holder, RELEASED, Compression::Off);
     let mut consumers = Vec::new();
     for _ in 0..length::read_count(cursor, 2 * TIME_BYTES)? {
         consumers.push(Consumer {
@@ -84,10 +88,10 @@ fn rewrite_group(
         &[]
     };
     if !given_back.is_empty() {
-        match consumers.iter_mut().find(|one| one.name == NO_NAME) {
-            Some(nameless) => nameless.pendings[1] = given_back,
+        match consumers.iter_mut().find(|one| one.name == holder) {
+            Some(found) => found.pendings[1] = given_back,
             None => consumers.push(Consumer {
-                name: NO_NAME,
+                name: &holder,
                 times: NEVER,
                 pendings: [given_back, &[]],
             }),
