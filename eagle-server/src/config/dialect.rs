@@ -337,8 +337,6 @@ differences! {
     /// A blocked XREAD or XREADGROUP runs again when a key is ready: it replies from all its streams, with no limit of
     /// its own, and fails as a new one would if a key or group is gone.
     repeats_blocked_stream_read: bool = [false, true, true];
-    /// XREAD and XREADGROUP with BLOCK are an error in a script, instead of not waiting.
-    refuses_stream_block_in_scripts: bool = [true, false, false];
     /// The lag of a group includes entries that were trimmed before it read them.
     lag_counts_trimmed: bool = [false, false, true];
     /// XSETID refuses an ID below the highest one that was deleted.
@@ -355,6 +353,11 @@ differences! {
     ];
 
     // Files, payloads and replication.
+
+    /// The RDB version of snapshot files, and of the payloads of DUMP and FUNCTION DUMP.
+    rdb_version: u16 = [10, 12, 80];
+    /// A key that RESTORE replaces by an expired one is deleted as `lazyfree-lazy-server-del` says, at replicas too.
+    restore_deletes_lazily: bool = [false, true, true];
 
     // Clusters.
 }

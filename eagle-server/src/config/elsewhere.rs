@@ -39,13 +39,9 @@ const DIRECTIVES: &[(&str, Later)] = &[
         "commandlog-slow-execution-max-len",
         Later::Is("slowlog-max-len"),
     ),
-    ("dual-channel-replication-enabled", Later::Inert),
     ("events-per-io-thread", Later::Inert),
     ("primaryauth", Later::Is("masterauth")),
     ("primaryuser", Later::Is("masteruser")),
-    ("rdb-version-check", Later::Inert),
-    ("repl-mptcp", Later::Inert),
-    ("replica-full-sync-buffer-limit", Later::Inert),
     ("server-cpulist", Later::Is("server_cpulist")),
     ("slot-migration-max-failover-repl-bytes", Later::Inert),
 ];
@@ -57,10 +53,6 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("cluster-config-save-behavior", "sync"),
     ("cluster-manual-failover-timeout", "5000"),
     ("cluster-slot-migration-log-max-len", "1000"),
-    ("dual-channel-replication-enabled", "no"),
-    ("rdb-version-check", "strict"),
-    ("repl-mptcp", "no"),
-    ("replica-full-sync-buffer-limit", "0"),
     ("slot-migration-max-failover-repl-bytes", "0"),
 ];
 

@@ -4,7 +4,6 @@ use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, OneOfFirst, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
-use eagle_core::store::DATABASES_MAX;
 
 choices! {
     /// The least severe message that is logged.
@@ -108,8 +107,8 @@ topic! {
 
     /// Working directory, absolute: where the pool, snapshots and logs with relative names live.
     dir: String = ".".to_owned(), "dir", Directory, PROTECTED, DENY_LOADING;
-    /// Number of databases; a cluster node uses `cluster-databases`.
-    databases: u32 = 16, "databases", int(1, DATABASES_MAX as i128), IMMUTABLE;
+    /// Number of databases; a cluster node uses `cluster-databases`. Only the first 128 can be used.
+    databases: u32 = 16, "databases", int(1, INT_MAX), IMMUTABLE;
     /// The most threads that serve clients; 0 means one per core.
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
     /// Which of those threads serves a client.

@@ -101,7 +101,7 @@ impl<'k> ReadRequest<'k> {
         loop {
             let more = args.len().saturating_sub(1);
             if more > 0 && args.accept("block") {
-                if caller.in_script && caller.manners.refuses_stream_block_in_scripts {
+                if caller.in_script && !caller.manners.scripts_call_blocking {
                     return Err(CommandError::quoting(&[
                         b"ERR ",
                         args.argv()[0],
