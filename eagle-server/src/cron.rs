@@ -8,6 +8,7 @@ use crate::command::evict::{Evictor, Room};
 use crate::command::follow::{expire_own, follow_cluster};
 use crate::command::headroom::{self, Headway};
 use crate::command::health;
+use crate::command::moves;
 use crate::command::pool_file;
 use crate::command::publish_expired;
 use crate::command::replication::Rounds;
@@ -185,7 +186,7 @@ const HELD_SHARE: u64 = 8;
 type Job = fn(&Arc<Node>, &AtomicBool);
 
 /// The keyspace's background threads: one for active expiry, eviction and freeing deleted data, [`give_back`],
-/// [`health::watch`] and [`read_ahead`], which soon ends.
+/// [`health::watch`], [`moves::watch`] and [`read_ahead`], which soon ends.
 pub struct Background {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -197,10 +198,11 @@ impl Background {
             stop: Arc::new(AtomicBool::new(false)),
             threads: Vec::new(),
         };
-        let jobs: [(&str, Job); 4] = [
+        let jobs: [(&str, Job); 5] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
+            ("moves", moves::watch),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         for (name, run) in jobs {

@@ -196,6 +196,14 @@ impl Node {
                 _ if self.following.is_replica() => true,
                 // The append-only files are written from the ring.
                 _ if is_logged => true,
+                // So are the changes of slots that move to another node.
+                _ if self
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|cluster| cluster.jobs.is_exporting()) =>
+                {
+                    true
+                }
                 PoolLog::Yes => true,
                 PoolLog::No => false,
                 PoolLog::Auto => {

@@ -54,6 +54,7 @@ pub use run::bulk;
 pub use run::invoke::run_queued;
 pub use run::plan::named_at;
 pub use run::section::{changes_keys, only_reads};
+pub use service::moves;
 pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, libraries, pool_file,
     replication, saving,

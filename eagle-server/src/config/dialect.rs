@@ -57,4 +57,9 @@ differences! {
     // Files, payloads and replication.
 
     // Clusters.
+
+    /// CLUSTER INFO also counts the nodes that are suspected or have failed.
+    counts_failed_nodes: bool = [false, false, true];
+    /// CLUSTER SHARDS has the `id` of each shard.
+    names_shards: bool = [false, false, true];
 }

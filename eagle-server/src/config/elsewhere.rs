@@ -27,12 +27,10 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("cluster-config-save-behavior", Later::Inert),
     ("cluster-manual-failover-timeout", Later::Inert),
     ("cluster-slot-migration-handoff-max-lag-bytes", Later::Inert),
-    ("cluster-slot-migration-log-max-len", Later::Inert),
     (
         "cluster-slot-migration-sync-buffer-drain-timeout",
         Later::Inert,
     ),
-    ("cluster-slot-migration-write-pause-timeout", Later::Inert),
     (
         "commandlog-execution-slower-than",
         Later::Is("slowlog-log-slower-than"),
@@ -76,7 +74,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("cluster-compatibility-sample-ratio", "0"),
     ("cluster-config-save-behavior", "sync"),
     ("cluster-manual-failover-timeout", "5000"),
-    ("cluster-slot-migration-log-max-len", "1000"),
+    ("cluster-slot-migration-handoff-max-lag-bytes", "1048576"),
     ("commandlog-large-reply-max-len", "128"),
     ("commandlog-large-request-max-len", "128"),
     ("commandlog-reply-larger-than", "1048576"),

@@ -204,6 +204,7 @@ fn serve(
     follow_config(&node);
     append_log::watch(&node);
     command::follow::start(&node);
+    command::moves::restore(&node);
     node.follow_ring();
     let serving = serve_until_shutdown(
         &node,

@@ -37,6 +37,7 @@ pub use watch_elsewhere::WatchedElsewhere;
 
 use crate::acl::Identity;
 use crate::cluster::Namespace;
+use crate::cluster::moves::Inbound;
 use crate::cluster::proxy::Order;
 use crate::config::Config;
 use crate::pressure::Demand;
@@ -114,6 +115,8 @@ pub struct Session {
     /// The client stands for an append-only file being loaded. It is treated as the primary, except that no pause
     /// holds it and its changes are not logged again.
     pub is_file: bool,
+    /// The client is the source of slots that move here. Its requests run like those of a primary.
+    pub import: Option<Box<Inbound>>,
     /// What the client announced with REPLCONF.
     pub offer: ReplicaOffer,
     /// A position in the replication stream: everything this client wrote, or was told of, lies before it. Kept only
@@ -171,6 +174,7 @@ impl Session {
             knows_cluster: Cell::new(false),
             is_primary: false,
             is_file: false,
+            import: None,
             offer: ReplicaOffer::default(),
             written: 0,
             behind_reply: Vec::new(),

@@ -84,6 +84,11 @@ impl Keyspace {
                 break;
             }
             let slot = slot as u16;
+            if self.is_hidden(slot) {
+                // Its fields may be due as soon as it is shown.
+                due = 0;
+                continue;
+            }
             let guard = self.pin();
             let reader = self.reader(&guard);
             // If a writer has the slot, an empty tree proves nothing: the writer may still undo its changes.

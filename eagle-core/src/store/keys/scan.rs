@@ -144,7 +144,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The first slot from `slot` on that holds keys of `db`.
+    /// The first slot from `slot` on that holds keys of `db`, and is not hidden.
     pub fn next_filled(&self, db: u8, slot: u16) -> Option<u16> {
         let reader = self.reader();
         let array = self.keyspace().array(&reader, db)?;
@@ -158,6 +158,10 @@ impl<'a> View<'a> {
                 && self.keyspace().totals(db).group_keys(at) == 0
             {
                 slot += GROUP_SLOTS;
+                continue;
+            }
+            if self.keyspace().is_hidden(at) {
+                slot += 1;
                 continue;
             }
             let is_filled = |reader: &Reader<'a>| reader.load(root::slot_at(array, at)) != 0;

@@ -1,6 +1,7 @@
 //! What all threads share of the open pool: slot locks, counts, settings, and the handles of single threads.
 
 mod arrays;
+mod hidden;
 pub(super) mod interest;
 mod locking;
 pub(super) mod prefetch;
@@ -26,6 +27,7 @@ use super::{DATABASES_MAX, SLOTS};
 use crate::pmem::{Lane, NOTE_WORDS, Pool};
 pub use crate::sync::Guard;
 pub(super) use arrays::counts;
+use hidden::HiddenSlots;
 use interest::Interest;
 pub(super) use settings::FreshClock;
 pub use settings::Settings;
@@ -71,6 +73,7 @@ pub struct Keyspace {
     settings: Settings,
     watchers: AtomicU64,
     awaited: Interest,
+    hidden: HiddenSlots,
     expired_keys: AtomicU64,
     expired_fields: AtomicU64,
     /// Where the expiry cycle of keys continues: database and slot.
@@ -118,6 +121,7 @@ impl Keyspace {
             settings: Settings::default(),
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),
+            hidden: HiddenSlots::new(),
             expired_keys: AtomicU64::new(0),
             expired_fields: AtomicU64::new(0),
             expire_cursor: AtomicUsize::new(0),

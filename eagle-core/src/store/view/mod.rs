@@ -446,12 +446,14 @@ impl<'a> View<'a> {
     /// every visible key is counted; `None` if there was no such moment for long.
     pub fn exact_len(&self, db: u8) -> Option<u64> {
         match self.locks.any() {
-            true => Some(self.len(db)),
+            true => Some(self.len(db).saturating_sub(self.keyspace.hidden_len(db))),
+            // To count the keys of hidden slots takes too long for such a moment.
+            false if self.keyspace.hides_slots() => None,
             false => self.keyspace.counted(|| self.len(db)),
         }
     }
 
-    /// Like [`View::exact_len`], but commits in progress may or may not be counted.
+    /// Like [`View::exact_len`], but with hidden keys, and commits in progress may or may not be counted.
     pub fn len(&self, db: u8) -> u64 {
         self.keyspace
             .len(db)

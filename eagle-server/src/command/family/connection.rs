@@ -8,6 +8,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::service::moves;
 use crate::session::ReplyMode;
 use eagle_core::resp::Protocol;
 use std::sync::atomic::Ordering;
@@ -52,7 +53,10 @@ fn ping(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_bulk(args.word().unwrap_or_default());
     }
     match args.word() {
-        Ok(message) => cx.reply_bulk(message),
+        Ok(message) => {
+            moves::hear_ping(cx.node, cx.session, message);
+            cx.reply_bulk(message)
+        }
         Err(_) => {
             cx.out.simple("PONG");
             Ok(Flow::Done)

@@ -2,6 +2,7 @@
 
 pub(in crate::command) mod admit;
 pub(in crate::command) mod headroom;
+mod importing;
 mod perform;
 pub(in crate::command) mod slot_usage;
 mod young_script;

@@ -97,6 +97,9 @@ fn perform_silently(
     verdict: Verdict,
 ) -> Flow {
     const REPLY_BYTES_MAX: usize = 64 * 1024;
+    if session.import.is_some() {
+        return super::importing::run(batch, session, out, argv);
+    }
     let mut aside = Writer::new(out.protocol());
     aside.set_bytes_max(REPLY_BYTES_MAX);
     let flow = perform(batch, session, &mut aside, argv, verdict);

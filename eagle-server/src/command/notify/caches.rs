@@ -19,6 +19,9 @@ use std::cell::RefCell;
 impl Context<'_> {
     /// Has the clients that cache keys told, once this request is committed, that all keys are gone.
     pub fn flushed(&mut self) {
+        if let Some(cluster) = &self.node.cluster {
+            cluster.jobs.note_flush();
+        }
         if self.node.tracking.any() {
             let before = self.view.touched().len();
             self.events.caches.push(CacheNote::Flushed(before));

@@ -253,8 +253,14 @@ const LATER: &[&str] = &[
     "client|no-touch",
     "client|setinfo",
     "clusterscan",
+    "cluster|cancelslotmigrations",
+    "cluster|flushslot",
+    "cluster|getslotmigrations",
+    "cluster|migrateslots",
+    "cluster|migration",
     "cluster|myshardid",
     "cluster|slot-stats",
+    "cluster|syncslots",
     "delex",
     "delifeq",
     "digest",
@@ -275,6 +281,7 @@ const LATER: &[&str] = &[
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
 const EXTENDED: &[(&str, &[&str])] = &[
+    ("cluster|replicate", &["arity"]),
     ("set", &["history", "syntax"]),
     ("zrank", &["arity", "history", "syntax"]),
     ("zrevrank", &["arity", "history", "syntax"]),

@@ -22,6 +22,7 @@ use crate::command::request::permission;
 use crate::command::request::spec::{Categories, Flags, Scope};
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
+use crate::command::service::moves;
 use crate::command::service::replication::lacks_replicas;
 use crate::node::Node;
 use crate::script::{
@@ -483,6 +484,15 @@ impl<'x> ScriptHost<'_, 'x> {
             let slots = keys::slots(&keys::find(entry, argv), argv);
             slots.into_iter().all(|slot| self.extend(Some(slot)))
         };
+        if covered && let Some(slot) = moves::paused_slot(self.cx.node, entry, argv) {
+            if self.cx.session.in_exec {
+                return told(
+                    "-TRYAGAIN A key that the script did not declare is changing its node",
+                );
+            }
+            self.cx.again = Some(Again::AtOwnerOf(slot));
+            return Err(Refusal::Stop);
+        }
         if covered {
             return Ok(());
         }

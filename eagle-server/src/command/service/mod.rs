@@ -8,6 +8,7 @@ pub mod follow;
 pub mod headroom;
 pub mod health;
 pub mod libraries;
+pub mod moves;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;

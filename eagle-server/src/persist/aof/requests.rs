@@ -97,7 +97,7 @@ pub fn write_key(
 }
 
 /// Requests that add many elements to one key.
-struct Many<'o> {
+pub(crate) struct Many<'o> {
     out: &'o mut Vec<u8>,
     verb: &'static [u8],
     key: &'o [u8],
@@ -108,7 +108,7 @@ struct Many<'o> {
 }
 
 impl<'o> Many<'o> {
-    fn new(out: &'o mut Vec<u8>, verb: &'static [u8], key: &'o [u8]) -> Many<'o> {
+    pub(crate) fn new(out: &'o mut Vec<u8>, verb: &'static [u8], key: &'o [u8]) -> Many<'o> {
         Many {
             out,
             verb,
@@ -119,7 +119,7 @@ impl<'o> Many<'o> {
         }
     }
 
-    fn add(&mut self, words: &[&[u8]]) {
+    pub(crate) fn add(&mut self, words: &[&[u8]]) {
         for word in words {
             self.bytes.extend_from_slice(word);
             self.ends.push(self.bytes.len());
@@ -131,7 +131,7 @@ impl<'o> Many<'o> {
     }
 
     /// Writes the pending request, if it has any elements.
-    fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if self.count == 0 {
             return;
         }
@@ -148,7 +148,7 @@ impl<'o> Many<'o> {
     }
 }
 
-fn id_text(id: StreamId) -> Vec<u8> {
+pub(crate) fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
@@ -165,6 +165,11 @@ fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
         // Adding an entry that is trimmed at once creates an empty stream.
         request(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
     }
+    write_stream_state(out, key, stream);
+}
+
+/// Appends the requests for all that a stream has besides its entries.
+pub(crate) fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     let (last, added) = (
         id_text(stream.last_id()),
         stream.entries_added().to_string(),

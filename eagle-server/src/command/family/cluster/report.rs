@@ -32,7 +32,17 @@ pub(super) const INFO: Command = report(
 .tips(NONDETERMINISTIC);
 
 fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let text = cluster(cx)?.look(|state| state.info_text());
+    let counts_failed_nodes = cx.config.manners().counts_failed_nodes;
+    let text = cluster(cx)?.look(|state| {
+        let mut text = state.info_text();
+        if let Some(at) = text
+            .find("cluster_known_nodes")
+            .filter(|_| counts_failed_nodes)
+        {
+            text.insert_str(at, &state.failed_nodes_text());
+        }
+        text
+    });
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }
@@ -144,7 +154,8 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let shards = cluster(cx)?.look(|state| state.shards_for(client));
     cx.out.array(shards.len());
     for shard in shards {
-        cx.out.map(2);
+        let names_shards = cx.config.manners().names_shards;
+        cx.out.map(2 + usize::from(names_shards));
         cx.out.bulk("slots");
         cx.out.array(2 * shard.ranges.len());
         for (first, last) in shard.ranges {
@@ -157,6 +168,10 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             .nodes
             .iter()
             .for_each(|node| write_shard_node(cx.out, node));
+        if names_shards {
+            cx.out.bulk("id");
+            cx.out.bulk(shard.id.as_bytes());
+        }
     }
     Ok(Flow::Done)
 }

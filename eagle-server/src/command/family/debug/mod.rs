@@ -272,6 +272,15 @@ const SUBCOMMANDS: &[Subcommand] = &[
             "    Stop the server, cluster bus included, for <seconds>. Decimals allowed.",
         ],
     ),
+    subcommand(
+        "SLOTMIGRATION",
+        (2, 2),
+        slot_migration,
+        &[
+            "SLOTMIGRATION (PREVENT-PAUSE|PREVENT-FAILOVER) <0|1>",
+            "    Stop migrations before their source pauses writers, or before their target takes the slots.",
+        ],
+    ),
 ];
 
 fn debug(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -327,6 +336,16 @@ fn set_disable_deny_scripts(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 fn set_skip_checksum_validation(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
     set_switch(cx, &node.forged_payloads, is_on(words[1]))
+}
+
+fn slot_migration(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
+    let node = cx.node;
+    let jobs = &node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)?.jobs;
+    match &words[1].to_ascii_lowercase()[..] {
+        b"prevent-pause" => set_switch(cx, &jobs.prevents_pause, is_on(words[2])),
+        b"prevent-failover" => set_switch(cx, &jobs.prevents_failover, is_on(words[2])),
+        _ => Err(errors::SYNTAX),
+    }
 }
 
 fn pause_cron(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
