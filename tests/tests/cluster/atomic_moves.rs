@@ -85,6 +85,8 @@ fn values_of_every_type_arrive_whole_while_they_change() {
         redis.call('RPUSH', tag .. 'list', long) redis.call('SADD', tag .. 'set', i .. 'm') \
         redis.call('ZADD', tag .. 'zset', i, i .. 'm') redis.call('ZADD', tag .. 'ranks', i, long) \
         redis.call('HSET', tag .. 'hash', i .. 'm', long) redis.call('XADD', tag .. 'stream', i .. '-1', 'f', 'v') end \
+        redis.call('HSET', tag .. 'hash', 'timed', 1) \
+        redis.call('HPEXPIREAT', tag .. 'hash', '99999999999999', 'FIELDS', 1, 'timed') \
         redis.call('XGROUP', 'CREATE', tag .. 'stream', 'g', 0) redis.call('PEXPIREAT', tag .. 'set', 99999999999999)";
     let cluster = cluster();
     let mut client = cluster.client();
@@ -136,6 +138,8 @@ fn values_of_every_type_arrive_whole_while_they_change() {
         let digest = |node, tag| at(&cluster, node, &format!("DEBUG DIGEST-VALUE {tag}{name}"));
         assert_eq!(digest(1, "{b}"), digest(2, "{a}"), "{name}");
     }
+    let expiry = at(&cluster, 1, "HPEXPIRETIME {b}hash FIELDS 1 timed");
+    assert_eq!(expiry.items()[0].int(), 99_999_999_999_999);
     assert_eq!(at(&cluster, 1, "XINFO GROUPS {b}stream").items().len(), 1);
     let mut other = cluster.nodes[1].client();
     run(&mut other, "SELECT 1").ok();

@@ -71,8 +71,9 @@ fn admit(
     }
     if batch.now_ms.abs_diff(inbound.acked_ms) >= ACK_PERIOD_MS {
         inbound.acked_ms = batch.now_ms;
-        out.array(3);
-        ["CLUSTER", "SYNCSLOTS", "ACK"]
+        // It may come before the answer to CAPA, so it says the same. Valkey ignores the last word.
+        out.array(4);
+        ["CLUSTER", "SYNCSLOTS", "ACK", moves::CAPABILITY]
             .iter()
             .for_each(|word| out.bulk(word));
         if inbound.is_ready {

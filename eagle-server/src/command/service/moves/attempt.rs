@@ -285,8 +285,9 @@ impl<'a> Attempt<'a> {
         (self.heard.anything, self.heard_at) = (true, Instant::now());
         self.job.status().heard_ms = unix_ms();
         match (&word.to_ascii_uppercase()[..], self.job.phase()) {
-            (b"ACK", _) => {}
-            (b"CAPA", _) => self.heard.capability |= rest.contains(&Reply::Bulk(CAPABILITY.into())),
+            (b"ACK" | b"CAPA", _) => {
+                self.heard.capability |= rest.contains(&Reply::Bulk(CAPABILITY.into()))
+            }
             (b"PROBE", _) => self.heard.probe = true,
             (b"REQUEST-PAUSE", Phase::Streaming) => self.heard.pause = true,
             (b"REQUEST-FAILOVER", Phase::Paused) => self.heard.failover = true,

@@ -8,7 +8,7 @@ use super::copier::STEP_BYTES;
 use super::pieces::ELEMENT_BYTES;
 use crate::persist::aof::requests::Many;
 use crate::propagation::request;
-use eagle_core::store::{Encoding, Kind, StoreError, View};
+use eagle_core::store::{Encoding, HashRef, Kind, StoreError, View};
 use eagle_core::text::double::DoubleText;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -213,13 +213,9 @@ fn write_expiries(
     fields: &[Member<'_>],
     out: &mut Vec<u8>,
 ) -> Result<(), StoreError> {
-    let is_timed = view.find(db, key).is_some_and(|entry| {
-        matches!(
-            entry.encoding(),
-            Encoding::ListpackEx | Encoding::HashtableEx
-        )
-    });
-    let Some(hash) = view.hash(db, key)?.filter(|_| is_timed) else {
+    let is_timed =
+        |hash: &HashRef<'_, '_>| hash.encoding() == Encoding::ListpackEx || hash.expiring_len() > 0;
+    let Some(hash) = view.hash(db, key)?.filter(is_timed) else {
         return Ok(());
     };
     for Member { name, .. } in fields {

@@ -44,6 +44,10 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     let Some(cluster) = &node.cluster else {
         return;
     };
+    // The start looks which slots have keys, and asks which of them are copies. None may be deleted in between.
+    while !node.is_serving.load(Ordering::Acquire) && !stop.load(Ordering::Acquire) {
+        cluster.jobs.wait(PERIOD);
+    }
     let mut threads: Vec<JoinHandle<()>> = Vec::new();
     let mut replicas = Vec::new();
     while !stop.load(Ordering::Acquire) {
