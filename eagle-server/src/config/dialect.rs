@@ -360,4 +360,9 @@ differences! {
     restore_deletes_lazily: bool = [false, true, true];
 
     // Clusters.
+
+    /// CLUSTER INFO also counts the nodes that are suspected or have failed.
+    counts_failed_nodes: bool = [false, false, true];
+    /// CLUSTER SHARDS has the `id` of each shard.
+    names_shards: bool = [false, false, true];
 }

@@ -8,6 +8,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
+use crate::command::service::moves;
 use crate::session::ReplyMode;
 use eagle_core::resp::Protocol;
 use std::sync::atomic::Ordering;
@@ -43,7 +44,8 @@ const PING: Command = Command::new(
 .is(Traits::AMONG_MESSAGES)
 .is(Traits::PROBES_DISK)
 .is(Traits::REPEATABLE)
-.is(Traits::FRAMES_STREAM);
+.is(Traits::FRAMES_STREAM)
+.is(Traits::FRAMES_MOVE);
 
 fn ping(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 {
@@ -56,7 +58,10 @@ fn ping(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_bulk(args.word().unwrap_or_default());
     }
     match args.word() {
-        Ok(message) => cx.reply_bulk(message),
+        Ok(message) => {
+            moves::hear_ping(cx.node, cx.session, message);
+            cx.reply_bulk(message)
+        }
         Err(_) => {
             cx.out.simple("PONG");
             Ok(Flow::Done)
@@ -98,7 +103,8 @@ const SELECT: Command = Command::new(
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
 .family(Categories::CONNECTION)
 .is(Traits::REPEATABLE)
-.is(Traits::FRAMES_STREAM);
+.is(Traits::FRAMES_STREAM)
+.is(Traits::FRAMES_MOVE);
 
 fn select(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let index = args.db_number()?;

@@ -5,8 +5,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::deadline::Unit;
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec,
-};
+    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Traits};
 use crate::config::special::EventClasses;
 use smallvec::SmallVec;
 
@@ -42,6 +41,7 @@ const fn asking(name: &'static str, handler: Handler, docs: Docs) -> Command {
         .flags(&[Flags::READONLY, Flags::FAST])
         .family(Categories::KEYSPACE)
         .keys(const { &[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])] })
+        .is(Traits::ONLY_LOOKS)
 }
 
 /// The same for the rows that report the remaining time.

@@ -5,6 +5,7 @@ mod ahead;
 mod checks;
 mod headroom;
 mod multi;
+mod importing;
 mod perform;
 mod slot_usage;
 mod young_script;

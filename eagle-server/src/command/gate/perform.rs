@@ -3,7 +3,7 @@
 
 use super::admit::{Stop, admit};
 use super::headroom::has_room;
-use super::{multi, slot_usage};
+use super::{importing, multi, slot_usage};
 use crate::cluster::Namespace;
 use crate::cluster::proxy::is_outage;
 use crate::command::notify::lock_wait;
@@ -22,6 +22,9 @@ use smallvec::SmallVec;
 
 /// Runs one request; its reply goes to `out`.
 pub fn run(batch: &mut Batch<'_>, session: &mut Session, out: &mut Writer, argv: &[&[u8]]) -> Flow {
+    if session.reply != ReplyMode::On && session.import.is_some() {
+        return importing::run(batch, session, out, argv);
+    }
     let entry = match table().lookup(argv) {
         Lookup::Found(entry) if entry.command.accepts(argv.len()) => entry,
         found => return run_unknown(batch, session, out, argv, found),

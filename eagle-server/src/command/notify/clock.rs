@@ -56,8 +56,7 @@ const TYPES: [Categories; 10] = [
 
 /// Whether the command counts as an access to its keys. Reading only a key's metadata does not.
 fn is_use(command: &Command) -> bool {
-    // Their key specs say `access`, for ACL.
-    if matches!(command.name, "ttl" | "pttl" | "expiretime" | "pexpiretime") {
+    if command.traits.any(Traits::ONLY_LOOKS) {
         return false;
     }
     let accesses = command

@@ -53,6 +53,13 @@ impl Traits {
     /// Tells of the server, or sets it up. For a client in a namespace that is the node that has its keys.
     pub const OF_SERVER: Traits = Traits(1 << 18);
 
+    /// Has no keys, but belongs to what the source of a move sends to its target.
+    pub const FRAMES_MOVE: Traits = Traits(1 << 19);
+    /// The source of a move gets its reply, and no other (CLUSTER SYNCSLOTS).
+    pub const ANSWERS_SOURCE: Traits = Traits(1 << 20);
+    /// Is no access to its key, although its key spec says so for ACL (TTL).
+    pub const ONLY_LOOKS: Traits = Traits(1 << 21);
+
     /// May change the keyspace, by itself or by a script. No row says it: it follows from the flags.
     pub const MAY_WRITE: Traits = Traits(1 << 30);
     /// Calls a function of a library with variables. No row says it: it is found out for each request.

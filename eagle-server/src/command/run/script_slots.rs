@@ -9,6 +9,7 @@ use crate::command::request::Request;
 use crate::command::request::context::Again;
 use crate::command::request::namespace as names;
 use crate::command::request::spec::{Categories, Flags, Scope};
+use crate::command::service::moves;
 use crate::script::Refusal;
 use std::sync::Arc;
 
@@ -116,6 +117,13 @@ impl ScriptHost<'_, '_> {
             let slots = call.slots();
             slots.into_iter().all(|slot| self.extend(Some(slot)))
         };
+        if covered && let Some(slot) = moves::paused_slot(self.cx.node, call) {
+            if self.cx.session.in_exec {
+                return told("-TRYAGAIN A key that the script did not declare is changing its node");
+            }
+            self.cx.again = Some(Again::AtOwnerOf(slot));
+            return Err(Refusal::Stop);
+        }
         if covered {
             return Ok(());
         }

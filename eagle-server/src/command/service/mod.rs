@@ -10,6 +10,7 @@ pub mod headroom;
 pub mod health;
 pub mod key_sizes;
 pub mod libraries;
+pub mod moves;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;

@@ -19,9 +19,6 @@ use super::{DecodeError, double, integer, length};
 /// The type byte.
 pub const ARRAY: u8 = 28;
 
-/// The first version that has arrays.
-pub const VERSION_ARRAY: u16 = 14;
-
 const STRING: u64 = 0;
 const INTEGER: u64 = 1;
 const DOUBLE: u64 = 2;

@@ -80,7 +80,8 @@ fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, form: Form, compression:
         string::write(out, consumer.name(), compression);
         out.extend_from_slice(&consumer.seen_ms().to_le_bytes());
         if form >= Form::Third {
-            let active_ms = consumer.seen_ms();
+            // -1: never.
+            let active_ms = consumer.active_ms().unwrap_or(u64::MAX);
             out.extend_from_slice(&active_ms.to_le_bytes());
         }
         length::write(out, consumer.pending_len());
