@@ -39,8 +39,8 @@ fn assert_holds(client: &mut Client, key: &str, model: &Model) {
 
 /// A random change of the array `a`: its request, and what that replies. The model is changed.
 fn change(rng: &mut SmallRng, model: &mut Model) -> (Vec<String>, i64) {
-    let first = rng.random_range(0..3000) + (u64::from(rng.random_ratio(1, 8)) << 50);
-    let (len, before) = (rng.random_range(1..60), model.len() as i64);
+    let first = rng.random_range(0..3000u64) + (u64::from(rng.random_ratio(1, 8)) << 50);
+    let (len, before) = (rng.random_range(1..60u64), model.len() as i64);
     if rng.random_ratio(1, 3) {
         model.retain(|index, _| !(first..=first + len).contains(index));
         let line = format!("ARDELRANGE a {} {first}", first + len);
@@ -49,7 +49,7 @@ fn change(rng: &mut SmallRng, model: &mut Model) -> (Vec<String>, i64) {
     }
     let mut words = vec!["ARSET".to_owned(), "a".to_owned(), first.to_string()];
     for index in first..first + len {
-        let bytes = [0, 3, 10, 40, 100, 700][rng.random_range(0..6)];
+        let bytes = [0, 3, 10, 40, 100, 700][rng.random_range(0..6usize)];
         let value = char::from(rng.random_range(b'a'..=b'z'))
             .to_string()
             .repeat(bytes);
@@ -74,7 +74,7 @@ fn an_array_follows_its_model_and_survives_kill_9() {
         for _ in 0..80 {
             let (words, reply) = change(&mut rng, &mut model);
             assert_eq!(client.call(&words).int(), reply);
-            let index = rng.random_range(0..3000);
+            let index = rng.random_range(0..3000u64);
             let found = call(&mut client, &format!("ARGET a {index}"));
             assert_eq!(found.bytes(), model.get(&index).map(String::as_bytes));
         }
