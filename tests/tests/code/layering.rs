@@ -92,11 +92,12 @@ fn floors_import_those_below() {
         module,
         crate_dir,
         floors,
+        upward,
     } in FLOORS
     {
         let rank = |name: &str| floors.iter().position(|floor| floor.contains(&name));
         let dir = workspace().join(crate_dir).join("src").join(module);
-        let imports = inner_imports_of(&dir, module);
+        let imports = inner_imports_of(&dir, module, upward);
         for (name, targets) in &imports {
             let Some(from) = rank(name) else {
                 faults.push(format!("{module}: {name} has no floor"));
