@@ -1,7 +1,7 @@
 //! Commands queued between MULTI and EXEC.
 
-use std::rc::Rc;
 use eagle_core::text::integer::parse_i64;
+use std::sync::Arc;
 use zeroize::Zeroize;
 
 /// One queued command. It owns its arguments.
@@ -48,7 +48,7 @@ impl Queued {
 #[derive(Default)]
 pub struct Multi {
     /// Shared with the request of EXEC while that runs.
-    queue: Rc<Vec<Queued>>,
+    queue: Arc<Vec<Queued>>,
     bytes: usize,
     /// A command could not be queued, so EXEC will fail.
     pub aborted: bool,
@@ -69,7 +69,7 @@ impl Multi {
             self.selected = index.or(self.selected);
         }
         self.bytes += queued.bytes();
-        let queue = Rc::get_mut(&mut self.queue).expect("nothing is queued while EXEC runs");
+        let queue = Arc::get_mut(&mut self.queue).expect("nothing is queued while EXEC runs");
         queue.push(queued);
     }
 
@@ -83,7 +83,7 @@ impl Multi {
     }
 
     /// The queue, for a reader that also changes the session.
-    pub fn shared_queue(&self) -> Rc<Vec<Queued>> {
+    pub fn shared_queue(&self) -> Arc<Vec<Queued>> {
         self.queue.clone()
     }
 

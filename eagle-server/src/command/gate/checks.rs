@@ -167,8 +167,7 @@ pub(super) fn served_by_replica(batch: &Batch<'_>, session: &Session, request: &
         follow::follow_cluster(node);
     }
     let (needs_data, writes) = (!request.has(Flags::STALE), request.has(Flags::WRITE));
-    let reads = (request.commands().iter()).any(|command| command.has(Flags::READONLY));
-    if (writes || reads && !session.readonly)
+    if (writes || request.has(Flags::READONLY) && !session.readonly)
         && let Some(error) = blocking::redirection(node, &session.info)
     {
         return Err(error);

@@ -82,14 +82,17 @@ impl<'r> Request<'r> {
         Request::new(entry, argv, keys)
     }
 
-    /// EXEC with its queue. It writes or needs memory if any command does, and may run on stale data or while data is
-    /// loaded only if all may.
+    /// EXEC with its queue. It reads, writes or needs memory if any command does, and may run on stale data or while
+    /// data is loaded only if all may.
     pub fn transaction(
         entry: &'static Entry,
         argv: &'r [&'r [u8]],
         queue: &'r [Request<'r>],
     ) -> Request<'r> {
-        const OF_ANY: Flags = Flags::WRITE.with(Flags::DENYOOM).with(Flags::MAY_REPLICATE);
+        const OF_ANY: Flags = Flags::WRITE
+            .with(Flags::READONLY)
+            .with(Flags::DENYOOM)
+            .with(Flags::MAY_REPLICATE);
         const OF_ALL: Flags = Flags::STALE.with(Flags::LOADING);
         const PASSED_ON: Traits = Traits::MAY_WRITE.with(Traits::USES_VARIABLES);
         let (mut flags, mut traits) = (entry.command.flags, entry.traits);
