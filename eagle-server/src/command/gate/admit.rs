@@ -5,7 +5,6 @@
 use super::{checks, headroom, young_script};
 use crate::cluster::route::Route;
 use crate::command::request::Request;
-use crate::command::request::blocking;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Flags;

@@ -16,7 +16,6 @@ use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
-use crate::command::service::moves;
 use crate::command::service::replication::lacks_replicas;
 use crate::script::{Busy, Failure, Finished, Given, Host, Refusal, Run, ScriptError, ScriptFlags};
 use eagle_core::resp::{Protocol, Writer};

@@ -33,9 +33,6 @@ pub(in crate::command) fn confirm(
     if session.order.wrote_at().is_empty() {
         return None;
     }
-    if !entry.command.accepts(argv.len()) {
-        return None;
-    }
     let (wanted, timeout) = Wanted::parse(&argv[1..], crate::clock::unix_ms()).ok()?;
     if session.order.under_way() > 0 {
         return Some(WAIT);

@@ -31,7 +31,6 @@ use crate::node::Node;
 use crate::session::Session;
 use bytes::Bytes;
 use eagle_core::resp::Protocol;
-use std::sync::Arc;
 
 /// The connection that watches was opened before there was a script.
 const SCRIPT_BEHIND_WATCH: CommandError = CommandError::new(
