@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# shellcheck source-path=SCRIPTDIR
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
 # usage: redis-tests/run.sh [--all] [--tls] [--mode MODE] [--no-skip] [FILE...]
@@ -23,7 +24,7 @@ file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
 modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel redis-8.0 valkey-9.1)
 known=" ${modes[*]} " skipping=yes files=() whole=no units_tls=no
-usage() { sed -n '2,/^set/{/^#/p}' run.sh && exit 2; }
+usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
   case $1 in
     --mode) [[ $known == *" ${2:-} "* ]] || usage && modes=("$2") whole=yes && shift ;;
