@@ -62,7 +62,8 @@ impl Reference {
     }
 
     /// A reply without what cannot be compared. The encoding that a later server names depends on what a value once
-    /// held, and EagleDB derives the name from what it holds now. So all such names become one.
+    /// held, and EagleDB derives the name from what it holds now. So all such names become one. HELLO
+    /// lists the modules that come with a later server, so that list becomes empty.
     pub(super) fn comparable(self, reply: Reply) -> Reply {
         const ENCODINGS: [&str; 8] = [
             "listpack",
@@ -74,17 +75,27 @@ impl Reference {
             "embstr",
             "raw",
         ];
+        let is_modules = |name: &Reply| matches!(name, Reply::Bulk(name) if name == b"modules");
         match reply {
             reply if self == Reference::Redis70 => reply,
             Reply::Bulk(name) if ENCODINGS.iter().any(|known| name == known.as_bytes()) => {
                 Reply::Bulk(b"an encoding".to_vec())
             }
-            Reply::Array(items) => Reply::Array(
-                items
-                    .into_iter()
-                    .map(|item| self.comparable(item))
-                    .collect(),
-            ),
+            Reply::Array(mut items) => {
+                if let Some(at) = items.iter().position(is_modules)
+                    && let Some(modules) = items.get_mut(at + 1)
+                {
+                    *modules = Reply::Array(Vec::new());
+                }
+                let items = items.into_iter();
+                Reply::Array(items.map(|item| self.comparable(item)).collect())
+            }
+            Reply::Map(mut pairs) => {
+                for (_, modules) in pairs.iter_mut().filter(|(name, _)| is_modules(name)) {
+                    *modules = Reply::Array(Vec::new());
+                }
+                Reply::Map(pairs)
+            }
             other => other,
         }
     }

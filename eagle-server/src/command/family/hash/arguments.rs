@@ -285,5 +285,6 @@ fn deadline(word: &[u8], unit: Unit, cx: &Context<'_>) -> Result<u64, CommandErr
     if at_ms > manners.field_time_ms_max && !cx.session.is_primary {
         return Err(errors::invalid_expire(name));
     }
-    Ok(at_ms)
+    // To the pool, zero means no expiry.
+    Ok(at_ms.max(1))
 }
