@@ -132,6 +132,8 @@ fn a_replica_of_redis_7_0_follows_the_later_commands() {
             "XPENDING s g 7 7 1",
             r#"[["7-0", "", :-1, :9223372036854775807]]"#,
         ),
+        ("XADD t 1 f v", r#""1-0""#),
+        ("XTRIM t MINID ~ 2", ":1"),
         ("WAIT 1 0", ":1"),
     ] {
         assert_eq!(format!("{:?}", call(client, line)), wanted, "{line}");
@@ -139,7 +141,8 @@ fn a_replica_of_redis_7_0_follows_the_later_commands() {
     let state = |client: &mut Client| {
         let fields = ["pending", "last-delivered-id", "entries-read"];
         let fields = fields.map(|name| field(client, "XINFO GROUPS s", name));
-        (call(client, "XRANGE s - +"), fields)
+        let entries = ["XRANGE s - +", "XRANGE t - +"].map(|line| call(client, line));
+        (entries, fields)
     };
     assert_eq!(state(&mut replica.client()), state(client));
 }

@@ -113,9 +113,10 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 fn exact_bound(stream: &StreamRef<'_>, trim: &Trim) -> Vec<u8> {
     match trim.to {
         TrimTo::Len(_) => stream.len().to_string().into_bytes(),
+        // If no entry is left, none may be at the replica.
         TrimTo::From(_) => stream
             .first_entry_id()
-            .unwrap_or_default()
+            .unwrap_or(StreamId::MAX)
             .to_string()
             .into_bytes(),
     }
