@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::time::Duration;
 
 use eagledb_tests::server::check_pool;
@@ -59,15 +60,17 @@ fn change(rng: &mut SmallRng, model: &mut Model) -> (Vec<String>, i64) {
     (words, model.len() as i64 - before)
 }
 
-fn check(server: &mut Server) {
+/// Kills the server, checks its pool, and starts it again.
+fn check(server: &mut Server, pool: &Path) {
     server.kill9();
-    check_pool(&server.pool_path().expect("a pool"));
+    check_pool(pool);
     server.start();
 }
 
 #[test]
 fn an_array_follows_its_model_and_survives_kill_9() {
     let mut server = Launch::eagledb().start();
+    let pool = server.pool_path().expect("a pool");
     let (mut rng, mut model) = (SmallRng::seed_from_u64(32), Model::new());
     for _ in 0..5 {
         let mut client = server.client();
@@ -87,7 +90,7 @@ fn an_array_follows_its_model_and_survives_kill_9() {
             states.push(model.clone());
         }
         client.receive().expect("the first is acknowledged");
-        check(&mut server);
+        check(&mut server, &pool);
         model = scan(&mut server.client(), "a", "0", LAST)
             .into_iter()
             .collect();
@@ -190,7 +193,8 @@ fn only_a_pool_that_needs_it_gets_layout_version_5() {
     const VERSION_AT: u64 = 12288;
     for needs_it in ["ARSET a 0 x", "XNACK s g FAIL IDS 1 1-1"] {
         let mut server = Launch::eagledb().start();
-        let pool = std::fs::File::open(server.pool_path().expect("a pool")).expect("readable");
+        let path = server.pool_path().expect("a pool");
+        let pool = std::fs::File::open(&path).expect("readable");
         let version = || {
             let mut word = [0; 8];
             pool.read_exact_at(&mut word, VERSION_AT).expect("read");
@@ -207,7 +211,7 @@ fn only_a_pool_that_needs_it_gets_layout_version_5() {
         }
         assert_eq!(version(), 4);
         assert_eq!(call(&mut client, needs_it).int(), 1);
-        check(&mut server);
+        check(&mut server, &path);
         assert_eq!(version(), 5);
     }
 }

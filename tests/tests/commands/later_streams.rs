@@ -108,8 +108,9 @@ fn a_blocked_claim_gets_what_is_given_back_or_has_waited() {
     assert_eq!(call(client, "XNACK t g SILENT IDS 1 7").int(), 1);
     call(client, "DEL t");
     assert_eq!(call(client, "XGROUP DELCONSUMER s g d").int(), 3);
+    let pool = server.pool_path().expect("a pool");
     server.kill9();
-    check_pool(&server.pool_path().expect("a pool"));
+    check_pool(&pool);
 }
 
 #[test]
