@@ -108,8 +108,9 @@ fn a_blocked_claim_gets_what_is_given_back_or_has_waited() {
     assert_eq!(call(client, "XNACK t g SILENT IDS 1 7").int(), 1);
     call(client, "DEL t");
     assert_eq!(call(client, "XGROUP DELCONSUMER s g d").int(), 3);
+    let pool = server.pool_path().expect("a pool");
     server.kill9();
-    check_pool(&server.pool_path().expect("a pool"));
+    check_pool(&pool);
 }
 
 #[test]
@@ -132,6 +133,8 @@ fn a_replica_of_redis_7_0_follows_the_later_commands() {
             "XPENDING s g 7 7 1",
             r#"[["7-0", "", :-1, :9223372036854775807]]"#,
         ),
+        ("XADD t 1 f v", r#""1-0""#),
+        ("XTRIM t MINID ~ 2", ":1"),
         ("WAIT 1 0", ":1"),
     ] {
         assert_eq!(format!("{:?}", call(client, line)), wanted, "{line}");
@@ -139,7 +142,8 @@ fn a_replica_of_redis_7_0_follows_the_later_commands() {
     let state = |client: &mut Client| {
         let fields = ["pending", "last-delivered-id", "entries-read"];
         let fields = fields.map(|name| field(client, "XINFO GROUPS s", name));
-        (call(client, "XRANGE s - +"), fields)
+        let entries = ["XRANGE s - +", "XRANGE t - +"].map(|line| call(client, line));
+        (entries, fields)
     };
     assert_eq!(state(&mut replica.client()), state(client));
 }
