@@ -86,8 +86,8 @@ fn values_of_every_type_arrive_whole_while_they_change() {
         redis.call('ZADD', tag .. 'zset', i, i .. 'm') redis.call('ZADD', tag .. 'ranks', i, long) \
         redis.call('HSET', tag .. 'hash', i .. 'm', long) redis.call('XADD', tag .. 'stream', i .. '-1', 'f', 'v') end \
         redis.call('HSET', tag .. 'hash', 'timed', 1) \
-        redis.call('HPEXPIREAT', tag .. 'hash', '99999999999999', 'FIELDS', 1, 'timed') \
-        redis.call('XGROUP', 'CREATE', tag .. 'stream', 'g', 0) redis.call('PEXPIREAT', tag .. 'set', 99999999999999)";
+        redis.call('HPEXPIREAT', tag .. 'hash', '19999999999999', 'FIELDS', 1, 'timed') \
+        redis.call('XGROUP', 'CREATE', tag .. 'stream', 'g', 0) redis.call('PEXPIREAT', tag .. 'set', 19999999999999)";
     let cluster = cluster();
     let mut client = cluster.client();
     for (node, tag) in [(0, "{b}"), (2, "{a}")] {
@@ -96,7 +96,7 @@ fn values_of_every_type_arrive_whole_while_they_change() {
     }
     let mut other = cluster.nodes[0].client();
     run(&mut other, "SELECT 1").ok();
-    run(&mut other, "SET {b}other 1 PXAT 99999999999999").ok();
+    run(&mut other, "SET {b}other 1 PXAT 19999999999999").ok();
     let write = |turn: usize| {
         let (n, id) = (turn * 7919 % 8000 + 1, turn + 9000);
         for line in [
@@ -113,7 +113,7 @@ fn values_of_every_type_arrive_whole_while_they_change() {
             "ZPOPMIN #ranks".to_owned(),
             format!("HDEL #hash {n}m"),
             format!("HINCRBY #hash counter{} 1", turn % 5),
-            "HPEXPIREAT #hash 99999999999999 FIELDS 1 counter0".to_owned(),
+            "HPEXPIREAT #hash 19999999999999 FIELDS 1 counter0".to_owned(),
             format!("XADD #stream MAXLEN 7000 {id}-1 f v"),
             format!("XDEL #stream {n}-1"),
             "INCR #small".to_owned(),
@@ -139,13 +139,13 @@ fn values_of_every_type_arrive_whole_while_they_change() {
         assert_eq!(digest(1, "{b}"), digest(2, "{a}"), "{name}");
     }
     let expiry = at(&cluster, 1, "HPEXPIRETIME {b}hash FIELDS 1 timed");
-    assert_eq!(expiry.items()[0].int(), 99_999_999_999_999);
+    assert_eq!(expiry.items()[0].int(), 19_999_999_999_999);
     assert_eq!(at(&cluster, 1, "XINFO GROUPS {b}stream").items().len(), 1);
     let mut other = cluster.nodes[1].client();
     run(&mut other, "SELECT 1").ok();
     assert_eq!(
         run(&mut other, "PEXPIRETIME {b}other").int(),
-        99_999_999_999_999
+        19_999_999_999_999
     );
     assert_eq!(at(&cluster, 0, "DBSIZE").int(), 0);
     wait_no_keys(&cluster, 0);
