@@ -33,7 +33,7 @@ use crate::shared::{Copied, Local};
 use crate::tls::LiveTls;
 use crate::tracking::{Addressee, Delivery, Tracking, TurnChanges};
 use bytes::Bytes;
-use eagle_core::store::{Keyspace, Lack, OpenReport, Seen, Worker};
+use eagle_core::store::{Keyspace, Lack, OpenReport, ReadSet, Worker};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
@@ -387,8 +387,6 @@ pub struct OwnInvalidations {
     pub behind: Vec<Bytes>,
 }
 
-#[doc(hidden)]
-pub use OwnInvalidations as Told;
 
 impl OwnInvalidations {
     /// Whether there are none.
@@ -414,7 +412,7 @@ pub struct Thread {
     /// Idle connections. They are served while a slow script keeps this thread busy.
     pub parked: RefCell<Vec<Weak<dyn Parked>>>,
     /// What the present request has read, if it reads several keys.
-    pub seen: Seen,
+    pub seen: ReadSet,
     /// The channel whose subscribers were last checked for disconnects, in the present batch of requests.
     asked_for: RefCell<Option<Box<[u8]>>>,
     /// When a request last had to wait for slots that another thread held for too long.
@@ -567,7 +565,7 @@ impl Thread {
             engines: Default::default(),
             spare: OnceCell::new(),
             parked: RefCell::default(),
-            seen: Seen::default(),
+            seen: ReadSet::default(),
             asked_for: RefCell::default(),
             slots_held_at: Cell::new(None),
             waited_ns_counted: Cell::new(eagle_core::sync::waiting::waited_ns()),

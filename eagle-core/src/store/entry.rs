@@ -324,7 +324,7 @@ impl<'a> StringValue<'a> {
 
 /// A key, and what is known about its value without reading it.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'a> {
+pub struct KeyInfo<'a> {
     pub(super) key: &'a [u8],
     pub(super) kind: Kind,
     pub(super) encoding: Encoding,
@@ -333,7 +333,7 @@ pub struct Entry<'a> {
     pub(super) bytes: u64,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> KeyInfo<'a> {
     /// The key.
     pub fn key(&self) -> &'a [u8] {
         self.key

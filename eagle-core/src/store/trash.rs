@@ -18,14 +18,14 @@
 //!
 //! The lists are stacks.
 
-use super::blocks::{Blob, Writer};
+use super::blocks::{Blob, PoolWriter};
 use super::dash::{Words, WordsMut};
 use super::entry::Encoding;
 use super::error::StoreError;
 
 /// What a trash node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum TrashKind {
     /// A database's root array: tables of entries.
     Array,
     /// A large collection: a table of its members.
@@ -44,43 +44,43 @@ pub(super) enum Kind {
     Sparse,
 }
 
-impl Kind {
+impl TrashKind {
     /// The kind of the large value to which a blob refers; `None` if the blob holds the whole value.
-    pub(super) fn of(blob: &Blob) -> Option<Kind> {
+    pub(super) fn of(blob: &Blob) -> Option<TrashKind> {
         match blob.encoding() {
-            Encoding::Hashtable => Some(Kind::Collection),
-            Encoding::Quicklist => Some(Kind::List),
-            Encoding::Stream => Some(Kind::Stream),
-            Encoding::Skiplist | Encoding::HashtableEx => Some(Kind::Sorted),
-            Encoding::Chunked => Some(Kind::String),
-            Encoding::Sparse => Some(Kind::Sparse),
+            Encoding::Hashtable => Some(TrashKind::Collection),
+            Encoding::Quicklist => Some(TrashKind::List),
+            Encoding::Stream => Some(TrashKind::Stream),
+            Encoding::Skiplist | Encoding::HashtableEx => Some(TrashKind::Sorted),
+            Encoding::Chunked => Some(TrashKind::String),
+            Encoding::Sparse => Some(TrashKind::Sparse),
             _ => None,
         }
     }
 
     pub(super) fn code(self) -> u64 {
         match self {
-            Kind::Array => 1,
-            Kind::Collection => 2,
-            Kind::Slot => 3,
-            Kind::List => 5,
-            Kind::Stream | Kind::Sparse => 6,
-            Kind::Sorted => 4,
-            Kind::String => 7,
+            TrashKind::Array => 1,
+            TrashKind::Collection => 2,
+            TrashKind::Slot => 3,
+            TrashKind::List => 5,
+            TrashKind::Stream | TrashKind::Sparse => 6,
+            TrashKind::Sorted => 4,
+            TrashKind::String => 7,
         }
     }
 
     /// Byte offset of the link in a node.
     fn link(self, node: u64) -> u64 {
         match self {
-            Kind::Array => node,
-            Kind::Collection
-            | Kind::Slot
-            | Kind::Sorted
-            | Kind::List
-            | Kind::Stream
-            | Kind::Sparse
-            | Kind::String => node + 16,
+            TrashKind::Array => node,
+            TrashKind::Collection
+            | TrashKind::Slot
+            | TrashKind::Sorted
+            | TrashKind::List
+            | TrashKind::Stream
+            | TrashKind::Sparse
+            | TrashKind::String => node + 16,
         }
     }
 }
@@ -93,17 +93,17 @@ pub(super) const MARK_AT: u64 = 24;
 pub(super) const SPARSE_MARK: u64 = 4;
 
 /// Reads a link: kind, node, and the node's own link. `None` for zero, or for a word that is no link.
-pub(super) fn follow<W: Words>(words: &W, link: u64) -> Option<(Kind, u64, u64)> {
+pub(super) fn follow<W: Words>(words: &W, link: u64) -> Option<(TrashKind, u64, u64)> {
     let node = link & !7;
     let kind = match link & 7 {
-        1 => Kind::Array,
-        2 => Kind::Collection,
-        3 => Kind::Slot,
-        5 => Kind::List,
-        6 if words.load(node + MARK_AT) == SPARSE_MARK => Kind::Sparse,
-        6 => Kind::Stream,
-        4 => Kind::Sorted,
-        7 => Kind::String,
+        1 => TrashKind::Array,
+        2 => TrashKind::Collection,
+        3 => TrashKind::Slot,
+        5 => TrashKind::List,
+        6 if words.load(node + MARK_AT) == SPARSE_MARK => TrashKind::Sparse,
+        6 => TrashKind::Stream,
+        4 => TrashKind::Sorted,
+        7 => TrashKind::String,
         _ => return None,
     };
     Some((kind, node, words.load(kind.link(node))))
@@ -111,9 +111,9 @@ pub(super) fn follow<W: Words>(words: &W, link: u64) -> Option<(Kind, u64, u64)>
 
 /// Pushes a node on the list whose head is at `head_at`, which the caller has locked.
 pub(super) fn push(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     head_at: u64,
-    kind: Kind,
+    kind: TrashKind,
     node: u64,
 ) -> Result<(), StoreError> {
     let head = writer.load(head_at);

@@ -33,12 +33,8 @@ pub use catalogue::{Catalogue, CommandRow};
 pub use databases::Databases;
 pub use file::Declaration;
 pub use identity::Identity;
-#[doc(hidden)]
-pub use log::DenialContext as Place;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use rule_error::RuleError;
-#[doc(hidden)]
-pub use selector::AccessRequest as Request;
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::User;
 pub use users::Acl;

@@ -73,7 +73,7 @@ pub trait Listener: Send + Sync {
     /// old one.
     fn follow(&self, primary: (String, u16), has_my_data: bool);
     /// This node must be a primary. `flush`: delete all data.
-    fn lead(&self, flush: bool);
+    fn become_primary(&self, flush: bool);
     /// Pauses writes until this time (Unix milliseconds); `None` ends the pause.
     fn pause_writes(&self, until_ms: Option<u64>);
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
@@ -282,7 +282,7 @@ impl Cluster {
             }
             Effect::BecomePrimary { flush } => {
                 if let Some(listener) = self.listener.get() {
-                    listener.lead(flush);
+                    listener.become_primary(flush);
                 }
             }
             Effect::Log(level, text) => match level {

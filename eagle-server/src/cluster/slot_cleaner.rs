@@ -5,7 +5,7 @@ use super::{SlotSet, Topology};
 use crate::affinity::Work;
 use crate::propagation::Stream;
 use arc_swap::ArcSwapOption;
-use eagle_core::store::{Access, DATABASES_MAX, Entry, Keyspace, StoreError, View};
+use eagle_core::store::{Access, DATABASES_MAX, KeyInfo, Keyspace, StoreError, View};
 use parking_lot::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
@@ -165,7 +165,7 @@ impl Cursor {
         }
         while stream.is_wanted() && usize::from(self.db) < DATABASES_MAX {
             let (db, mut keys) = (self.db, Vec::new());
-            let mut take = |entry: &Entry<'_>, _| keys.push(Box::<[u8]>::from(entry.key()));
+            let mut take = |entry: &KeyInfo<'_>, _| keys.push(Box::<[u8]>::from(entry.key()));
             let next = match view.len(db) {
                 0 => None,
                 _ => view.scan_slot(db, slot, self.position, Self::STEP_KEYS, &mut take),

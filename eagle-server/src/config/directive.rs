@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 
 use super::Config;
 use super::elsewhere;
-use super::kind::{Kind, Line, Reject};
+use super::kind::{ValueSyntax, Line, Reject};
 
 /// One directive of the configuration.
 pub struct Directive {
@@ -130,7 +130,7 @@ pub(super) struct Field<T: 'static, K> {
     pub kind: K,
 }
 
-impl<T: PartialEq, K: Kind<T>> Access for Field<T, K> {
+impl<T: PartialEq, K: ValueSyntax<T>> Access for Field<T, K> {
     fn is_many(&self) -> bool {
         self.kind.is_many()
     }

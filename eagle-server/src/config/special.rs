@@ -8,7 +8,7 @@ use eagle_core::text::integer::parse_i64;
 use eagle_core::text::memory_size::parse_memory_size;
 use eagle_core::text::split_args::quoted;
 
-use super::kind::{Kind, Line, Reject, choice, choices, memory_words};
+use super::kind::{ValueSyntax, Line, Reject, choice, choices, memory_words};
 
 pub(super) fn joined<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) -> Vec<u8> {
     let words: Vec<W> = words.into_iter().collect();
@@ -36,7 +36,7 @@ pub struct SavePoint {
 /// The save points. Several lines in one file add up.
 pub struct SavePoints;
 
-impl Kind<Vec<SavePoint>> for SavePoints {
+impl ValueSyntax<Vec<SavePoint>> for SavePoints {
     fn is_many(&self) -> bool {
         true
     }
@@ -128,7 +128,7 @@ impl OutputLimit {
 /// `class hard soft seconds`, any number of times. Classes that are not named keep their limits.
 pub struct OutputLimitsByClass;
 
-impl Kind<OutputLimits> for OutputLimitsByClass {
+impl ValueSyntax<OutputLimits> for OutputLimitsByClass {
     fn is_many(&self) -> bool {
         true
     }
@@ -277,7 +277,7 @@ impl EventClasses {
 /// A string of letters, one for each event class.
 pub struct EventLetters;
 
-impl Kind<EventClasses> for EventLetters {
+impl ValueSyntax<EventClasses> for EventLetters {
     fn read(&self, words: &[&[u8]], _: &EventClasses) -> Result<EventClasses, Reject> {
         let [word] = words else {
             return Err(Reject::WORD_COUNT);
@@ -325,7 +325,7 @@ pub fn is_namespace(name: &[u8]) -> bool {
 /// `user=namespace`, or `user` for a namespace of that name, any number of times.
 pub struct UserNamespaces;
 
-impl Kind<Vec<UserNamespace>> for UserNamespaces {
+impl ValueSyntax<Vec<UserNamespace>> for UserNamespaces {
     fn is_many(&self) -> bool {
         true
     }
@@ -362,7 +362,7 @@ impl Kind<Vec<UserNamespace>> for UserNamespaces {
 /// `oom_score_adj` of the process in its three roles: primary, replica, child.
 pub struct OomScores;
 
-impl Kind<[i32; 3]> for OomScores {
+impl ValueSyntax<[i32; 3]> for OomScores {
     fn is_many(&self) -> bool {
         true
     }
@@ -413,7 +413,7 @@ impl BindAddress {
 /// A list of addresses; empty to accept no TCP connections.
 pub struct BindAddresses;
 
-impl Kind<Vec<BindAddress>> for BindAddresses {
+impl ValueSyntax<Vec<BindAddress>> for BindAddresses {
     fn is_many(&self) -> bool {
         true
     }
@@ -469,7 +469,7 @@ pub struct PrimaryAddress {
 /// `host port`, or `no one`.
 pub struct PrimaryHostPort;
 
-impl Kind<Option<PrimaryAddress>> for PrimaryHostPort {
+impl ValueSyntax<Option<PrimaryAddress>> for PrimaryHostPort {
     fn is_many(&self) -> bool {
         true
     }
@@ -517,7 +517,7 @@ impl Kind<Option<PrimaryAddress>> for PrimaryHostPort {
 /// Percentiles shown by INFO latencystats, each within 0 and 100.
 pub struct Percentiles;
 
-impl Kind<Vec<f64>> for Percentiles {
+impl ValueSyntax<Vec<f64>> for Percentiles {
     fn is_many(&self) -> bool {
         true
     }
@@ -590,7 +590,7 @@ pub struct SignalShutdown {
 /// One or more shutdown words.
 pub struct ShutdownWords;
 
-impl Kind<SignalShutdown> for ShutdownWords {
+impl ValueSyntax<SignalShutdown> for ShutdownWords {
     fn is_many(&self) -> bool {
         true
     }
@@ -651,7 +651,7 @@ impl Kind<SignalShutdown> for ShutdownWords {
 /// An existing directory. A relative name is relative to the present one.
 pub struct Directory;
 
-impl Kind<String> for Directory {
+impl ValueSyntax<String> for Directory {
     fn read(&self, words: &[&[u8]], current: &String) -> Result<String, Reject> {
         let [word] = words else {
             return Err(Reject::WORD_COUNT);

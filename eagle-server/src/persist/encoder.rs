@@ -2,9 +2,9 @@
 
 use super::aof::requests;
 use super::rdb::keyspace::write_value_for;
-use super::rdb::writer::{Use, Writer};
+use super::rdb::writer::{Use, RdbWriter};
 use super::rdb::{Compression, Format, Lack, LeftOut, function};
-use eagle_core::store::{Entry, View};
+use eagle_core::store::{KeyInfo, View};
 use std::io::{self, Write};
 
 /// The format of a file.
@@ -21,7 +21,7 @@ pub enum Spelling {
 /// A file being written.
 pub(super) enum Encoder<W> {
     Snapshot {
-        writer: Writer<W>,
+        writer: RdbWriter<W>,
         format: Format,
         left_out: LeftOut,
         compression: Compression,
@@ -49,7 +49,7 @@ impl<W: Write> Encoder<W> {
     ) -> io::Result<Encoder<W>> {
         Ok(match spelling {
             Spelling::Snapshot | Spelling::Base => Encoder::Snapshot {
-                writer: Writer::begin_for(out, format, compression, is_checked)?,
+                writer: RdbWriter::begin_for(out, format, compression, is_checked)?,
                 format,
                 left_out: LeftOut::default(),
                 compression,
@@ -81,7 +81,7 @@ impl<W: Write> Encoder<W> {
         &mut self,
         view: &View<'_>,
         db: u8,
-        entry: &Entry<'_>,
+        entry: &KeyInfo<'_>,
         last_use: Use,
     ) -> io::Result<()> {
         match self {

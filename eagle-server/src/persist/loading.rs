@@ -60,8 +60,6 @@ impl Progress {
 /// A file being loaded. Dropping it ends the loading.
 pub struct LoadGuard<'l>(&'l Loading);
 
-#[doc(hidden)]
-pub use LoadGuard as Turn;
 
 impl Loading {
     /// Starts to load a file of `total_bytes`. Clients are refused once `quiet_bytes` have been read.

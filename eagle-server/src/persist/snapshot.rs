@@ -18,7 +18,7 @@ use crate::persist::rdb::{Compression, Format};
 use crate::propagation::label;
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::store::{
-    DATABASES_MAX, Entry, Keyspace, RING_LABEL_BYTES, Snapshot, SnapshotSink, View,
+    DATABASES_MAX, KeyInfo, Keyspace, RING_LABEL_BYTES, Snapshot, SnapshotSink, View,
 };
 use parking_lot::Mutex;
 use std::io::{self, Write};
@@ -327,7 +327,7 @@ impl<W: Write + Send> SnapshotSink for Sink<W> {
         });
     }
 
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         let mut held = self.output.lock();
         let Some(output) = held.as_mut().filter(|output| output.outcome.is_ok()) else {
             return;

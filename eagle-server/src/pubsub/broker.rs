@@ -77,11 +77,6 @@ impl Broker {
         }
     }
 
-    #[doc(hidden)]
-    pub fn turn(&self) -> PublishGuard<'_> {
-        self.lock()
-    }
-
     /// Number of channels with subscribers.
     pub fn channel_count(&self) -> usize {
         self.channels.len()

@@ -5,7 +5,7 @@
 
 use super::error::ScriptError;
 use super::host::{self, Host};
-use super::state::{self, Registered, State};
+use super::state::{self, Registered, InterpreterState};
 use super::{ReplyErrors, Shared, convert, library, raise, sandbox};
 use bstr::BStr;
 use eagle_core::resp::{Protocol, Writer};
@@ -145,7 +145,7 @@ impl Engine {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let options = LuaOptions::new().catch_rust_panics(false);
         let lua = Lua::new_with(libraries, options)?;
-        State::install(&lua, shared.manners);
+        InterpreterState::install(&lua, shared.manners);
         let next = lua.globals().get("next")?;
         let loadstring = lua.globals().get("loadstring")?;
         let sandbox = sandbox::make(&lua, mode)?;
@@ -168,7 +168,7 @@ impl Engine {
 
     /// Prepares the engine for the next script.
     fn rearm(&self) {
-        if State::of(&self.lua).take_stopped() {
+        if InterpreterState::of(&self.lua).take_stopped() {
             let _ = state::arm(&self.lua);
             // The stopped script may have left much memory behind.
             let _ = self.lua.gc_collect();
@@ -241,9 +241,9 @@ impl Engine {
     ) -> Result<Vec<Registered>, ScriptError> {
         // The hook counts from zero, so that what ran before has no part in whether the time is checked.
         let _ = state::arm(&self.lua);
-        State::of(&self.lua).begin_load(until);
+        InterpreterState::of(&self.lua).begin_load(until);
         let outcome = self.sandbox.load(&self.lua, chunk);
-        let registered = State::of(&self.lua).end_load();
+        let registered = InterpreterState::of(&self.lua).end_load();
         self.rearm();
         self.sandbox.end_load(&self.lua);
         self.note_memory();
@@ -339,7 +339,7 @@ impl Engine {
 
     /// The error reply for an error that a script did not catch.
     fn failure(&self, name: &str, error: &Value) -> Failure {
-        let name = State::of(&self.lua)
+        let name = InterpreterState::of(&self.lua)
             .manners
             .errors_name_script
             .then_some(name);

@@ -70,7 +70,7 @@ impl cluster::Listener for ClientsOf {
         }
     }
 
-    fn lead(&self, flush: bool) {
+    fn become_primary(&self, flush: bool) {
         if let Some(node) = self.0.upgrade() {
             node.following.recast(Recast {
                 primary: None,

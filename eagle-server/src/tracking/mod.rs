@@ -25,8 +25,6 @@ mod table;
 mod turn_changes;
 
 pub use prefixes::PrefixList;
-#[doc(hidden)]
-pub use turn_changes::TurnChanges as Turn;
 pub use turn_changes::{Maker, TurnChanges};
 
 use crate::session::{CachingFlags, ClientInfo, Registry};

@@ -6,8 +6,8 @@
 //! ```
 
 use super::ArrayElement;
-use crate::store::blocks::{Reader, Writer};
-use crate::store::btree::Entry;
+use crate::store::blocks::{Reader, PoolWriter};
+use crate::store::btree::LeafEntry;
 use crate::store::dash::Words;
 use crate::store::encoding::varint;
 use crate::store::error::StoreError;
@@ -30,7 +30,7 @@ pub(super) struct Chunk<'a> {
 
 impl<'a> Chunk<'a> {
     /// The chunk that an entry of the tree refers to.
-    pub(super) fn read(reader: &Reader<'a>, entry: Entry) -> Chunk<'a> {
+    pub(super) fn read(reader: &Reader<'a>, entry: LeafEntry) -> Chunk<'a> {
         let head = reader.load(entry.b);
         Chunk {
             at: entry.b,
@@ -64,7 +64,7 @@ impl<'a> Chunk<'a> {
 
 /// Writes a chunk of these elements, of which there is one at least, to a fresh block.
 pub(super) fn write(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     piece: &[ArrayElement<'_>],
 ) -> Result<u64, StoreError> {
     let mut front = Vec::with_capacity(WEIGHT_MAX);

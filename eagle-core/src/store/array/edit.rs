@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use super::chunk::{self, Chunk, Fill};
 use super::{ArrayElement, ArrayRef, ByIndex, COUNT_AT, NEXT_AT, Sparse};
-use crate::store::blocks::{Blob, Writer};
-use crate::store::btree::{Build, Entry};
+use crate::store::blocks::{Blob, PoolWriter};
+use crate::store::btree::{Build, LeafEntry};
 use crate::store::change::{Change, Place};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::entry::{Encoding, Kind, Ttl};
@@ -15,14 +15,14 @@ use crate::store::trash::SPARSE_MARK;
 impl Sparse {
     /// An array in fresh memory, which nothing refers to yet. The elements ascend, and there is one at least.
     fn build(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         elements: &[ArrayElement<'_>],
         next_index: u64,
     ) -> Result<Sparse, StoreError> {
         let mut chunks = Build::<ByIndex>::default();
         for piece in chunk::pieces(elements, Fill::Full) {
             let (a, b) = (piece[0].0, chunk::write(writer, piece)?);
-            chunks.push(writer, Entry { a, b })?;
+            chunks.push(writer, LeafEntry { a, b })?;
         }
         let root = chunks.finish(writer)?;
         let words = [root, elements.len() as u64, 0, SPARSE_MARK, next_index];
@@ -33,7 +33,7 @@ impl Sparse {
     /// Stores elements, which ascend; how many of their indexes had none.
     pub(super) fn set(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         mut elements: &[ArrayElement<'_>],
     ) -> Result<u64, StoreError> {
         let mut added = 0;
@@ -63,7 +63,7 @@ impl Sparse {
     /// Removes the elements with these indexes; how many there were. The array may be left without any.
     pub(super) fn delete(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         indexes: &RangeInclusive<u64>,
     ) -> Result<u64, StoreError> {
         let (mut next, mut deleted) = (Some(*indexes.start()), 0);
@@ -88,12 +88,12 @@ impl Sparse {
     }
 
     /// Sets the index at which the next element is inserted.
-    pub(super) fn seek(self, writer: &mut Writer<'_, '_>, index: u64) -> Result<(), StoreError> {
+    pub(super) fn seek(self, writer: &mut PoolWriter<'_, '_>, index: u64) -> Result<(), StoreError> {
         self.store(writer, NEXT_AT, index)
     }
 
     /// Stores a word of the header if it changes.
-    fn store(self, writer: &mut Writer<'_, '_>, at: u64, word: u64) -> Result<(), StoreError> {
+    fn store(self, writer: &mut PoolWriter<'_, '_>, at: u64, word: u64) -> Result<(), StoreError> {
         if writer.load(self.header + at) != word {
             writer.store_apart(self.header + at, word)?;
         }
@@ -103,13 +103,13 @@ impl Sparse {
     /// Puts chunks of these elements, or none, in the place of an old one.
     fn rewrite(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         old: Chunk<'_>,
         elements: &[ArrayElement<'_>],
         fill: Fill,
     ) -> Result<(), StoreError> {
         let tree = self.tree();
-        let place = |writer: &Writer<'_, '_>, index| tree.seek(writer, |entry| entry.a < index);
+        let place = |writer: &PoolWriter<'_, '_>, index| tree.seek(writer, |entry| entry.a < index);
         if elements.is_empty() {
             let place = place(writer, old.first);
             tree.remove(writer, &place)?;
@@ -121,7 +121,7 @@ impl Sparse {
                 false => chunk::write(writer, piece)?,
             };
             is_kept |= b == old.at;
-            let entry = Entry { a: piece[0].0, b };
+            let entry = LeafEntry { a: piece[0].0, b };
             if number == 0 {
                 let place = place(writer, old.first);
                 tree.replace(writer, &place, entry)?;

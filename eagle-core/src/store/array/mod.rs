@@ -17,7 +17,7 @@ mod edit;
 mod read;
 mod view;
 
-use super::blocks::{Blob, Reader, Writer};
+use super::blocks::{Blob, Reader, PoolWriter};
 use super::btree::{Cursor, Order, Tree};
 use super::dash::{Words, WordsMut};
 use super::entry::Kind;
@@ -76,11 +76,11 @@ impl Sparse {
     /// Frees some chunks of an array in the trash; whether none is left.
     pub(in crate::store) fn discard(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         freed: &mut usize,
     ) -> Result<bool, StoreError> {
         self.tree()
-            .dismantle(writer, &mut |writer: &mut Writer<'_, '_>, entry| {
+            .dismantle(writer, &mut |writer: &mut PoolWriter<'_, '_>, entry| {
                 *freed += 1;
                 writer.free(entry.b)
             })

@@ -79,14 +79,14 @@ pub(super) struct Inside {
 
 impl Inside {
     /// Everything inside a large value.
-    pub(super) fn of(key: Box<[u8]>, kind: trash::Kind, is_hit: bool) -> Inside {
+    pub(super) fn of(key: Box<[u8]>, kind: trash::TrashKind, is_hit: bool) -> Inside {
         let parts = match kind {
-            trash::Kind::Sorted => vec![Part::Order, Part::Members],
-            trash::Kind::List => vec![Part::ListEnds, Part::ListChunks],
-            trash::Kind::String => vec![Part::StringChunks],
-            trash::Kind::Sparse => vec![Part::ArrayChunks],
-            trash::Kind::Stream => vec![Part::Groups, Part::StreamNodes],
-            trash::Kind::Collection | trash::Kind::Array | trash::Kind::Slot => vec![Part::Members],
+            trash::TrashKind::Sorted => vec![Part::Order, Part::Members],
+            trash::TrashKind::List => vec![Part::ListEnds, Part::ListChunks],
+            trash::TrashKind::String => vec![Part::StringChunks],
+            trash::TrashKind::Sparse => vec![Part::ArrayChunks],
+            trash::TrashKind::Stream => vec![Part::Groups, Part::StreamNodes],
+            trash::TrashKind::Collection | trash::TrashKind::Array | trash::TrashKind::Slot => vec![Part::Members],
         };
         Inside {
             key: Some(key),
@@ -291,7 +291,7 @@ impl Value {
     fn find(reader: &Reader<'_>, view: &View<'_>, db: u8, slot: u16, key: &[u8]) -> Option<Value> {
         let slot_at = root::slot_at(view.keyspace().array(reader, db)?, slot);
         let here = FoundEntry::find(reader, slot_at, reader.hasher.hash(key), key)?;
-        trash::Kind::of(&here.blob)?;
+        trash::TrashKind::of(&here.blob)?;
         Some(Value {
             kind: here.blob.kind(),
             encoding: here.blob.encoding(),

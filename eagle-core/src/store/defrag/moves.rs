@@ -25,7 +25,7 @@ use crate::store::zset::sorted::{Member, Sorted};
 const PENDINGS_MAX: u64 = 1024;
 
 /// Where an entry is.
-pub(super) struct Entry {
+pub(super) struct EntryPlace {
     pub(super) db: u8,
     pub(super) slot: u16,
     /// Byte offset of the slot's words.
@@ -109,7 +109,7 @@ impl<'a> Change<'_, 'a> {
     /// Moves the blob of an entry, and the header of its large value if `with_header`.
     pub(super) fn move_entry(
         &mut self,
-        entry: &Entry,
+        entry: &EntryPlace,
         record: Record,
         with_header: bool,
     ) -> Result<(), StoreError> {
@@ -145,7 +145,7 @@ impl<'a> Change<'_, 'a> {
             let reader = change.writer.reader();
             let (name, score) = Member::read(&reader, record.blob()).scored(&reader);
             let place = set.place(&reader, (name, score));
-            let entry = btree::Entry {
+            let entry = btree::LeafEntry {
                 a: order_key(score),
                 b: at,
             };
@@ -185,7 +185,7 @@ impl<'a> Change<'_, 'a> {
             return Ok(());
         };
         let at = self.copied_block(entry.b)?;
-        let fresh = btree::Entry { b: at, ..entry };
+        let fresh = btree::LeafEntry { b: at, ..entry };
         tree.replace(&mut self.writer, &place, fresh)?;
         self.writer.free(entry.b)
     }
@@ -210,7 +210,7 @@ impl<'a> Change<'_, 'a> {
         let consumer = reader.load(entry.b + PENDING_CONSUMER_AT);
         let consumer = Blob::read(&reader, consumer).value_word(&reader);
         let at = self.copied_block(entry.b)?;
-        let fresh = btree::Entry { b: at, ..entry };
+        let fresh = btree::LeafEntry { b: at, ..entry };
         group.replace(&mut self.writer, &place, fresh)?;
         Index::at(consumer + TREE_AT).replace(&mut self.writer, id, at)?;
         if let Some(order) = Deliveries::of(&reader, group_at) {

@@ -6,7 +6,7 @@ use crate::store::SLOTS;
 use crate::store::blocks::has_ttl;
 use crate::store::dash::layout::Record;
 use crate::store::dash::walk;
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
 use crate::store::keyspace::counts;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::view::View;
@@ -30,7 +30,7 @@ impl<'a> View<'a> {
     /// A random key of `db` that has not expired, drawn uniformly with `rng`. Expired keys found on the way are
     /// [noted](View::note_met_key). `None` if there is no key; without locks, also if writers kept changing the
     /// tables.
-    pub fn random_key(&self, db: u8, rng: &mut dyn FnMut() -> u64) -> Option<Entry<'a>> {
+    pub fn random_key(&self, db: u8, rng: &mut dyn FnMut() -> u64) -> Option<KeyInfo<'a>> {
         for _ in 0..DRAWS_MAX {
             if self.keyspace().len(db) == 0 {
                 break;
@@ -61,7 +61,7 @@ impl<'a> View<'a> {
 
     /// A random entry of `db`, expired or not: the slot is drawn by the slots' counts, then the entry within the
     /// slot. `None` if there is none, or if writers kept changing the table.
-    pub fn draw(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<Entry<'a>> {
+    pub fn draw(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<KeyInfo<'a>> {
         let total = match among {
             Among::All => self.keyspace().len(db),
             Among::Volatile => self.keyspace().expires(db),

@@ -15,7 +15,7 @@ use crate::store::blocks::{Blob, Reader, entry_of};
 use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::{Words, walk};
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::view::View;
 use crate::store::{SLOTS, root, trash};
@@ -33,7 +33,7 @@ impl<'a> View<'a> {
         let slot = self.slot_of(key);
         self.read(slot, |reader| {
             self.lookup(reader, db, slot, key).is_some_and(|here| {
-                trash::Kind::of(&here.blob).is_some() || here.blob.len() > PACKED_BYTES_MAX
+                trash::TrashKind::of(&here.blob).is_some() || here.blob.len() > PACKED_BYTES_MAX
             })
         })
         .0
@@ -48,7 +48,7 @@ impl<'a> View<'a> {
         db: u8,
         cursor: u64,
         count: usize,
-        visit: &mut dyn FnMut(&Entry<'a>, bool),
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> u64 {
         self.scan_slots(db, 0..SLOTS as u64, cursor, count, visit)
     }
@@ -60,7 +60,7 @@ impl<'a> View<'a> {
         slot: u16,
         cursor: u64,
         count: usize,
-        visit: &mut dyn FnMut(&Entry<'a>, bool),
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> u64 {
         let slot = u64::from(slot);
         self.scan_slots(db, slot..slot + 1, cursor, count, visit)
@@ -72,7 +72,7 @@ impl<'a> View<'a> {
         slots: Range<u64>,
         cursor: u64,
         count: usize,
-        visit: &mut dyn FnMut(&Entry<'a>, bool),
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> u64 {
         let cursor = cursor.max(slots.start << CURSOR_BITS);
         let (mut slot, mut position) = (
@@ -114,7 +114,7 @@ impl<'a> View<'a> {
         slot: u16,
         position: u64,
         count: usize,
-        visit: &mut dyn FnMut(&Entry<'a>, bool),
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> Option<u64> {
         let mut position = position & ((1 << POSITION_BITS) - 1);
         let mut visited = 0;
@@ -141,7 +141,7 @@ impl<'a> View<'a> {
     }
 
     /// Visits at most `keys_max` keys of one slot.
-    pub fn slot_keys(&self, db: u8, slot: u16, keys_max: usize, visit: &mut dyn FnMut(&Entry<'a>)) {
+    pub fn slot_keys(&self, db: u8, slot: u16, keys_max: usize, visit: &mut dyn FnMut(&KeyInfo<'a>)) {
         let (records, _) = self.read(slot, |reader| {
             let mut records = Vec::new();
             walk::for_each(reader, self.table(reader, db, slot), &mut |record| {
@@ -161,7 +161,7 @@ impl<'a> View<'a> {
     }
 
     /// Visits every key of `db` (`KEYS`, snapshots), slot by slot.
-    pub fn for_each(&self, db: u8, visit: &mut dyn FnMut(&Entry<'a>)) {
+    pub fn for_each(&self, db: u8, visit: &mut dyn FnMut(&KeyInfo<'a>)) {
         let mut slot = 0;
         while let Some(filled) = self.next_filled(db, slot) {
             self.slot_keys(db, filled, usize::MAX, visit);
@@ -212,12 +212,12 @@ impl<'a> View<'a> {
     }
 
     /// The entry of a record.
-    pub(in crate::store) fn entry(&self, reader: &Reader<'a>, record: Record) -> Entry<'a> {
+    pub(in crate::store) fn entry(&self, reader: &Reader<'a>, record: Record) -> KeyInfo<'a> {
         entry_of(reader, record, &Blob::read(reader, record.blob()))
     }
 
     /// Whether an entry has expired.
-    pub(in crate::store) fn is_expired(&self, entry: &Entry<'a>) -> bool {
+    pub(in crate::store) fn is_expired(&self, entry: &KeyInfo<'a>) -> bool {
         let is_expired = entry.ttl_at().is_some_and(|at| self.now_ms() > at);
         if is_expired {
             self.note_saw_expired();
@@ -226,7 +226,7 @@ impl<'a> View<'a> {
     }
 
     /// Visits the entries of records, with whether each is alive.
-    fn visit(&self, records: &[Record], visit: &mut dyn FnMut(&Entry<'a>, bool)) {
+    fn visit(&self, records: &[Record], visit: &mut dyn FnMut(&KeyInfo<'a>, bool)) {
         let reader = self.reader();
         for &record in records {
             let entry = self.entry(&reader, record);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::SnapshotSink;
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
 use crate::store::key_slot;
 use crate::store::keyspace::Keyspace;
 use crate::store::view::View;
@@ -54,7 +54,7 @@ impl<W: Fn(&[u8]) -> bool + Send + Sync> SnapshotSink for Collector<W> {
         false
     }
 
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         let is_live = entry.ttl_at().is_none_or(|at| self.now_ms <= at);
         let keyspace = view.keyspace();
         let is_hidden = keyspace.hides_slots() && keyspace.is_hidden(key_slot(entry.key()));

@@ -11,7 +11,7 @@ use super::{
     TREE_AT, id_of_block,
 };
 use crate::store::blocks::Blob;
-use crate::store::btree::{self, Entry};
+use crate::store::btree::{self, LeafEntry};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, verify};
@@ -83,8 +83,8 @@ impl Checker<'_> {
         let pendings = self.pendings(group, true);
         if let Some(order) = self.deliveries(group, true) {
             let reader = self.reader;
-            let place = |entry: &Entry| (entry.a, id_of_block(&reader, entry.b));
-            let is_right = |entry: &Entry| {
+            let place = |entry: &LeafEntry| (entry.a, id_of_block(&reader, entry.b));
+            let is_right = |entry: &LeafEntry| {
                 pendings.contains_key(&entry.b) && entry.a == reader.load(entry.b + DELIVERED_AT)
             };
             if order.len() != pendings.len()
@@ -176,7 +176,7 @@ impl Checker<'_> {
     }
 
     /// The entries of a group's order of deliveries, if the block is a group that has one.
-    fn deliveries(&mut self, at: u64, whole: bool) -> Option<Vec<Entry>> {
+    fn deliveries(&mut self, at: u64, whole: bool) -> Option<Vec<LeafEntry>> {
         let reader = self.reader;
         let root = reader.load(Deliveries::of(&reader, at)?.root_at());
         let mut found = TreeWalk {
@@ -188,7 +188,7 @@ impl Checker<'_> {
     }
 
     /// The entries of the tree of a stream, group or consumer.
-    fn tree(&mut self, owner: u64, whole: bool) -> Vec<Entry> {
+    fn tree(&mut self, owner: u64, whole: bool) -> Vec<LeafEntry> {
         let mut found = TreeWalk {
             checker: self,
             entries: Vec::new(),
@@ -199,7 +199,7 @@ impl Checker<'_> {
     }
 
     /// Compares the number of pendings with the number noted, and checks that their ids ascend.
-    fn counted(&mut self, owner: u64, entries: &[Entry]) {
+    fn counted(&mut self, owner: u64, entries: &[LeafEntry]) {
         let len = self.reader.load(owner + LEN_AT);
         if len != entries.len() as u64 {
             self.fault(format!(
@@ -207,7 +207,7 @@ impl Checker<'_> {
                 entries.len()
             ));
         }
-        let id = |entry: &Entry| {
+        let id = |entry: &LeafEntry| {
             let [ms, seq] = [0, 8].map(|word| self.reader.load(entry.b + word));
             StreamId::new(ms, seq)
         };

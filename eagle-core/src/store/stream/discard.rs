@@ -3,7 +3,7 @@
 use super::index::Index;
 use super::order::Deliveries;
 use super::{Part, TABLE_AT, TABLE_CURSOR_AT, TREE_AT};
-use crate::store::blocks::{Blob, Writer};
+use crate::store::blocks::{Blob, PoolWriter};
 use crate::store::dash::{WordsMut, walk};
 use crate::store::error::StoreError;
 use crate::store::trash;
@@ -11,7 +11,7 @@ use crate::store::trash;
 /// Frees some of what a block refers to; whether nothing is left. Groups and consumers go on the trash list whose head
 /// is at `head_at`.
 pub(in crate::store) fn step(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     head_at: u64,
     at: u64,
     freed: &mut usize,
@@ -22,7 +22,7 @@ pub(in crate::store) fn step(
     }
     let part = Part::of(writer, at);
     let gone =
-        Index::at(at + TREE_AT).dismantle(writer, &mut |writer: &mut Writer<'_, '_>, block| {
+        Index::at(at + TREE_AT).dismantle(writer, &mut |writer: &mut PoolWriter<'_, '_>, block| {
             // A pending belongs to its group, not to its consumer.
             if part != Part::Consumer {
                 *freed += 1;
@@ -37,11 +37,11 @@ pub(in crate::store) fn step(
         writer,
         at + TABLE_AT,
         at + TABLE_CURSOR_AT,
-        &mut |writer: &mut Writer<'_, '_>, record| {
+        &mut |writer: &mut PoolWriter<'_, '_>, record| {
             *freed += 1;
             let reader = writer.reader();
             let block = Blob::read(&reader, record.blob()).value_word(&reader);
-            trash::push(writer, head_at, trash::Kind::Stream, block)?;
+            trash::push(writer, head_at, trash::TrashKind::Stream, block)?;
             writer.free(record.blob())
         },
     )

@@ -10,7 +10,7 @@ use super::{
     Part, READ_AT, SEEN_AT, TABLE_AT, TABLE_LEN_AT, TREE_AT, alloc_part, consumer_word,
     store_changed, store_id,
 };
-use crate::store::blocks::{Blob, Draft, Writer};
+use crate::store::blocks::{Blob, Draft, PoolWriter};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, WordsMut, table};
 use crate::store::entry::{Encoding, Kind};
@@ -31,7 +31,7 @@ pub(super) fn name_draft<'d>(name: &'d [u8], value: &'d [u8]) -> Draft<'d> {
 
 /// A group in fresh memory, which nothing refers to yet: the roots of its pendings and consumers, and their numbers.
 pub(super) fn make_group(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     last: StreamId,
     read: Option<u64>,
     pendings: (u64, u64),
@@ -51,7 +51,7 @@ pub(super) fn make_group(
 
 /// A consumer in fresh memory, which nothing refers to yet.
 pub(super) fn make_consumer(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     seen_ms: u64,
     active_ms: Option<u64>,
 ) -> Result<u64, StoreError> {
@@ -61,7 +61,7 @@ pub(super) fn make_consumer(
 
 /// A pending in fresh memory.
 pub(super) fn make_pending(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     id: StreamId,
     delivered_ms: u64,
     deliveries: u64,
@@ -73,7 +73,7 @@ pub(super) fn make_pending(
 
 /// Adds a name to the table of groups or consumers of `owner`, which does not have it.
 fn insert_named(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     owner: u64,
     name: &[u8],
     block: u64,
@@ -88,7 +88,7 @@ fn insert_named(
 }
 
 /// Takes a name out of the table of groups or consumers of `owner`.
-fn remove_named(writer: &mut Writer<'_, '_>, owner: u64, name: &[u8]) -> Result<(), StoreError> {
+fn remove_named(writer: &mut PoolWriter<'_, '_>, owner: u64, name: &[u8]) -> Result<(), StoreError> {
     let hash = writer.hasher.hash(name);
     let root = NodeRef::from_raw(writer.load(owner + TABLE_AT));
     let Some(found) = table::find(writer, root, hash, name) else {
@@ -104,7 +104,7 @@ fn remove_named(writer: &mut Writer<'_, '_>, owner: u64, name: &[u8]) -> Result<
 
 /// Adds a pending to the tree of a group or consumer.
 fn link(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     owner: u64,
     id: StreamId,
     pending: u64,
@@ -115,7 +115,7 @@ fn link(
 }
 
 /// Takes a pending out of the tree of a group or consumer.
-fn unlink(writer: &mut Writer<'_, '_>, owner: u64, id: StreamId) -> Result<(), StoreError> {
+fn unlink(writer: &mut PoolWriter<'_, '_>, owner: u64, id: StreamId) -> Result<(), StoreError> {
     let len = writer.load(owner + LEN_AT);
     writer.store_apart(owner + LEN_AT, len.saturating_sub(1))?;
     Index::at(owner + TREE_AT).remove(writer, id)
@@ -123,7 +123,7 @@ fn unlink(writer: &mut Writer<'_, '_>, owner: u64, id: StreamId) -> Result<(), S
 
 /// Takes a pending out of the trees of its group.
 fn unlink_from_group(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     group: u64,
     pending: &Pending<'_>,
 ) -> Result<(), StoreError> {
@@ -134,7 +134,7 @@ fn unlink_from_group(
 }
 
 /// The block of the consumer that a blob names.
-fn consumer_of(writer: &Writer<'_, '_>, blob: u64) -> u64 {
+fn consumer_of(writer: &PoolWriter<'_, '_>, blob: u64) -> u64 {
     let reader = writer.reader();
     Blob::read(&reader, blob).value_word(&reader)
 }
@@ -162,7 +162,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let Some(group) = self.stream().group(name) else {
             return Ok(false);
         };
-        self.change.discard(trash::Kind::Stream, group.at)?;
+        self.change.discard(trash::TrashKind::Stream, group.at)?;
         remove_named(&mut self.change.writer, self.at, name)?;
         self.note(1);
         Ok(true)
@@ -236,7 +236,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
             writer.free(pending.at)?;
         }
         // What is left of the consumer is its tree, whose pendings are gone: the trash does not look at them.
-        self.change.discard(trash::Kind::Stream, consumer.at)?;
+        self.change.discard(trash::TrashKind::Stream, consumer.at)?;
         remove_named(&mut self.change.writer, group.at, consumer.name())?;
         self.note(1);
         Ok(())

@@ -9,8 +9,8 @@ use super::{
     ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, Part, TABLE_AT, TABLE_LEN_AT, TREE_AT,
     alloc_part,
 };
-use crate::store::blocks::{Blob, Writer};
-use crate::store::btree::{Build, Entry};
+use crate::store::blocks::{Blob, PoolWriter};
+use crate::store::btree::{Build, LeafEntry};
 use crate::store::change::{Change, Place};
 use crate::store::dash::table;
 use crate::store::entry::Ttl;
@@ -119,12 +119,12 @@ impl StreamImage {
     }
 
     /// Writes the stream to fresh memory; its header.
-    pub(in crate::store) fn write(&self, writer: &mut Writer<'_, '_>) -> Result<u64, StoreError> {
+    pub(in crate::store) fn write(&self, writer: &mut PoolWriter<'_, '_>) -> Result<u64, StoreError> {
         let mut nodes = Build::<ById>::default();
         for NodeImage(node) in &self.nodes {
             let a = node.first().ms;
             let b = node.clone().write(writer, 0)?;
-            nodes.push(writer, Entry { a, b })?;
+            nodes.push(writer, LeafEntry { a, b })?;
         }
         let root = nodes.finish(writer)?;
         let mut groups = Vec::with_capacity(self.groups.len());
@@ -183,7 +183,7 @@ impl GroupImage {
         }
     }
 
-    fn write(&self, writer: &mut Writer<'_, '_>) -> Result<u64, StoreError> {
+    fn write(&self, writer: &mut PoolWriter<'_, '_>) -> Result<u64, StoreError> {
         let mut consumers = Vec::with_capacity(self.consumers.len());
         let mut records = Vec::with_capacity(self.consumers.len());
         for consumer in &self.consumers {
@@ -202,7 +202,7 @@ impl GroupImage {
                 pending.deliveries,
                 *blob,
             )?;
-            let entry = Entry {
+            let entry = LeafEntry {
                 a: pending.id.ms,
                 b,
             };

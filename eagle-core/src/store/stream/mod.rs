@@ -38,7 +38,7 @@ mod read;
 mod trim;
 mod view;
 
-use super::blocks::{Blob, Reader, Writer};
+use super::blocks::{Blob, Reader, PoolWriter};
 use super::dash::{Words, WordsMut};
 use super::entry::Kind;
 use super::error::StoreError;
@@ -146,7 +146,7 @@ pub(in crate::store) fn len(reader: &Reader<'_>, header: u64) -> u64 {
 
 /// A block for a stream, group or consumer with these words at their offsets; the others are zero.
 fn alloc_part(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     part: Part,
     filled: &[(u64, u64)],
 ) -> Result<u64, StoreError> {
@@ -168,13 +168,13 @@ pub(in crate::store) fn id_of_block<W: Words>(words: &W, block: u64) -> StreamId
 }
 
 /// Stores an id that readers use with the slot locked.
-fn store_id(writer: &mut Writer<'_, '_>, at: u64, id: StreamId) -> Result<(), StoreError> {
+fn store_id(writer: &mut PoolWriter<'_, '_>, at: u64, id: StreamId) -> Result<(), StoreError> {
     store_changed(writer, at, id.ms)?;
     store_changed(writer, at + 8, id.seq)
 }
 
 /// Stores a word if it changes.
-fn store_changed(writer: &mut Writer<'_, '_>, at: u64, value: u64) -> Result<(), StoreError> {
+fn store_changed(writer: &mut PoolWriter<'_, '_>, at: u64, value: u64) -> Result<(), StoreError> {
     if writer.load(at) != value {
         writer.store_apart(at, value)?;
     }

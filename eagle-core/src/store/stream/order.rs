@@ -6,8 +6,8 @@
 use super::edit::StreamEdit;
 use super::read::{GroupRef, Pending};
 use super::{DELIVERED_AT, PART_AT, Part, StreamId, TABLE_CURSOR_AT, id_of_block};
-use crate::store::blocks::Writer;
-use crate::store::btree::{Build, Cursor, Entry, Order, Tree};
+use crate::store::blocks::PoolWriter;
+use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::error::StoreError;
 
@@ -49,7 +49,7 @@ impl Deliveries {
     }
 
     /// Where a pending stands or belongs, and its entry.
-    fn place<W: Words>(self, words: &W, pending: u64) -> (Cursor<ByDelivery>, Entry) {
+    fn place<W: Words>(self, words: &W, pending: u64) -> (Cursor<ByDelivery>, LeafEntry) {
         let (a, id) = (
             words.load(pending + DELIVERED_AT),
             id_of_block(words, pending),
@@ -57,17 +57,17 @@ impl Deliveries {
         let place = self
             .tree()
             .seek_key(words, a, |b| id_of_block(words, b) < id);
-        (place, Entry { a, b: pending })
+        (place, LeafEntry { a, b: pending })
     }
 
     /// Adds a pending, by the time that it has now.
-    pub(super) fn insert(self, writer: &mut Writer<'_, '_>, at: u64) -> Result<(), StoreError> {
+    pub(super) fn insert(self, writer: &mut PoolWriter<'_, '_>, at: u64) -> Result<(), StoreError> {
         let (place, entry) = self.place(&*writer, at);
         self.tree().insert(writer, &place, entry)
     }
 
     /// Takes a pending out, before its time changes.
-    pub(super) fn remove(self, writer: &mut Writer<'_, '_>, at: u64) -> Result<(), StoreError> {
+    pub(super) fn remove(self, writer: &mut PoolWriter<'_, '_>, at: u64) -> Result<(), StoreError> {
         let (place, _) = self.place(&*writer, at);
         self.tree().remove(writer, &place).map(drop)
     }
@@ -75,7 +75,7 @@ impl Deliveries {
     /// Puts a copy of a pending in its place.
     pub(in crate::store) fn replace(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         copy: u64,
     ) -> Result<(), StoreError> {
         let (place, entry) = self.place(&*writer, copy);
@@ -83,7 +83,7 @@ impl Deliveries {
     }
 
     /// Frees a piece of the tree of a group in the trash. With the last one the group is like any other.
-    pub(super) fn discard(self, writer: &mut Writer<'_, '_>) -> Result<(), StoreError> {
+    pub(super) fn discard(self, writer: &mut PoolWriter<'_, '_>) -> Result<(), StoreError> {
         if self.tree().dismantle(writer, &mut |_, _| Ok(()))? {
             writer.store_apart(self.group + PART_AT, Part::Group.code())?;
         }
@@ -137,11 +137,11 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         }
         let writer = &mut self.change.writer;
         self.change.keyspace.extend_layout(writer.guard)?;
-        let entry = |pending: Pending<'_>| Entry {
+        let entry = |pending: Pending<'_>| LeafEntry {
             a: pending.delivered_ms,
             b: pending.at,
         };
-        let mut entries: Vec<Entry> = group.pending_from(StreamId::MIN).map(entry).collect();
+        let mut entries: Vec<LeafEntry> = group.pending_from(StreamId::MIN).map(entry).collect();
         // The sort is stable, so those of one time stay in the order of their ids.
         entries.sort_by_key(|entry| entry.a);
         let mut build = Build::<ByDelivery>::default();

@@ -67,7 +67,7 @@ impl ClusterState {
                 self.log(LogLevel::Warning, "Taking over the master (user request).");
                 self.bump_epoch();
                 let epoch = self.me().config_epoch;
-                self.take_over(primary, epoch);
+                self.become_primary_in_place_of(primary, epoch);
             }
             (Takeover::Forced, _) => {
                 self.log(LogLevel::Warning, "Forced failover user request accepted.");

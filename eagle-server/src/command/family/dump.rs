@@ -19,7 +19,7 @@ use crate::persist::rdb::{Compression, DecodeError, Format, VERSION, Value, conv
 use crate::propagation::Stream;
 use bytes::Bytes;
 use eagle_core::resp::Writer;
-use eagle_core::store::{Access, Entry, Ttl, View, Worker, key_slot};
+use eagle_core::store::{Access, KeyInfo, Ttl, View, Worker, key_slot};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
@@ -98,7 +98,7 @@ fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
 fn payload_for(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     format: Format,
     compression: Compression,
 ) -> Result<Vec<u8>, CommandError> {
@@ -111,7 +111,7 @@ fn payload_for(
 pub(super) fn payload(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<Vec<u8>, CommandError> {
     payload_for(view, db, entry, Format::whole(VERSION), compression)
@@ -121,7 +121,7 @@ pub(super) fn payload(
 pub(super) fn portable(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<Vec<u8>, CommandError> {
     let mut bytes = Vec::new();

@@ -6,11 +6,11 @@
 
 use crate::command::request::context::Context;
 use crate::persist::rdb::list::NodeLimits;
-use eagle_core::store::{Encoding, Entry, Kind, SetRef};
+use eagle_core::store::{Encoding, KeyInfo, Kind, SetRef};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The name for a key of the selected database. Its slot is locked.
-pub(super) fn name(cx: &Context<'_>, entry: &Entry<'_>) -> &'static str {
+pub(super) fn name(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
     let manners = cx.config.manners();
     let (db, key) = (cx.db(), entry.key());
     let derived = match (entry.kind(), entry.encoding()) {
@@ -52,7 +52,7 @@ pub(super) fn is_listpack_set(cx: &Context<'_>, set: &SetRef<'_, '_>) -> bool {
 }
 
 /// The encoding of a string that is embedded as long as it takes at most `bytes_max` with its key and expiry.
-fn of_string(cx: &Context<'_>, entry: &Entry<'_>, bytes_max: usize) -> Option<Encoding> {
+fn of_string(cx: &Context<'_>, entry: &KeyInfo<'_>, bytes_max: usize) -> Option<Encoding> {
     /// Up to this length the pool says `raw` only of a string that was changed in place.
     const EMBEDDED_BYTES_MAX: usize = 44;
     /// The object's head, the value's, the key's shortest, and a zero byte behind both.

@@ -13,7 +13,7 @@ use crate::command::request::spec::{
 };
 use crate::config::EvictionPolicy;
 use crate::config::special::EventClasses;
-use eagle_core::store::{Entry, Text};
+use eagle_core::store::{KeyInfo, Text};
 
 pub const FAMILY: Family = Family {
     name: "generic",
@@ -481,7 +481,7 @@ const OBJECT_ENCODING: Command = object(
 .scope(Scope::Keys);
 
 /// The key that is asked about. Its look-up counts, but that it is missing is no event.
-fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<Entry<'a>> {
+fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<KeyInfo<'a>> {
     let entry = cx.view.find(cx.db(), key);
     let stats = &cx.thread.stats;
     match entry {

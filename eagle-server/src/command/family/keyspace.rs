@@ -10,7 +10,7 @@ use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_p
 use crate::command::service::saving;
 use crate::node::Thread;
 use crate::session::OUTPUT_BYTES_FREE;
-use eagle_core::store::{DATABASES_MAX, Entry, TrashLeft};
+use eagle_core::store::{DATABASES_MAX, KeyInfo, TrashLeft};
 use eagle_core::text::{glob, integer};
 use std::rc::Rc;
 use std::time::Duration;
@@ -88,7 +88,7 @@ fn list_keys(cx: &mut Context<'_>, pattern: &[u8]) {
     let (out, mut count) = (&mut *cx.out, 0);
     // What begins with a length that is known last has no part in the fixed buffer of Redis's clients.
     let bytes_max = out.bytes_max().saturating_sub(OUTPUT_BYTES_FREE);
-    let visit = &mut |entry: &Entry<'_>| {
+    let visit = &mut |entry: &KeyInfo<'_>| {
         if out.has_overflowed() {
             return;
         }

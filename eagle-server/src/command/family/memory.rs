@@ -12,7 +12,7 @@ use crate::command::request::spec::{
     Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
 };
 use crate::metrics::process;
-use eagle_core::store::{Entry, Kind, Overhead, StreamRef, Usage, View};
+use eagle_core::store::{KeyInfo, Kind, Overhead, StreamRef, Usage, View};
 use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
@@ -84,7 +84,7 @@ fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 fn value_bytes(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     samples: usize,
 ) -> Result<u64, errors::CommandError> {
     /// Bytes of an entry in a tree, whose leaves are not all full.
@@ -133,7 +133,7 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
 }
 
 /// About how many bytes a key and its value take. Its slot must be locked.
-pub fn key_bytes(view: &View<'_>, db: u8, entry: &Entry<'_>) -> Option<u64> {
+pub fn key_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Option<u64> {
     const SAMPLES: usize = 32;
     /// The exact size of a list takes a look at each of its chunks.
     const LONG_LIST: u64 = 100_000;

@@ -21,7 +21,7 @@ use crate::node::{Node, Thread, unix_ms};
 use crate::persist::rdb::Compression;
 use crate::propagation::Stream;
 use eagle_core::resp::{Protocol, Writer};
-use eagle_core::store::{Access, Entry, View, Worker, key_slot};
+use eagle_core::store::{Access, KeyInfo, View, Worker, key_slot};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -265,7 +265,7 @@ struct Chosen {
 fn item(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<Item, CommandError> {
     Ok(Item {

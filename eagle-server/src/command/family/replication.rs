@@ -74,7 +74,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             "Failover request received for replid {}.",
             id.escape_ascii()
         );
-        take_over(cx, id)?;
+        become_primary_in_place_of(cx, id)?;
     }
     // In a cluster, a replica may connect before this node has acted on its own promotion to primary. Do that first.
     follow::follow_cluster(&cx.thread.node);
@@ -138,7 +138,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
 }
 
 /// PSYNC FAILOVER: makes this node the primary in place of the client, whose replication ID is `id`.
-fn take_over(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
+fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
     let node = cx.node;
     let _locks = node.keyspace.lock(Access::All);
     if !node.following.is_replica() {

@@ -7,7 +7,7 @@ use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, Traits};
 use crate::config::EvictionPolicy;
-use eagle_core::store::Entry;
+use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Bits of the access clock of a key.
@@ -93,7 +93,7 @@ impl Context<'_> {
     }
 
     /// The new clock of a key that is accessed now, under the present policy.
-    pub fn clock_after_use(&self, entry: &Entry<'_>) -> u32 {
+    pub fn clock_after_use(&self, entry: &KeyInfo<'_>) -> u32 {
         /// New keys start with this, so that they are not evicted at once.
         const INITIAL: u8 = 5;
         let memory = &self.config.memory;

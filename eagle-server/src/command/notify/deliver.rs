@@ -14,7 +14,7 @@ use crate::session::{ClientInfo, ReplyMode, Session};
 use crate::tracking;
 use bytes::Bytes;
 use eagle_core::resp::{Mark, Writer};
-use eagle_core::store::{Committed, Lapsed, MetField, key_slot};
+use eagle_core::store::{Committed, Lapsed, ExpiredField, key_slot};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -184,7 +184,7 @@ impl Context<'_> {
     }
 
     /// Removes the expired fields that the command came across, if their slots are locked.
-    fn remove_met_fields(&mut self, mark: &EventsMark, met: &[MetField]) {
+    fn remove_met_fields(&mut self, mark: &EventsMark, met: &[ExpiredField]) {
         self.raise_noted();
         let before = self.view.lapsed().len();
         for (db, key, fields) in by_hash(met) {
@@ -447,8 +447,8 @@ fn lapsed_notices(lapsed: &Lapsed, wanted: EventClasses) -> impl Iterator<Item =
 type HashFields<'m> = (u8, &'m [u8], Vec<&'m [u8]>);
 
 /// Groups fields by their hashes.
-pub(in crate::command) fn by_hash(met: &[MetField]) -> Vec<HashFields<'_>> {
-    let mut met: Vec<&MetField> = met.iter().collect();
+pub(in crate::command) fn by_hash(met: &[ExpiredField]) -> Vec<HashFields<'_>> {
+    let mut met: Vec<&ExpiredField> = met.iter().collect();
     met.sort_by(|a, b| (a.db, &a.key).cmp(&(b.db, &b.key)));
     met.chunk_by(|a, b| (a.db, &a.key) == (b.db, &b.key))
         .map(|fields| {

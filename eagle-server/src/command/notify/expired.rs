@@ -5,14 +5,14 @@ use super::end::commit;
 use crate::command::request::blocking::post_ready;
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::node::{Thread, unix_ms};
-use eagle_core::store::{Access, Guard, Locks, Met, Worker, key_slot};
+use eagle_core::store::{Access, Guard, Locks, FoundExpired, Worker, key_slot};
 
 /// Deletes the expired keys and fields that a command without key arguments (SCAN) came across. It could not do so
 /// itself, as it had no slots locked.
 ///
 /// WATCH needs no notice: if a key was alive at WATCH, its expiry counts as a change; otherwise it was missing
 /// already.
-pub(in crate::command) fn remove_expired(thread: &Thread, met: &Met) {
+pub(in crate::command) fn remove_expired(thread: &Thread, met: &FoundExpired) {
     let node = &*thread.node;
     let guard = node.keyspace.pin();
     let mut worker = thread.worker.borrow_mut();

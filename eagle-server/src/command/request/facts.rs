@@ -12,7 +12,7 @@ use super::table::Entry;
 use super::traits::Traits;
 use crate::node::Node;
 use crate::script::{ScriptFlags, Source};
-use eagle_core::store::{Keyspace, KnownKey, KnownKeys, View, key_slot};
+use eagle_core::store::{Keyspace, HashedKey, HashedKeys, View, key_slot};
 use smallvec::SmallVec;
 use std::cell::OnceCell;
 
@@ -28,9 +28,9 @@ pub(in crate::command) struct Request<'r> {
 
 /// What is known of the keys of a request.
 enum Keys<'r> {
-    One(KnownKey<'r>),
+    One(HashedKey<'r>),
     /// Keys that follow each other up to the last word, as in MGET and MSET.
-    Row(Vec<KnownKey<'r>>),
+    Row(Vec<HashedKey<'r>>),
     /// Any others, or none.
     Listed(OnceCell<SmallVec<[ListedKey; 4]>>),
     /// Those of the commands of a transaction.
@@ -58,7 +58,7 @@ impl<'r> Request<'r> {
     #[inline(always)]
     pub fn read(
         node: &Node,
-        ahead: &mut KnownKeys,
+        ahead: &mut HashedKeys,
         entry: &'static Entry,
         argv: &'r [&'r [u8]],
     ) -> Request<'r> {
@@ -76,7 +76,7 @@ impl<'r> Request<'r> {
     pub fn with_key(
         entry: &'static Entry,
         argv: &'r [&'r [u8]],
-        key: Option<KnownKey<'r>>,
+        key: Option<HashedKey<'r>>,
     ) -> Request<'r> {
         let keys = key.map_or(Keys::Listed(OnceCell::new()), Keys::One);
         Request::new(entry, argv, keys)
@@ -158,7 +158,7 @@ impl<'r> Request<'r> {
 
     /// The key, if there is only one and it is hashed.
     #[inline]
-    pub fn only_key(&self) -> Option<&KnownKey<'r>> {
+    pub fn only_key(&self) -> Option<&HashedKey<'r>> {
         match &self.keys {
             Keys::One(key) => Some(key),
             _ => None,
@@ -190,7 +190,7 @@ impl<'r> Request<'r> {
 
     /// The words by which this one command is routed, in the order of its key specs. EXEC itself has none.
     pub fn routed(&self) -> impl Iterator<Item = RoutedWord<'r>> + Clone {
-        let (hashed, listed): (&[KnownKey<'r>], &[ListedKey]) = match &self.keys {
+        let (hashed, listed): (&[HashedKey<'r>], &[ListedKey]) = match &self.keys {
             Keys::One(key) => (std::slice::from_ref(key), &[]),
             Keys::Row(keys) => (keys, &[]),
             Keys::Listed(list) => (&[], list.get_or_init(|| listed(self.entry, self.argv))),
@@ -222,7 +222,7 @@ impl<'r> Request<'r> {
     /// The slots of the keys of all its commands, in the order in which they are locked.
     pub fn slots(&self) -> Slots {
         match &self.keys {
-            Keys::Row(keys) => keys::distinct(keys.iter().map(KnownKey::slot)),
+            Keys::Row(keys) => keys::distinct(keys.iter().map(HashedKey::slot)),
             _ => {
                 let keys = self.commands().iter().flat_map(Request::keys);
                 keys::distinct(keys.map(|key| key.slot))
@@ -256,7 +256,7 @@ fn hashed_row<'k>(
     keyspace: &Keyspace,
     entry: &Entry,
     argv: &[&'k [u8]],
-) -> Option<Vec<KnownKey<'k>>> {
+) -> Option<Vec<HashedKey<'k>>> {
     let is_wanted = match entry.command.scope {
         Scope::Keys => entry.has(Flags::WRITE),
         Scope::LockFree => true,

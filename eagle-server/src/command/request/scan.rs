@@ -3,7 +3,7 @@
 use super::args::Args;
 use super::errors::{self, CommandError};
 use crate::config::Manners;
-use eagle_core::store::{Entry, Kind, View, key_slot};
+use eagle_core::store::{KeyInfo, Kind, View, key_slot};
 use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
 
@@ -139,7 +139,7 @@ impl<'a> ScanOptions<'a> {
     pub fn take<'e>(
         &self,
         (view, db): (&View<'e>, u8),
-        entry: &Entry<'e>,
+        entry: &KeyInfo<'e>,
         is_live: bool,
         found: &mut Vec<&'e [u8]>,
     ) {

@@ -13,7 +13,7 @@ use crate::node::{Thread, unix_ms};
 use crate::propagation::Stream;
 use crate::session::{ReadyKey, Session};
 use eagle_core::resp::Writer;
-use eagle_core::store::{Guard, KnownKeys, Section};
+use eagle_core::store::{Guard, HashedKeys, Section};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub struct Batch<'a> {
     /// When the previous command ended.
     pub clock: Moment,
     /// The prefetched keys of the requests.
-    pub known: KnownKeys,
+    pub known: HashedKeys,
     /// Keys from which blocked clients may be served once the command has ended.
     pub(in crate::command) ready: Vec<ReadyKey>,
     /// The section of the last request. It is kept as the next request uses the same slot.
@@ -73,7 +73,7 @@ impl<'a> Batch<'a> {
             config: thread.config(),
             now_ms: unix_ms(),
             clock: Moment::now(),
-            known: KnownKeys::default(),
+            known: HashedKeys::default(),
             ready: Vec::new(),
             section: None,
             has_several: false,

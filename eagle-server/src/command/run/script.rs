@@ -17,7 +17,7 @@ use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
 use crate::command::service::replication::lacks_replicas;
-use crate::script::{Busy, Failure, Finished, Given, Host, Refusal, Run, ScriptError, ScriptFlags};
+use crate::script::{Busy, Failure, Finished, Given, Host, Refusal, SlowScript, ScriptError, ScriptFlags};
 use eagle_core::resp::{Protocol, Writer};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -239,7 +239,7 @@ pub(super) struct ScriptHost<'h, 'x> {
     /// When others were last served on this thread.
     pub(super) served: Instant,
     /// Once it is slow.
-    pub(super) run: Option<Arc<Run>>,
+    pub(super) run: Option<Arc<SlowScript>>,
     /// It ends because the server does: nothing it did is kept.
     pub(super) rollback: bool,
 }

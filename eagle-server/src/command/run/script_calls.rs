@@ -9,7 +9,7 @@ use crate::command::request::namespace as names;
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
-use crate::script::{Host, Refusal, Run};
+use crate::script::{Host, Refusal, SlowScript};
 use crate::tracking::Maker;
 use eagle_core::resp::Protocol;
 use smallvec::SmallVec;
@@ -95,7 +95,7 @@ impl ScriptHost<'_, '_> {
              {command} command. Script name is: {name}.",
             elapsed.as_millis()
         );
-        let run = Run::new(is_eval, name, self.request.argv, self.started, self.wrote);
+        let run = SlowScript::new(is_eval, name, self.request.argv, self.started, self.wrote);
         let run = Arc::new(run);
         self.cx.node.scripts.running.enter(&run);
         self.run = Some(run);

@@ -14,7 +14,7 @@ use crate::config::{Config, EvictionPolicy};
 use crate::eviction::{Candidates, time_max};
 use crate::node::Node;
 use crate::tracking::TurnChanges;
-use eagle_core::store::{Access, Among, Entry, TrashLeft, Worker, key_slot};
+use eagle_core::store::{Access, Among, KeyInfo, TrashLeft, Worker, key_slot};
 use rand::Rng;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
@@ -246,7 +246,7 @@ fn is_in_force(node: &Node, config: &Config) -> bool {
 }
 
 /// How good a candidate a key is: the highest score is evicted first.
-fn score(policy: EvictionPolicy, entry: &Entry<'_>, now_ms: u64, decay_minutes: u32) -> u64 {
+fn score(policy: EvictionPolicy, entry: &KeyInfo<'_>, now_ms: u64, decay_minutes: u32) -> u64 {
     match policy {
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
         _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),

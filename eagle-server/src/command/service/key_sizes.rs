@@ -5,7 +5,7 @@
 
 use crate::metrics::key_sizes::{Counts, add};
 use crate::node::{Node, unix_ms};
-use eagle_core::store::{Access, Entry, Kind, SLOTS, View, Worker};
+use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View, Worker};
 use std::time::{Duration, Instant};
 
 /// How long one step of a count may take. The keyspace thread makes `hz` steps a second.
@@ -14,7 +14,7 @@ const STEP_TIME_MAX: Duration = Duration::from_millis(3);
 const KEYS_PER_LOCK: usize = 128;
 
 /// Counts the key of `entry`, whose slot is locked.
-fn count(view: &View<'_>, db: u8, entry: &Entry<'_>, counts: &mut Counts) {
+fn count(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, counts: &mut Counts) {
     let key = entry.key();
     let (kind, size) = match entry.kind() {
         Kind::String => (0, view.string_len(db, key)),
@@ -102,7 +102,7 @@ impl Progress {
             else {
                 return false;
             };
-            let visit = &mut |entry: &Entry<'_>, _| count(&view, db, entry, &mut self.counts);
+            let visit = &mut |entry: &KeyInfo<'_>, _| count(&view, db, entry, &mut self.counts);
             match view.scan_slot(db, slots[0], self.position, KEYS_PER_LOCK, visit) {
                 Some(next) => self.position = next,
                 None => (self.slot, self.position) = (slot + 1, 0),

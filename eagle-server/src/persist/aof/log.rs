@@ -78,7 +78,7 @@ pub struct AppendLog {
     pub on_disk: OnDisk,
     pub(super) keyspace: Arc<Keyspace>,
     pub(super) files: Mutex<Option<Files>>,
-    pub(super) state: Mutex<State>,
+    pub(super) state: Mutex<AppendLogState>,
     /// Signals that the writer has reached a cut, or has ended.
     pub(super) told: Condvar,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -93,7 +93,7 @@ pub struct AppendLog {
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct AppendLogState {
     pub mode: Mode,
     pub terms: Terms,
     pub rewrite: Option<Rewrite>,
@@ -245,7 +245,7 @@ impl AppendLog {
     }
 
     /// Makes replies wait for the disk or not, as the settings say, and wakes the writer to apply them.
-    pub(super) fn settle(&self, state: &mut State) {
+    pub(super) fn settle(&self, state: &mut AppendLogState) {
         let terms = state.terms;
         let is_awaited = terms.wait_for_disk() || terms.is_alone;
         self.durable

@@ -57,9 +57,5 @@ pub use on_disk::OnDisk;
 pub use rewrite::Job;
 
 pub use found_files::FoundFiles;
-#[doc(hidden)]
-pub use found_files::{self as found, FoundFiles as Found};
 pub use left_at::{leave, leave_late};
-#[doc(hidden)]
-pub use manifest::AofPlace as Place;
 pub use manifest::{AofPlace, Manifest, ManifestError, Part};

@@ -1,7 +1,7 @@
 //! A base made of requests (`aof-use-rdb-preamble no`).
 
 use crate::propagation::request;
-use eagle_core::store::{ArrayRef, Entry, Kind, StoreError, StreamId, StreamRef, View};
+use eagle_core::store::{ArrayRef, KeyInfo, Kind, StoreError, StreamId, StreamRef, View};
 use eagle_core::text::double::DoubleText;
 use itoa::Buffer;
 
@@ -28,7 +28,7 @@ pub fn write_key(
     out: &mut Vec<u8>,
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
 ) -> Result<(), StoreError> {
     const LOCKED: &str = "the entry was found in this view, whose slot is locked";
     let key = entry.key();

@@ -57,7 +57,7 @@ pub(super) const SYNC_FAILED: u8 = 2;
 pub(super) fn run(log: &AppendLog, reader: RingReader) {
     // Positions may have started again from 0.
     log.durable.advance(0);
-    let writer = Writer {
+    let writer = AofWriter {
         log,
         reader,
         pending: Vec::new(),
@@ -83,7 +83,7 @@ impl Wake for Unpark {
     }
 }
 
-struct Writer<'l> {
+struct AofWriter<'l> {
     log: &'l AppendLog,
     reader: RingReader,
     /// Read from the ring, but not written yet.
@@ -114,7 +114,7 @@ struct Syncing {
     is_long: bool,
 }
 
-impl Writer<'_> {
+impl AofWriter<'_> {
     fn run(mut self) {
         loop {
             let (mode, terms, ends_at, base_at) = {

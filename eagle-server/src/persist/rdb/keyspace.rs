@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use eagle_core::store::{
-    Encoding, Entry, HashField, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
+    Encoding, KeyInfo, HashField, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
 };
 use itoa::Buffer;
 
@@ -23,7 +23,7 @@ pub fn write_value(
     out: &mut Vec<u8>,
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<(), StoreError> {
     let format = Format::whole(VERSION_ACTIVE);
@@ -35,7 +35,7 @@ pub fn write_value_for(
     out: &mut Vec<u8>,
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     format: Format,
     compression: Compression,
 ) -> Result<Option<Lack>, StoreError> {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::Read;
 
 use super::cursor::Cursor;
-use super::read_error::{self, ReadError, Writer};
+use super::read_error::{self, ReadError, FileAuthor};
 use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
 use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
@@ -69,7 +69,7 @@ pub struct Reader<R> {
     checksum: crc64::Running,
     is_checked: bool,
     db: u64,
-    writer: Writer,
+    writer: FileAuthor,
 }
 
 impl<R: Read> Reader<R> {
@@ -95,7 +95,7 @@ impl<R: Read> Reader<R> {
             checksum: Default::default(),
             is_checked,
             db: 0,
-            writer: Writer::default(),
+            writer: FileAuthor::default(),
         };
         reader.fill()?;
         let unlike = || ReadError::Signature(read_error::guess(&reader.window));
@@ -376,7 +376,7 @@ fn parse_key<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::writer::Writer;
+    use super::super::writer::RdbWriter;
     use super::super::{Compression, value};
     use super::*;
     use proptest::prelude::*;
@@ -386,7 +386,7 @@ mod tests {
     type Entry = (u8, Vec<u8>, Option<u64>, Vec<u8>);
 
     fn file(values: &[Entry]) -> Vec<u8> {
-        let mut writer = Writer::begin(Vec::new(), Compression::Lzf, true).unwrap();
+        let mut writer = RdbWriter::begin(Vec::new(), Compression::Lzf, true).unwrap();
         writer.note("redis-ver", b"7.0.15").unwrap();
         writer.sizes(0, values.len() as u64, 0).unwrap();
         for (db, key, expires_at_ms, bytes) in values {

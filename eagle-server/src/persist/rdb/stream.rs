@@ -93,7 +93,7 @@ fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, form: Form, compression:
 
 /// The listpack of a node.
 fn packed(node: &StreamNode<'_>) -> Vec<u8> {
-    let mut out = listpack::Writer::default();
+    let mut out = listpack::ListpackWriter::default();
     let (live, deleted) = node.counts();
     let names: Vec<&[u8]> = node.names().collect();
     push(&mut out, live.into());
@@ -125,7 +125,7 @@ fn packed(node: &StreamNode<'_>) -> Vec<u8> {
     out.finish()
 }
 
-fn push(out: &mut listpack::Writer, value: i64) {
+fn push(out: &mut listpack::ListpackWriter, value: i64) {
     out.push(itoa::Buffer::new().format(value).as_bytes());
 }
 
@@ -453,7 +453,7 @@ mod tests {
     use super::*;
 
     fn node_blob(first_flags: i64, expected: i64) -> Vec<u8> {
-        let mut out = listpack::Writer::default();
+        let mut out = listpack::ListpackWriter::default();
         for value in [1, 0, 1] {
             push(&mut out, value);
         }

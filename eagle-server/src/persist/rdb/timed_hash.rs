@@ -163,7 +163,7 @@ pub(super) fn write<'f>(
         HashForm::Listpack => {
             let mut ordered: Vec<HashField<'_>> = fields.collect();
             ordered.sort_by_key(|field| field.ttl_at.unwrap_or(u64::MAX));
-            let mut packed = listpack::Writer::default();
+            let mut packed = listpack::ListpackWriter::default();
             for field in ordered {
                 packed.push(field.name);
                 packed.push(field.value);
@@ -241,7 +241,7 @@ mod tests {
             HashForm::Listpack,
             Compression::Off,
         );
-        let mut packed = listpack::Writer::default();
+        let mut packed = listpack::ListpackWriter::default();
         for text in [
             "c",
             "y",
@@ -287,7 +287,7 @@ mod tests {
             &["a", "x", "-1"],
             &["a", "x", "1", "a", "y", "0"],
         ] {
-            let mut packed = listpack::Writer::default();
+            let mut packed = listpack::ListpackWriter::default();
             elements
                 .iter()
                 .for_each(|element| packed.push(element.as_bytes()));

@@ -260,7 +260,7 @@ pub fn write_hash<'p>(
 ) {
     match form {
         HashForm::Listpack => {
-            let mut packed = listpack::Writer::default();
+            let mut packed = listpack::ListpackWriter::default();
             for (field, value) in pairs {
                 packed.push(field);
                 packed.push(value);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     fn listpack_of(elements: &[&[u8]]) -> Vec<u8> {
-        let mut writer = listpack::Writer::default();
+        let mut writer = listpack::ListpackWriter::default();
         elements.iter().for_each(|element| writer.push(element));
         packed(HASH_LISTPACK, &writer.finish())
     }

@@ -35,7 +35,7 @@ pub enum Use {
 }
 
 /// A file being written.
-pub struct Writer<W> {
+pub struct RdbWriter<W> {
     out: W,
     /// Buffer for a record, reused.
     record: Vec<u8>,
@@ -45,10 +45,10 @@ pub struct Writer<W> {
     db: Option<u8>,
 }
 
-impl<W: Write> Writer<W> {
+impl<W: Write> RdbWriter<W> {
     /// Begins a file of version 10.
-    pub fn begin(out: W, compression: Compression, is_checked: bool) -> io::Result<Writer<W>> {
-        Writer::begin_for(out, Format::whole(VERSION), compression, is_checked)
+    pub fn begin(out: W, compression: Compression, is_checked: bool) -> io::Result<RdbWriter<W>> {
+        RdbWriter::begin_for(out, Format::whole(VERSION), compression, is_checked)
     }
 
     /// Begins a file of the version of `format`.
@@ -57,8 +57,8 @@ impl<W: Write> Writer<W> {
         format: Format,
         compression: Compression,
         is_checked: bool,
-    ) -> io::Result<Writer<W>> {
-        let mut writer = Writer {
+    ) -> io::Result<RdbWriter<W>> {
+        let mut writer = RdbWriter {
             out,
             record: Vec::new(),
             checksum: is_checked.then(Default::default),

@@ -15,7 +15,7 @@ pub(super) use args::{Arguments, as_number, as_string, to_integer};
 pub(super) use random::Random;
 pub(super) use redis::{api, loading};
 
-use super::state::State;
+use super::state::InterpreterState;
 use mlua::{Lua, MultiValue, Table};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -54,7 +54,7 @@ pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
     libraries.raw_set("struct", structs::library(lua)?)?;
     libraries.raw_set("cmsgpack", cmsgpack::library(lua)?)?;
     libraries.raw_set("cjson", cjson::library(lua)?)?;
-    if State::of(lua).manners.scripts_have_clock {
+    if InterpreterState::of(lua).manners.scripts_have_clock {
         libraries.raw_set("os", os(lua)?)?;
     }
     Ok(libraries)

@@ -2,7 +2,7 @@
 
 use super::super::engine::unbounded;
 use super::super::source::sha1_hex;
-use super::super::state::State;
+use super::super::state::InterpreterState;
 use super::super::{convert, host, raise};
 use super::args::{Arguments, as_number, as_string, to_integer};
 use super::register::register_function;
@@ -76,7 +76,7 @@ fn common(lua: &Lua, table: &Table) -> mlua::Result<()> {
     for (level, name) in ["DEBUG", "VERBOSE", "NOTICE", "WARNING"].iter().enumerate() {
         table.raw_set(format!("LOG_{name}"), level)?;
     }
-    let manners = State::of(lua).manners;
+    let manners = InterpreterState::of(lua).manners;
     let set_version = |name: &str, version: &str| {
         table.raw_set(format!("{name}_VERSION"), version)?;
         table.raw_set(format!("{name}_VERSION_NUM"), version_number(version))
@@ -98,7 +98,7 @@ fn version_number(version: &str) -> u32 {
 
 /// An error whose text names functions of this table, by the dialect's name for it.
 pub(super) fn refusal(lua: &Lua, text: &str) -> mlua::Error {
-    let name = State::of(lua).manners.script_api_name;
+    let name = InterpreterState::of(lua).manners.script_api_name;
     raise::table(text.replace("redis.", name).as_bytes())
 }
 
@@ -149,7 +149,7 @@ fn words<'a>(
     words: &mut Words,
 ) -> Result<(), &'static [u8]> {
     if args.len() == 0 {
-        return Err(State::of(lua).manners.script_calls_nothing.as_bytes());
+        return Err(InterpreterState::of(lua).manners.script_calls_nothing.as_bytes());
     }
     words.reserve(args.len());
     for value in args {
@@ -157,7 +157,7 @@ fn words<'a>(
             Value::String(text) => Word::Text(text.as_bytes()),
             Value::Integer(number) => Word::Number(DoubleText::new(*number as f64)),
             Value::Number(number) => Word::Number(DoubleText::new(*number)),
-            _ => return Err(State::of(lua).manners.script_calls_wrong_type.as_bytes()),
+            _ => return Err(InterpreterState::of(lua).manners.script_calls_wrong_type.as_bytes()),
         });
     }
     Ok(())
@@ -205,7 +205,7 @@ fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Valu
             None => unbounded(lua, reply.len(), || convert::reply_to_lua(lua, &reply)),
         },
         Some(Err(Refusal::Told(text))) => refuse(&text, true),
-        Some(Err(Refusal::Stop)) | None => Err(State::of(lua).stop(lua)),
+        Some(Err(Refusal::Stop)) | None => Err(InterpreterState::of(lua).stop(lua)),
     };
     if reply.capacity() <= BUFFER_BYTES_KEPT {
         reply.clear();
@@ -291,7 +291,7 @@ fn set_repl(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
         ));
     }
     if args.len() != 1 {
-        return Err(refusal(lua, State::of(lua).manners.script_set_repl_error));
+        return Err(refusal(lua, InterpreterState::of(lua).manners.script_set_repl_error));
     }
     let flags = i32::try_from(lenient_integer(lua, args, 1)).unwrap_or(i32::MIN);
     if flags & !(REPL_AOF | REPL_REPLICA) as i32 != 0 {
@@ -343,7 +343,7 @@ fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
         1 => tracing::debug!("{line}"),
         2 => tracing::info!("{line}"),
         3 => tracing::warn!("{line}"),
-        _ => return Err(refusal(lua, State::of(lua).manners.script_log_level_error)),
+        _ => return Err(refusal(lua, InterpreterState::of(lua).manners.script_log_level_error)),
     }
     ().into_lua_multi(lua)
 }

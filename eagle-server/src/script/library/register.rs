@@ -3,13 +3,13 @@
 use super::super::functions::Function;
 use super::super::raise;
 use super::super::shebang::{BAD_NAME, ScriptFlags, is_name};
-use super::super::state::{Registered, State};
+use super::super::state::{Registered, InterpreterState};
 use super::args::{Arguments, as_string};
 use super::redis::refusal;
 use mlua::{IntoLuaMulti, Lua, LuaString, MultiValue, RegistryKey, Table, Value};
 
 pub(super) fn register_function(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-    let state = State::of(lua);
+    let state = InterpreterState::of(lua);
     if !state.is_loading() {
         return Err(refusal(
             lua,

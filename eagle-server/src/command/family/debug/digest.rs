@@ -15,7 +15,7 @@
 //! this follows the server of the dialect, so both have the same digest for a value.
 
 use crate::config::Manners;
-use eagle_core::store::{Entry, Kind, StoreError, StreamId, View};
+use eagle_core::store::{KeyInfo, Kind, StoreError, StreamId, View};
 use eagle_core::text::double::{DoubleForm, DoubleText};
 use sha1::{Digest as _, Sha1};
 use std::fmt;
@@ -63,7 +63,7 @@ impl Digest {
         &mut self,
         view: &View<'_>,
         db: u8,
-        entry: &Entry<'_>,
+        entry: &KeyInfo<'_>,
         manners: &Manners,
     ) -> Result<(), StoreError> {
         self.mix(&type_number(entry.kind()).to_be_bytes());

@@ -54,20 +54,20 @@ const DEBUG: Command = Command::new(
 .is(Traits::OF_SERVER);
 
 /// The first argument is the subcommand's name.
-type Run = fn(&mut Context<'_>, &[&[u8]]) -> Outcome;
+type SubcommandHandler = fn(&mut Context<'_>, &[&[u8]]) -> Outcome;
 
 struct Subcommand {
     name: &'static str,
     /// The minimum and maximum number of words after the name.
     words: (usize, usize),
-    run: Run,
+    run: SubcommandHandler,
     help: &'static [&'static str],
 }
 
 const fn subcommand(
     name: &'static str,
     words: (usize, usize),
-    run: Run,
+    run: SubcommandHandler,
     help: &'static [&'static str],
 ) -> Subcommand {
     Subcommand {

@@ -126,7 +126,7 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
 pub fn become_primary(node: &Node, guard: &Guard) {
     node.following.stop();
     note_configured(node, None);
-    node.history.take_over(&node.keyspace, guard);
+    node.history.become_primary(&node.keyspace, guard);
     // They learn the new replication ID when they reconnect.
     for replica in node.replicas.all() {
         replica.client.kill();

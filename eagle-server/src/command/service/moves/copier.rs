@@ -24,7 +24,7 @@ use crate::command::request::spec::{KeyFlags, Scope};
 use crate::node::Node;
 use crate::persist::aof::requests::write_key;
 use crate::propagation::request;
-use eagle_core::store::{Access, DATABASES_MAX, Entry, Kind, StoreError, View, key_slot};
+use eagle_core::store::{Access, DATABASES_MAX, KeyInfo, Kind, StoreError, View, key_slot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A step ends when it has made about so many bytes of requests.
@@ -358,7 +358,7 @@ impl Large {
 fn write_whole(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     replaces: bool,
     out: &mut Outgoing,
 ) -> Result<(), StoreError> {

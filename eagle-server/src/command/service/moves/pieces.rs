@@ -18,7 +18,7 @@ use super::outgoing::Outgoing;
 use crate::command::request::args::parse_integer;
 use crate::persist::aof::requests::{Many, id_text, write_stream_state};
 use crate::propagation::request;
-use eagle_core::store::{Entry, Kind, StoreError, StreamId, StreamRef, View};
+use eagle_core::store::{KeyInfo, Kind, StoreError, StreamId, StreamRef, View};
 
 /// Bytes of a string in one piece. A string of one piece is stored in one block on the target too.
 const STRING_BYTES: u64 = 1 << 20;
@@ -55,7 +55,7 @@ impl Pieces {
     }
 
     /// Whether this is the value of which pieces were sent.
-    pub fn fits(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) -> bool {
+    pub fn fits(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
         match self {
             Pieces::String { .. } => entry.kind() == Kind::String,
             Pieces::List { sent, rest } => {
