@@ -275,6 +275,10 @@ pub fn note_denial(
     context: DenialContext,
     now_ms: u64,
 ) {
+    if context == DenialContext::TopLevel || session.in_multi() {
+        // The client's line in the log has the denied command as its last one.
+        session.info.set_active(Some(entry.id), now_ms);
+    }
     let (reason, object) = match denial {
         Denial::Command => (Reason::Command, entry.full_name.as_bytes()),
         Denial::Database(0) => (Reason::Database, entry.full_name.as_bytes()),
