@@ -10,6 +10,7 @@ use super::{ReplyErrors, Shared, convert, library, raise, sandbox};
 use bstr::BStr;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::c_string::c_string;
+use eagle_core::text::double::DoubleForm;
 use mlua::{Error, Lua, LuaOptions, RegistryKey, StdLib, Value};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -89,13 +90,14 @@ pub enum Finished {
 /// The value that a script returned.
 pub struct Returned {
     value: Value,
+    form: DoubleForm,
     next: mlua::Function,
 }
 
 impl Returned {
     /// Writes the value as a reply. `protocol` is the version that the script has chosen.
     pub fn write(self, out: &mut Writer, protocol: Protocol) -> ReplyErrors {
-        convert::write_reply(out, &self.next, self.value, protocol)
+        convert::write_reply(out, &self.next, self.value, protocol, self.form)
     }
 }
 
@@ -289,6 +291,7 @@ impl Engine {
         let finished = match outcome {
             Ok((true, value)) => Finished::Returned(Returned {
                 value,
+                form: InterpreterState::of(&self.lua).manners.double_form,
                 next: self.next.clone(),
             }),
             Ok((false, error)) => Finished::Failed(self.failure(name, &error)),

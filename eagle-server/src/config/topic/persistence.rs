@@ -41,7 +41,7 @@ topic! {
     /// Write and check the checksum of snapshots.
     rdbchecksum: bool = true, "rdbchecksum", YesNo, IMMUTABLE;
     /// Whether files and payloads of versions that are not known are refused. Those of both families are known.
-    rdb_version_check: VersionCheck = VersionCheck::Strict, "rdb-version-check", OneOf, OWN;
+    rdb_version_check: VersionCheck = VersionCheck::Strict, "rdb-version-check", OneOf, LATER;
     /// Remove snapshot files that only served replication.
     rdb_del_sync_files: bool = false, "rdb-del-sync-files", YesNo;
     /// Flush snapshots to the medium piece by piece.

@@ -67,11 +67,11 @@ topic! {
     /// Leave out what the primary sends and this server does not have, as Redis does, instead of ending the link.
     replica_skip_unknown_commands: bool = false, "replica-skip-unknown-commands", YesNo, OWN;
     /// No effect: a snapshot and the stream after it share one connection; the primary keeps the stream meanwhile.
-    repl_rdb_channel: bool = true, "repl-rdb-channel", YesNo, OWN;
-    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", YesNo, OWN;
-    replica_full_sync_buffer_limit: u64 = 0, "replica-full-sync-buffer-limit", memory(0, LONG_MAX), OWN;
+    repl_rdb_channel: bool = true, "repl-rdb-channel", YesNo, INERT, LATER;
+    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", YesNo, INERT, LATER;
+    replica_full_sync_buffer_limit: u64 = 0, "replica-full-sync-buffer-limit", memory(0, LONG_MAX), INERT, LATER;
     /// No effect: the link to the primary is plain TCP, or TLS.
-    repl_mptcp: bool = false, "repl-mptcp", YesNo, IMMUTABLE, OWN;
+    repl_mptcp: bool = false, "repl-mptcp", YesNo, IMMUTABLE, INERT, LATER;
     /// Preference as a failover candidate, lower first; 0 is never promoted.
     replica_priority: u32 = 100, "replica-priority" | "slave-priority", int(0, INT_MAX);
     /// Answer reads from old data while the link to the primary is down.

@@ -15,9 +15,7 @@
 use super::cursor::Cursor;
 use super::value::{STREAM_3, STREAM_4, STREAM_5};
 use super::{Compression, DecodeError, length, string};
-
-/// The consumer that holds what others have given back.
-const RELEASED: &[u8] = b"__eagledb_released__";
+use eagle_core::store::RELEASED;
 
 const ID_BYTES: usize = 16;
 const TIME_BYTES: usize = 8;

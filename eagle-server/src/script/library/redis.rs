@@ -155,12 +155,17 @@ fn words<'a>(
     for value in args {
         words.push(match value {
             Value::String(text) => Word::Text(text.as_bytes()),
-            Value::Integer(number) => Word::Number(DoubleText::new(*number as f64)),
-            Value::Number(number) => Word::Number(DoubleText::new(*number)),
+            Value::Integer(number) => Word::Number(number_text(lua, *number as f64)),
+            Value::Number(number) => Word::Number(number_text(lua, *number)),
             _ => return Err(InterpreterState::of(lua).manners.script_calls_wrong_type.as_bytes()),
         });
     }
     Ok(())
+}
+
+/// A number as the argument of a command.
+fn number_text(lua: &Lua, number: f64) -> DoubleText {
+    InterpreterState::of(lua).manners.double_form.text(number)
 }
 
 /// The arguments as byte slices.
