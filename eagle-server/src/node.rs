@@ -387,7 +387,6 @@ pub struct OwnInvalidations {
     pub behind: Vec<Bytes>,
 }
 
-
 impl OwnInvalidations {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {

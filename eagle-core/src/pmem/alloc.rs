@@ -26,7 +26,7 @@ use super::{
     pages::PageMap,
     reserve::Draw,
     room::Gauge,
-    slab::{ClassLists, NO_PAGE, Slab, SlabTable, SlabState},
+    slab::{ClassLists, NO_PAGE, Slab, SlabState, SlabTable},
     space::{Ground, Space},
 };
 use parking_lot::{Mutex, MutexGuard};

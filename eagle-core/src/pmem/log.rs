@@ -280,7 +280,10 @@ pub fn read(
         std::array::from_fn(|word| medium.load(position.plus(word as u64 * 8), Ordering::Relaxed));
     let kind = LogEntryKind::from_u32((words[0] >> 32) as u32)?;
     let (seq, len) = (words[1] as u32, (words[1] >> 32) as u32);
-    let has_payload = matches!(kind, LogEntryKind::UndoBytes | LogEntryKind::Publish | LogEntryKind::Blocks);
+    let has_payload = matches!(
+        kind,
+        LogEntryKind::UndoBytes | LogEntryKind::Publish | LogEntryKind::Blocks
+    );
     let bounded = (len as usize) <= PAYLOAD_BYTES_MAX && (has_payload || len == 0);
     if !bounded || seq <= seq_before || position.plus(entry_bytes(len as usize)) > end {
         return None;

@@ -23,7 +23,7 @@ use super::{
         self, FRAME_BYTES, FRONTIER, Geometry, LANE_BYTES, LANE_HEADER_BYTES, PAGE_BYTES,
         PAGE_FRAMES, PageEntry, RING_HEAD, ROOT, Runs,
     },
-    log::{self, LogEntry, Identity, LogEntryKind, Name},
+    log::{self, Identity, LogEntry, LogEntryKind, Name},
     medium::{Medium, Site},
     page_walk::PageWalk,
 };
@@ -92,11 +92,14 @@ fn read_log(
             position = position.plus(log::entry_bytes(entry.len as usize));
         }
     }
-    let ring = entries.iter().find(|(entry, _)| entry.kind == LogEntryKind::Ring);
+    let ring = entries
+        .iter()
+        .find(|(entry, _)| entry.kind == LogEntryKind::Ring);
     let committed = match (ring, entries.last()) {
         (Some((entry, _)), _) => medium.load(RING_HEAD, Ordering::Relaxed) >= entry.value,
         (None, Some((entry, _))) => {
-            entry.kind == LogEntryKind::Publish && medium.load(entry.at, Ordering::Relaxed) == entry.value
+            entry.kind == LogEntryKind::Publish
+                && medium.load(entry.at, Ordering::Relaxed) == entry.value
         }
         (None, None) => false,
     };
@@ -109,7 +112,12 @@ fn read_log(
 }
 
 /// Whether an entry can be applied: everything it refers to exists.
-fn check_entry(medium: &Medium, geometry: Geometry, entry: LogEntry, position: Offset) -> Option<()> {
+fn check_entry(
+    medium: &Medium,
+    geometry: Geometry,
+    entry: LogEntry,
+    position: Offset,
+) -> Option<()> {
     let reachable = |len: u64| {
         let ring_end = layout::RING_LABEL.plus(layout::RING_LABEL_BYTES as u64);
         let outside_tables = (ROOT..ROOT.plus(layout::ROOT_BYTES)).contains(&entry.at)
@@ -281,7 +289,9 @@ fn undo(medium: &Medium, geometry: Geometry, entry: LogEntry, position: Offset) 
             medium.write_shared(entry.at, &old);
             medium.flush(entry.at, old.len(), Site::Rollback);
         }
-        LogEntryKind::Alloc | LogEntryKind::Free => mark(medium, geometry, entry, entry.kind == LogEntryKind::Free),
+        LogEntryKind::Alloc | LogEntryKind::Free => {
+            mark(medium, geometry, entry, entry.kind == LogEntryKind::Free)
+        }
         LogEntryKind::Publish | LogEntryKind::Link | LogEntryKind::Ring | LogEntryKind::Blocks => {}
     }
 }

@@ -9,7 +9,7 @@
 //! The block never changes: a new catalogue is another block, and one word of the root area tells which counts. That
 //! word is changed with all slots locked, so a change of the catalogue goes with whatever else its transaction does.
 
-use super::blocks::{Reader, PoolWriter};
+use super::blocks::{PoolWriter, Reader};
 use super::dash::{Words, WordsMut};
 use super::error::StoreError;
 use super::root;

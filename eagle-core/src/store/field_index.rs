@@ -15,7 +15,7 @@
 //! `Change::put` and `Change::remove` keep the trees, as they see every entry blob come and go. Code that changes a
 //! large hash in place calls `Change::settle_due`.
 
-use super::blocks::{Blob, Draft, Reader, PoolWriter};
+use super::blocks::{Blob, Draft, PoolWriter, Reader};
 use super::btree::{Cursor, LeafEntry, Order, Tree};
 use super::dash::Words;
 use super::entry::{Encoding, Kind};

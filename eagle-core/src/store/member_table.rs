@@ -8,7 +8,7 @@
 //! Changes go to the header; the entry blob that names it may be rewritten at any time (RENAME, EXPIRE). A table in
 //! use has at least one member: removing the last one removes the entry, and the table goes to the trash as it is.
 
-use super::blocks::{Blob, Draft, Reader, PoolWriter, write_lean};
+use super::blocks::{Blob, Draft, PoolWriter, Reader, write_lean};
 use super::dash::hash::Hash;
 use super::dash::layout::{NodeRef, Record};
 use super::dash::table::{self, Found};
@@ -53,7 +53,10 @@ impl MemberTable {
     }
 
     /// A table with the same members.
-    pub(super) fn duplicate(self, writer: &mut PoolWriter<'_, '_>) -> Result<MemberTable, StoreError> {
+    pub(super) fn duplicate(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+    ) -> Result<MemberTable, StoreError> {
         let reader = writer.reader();
         let records = self.records(&reader).into_iter();
         MemberTable::build(writer, records.map(|record| pair(&reader, record)))
@@ -164,7 +167,11 @@ impl MemberTable {
     }
 
     /// Adds a member without a value; whether it is new.
-    pub(super) fn add(self, writer: &mut PoolWriter<'_, '_>, name: &[u8]) -> Result<bool, StoreError> {
+    pub(super) fn add(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        name: &[u8],
+    ) -> Result<bool, StoreError> {
         let hash = writer.hasher.hash(name);
         if self.find(&writer.reader(), hash, name).is_some() {
             return Ok(false);

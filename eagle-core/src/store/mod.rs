@@ -67,7 +67,7 @@ pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
 pub use defrag::{DefragCursor, Emptied, Moved};
-pub use entry::{Encoding, KeyInfo, FieldTtl, HashField, Kind, StringForm, StringValue, Text, Ttl};
+pub use entry::{Encoding, FieldTtl, HashField, KeyInfo, Kind, StringForm, StringValue, Text, Ttl};
 pub use error::StoreError;
 pub use hash::expiry::{FieldChange, FieldRule};
 pub use hash::read::{FieldIter, HashIter, HashRef};
@@ -100,9 +100,7 @@ pub use string::large::{LARGE_STRING_BYTES_MIN, Piece};
 pub use string::read::StringRead;
 pub use string::view::{MakePart, StringWindow};
 pub use view::commit::Committed;
-pub use view::found_expired::{
-    ExpiredField, ExpiredKey, FoundExpired,
-};
+pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
 pub use view::read_set::ReadSet;
 pub use view::{Savepoint, SlotHeld, View};
 pub use zset::edit::{AddRule, Added, RemovedMembers};

@@ -111,10 +111,12 @@ fn step(
             break;
         }
         let gone = match kind {
-            TrashKind::Collection => walk::dismantle(writer, node, node + 24, &mut |writer, member| {
-                freed += 1;
-                writer.free(member.blob())
-            })?,
+            TrashKind::Collection => {
+                walk::dismantle(writer, node, node + 24, &mut |writer, member| {
+                    freed += 1;
+                    writer.free(member.blob())
+                })?
+            }
             TrashKind::Sorted => sorted(writer, node, &mut freed)?,
             TrashKind::Slot => {
                 dues(writer, node + 8, &mut freed)?
@@ -144,7 +146,11 @@ fn step(
 }
 
 /// Frees a piece of a sorted set; whether all is gone. The tree goes first, as it only orders what the table holds.
-fn sorted(writer: &mut PoolWriter<'_, '_>, node: u64, freed: &mut usize) -> Result<bool, StoreError> {
+fn sorted(
+    writer: &mut PoolWriter<'_, '_>,
+    node: u64,
+    freed: &mut usize,
+) -> Result<bool, StoreError> {
     let set = Sorted { header: node };
     if !set.tree().is_empty(writer) {
         set.tree().dismantle(writer, &mut |_, _| Ok(()))?;
@@ -157,7 +163,11 @@ fn sorted(writer: &mut PoolWriter<'_, '_>, node: u64, freed: &mut usize) -> Resu
 }
 
 /// Frees a piece of a tree of due times; whether all is gone. What it refers to is freed elsewhere.
-fn dues(writer: &mut PoolWriter<'_, '_>, tree_at: u64, freed: &mut usize) -> Result<bool, StoreError> {
+fn dues(
+    writer: &mut PoolWriter<'_, '_>,
+    tree_at: u64,
+    freed: &mut usize,
+) -> Result<bool, StoreError> {
     let tree = Tree::<Dues>::new(tree_at);
     if tree.is_empty(writer) {
         return Ok(true);
@@ -229,7 +239,11 @@ fn array(
     Ok(slot == SLOTS as u64)
 }
 
-fn drop_entry(writer: &mut PoolWriter<'_, '_>, head_at: u64, record: Record) -> Result<(), StoreError> {
+fn drop_entry(
+    writer: &mut PoolWriter<'_, '_>,
+    head_at: u64,
+    record: Record,
+) -> Result<(), StoreError> {
     let reader = writer.reader();
     let blob = Blob::read(&reader, record.blob());
     if let Some(kind) = TrashKind::of(&blob) {

@@ -4,7 +4,7 @@
 //! outside,listen=7001,host=db.example.com   office,local=10.2.0.0/16,host=10.2.0.5
 //! ```
 
-use super::kind::{ValueSyntax, Reject};
+use super::kind::{Reject, ValueSyntax};
 use super::special::{joined, without_lone_empty};
 use ipnet::IpNet;
 use std::fmt;

@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 
 use super::Config;
 use super::elsewhere;
-use super::kind::{ValueSyntax, Line, Reject};
+use super::kind::{Line, Reject, ValueSyntax};
 
 /// One directive of the configuration.
 pub struct Directive {

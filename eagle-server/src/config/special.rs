@@ -8,7 +8,7 @@ use eagle_core::text::integer::parse_i64;
 use eagle_core::text::memory_size::parse_memory_size;
 use eagle_core::text::split_args::quoted;
 
-use super::kind::{ValueSyntax, Line, Reject, choice, choices, memory_words};
+use super::kind::{Line, Reject, ValueSyntax, choice, choices, memory_words};
 
 pub(super) fn joined<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) -> Vec<u8> {
     let words: Vec<W> = words.into_iter().collect();

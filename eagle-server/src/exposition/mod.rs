@@ -226,7 +226,12 @@ const NETWORK: &[Total] = &[
 
 fn totals(page: &mut Exposition, node: &Node, totals: &[Total]) {
     for (name, help, counter) in totals {
-        page.value(MetricKind::Counter, name, help, node.stats.sum(counter) as f64);
+        page.value(
+            MetricKind::Counter,
+            name,
+            help,
+            node.stats.sum(counter) as f64,
+        );
     }
 }
 

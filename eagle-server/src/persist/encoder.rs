@@ -2,7 +2,7 @@
 
 use super::aof::requests;
 use super::rdb::keyspace::write_value_for;
-use super::rdb::writer::{Use, RdbWriter};
+use super::rdb::writer::{RdbWriter, Use};
 use super::rdb::{Compression, Format, Lack, LeftOut, function};
 use eagle_core::store::{KeyInfo, View};
 use std::io::{self, Write};

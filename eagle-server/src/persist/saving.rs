@@ -89,7 +89,6 @@ pub struct SaveGuard<'s> {
     is_over: bool,
 }
 
-
 impl Saving {
     /// Resets the counters.
     pub fn reset_count(&self) {

@@ -252,8 +252,14 @@ impl Writing<'_> {
             return;
         }
         match field("double") {
-            Value::Number(number) => return self.out.double_text(self.form.text(number).as_bytes()),
-            Value::Integer(number) => return self.out.double_text(self.form.text(number as f64).as_bytes()),
+            Value::Number(number) => {
+                return self.out.double_text(self.form.text(number).as_bytes());
+            }
+            Value::Integer(number) => {
+                return self
+                    .out
+                    .double_text(self.form.text(number as f64).as_bytes());
+            }
             _ => {}
         }
         if let Value::String(digits) = field("big_number") {

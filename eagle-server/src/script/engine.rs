@@ -5,7 +5,7 @@
 
 use super::error::ScriptError;
 use super::host::{self, Host};
-use super::state::{self, Registered, InterpreterState};
+use super::state::{self, InterpreterState, Registered};
 use super::{ReplyErrors, Shared, convert, library, raise, sandbox};
 use bstr::BStr;
 use eagle_core::resp::{Protocol, Writer};

@@ -39,7 +39,7 @@ pub use engines::{CommonEngine, CommonGuard, Engines, Script};
 pub use error::ScriptError;
 pub use functions::{Function, Libraries, Library, Policy, Registry};
 pub use host::{Host, Refusal};
-pub use running::{Busy, KillError, Present, SlowScript, Running};
+pub use running::{Busy, KillError, Present, Running, SlowScript};
 pub use shebang::ScriptFlags;
 pub use source::{Sha, Source, Sources, sha_text, sha1_hex};
 

@@ -33,7 +33,13 @@ enum Fate {
 }
 
 impl SlowScript {
-    pub fn new(is_eval: bool, name: &str, argv: &[&[u8]], started: Instant, wrote: bool) -> SlowScript {
+    pub fn new(
+        is_eval: bool,
+        name: &str,
+        argv: &[&[u8]],
+        started: Instant,
+        wrote: bool,
+    ) -> SlowScript {
         SlowScript {
             is_eval,
             name: name.to_owned(),
@@ -214,7 +220,8 @@ mod tests {
     fn only_scripts_of_the_kind_that_wrote_nothing_are_killed() {
         let running = Running::default();
         assert_eq!(running.kill(Busy::Script), Err(KillError::NotBusy));
-        let run = |is_eval, wrote| Arc::new(SlowScript::new(is_eval, "x", &[], Instant::now(), wrote));
+        let run =
+            |is_eval, wrote| Arc::new(SlowScript::new(is_eval, "x", &[], Instant::now(), wrote));
         let function = run(false, false);
         running.enter(&function);
         assert_eq!(running.busy(), Some(Busy::Function));

@@ -136,7 +136,9 @@ impl<'r> Replay<'r> {
                 edit(file, Edit::Write(*at as usize, bytes.clone()));
             }
             Step::Length(file, len) => edit(file, Edit::Length(*len as usize)),
-            Step::Folder(path) => self.name(number, Naming::Give(path.clone(), FolderEntry::Folder)),
+            Step::Folder(path) => {
+                self.name(number, Naming::Give(path.clone(), FolderEntry::Folder))
+            }
             Step::Create(path, file) => {
                 self.name(number, Naming::Give(path.clone(), FolderEntry::File(*file)));
             }

@@ -25,8 +25,14 @@ const FORBIDDEN: &str = "ERR This Redis command is not allowed from script";
 
 /// Scripts, and their replies in each dialect.
 const SCRIPTS: &[(&str, [&str; 3])] = &[
-    ("return redis.call('ECHO', 0.1)", ["0.10000000000000001", "0.1", "0.1"]),
-    ("return {double = 0.1}", ["0.10000000000000001", "0.1", "0.1"]),
+    (
+        "return redis.call('ECHO', 0.1)",
+        ["0.10000000000000001", "0.1", "0.1"],
+    ),
+    (
+        "return {double = 0.1}",
+        ["0.10000000000000001", "0.1", "0.1"],
+    ),
     (
         "return server.REDIS_VERSION .. ' ' .. redis.REDIS_VERSION_NUM",
         ["7.0.15 458767", "8.0.6 524294", "7.2.4 459268"],

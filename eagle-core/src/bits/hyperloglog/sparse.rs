@@ -63,7 +63,9 @@ impl RegisterRun {
 
     fn len(self) -> usize {
         match self {
-            RegisterRun::Zeros(len) | RegisterRun::ManyZeros(len) | RegisterRun::Values(_, len) => len,
+            RegisterRun::Zeros(len) | RegisterRun::ManyZeros(len) | RegisterRun::Values(_, len) => {
+                len
+            }
         }
     }
 

@@ -95,7 +95,8 @@ impl Heap {
         match locate(&self.medium, self.geometry, at) {
             Some((head, block)) if block.bit != 0 => {
                 // SAFETY: the caller's block is allocated, hence its slab is not released.
-                unsafe { self.slabs.at(head) }.is_some_and(|slab| slab.state() == SlabState::Draining)
+                unsafe { self.slabs.at(head) }
+                    .is_some_and(|slab| slab.state() == SlabState::Draining)
             }
             _ => false,
         }

@@ -6,7 +6,7 @@
 //! ```
 
 use super::ArrayElement;
-use crate::store::blocks::{Reader, PoolWriter};
+use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::btree::LeafEntry;
 use crate::store::dash::Words;
 use crate::store::encoding::varint;

@@ -88,7 +88,11 @@ impl Sparse {
     }
 
     /// Sets the index at which the next element is inserted.
-    pub(super) fn seek(self, writer: &mut PoolWriter<'_, '_>, index: u64) -> Result<(), StoreError> {
+    pub(super) fn seek(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        index: u64,
+    ) -> Result<(), StoreError> {
         self.store(writer, NEXT_AT, index)
     }
 

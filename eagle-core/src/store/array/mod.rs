@@ -17,7 +17,7 @@ mod edit;
 mod read;
 mod view;
 
-use super::blocks::{Blob, Reader, PoolWriter};
+use super::blocks::{Blob, PoolWriter, Reader};
 use super::btree::{Cursor, Order, Tree};
 use super::dash::{Words, WordsMut};
 use super::entry::Kind;

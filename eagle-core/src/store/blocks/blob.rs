@@ -26,7 +26,7 @@
 //! setting and clearing it are each one store too. Large blobs have room for an expiry from the start: giving one to
 //! a value of megabytes must not copy it.
 
-use super::{Reader, PoolWriter};
+use super::{PoolWriter, Reader};
 use crate::store::dash::layout::Record;
 use crate::store::entry::{Encoding, KeyInfo, Kind};
 use crate::store::error::StoreError;

@@ -150,8 +150,9 @@ impl<O: Order> Pair<O> {
     /// Gives an entry another key.
     fn relocate(&mut self, index: usize, entry: LeafEntry) {
         let key = |e: LeafEntry| (e.a, e.b);
-        let find =
-            |memory: &Memory, wanted: LeafEntry| self.tree.seek_key(memory, wanted.a, |b| b < wanted.b);
+        let find = |memory: &Memory, wanted: LeafEntry| {
+            self.tree.seek_key(memory, wanted.a, |b| b < wanted.b)
+        };
         let mut from = find(&self.memory, self.model[index]);
         let to = find(&self.memory, entry);
         self.tree

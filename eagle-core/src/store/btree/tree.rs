@@ -70,7 +70,11 @@ impl<O: Order> Tree<O> {
 
     /// A cursor at the first entry that is not `before`, which must hold for a front part of the entries only. The
     /// tree is keyed.
-    pub(crate) fn seek<W: Words>(self, words: &W, before: impl FnMut(LeafEntry) -> bool) -> Cursor<O> {
+    pub(crate) fn seek<W: Words>(
+        self,
+        words: &W,
+        before: impl FnMut(LeafEntry) -> bool,
+    ) -> Cursor<O> {
         Cursor::seek(words, self.root(words), before)
     }
 
@@ -145,16 +149,17 @@ impl<O: Order> Tree<O> {
             (_, true) => 1,
             _ => len.div_ceil(2),
         };
-        let part = |words: &mut M, entries: &[LeafEntry], keep: bool| -> Result<Child, StoreError> {
-            Ok(Child {
-                at: match keep {
-                    true => leaf.at,
-                    false => Leaf::alloc::<O, M>(words, entries)?,
-                },
-                weight: entries.iter().map(|&entry| O::weight(entry.a)).sum(),
-                first: entries[0],
-            })
-        };
+        let part =
+            |words: &mut M, entries: &[LeafEntry], keep: bool| -> Result<Child, StoreError> {
+                Ok(Child {
+                    at: match keep {
+                        true => leaf.at,
+                        false => Leaf::alloc::<O, M>(words, entries)?,
+                    },
+                    weight: entries.iter().map(|&entry| O::weight(entry.a)).sum(),
+                    first: entries[0],
+                })
+            };
         let left = part(words, &entries[..middle], right_edge)?;
         let right = part(words, &entries[middle..], left_edge)?;
         if !right_edge && !left_edge {

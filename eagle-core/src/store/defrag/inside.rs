@@ -86,7 +86,9 @@ impl Inside {
             trash::TrashKind::String => vec![Part::StringChunks],
             trash::TrashKind::Sparse => vec![Part::ArrayChunks],
             trash::TrashKind::Stream => vec![Part::Groups, Part::StreamNodes],
-            trash::TrashKind::Collection | trash::TrashKind::Array | trash::TrashKind::Slot => vec![Part::Members],
+            trash::TrashKind::Collection | trash::TrashKind::Array | trash::TrashKind::Slot => {
+                vec![Part::Members]
+            }
         };
         Inside {
             key: Some(key),

@@ -13,7 +13,7 @@
 //! Readers without a lock look at the table alone. The tree is changed first, by logged stores that only holders of the
 //! lock see; the store in the table (or of the expiry word) is the publish.
 
-use crate::store::blocks::{Blob, Draft, Reader, PoolWriter, has_ttl};
+use crate::store::blocks::{Blob, Draft, PoolWriter, Reader, has_ttl};
 use crate::store::btree::{Build, LeafEntry, Tree};
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::table::{self, Found};

@@ -141,7 +141,13 @@ impl<'a> View<'a> {
     }
 
     /// Visits at most `keys_max` keys of one slot.
-    pub fn slot_keys(&self, db: u8, slot: u16, keys_max: usize, visit: &mut dyn FnMut(&KeyInfo<'a>)) {
+    pub fn slot_keys(
+        &self,
+        db: u8,
+        slot: u16,
+        keys_max: usize,
+        visit: &mut dyn FnMut(&KeyInfo<'a>),
+    ) {
         let (records, _) = self.read(slot, |reader| {
             let mut records = Vec::new();
             walk::for_each(reader, self.table(reader, db, slot), &mut |record| {

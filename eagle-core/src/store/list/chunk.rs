@@ -10,7 +10,7 @@
 //! off by storing the state. An element too long for a chunk has one of its own, which has no spare space.
 
 use super::End;
-use crate::store::blocks::{Reader, PoolWriter};
+use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::dash::Words;
 use crate::store::encoding::run::ElementRun;
 use crate::store::error::StoreError;

@@ -26,7 +26,7 @@ mod view;
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::blocks::{Blob, Reader, PoolWriter};
+use super::blocks::{Blob, PoolWriter, Reader};
 use super::btree::{Build, LeafEntry, Order, Tree};
 use super::change::{Change, Contents, Place};
 use super::dash::{Words, WordsMut};

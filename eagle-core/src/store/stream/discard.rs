@@ -21,15 +21,17 @@ pub(in crate::store) fn step(
         return Ok(false);
     }
     let part = Part::of(writer, at);
-    let gone =
-        Index::at(at + TREE_AT).dismantle(writer, &mut |writer: &mut PoolWriter<'_, '_>, block| {
+    let gone = Index::at(at + TREE_AT).dismantle(
+        writer,
+        &mut |writer: &mut PoolWriter<'_, '_>, block| {
             // A pending belongs to its group, not to its consumer.
             if part != Part::Consumer {
                 *freed += 1;
                 writer.free(block)?;
             }
             Ok(())
-        })?;
+        },
+    )?;
     if !gone || part == Part::Consumer {
         return Ok(gone);
     }

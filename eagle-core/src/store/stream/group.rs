@@ -88,7 +88,11 @@ fn insert_named(
 }
 
 /// Takes a name out of the table of groups or consumers of `owner`.
-fn remove_named(writer: &mut PoolWriter<'_, '_>, owner: u64, name: &[u8]) -> Result<(), StoreError> {
+fn remove_named(
+    writer: &mut PoolWriter<'_, '_>,
+    owner: u64,
+    name: &[u8],
+) -> Result<(), StoreError> {
     let hash = writer.hasher.hash(name);
     let root = NodeRef::from_raw(writer.load(owner + TABLE_AT));
     let Some(found) = table::find(writer, root, hash, name) else {

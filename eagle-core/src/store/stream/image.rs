@@ -119,7 +119,10 @@ impl StreamImage {
     }
 
     /// Writes the stream to fresh memory; its header.
-    pub(in crate::store) fn write(&self, writer: &mut PoolWriter<'_, '_>) -> Result<u64, StoreError> {
+    pub(in crate::store) fn write(
+        &self,
+        writer: &mut PoolWriter<'_, '_>,
+    ) -> Result<u64, StoreError> {
         let mut nodes = Build::<ById>::default();
         for NodeImage(node) in &self.nodes {
             let a = node.first().ms;

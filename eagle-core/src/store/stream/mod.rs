@@ -38,7 +38,7 @@ mod read;
 mod trim;
 mod view;
 
-use super::blocks::{Blob, Reader, PoolWriter};
+use super::blocks::{Blob, PoolWriter, Reader};
 use super::dash::{Words, WordsMut};
 use super::entry::Kind;
 use super::error::StoreError;

@@ -25,7 +25,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::id::StreamId;
-use crate::store::blocks::{Reader, PoolWriter};
+use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::encoding::varint;
 use crate::store::error::StoreError;
@@ -118,8 +118,9 @@ impl NodeWords {
     }
 
     fn change_counts(&mut self, live: u32, deleted: u32) {
-        let bytes =
-            |state: &NodeWords| listpack_int(state.live.into()) + listpack_int(state.deleted.into());
+        let bytes = |state: &NodeWords| {
+            listpack_int(state.live.into()) + listpack_int(state.deleted.into())
+        };
         let before = bytes(self);
         (self.live, self.deleted) = (live, deleted);
         self.listpack_bytes = self.listpack_bytes + bytes(self) - before;

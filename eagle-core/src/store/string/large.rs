@@ -24,7 +24,7 @@
 
 use std::ops::Range;
 
-use crate::store::blocks::{Blob, Reader, PoolWriter};
+use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::error::StoreError;
 use crate::store::trash::HEADER_BYTES;

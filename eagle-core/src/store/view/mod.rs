@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use super::blocks::{Pending, Reader, PoolWriter, WriterState, entry_of};
+use super::blocks::{Pending, PoolWriter, Reader, WriterState, entry_of};
 use super::change::notes::{Notes, NotesMark};
 use super::change::{Change, Contents, FoundEntry, Place};
 use super::entry::KeyInfo;

@@ -1,6 +1,6 @@
 //! The large form of a sorted set: a table of its members, and a tree of their order. [`edit`](super::edit) has the layout.
 
-use crate::store::blocks::{Blob, Draft, Reader, PoolWriter};
+use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
 use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{NodeRef, Record};

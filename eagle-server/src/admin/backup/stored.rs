@@ -1,7 +1,7 @@
 //! A backup on the disk, read through and found whole.
 
 use super::folder::PARTIAL;
-use super::manifest::{self, ShardSnapshot, Manifest};
+use super::manifest::{self, Manifest, ShardSnapshot};
 use crate::admin::outcome::{Failure, counted, fail, percent};
 use crate::admin::snapshot::{self, Contents, Tally};
 use crate::admin::waiting;

@@ -219,7 +219,9 @@ impl Relay {
         let events = host.events().unwrap_or_default();
         let mut channels = self.channels.lock();
         for subject in &events {
-            channels.entry(subject.clone()).or_insert_with(RelayedSubject::new);
+            channels
+                .entry(subject.clone())
+                .or_insert_with(RelayedSubject::new);
         }
         channels.retain(|subject, entry| {
             let is_wanted = match subject {
@@ -242,7 +244,8 @@ impl Relay {
                     return false;
                 }
                 Owner::At(ip, port) => match &entry.state {
-                    SubjectState::Asked(at) | SubjectState::Settled(at) if (&at.0, at.1) == (&ip, port) => {}
+                    SubjectState::Asked(at) | SubjectState::Settled(at)
+                        if (&at.0, at.1) == (&ip, port) => {}
                     _ => entry.state = SubjectState::Asked((ip, port)),
                 },
                 Owner::Nobody => {

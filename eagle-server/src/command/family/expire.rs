@@ -5,7 +5,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::deadline::Unit;
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Traits};
+    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Traits,
+};
 use crate::config::special::EventClasses;
 use smallvec::SmallVec;
 

@@ -160,7 +160,11 @@ pub(super) fn followed_by_enough(batch: &Batch<'_>, request: &Request<'_>) -> Ch
 /// On a replica: refuses writes, which only its primary may send, and reads of stale data if the configuration says
 /// so.
 #[inline(never)]
-pub(super) fn served_by_replica(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Checked {
+pub(super) fn served_by_replica(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Checked {
     let node = &batch.thread.node;
     if request.is(Traits::RUNS_QUEUE) || request.entry.runs_script() {
         // It may write without saying so. If the cluster has made this node a primary, that must hold before it does.

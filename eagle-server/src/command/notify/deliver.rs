@@ -14,7 +14,7 @@ use crate::session::{ClientInfo, ReplyMode, Session};
 use crate::tracking;
 use bytes::Bytes;
 use eagle_core::resp::{Mark, Writer};
-use eagle_core::store::{Committed, Lapsed, ExpiredField, key_slot};
+use eagle_core::store::{Committed, ExpiredField, Lapsed, key_slot};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

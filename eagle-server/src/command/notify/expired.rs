@@ -5,7 +5,7 @@ use super::end::commit;
 use crate::command::request::blocking::post_ready;
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::node::{Thread, unix_ms};
-use eagle_core::store::{Access, Guard, Locks, FoundExpired, Worker, key_slot};
+use eagle_core::store::{Access, FoundExpired, Guard, Locks, Worker, key_slot};
 
 /// Deletes the expired keys and fields that a command without key arguments (SCAN) came across. It could not do so
 /// itself, as it had no slots locked.

@@ -12,7 +12,7 @@ use super::table::Entry;
 use super::traits::Traits;
 use crate::node::Node;
 use crate::script::{ScriptFlags, Source};
-use eagle_core::store::{Keyspace, HashedKey, HashedKeys, View, key_slot};
+use eagle_core::store::{HashedKey, HashedKeys, Keyspace, View, key_slot};
 use smallvec::SmallVec;
 use std::cell::OnceCell;
 

@@ -17,7 +17,9 @@ use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
 use crate::command::service::replication::lacks_replicas;
-use crate::script::{Busy, Failure, Finished, Given, Host, Refusal, SlowScript, ScriptError, ScriptFlags};
+use crate::script::{
+    Busy, Failure, Finished, Given, Host, Refusal, ScriptError, ScriptFlags, SlowScript,
+};
 use eagle_core::resp::{Protocol, Writer};
 use std::borrow::Cow;
 use std::sync::Arc;

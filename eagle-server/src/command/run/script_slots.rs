@@ -119,7 +119,9 @@ impl ScriptHost<'_, '_> {
         };
         if covered && let Some(slot) = moves::paused_slot(self.cx.node, call) {
             if self.cx.session.in_exec {
-                return told("-TRYAGAIN A key that the script did not declare is changing its node");
+                return told(
+                    "-TRYAGAIN A key that the script did not declare is changing its node",
+                );
             }
             self.cx.again = Some(Again::AtOwnerOf(slot));
             return Err(Refusal::Stop);

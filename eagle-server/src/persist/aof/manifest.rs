@@ -33,7 +33,6 @@ pub struct AofPlace {
     name: String,
 }
 
-
 impl AofPlace {
     pub fn of(config: &Config) -> AofPlace {
         let persistence = &config.persistence;

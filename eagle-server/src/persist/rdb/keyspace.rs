@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use eagle_core::store::{
-    Encoding, KeyInfo, HashField, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
+    Encoding, HashField, KeyInfo, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
 };
 use itoa::Buffer;
 

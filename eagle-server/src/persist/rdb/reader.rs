@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::Read;
 
 use super::cursor::Cursor;
-use super::read_error::{self, ReadError, FileAuthor};
+use super::read_error::{self, FileAuthor, ReadError};
 use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
 use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};

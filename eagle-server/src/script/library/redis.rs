@@ -149,7 +149,10 @@ fn words<'a>(
     words: &mut Words,
 ) -> Result<(), &'static [u8]> {
     if args.len() == 0 {
-        return Err(InterpreterState::of(lua).manners.script_calls_nothing.as_bytes());
+        return Err(InterpreterState::of(lua)
+            .manners
+            .script_calls_nothing
+            .as_bytes());
     }
     words.reserve(args.len());
     for value in args {
@@ -157,7 +160,12 @@ fn words<'a>(
             Value::String(text) => Word::Text(text.as_bytes()),
             Value::Integer(number) => Word::Number(number_text(lua, *number as f64)),
             Value::Number(number) => Word::Number(number_text(lua, *number)),
-            _ => return Err(InterpreterState::of(lua).manners.script_calls_wrong_type.as_bytes()),
+            _ => {
+                return Err(InterpreterState::of(lua)
+                    .manners
+                    .script_calls_wrong_type
+                    .as_bytes());
+            }
         });
     }
     Ok(())
@@ -296,7 +304,10 @@ fn set_repl(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
         ));
     }
     if args.len() != 1 {
-        return Err(refusal(lua, InterpreterState::of(lua).manners.script_set_repl_error));
+        return Err(refusal(
+            lua,
+            InterpreterState::of(lua).manners.script_set_repl_error,
+        ));
     }
     let flags = i32::try_from(lenient_integer(lua, args, 1)).unwrap_or(i32::MIN);
     if flags & !(REPL_AOF | REPL_REPLICA) as i32 != 0 {
@@ -348,7 +359,12 @@ fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
         1 => tracing::debug!("{line}"),
         2 => tracing::info!("{line}"),
         3 => tracing::warn!("{line}"),
-        _ => return Err(refusal(lua, InterpreterState::of(lua).manners.script_log_level_error)),
+        _ => {
+            return Err(refusal(
+                lua,
+                InterpreterState::of(lua).manners.script_log_level_error,
+            ));
+        }
     }
     ().into_lua_multi(lua)
 }

@@ -3,7 +3,7 @@
 use super::super::functions::Function;
 use super::super::raise;
 use super::super::shebang::{BAD_NAME, ScriptFlags, is_name};
-use super::super::state::{Registered, InterpreterState};
+use super::super::state::{InterpreterState, Registered};
 use super::args::{Arguments, as_string};
 use super::redis::refusal;
 use mlua::{IntoLuaMulti, Lua, LuaString, MultiValue, RegistryKey, Table, Value};

@@ -282,7 +282,10 @@ mod tests {
         assert_eq!(len, 6);
         assert_eq!(
             runs(a, b, &ups),
-            [CommonRange { a: 4, b: 5, len: 4 }, CommonRange { a: 2, b: 0, len: 2 }]
+            [
+                CommonRange { a: 4, b: 5, len: 4 },
+                CommonRange { a: 2, b: 0, len: 2 }
+            ]
         );
         assert_eq!(text(a, b), b"mytext");
     }

@@ -1,7 +1,7 @@
 //! WAIT and WAITAOF for writes that went to other nodes: each of these is asked how many of its replicas have them.
 
-use super::lane::Lane;
 use super::await_sync::await_sync;
+use super::lane::Lane;
 use crate::cluster::proxy::Peer;
 use crate::cluster::proxy::{Order, encode};
 use crate::command::request::blocking::wait_refusal;
