@@ -97,7 +97,8 @@ fn is_lost_module(name: &str) -> bool {
     let bases = bases.map(|base| workspace().join(base));
     let bases: Vec<PathBuf> = bases.filter(|base| base.join(first).is_dir()).collect();
     let is_module = |path: PathBuf| path.is_dir() || path.with_extension("rs").is_file();
-    !bases.is_empty() && !bases.iter().any(|base| is_module(base.join(&path)))
+    // Several folders are called `tests`, in the sources and outside.
+    first != "tests" && !bases.is_empty() && !bases.iter().any(|base| is_module(base.join(&path)))
 }
 
 fn exists(file: &Path, name: &str) -> bool {
