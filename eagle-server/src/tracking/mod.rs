@@ -291,7 +291,9 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     let redirected;
     let mut target = client;
     if redirect != 0 {
-        match to.clients.find(redirect) {
+        // Whoever has the reply to QUIT may ask before that client has left the registry.
+        let found = to.clients.find(redirect);
+        match found.filter(|found| !found.ends_after_reply()) {
             Some(found) => {
                 redirected = found;
                 target = &redirected;

@@ -138,6 +138,7 @@ const QUIT: Command = Command::new(
 
 fn quit(cx: &mut Context<'_>, _args: Args<'_>) -> Outcome {
     cx.session.closing = true;
+    cx.session.info.end_after_reply();
     cx.reply_ok()
 }
 

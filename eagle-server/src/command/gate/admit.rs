@@ -6,7 +6,7 @@ use super::{checks, headroom, young_script};
 use crate::cluster::route::Route;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
-use crate::command::request::errors::CommandError;
+use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::command::run::batch::Batch;
 use crate::command::run::pause::pause;
@@ -117,6 +117,11 @@ fn refuse_unless_elsewhere(
     request: &Request<'_>,
     error: CommandError,
 ) -> Result<(), Stop> {
+    let following = &batch.thread.node.following;
+    // The cluster sends writes here already, but slots that are held keep this node from becoming their primary.
+    if error == errors::READ_ONLY && (following.is_recast() || !following.is_replica()) {
+        return Err(Stop::Wait(routing::WAIT));
+    }
     match is_elsewhere(batch, session, request) {
         true => Ok(()),
         false => Err(Stop::Refuse(error)),

@@ -292,11 +292,15 @@ impl Following {
         self.is_recast.load(Relaxed)
     }
 
-    /// Takes the role out. The caller takes it on, with all slots locked.
+    /// Takes the role out. The caller takes it on, with all slots locked, and then calls [`Self::end_recast`].
     pub fn take_recast(&self) -> Option<Recast> {
-        let recast = self.recast.lock().take();
-        self.is_recast.store(false, Relaxed);
-        recast
+        self.recast.lock().take()
+    }
+
+    /// Says that the role is in force. Until then, writers must not judge by the old one.
+    pub fn end_recast(&self) {
+        let next = self.recast.lock();
+        self.is_recast.store(next.is_some(), Relaxed);
     }
 
     /// Stores the thread that `begin` starts. `begin` gets the thread before, whose end the new one must wait for.

@@ -44,7 +44,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
         return;
     };
     let Some(recast) = node.following.take_recast() else {
-        return;
+        return node.following.end_recast();
     };
     match recast.primary {
         Some(primary) => {
@@ -56,6 +56,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
         None if node.following.is_replica() => become_primary(node, &node.keyspace.pin()),
         None => {}
     }
+    node.following.end_recast();
     drop(locks);
     if recast.flush {
         empty(node);
