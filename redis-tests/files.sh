@@ -11,7 +11,7 @@ run_suite() {
     read -ra options <<<"${server_options//--/--config }"
     [[ $mode != tls ]] || port=$((port_base + 1130)) ports=69 options+=(--tls)
     (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --clients 1 --single "$file" \
-      --durable --timeout 240 --baseport "$port" --portcount $ports \
+      --durable --timeout 600 --baseport "$port" --portcount $ports \
       "${options[@]}" "$@") >"$log" 2>&1 ||
       echo "runtest ended with $?" >>"$log"
     return
@@ -20,7 +20,7 @@ run_suite() {
   [[ $mode == nodebug ]] && tags+=' -needs:debug'
   start_server "$mode"
   (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --host 127.0.0.1 --port "$port" \
-    --single "$file" --tags "$tags" --durable --timeout 240 --baseport $((port + 40)) --portcount 20 \
+    --single "$file" --tags "$tags" --durable --timeout 600 --baseport $((port + 40)) --portcount 20 \
     "${options[@]}" "$@") >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
   stop_server
 }

@@ -6,8 +6,8 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 # - a short log of changes: units change so much that a replica should need a snapshot, and wait for that. By default it
 #   would need none;
 # - no pool: the unit waits for a server that loads its data for long after a restart.
-declare -A directive_of=([2]='pool-log-size 64kb' [4]='pool-path ""')
-# For all units of one run; those of the standard run take less than three minutes.
+declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""')
+# For all units of one run; those of the standard run take less than five minutes.
 units_seconds_max=600
 ((${#modes[@]} != 1)) && [[ $units_tls == no ]] || units_seconds_max=1500
 

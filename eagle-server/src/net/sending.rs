@@ -115,6 +115,7 @@ impl Reactor {
         for ((place, mut connection), count) in buffers.taken.drain(..).zip(counts) {
             let sent = connection.idle.drop_sent(count);
             stats.net_output_bytes.add(sent as u64);
+            connection.idle.info().bytes_out.add(sent as u64);
             stats.writes_processed.add(1);
             match connection.idle.has_reply() {
                 false => place.put(connection),
