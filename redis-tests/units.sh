@@ -6,7 +6,7 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 # - a short log of changes: units change so much that a replica should need a snapshot, and wait for that. By default it
 #   would need none;
 # - no pool: the unit waits for a server that loads its data for long after a restart.
-declare -A directive_of=([2]='pool-log-size 64kb' [4]='pool-path ""')
+declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""')
 # For all units of one run; those of the standard run take less than five minutes.
 units_seconds_max=600
 ((${#modes[@]} != 1)) && [[ $units_tls == no ]] || units_seconds_max=1500
@@ -59,7 +59,7 @@ run_units() {
 prepare_instances() {
   local first=$((port_base + 1200 + 60 * $2)) directive=${directive_of[$2]-}
   # They are EagleDB's own.
-  [[ ${binary##*/} != redis-server ]] || directive=
+  ! is_reference || directive=
   sed -e "s/^set ::redis_base_port .*/set ::redis_base_port $first/" \
     -e "s/^set ::sentinel_base_port .*/set ::sentinel_base_port $((first + 40))/" \
     -e 's/^set ::redis_port_count .*/set ::redis_port_count 40/' \

@@ -6,23 +6,16 @@
 # a later run goes on where this one stopped; an input that breaks something is left there too, and named. A corpus that is
 # empty is filled with valid input first (eagle-server/tests/linked/fuzz_seeds.rs), which takes a build of the server.
 #
-# `tests/fuzz.sh check` only looks whether all targets compile against the crates as they are: without instrumentation, so
-# that it takes seconds. `tests/run.sh unit` does that.
+# `tests/fuzz.sh check` only looks whether all targets compile against the crates as they are. For that they are examples of
+# their crates too, so clippy sees them as well.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-if [[ ${1:-} == check ]]; then
-  # The fuzzing library itself is not needed for that: a name spares building it.
-  export CUSTOM_LIBFUZZER_PATH=$PWD/target/libfuzzer.a
-  for crate in eagle-core eagle-server; do
-    cargo check --quiet --manifest-path $crate/fuzz/Cargo.toml --bins --target-dir target
-  done
-  exit
-fi
+[[ ${1:-} != check ]] || exec cargo check --workspace --examples
 seconds=${1:-30}
 shift || true
 corpora=$PWD/target/fuzz/corpus
 if [[ ! -e $corpora/seeded ]]; then
-  EAGLEDB_FUZZ_SEEDS=$corpora cargo test --quiet --package eagle-server --test linked fuzz_seeds::
+  EAGLEDB_FUZZ_SEEDS=$corpora cargo test --quiet --workspace --test linked fuzz_seeds::
   touch "$corpora/seeded"
 fi
 export RUSTC_BOOTSTRAP=1 CARGO_TARGET_DIR=$PWD/target/fuzz
@@ -35,7 +28,7 @@ failed=0
 for crate in eagle-core eagle-server; do
   # With a target named, build scripts and procedural macros are left as they are.
   (cd $crate/fuzz && cargo build --quiet --release --target x86_64-unknown-linux-gnu)
-  for source in $crate/fuzz/fuzz_targets/*.rs; do
+  for source in "$crate"/fuzz/fuzz_targets/*.rs; do
     name=$(basename "$source" .rs)
     (($# == 0)) || [[ " $* " == *" $name "* ]] || continue
     corpus=$corpora/$name

@@ -5,12 +5,15 @@
 #   tests/run.sh changed [BASE]   what can break by the changes since BASE (by default the branch main)
 #   tests/run.sh [PHASE...]       everything that a change has to pass, or some phases of it:
 #     code         rules for the source files
-#     redis        the pinned part of Redis's own suite (redis-tests/run.sh)
-#     unit         unit and property tests of the crates, and those that link them; whether the fuzz targets still compile
+#     build        the server, in the dev profile
+#     redis        the pinned parts of the suites of Redis and Valkey (redis-tests/run.sh)
 #     integration  real processes and clients (tests/tests) against the binary
+#     unit         unit and property tests of the crates, and those that link them
+#     simulation   clusters of a hundred nodes and more, on a simulated network
 #     loom         the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
 #
-# The suites of real processes wait much of their time, so the phase behind each is compiled meanwhile, at the lowest priority.
+# The suites of real processes wait much of their time. Meanwhile later phases are compiled, and the last two, which know no
+# clock, are run, all at a low priority.
 #
 # EAGLEDB_BIN replaces the binary under test; by default the workspace's own is built. EAGLEDB_TEST_THREADS is the number of
 # integration tests that run at the same time: most of them wait.
@@ -21,21 +24,35 @@ programs=(--test commands --test cluster --test durability)
 # Tests run in other folders.
 [[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN") && export EAGLEDB_BIN
 
-# The server as users build it: with the features that it asks for itself, not those of the tests' dependencies.
+# Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
+# compiles everything anew. So all calls here name the whole workspace and a test.
+tests() {
+  cargo test --workspace --no-fail-fast "$@"
+}
+
+# They are a second copy of the server, which would take longer to optimise than to run.
+unit_tests() {
+  tests --lib --config profile.dev.package.eagle-server.opt-level=0 "$@"
+}
+
 build() {
   [[ -z ${EAGLEDB_BIN:-} ]] || return 0
-  cargo build --package eagledb
+  cargo build --workspace --bin eagledb --test code
   export EAGLEDB_BIN=$PWD/target/debug/eagledb
 }
 
 code() {
-  cargo test --package eagledb-tests --test code
+  tests --test code
 }
 
 unit() {
   build
-  tests/fuzz.sh check
-  cargo test --workspace --no-fail-fast --lib --bins --test linked --test cluster_sim --test text_golden "$@"
+  unit_tests "$@"
+  tests --test linked --test text_golden "$@"
+}
+
+simulation() {
+  tests --test cluster_sim "$@"
 }
 
 loom() {
@@ -44,27 +61,65 @@ loom() {
     cargo test --package eagle-core --lib --target-dir target/loom models:: "$@"
 }
 
-# compile_ahead PHASE: compiles a phase in the background. The phase itself waits for that by cargo's lock, and shows the errors.
-compile_ahead() {
-  # In a process group of its own, so that it can be ended as a whole.
+# The background jobs by name, each a process group, so that it can be ended as a whole.
+declare -A job_of=()
+
+# in_background NAME NICENESS COMMAND...: its output goes to target/NAME.log.
+in_background() {
+  local name=$1 niceness=$2
+  shift 2
   set -m
-  (renice -n 19 -p $BASHPID && "$1" --no-run) </dev/null >/dev/null 2>&1 &
+  (renice -n "$niceness" -p $BASHPID >/dev/null && "$@") </dev/null >"target/$name.log" 2>&1 &
   set +m
+  job_of[$name]=$!
   trap end_jobs EXIT
 }
 
-# Once its phase has come, a compilation must not wait for other programs. Only root may raise a priority.
-hurry_jobs() {
-  local job
-  for job in $(jobs -rp); do
-    renice -n 0 -g "$job" >/dev/null 2>&1 || true
-  done
+# await NAME: waits for a job, and ends as it did. From now on it must not wait for other programs; only root may raise a priority.
+await() {
+  local job=${job_of[$1]}
+  renice -n 0 -g "$job" >/dev/null 2>&1 || true
+  wait "$job"
 }
 
 end_jobs() {
   local job
   for job in $(jobs -rp); do
     kill -- "-$job" || true
+  done
+}
+
+# is_wanted PHASE
+is_wanted() {
+  [[ " ${phases[*]} " == *" $1 "* ]]
+}
+
+# The phases themselves show the errors.
+compile() {
+  if is_wanted integration; then tests "${programs[@]}" --no-run || true; fi
+  if is_wanted unit; then unit --no-run || true; fi
+  if is_wanted simulation; then simulation --no-run || true; fi
+}
+
+# start_beside PHASE: what can be done while a phase waits.
+start_beside() {
+  local name names
+  case $1 in
+    redis)
+      build
+      in_background compile 10 compile
+      names=(loom)
+      ;;
+    integration)
+      build
+      names=(loom simulation)
+      ;;
+    *) return 0 ;;
+  esac
+  for name in "${names[@]}"; do
+    if is_wanted "$name" && [[ ! -v job_of[$name] && " ${done_phases[*]} " != *" $name "* ]]; then
+      in_background "$name" 19 "$name"
+    fi
   done
 }
 
@@ -76,11 +131,11 @@ races='^(hot_slot|kill9|kill9_commands|linearizable|one_order|one_order_cluster|
 integration() {
   local log=target/integration.log program name again=() broken=()
   build
-  cargo test --package eagledb-tests --no-fail-fast "${programs[@]}" -- --test-threads "$threads" 2>&1 | tee "$log" || true
+  tests "${programs[@]}" -- --test-threads "$threads" 2>&1 | tee "$log" || true
   # Each program ends with the names of what failed in it.
   while read -r program name; do
     if [[ ! $name =~ $races ]] &&
-      cargo test --quiet --package eagledb-tests --test "$program" -- --exact "$name" </dev/null; then
+      tests --quiet --test "$program" -- --exact "$name" </dev/null; then
       again+=("$name")
     else
       broken+=("$program $name")
@@ -101,22 +156,23 @@ redis() {
 
 one() {
   build
-  cargo test --package eagledb-tests "${programs[@]}" -- --test-threads "$threads" "$@"
+  tests "${programs[@]}" -- --test-threads "$threads" "$@"
 }
 
 changed() {
   local kind name filter failed=()
   local base=${1:-main} plan=target/changed
   mkdir -p target
+  cargo build --quiet --workspace --bin affected --test code
   { git diff --name-only "$(git merge-base "$base" HEAD)" && git ls-files --others --exclude-standard; } |
-    cargo run --quiet --package eagledb-tests --bin affected >"$plan"
+    target/debug/affected | sed 's/^unit [^ ]*/unit all/' | awk '!seen[$0]++' >"$plan"
   sed 's/^/  /' "$plan"
   # The calls have a standard input of their own.
   while read -r kind name filter <&3; do
     case $kind in
-      unit) cargo test --package "$name" --lib -- "$filter" ;;
-      program) cargo test --package eagledb-tests --test "$name" -- --test-threads "$threads" "$filter" ;;
-      linked) cargo test --package eagle-server --test linked -- "$name" ;;
+      unit) unit_tests -- "$filter" ;;
+      program) build && tests --test "$name" -- --test-threads "$threads" "$filter" ;;
+      linked) build && tests --test linked -- "$name" ;;
       suite) build && redis-tests/run.sh "$name" ;;
     esac </dev/null || failed+=("$kind $name $filter")
   done 3<"$plan"
@@ -133,18 +189,25 @@ case ${1:-} in
     ;;
 esac
 phases=("$@")
-((${#phases[@]})) || phases=(code redis unit integration loom)
+((${#phases[@]})) || phases=(code redis integration unit simulation loom)
 tests/setup.sh "${phases[@]}"
-times=()
-for index in "${!phases[@]}"; do
-  phase=${phases[index]} started=$SECONDS
+mkdir -p target
+times=() done_phases=()
+for phase in "${phases[@]}"; do
+  started=$SECONDS
   echo "== $phase"
-  hurry_jobs
-  case "$phase ${phases[index + 1]:-}" in
-    'redis unit' | 'integration loom') build && compile_ahead "${phases[index + 1]}" ;;
-  esac
-  "$phase"
-  times+=("== $phase passed in $((SECONDS - started)) s")
+  if [[ -v job_of[compile] ]]; then
+    await compile
+    unset 'job_of[compile]'
+  fi
+  start_beside "$phase"
+  if [[ -v job_of[$phase] ]]; then
+    await "$phase" || { cat "target/$phase.log" && false; }
+    grep '^test result:' "target/$phase.log"
+  else
+    "$phase"
+  fi
+  done_phases+=("$phase") times+=("== $phase passed in $((SECONDS - started)) s")
   echo "${times[-1]}"
 done
 ((${#phases[@]} == 1)) || printf '%s\n' "${times[@]}"

@@ -1,6 +1,7 @@
 //! Periodic work. What concerns clients runs with the control tasks. What concerns the keyspace has its own thread,
 //! so that it never delays a heartbeat of the cluster bus.
 
+use crate::affinity::Work;
 use crate::clock::unix_ms;
 use crate::command::append_log;
 use crate::command::blocking::post_ready;
@@ -8,6 +9,7 @@ use crate::command::evict::{Evictor, Room};
 use crate::command::follow::{expire_own, follow_cluster};
 use crate::command::headroom::{self, Headway};
 use crate::command::health;
+use crate::command::moves;
 use crate::command::pool_file;
 use crate::command::publish_expired;
 use crate::command::replication::Rounds;
@@ -185,7 +187,7 @@ const HELD_SHARE: u64 = 8;
 type Job = fn(&Arc<Node>, &AtomicBool);
 
 /// The keyspace's background threads: one for active expiry, eviction and freeing deleted data, [`give_back`],
-/// [`health::watch`] and [`read_ahead`], which soon ends.
+/// [`health::watch`], [`moves::watch`] and [`read_ahead`], which soon ends.
 pub struct Background {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -197,16 +199,17 @@ impl Background {
             stop: Arc::new(AtomicBool::new(false)),
             threads: Vec::new(),
         };
-        let jobs: [(&str, Job); 4] = [
+        let jobs: [(&str, Job); 5] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
+            ("moves", moves::watch),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         for (name, run) in jobs {
             let (node, stop) = (node.clone(), background.stop.clone());
             let thread = std::thread::Builder::new().name(name.into());
-            match thread.spawn(move || run(&node, &stop)) {
+            match thread.spawn(Work::Background.pinned(move || run(&node, &stop))) {
                 Ok(thread) => background.threads.push(thread),
                 Err(error) => {
                     background.join();
@@ -255,6 +258,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let mut defragmenter = Defragmenter::default();
     let mut asked_at = Instant::now();
     let mut own_key = None;
+    let mut census = crate::command::key_sizes::Census::default();
     let mut spare = SpareTime::default();
     while !stop.load(Ordering::Acquire) {
         node.halt.sit_out();
@@ -340,6 +344,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             expire_own(node, &mut worker, &mut own_key);
         }
         if !node.cron_paused.load(Ordering::Relaxed) {
+            census.step(node, &mut worker);
             let usage = node.keyspace.usage();
             if usage.retired > 0 {
                 // If no commands run, memory that was only kept for earlier commands is not released by itself.

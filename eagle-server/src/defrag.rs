@@ -12,7 +12,7 @@
 //!
 //! When the pool runs out of pages and [only a walk](crate::command::headroom) can free some, it runs at full speed.
 
-use crate::command::headroom::WALK_SHARE;
+use crate::command::headroom::{self, WALK_SHARE};
 use crate::config::Config;
 use crate::node::{Node, unix_ms};
 use crate::spare_time::SpareTime;
@@ -57,7 +57,7 @@ pub struct Defragmenter {
 
 /// A walk that writes depend on.
 struct Urgent {
-    /// The free bytes that they may use until it ends.
+    /// The free bytes that they may use only as it goes on.
     free: u64,
     /// Wasted bytes at its start, and how many of them it is to free.
     waste: u64,
@@ -75,6 +75,7 @@ impl Defragmenter {
     ) {
         let config = node.config.load();
         let is_quiet = !config.memory.activedefrag;
+        node.pressure.walk.lower_lead(period);
         let usage = node.keyspace.usage();
         let lasting_waste = &node.pressure.walk.lasting_waste;
         lasting_waste.fetch_min(usage.pages.saturating_sub(usage.used), Relaxed);
@@ -167,7 +168,8 @@ impl Defragmenter {
         self.hits = 0;
         self.cursor = (gain > usage.used / WALK_SHARE / 2).then(DefragCursor::default);
         Urgent {
-            free: room.free.min(room.margin()),
+            // The other half is for the writes that come first, which would else all wait.
+            free: room.free.min(headroom::target(node)) / 2,
             waste: usage.pages.saturating_sub(usage.used),
             gain,
         }

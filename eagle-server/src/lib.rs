@@ -7,6 +7,7 @@
 
 pub mod acl;
 mod admin;
+mod affinity;
 mod clock;
 pub mod cluster;
 pub mod command;

@@ -1,4 +1,5 @@
-//! The server log, in Redis's line format: `pid:role DD Mon YYYY HH:MM:SS.mmm level message`.
+//! The server log, in Redis's line format: `pid:role DD Mon YYYY HH:MM:SS.mmm level message`; or as logfmt
+//! or JSON, as in Valkey.
 //!
 //! Events come through `tracing`. ERROR and WARN are printed as `#`, INFO as `*`, DEBUG as `-`, TRACE as `.`.
 //! `loglevel` can be changed while the server runs. With `syslog-enabled`, events go to syslog too.
@@ -18,6 +19,31 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 static LEVEL: AtomicU8 = AtomicU8::new(2);
 /// Whether this server is a replica; each line shows that.
 static IS_REPLICA: AtomicBool = AtomicBool::new(false);
+/// See [`set_formats`].
+static FORMAT: AtomicU8 = AtomicU8::new(0);
+static TIME_FORMAT: AtomicU8 = AtomicU8::new(0);
+/// See [`user_data`].
+static HIDES_USER_DATA: AtomicBool = AtomicBool::new(false);
+
+/// Sets the form of further lines (0 Redis's, 1 logfmt, 2 JSON) and of their time (0 Redis's, 1 ISO 8601, 2 Unix
+/// milliseconds).
+pub fn set_formats(line: u8, time: u8) {
+    FORMAT.store(line, Ordering::Relaxed);
+    TIME_FORMAT.store(time, Ordering::Relaxed);
+}
+
+/// Sets whether [`user_data`] hides what it is given.
+pub fn hide_user_data(hides: bool) {
+    HIDES_USER_DATA.store(hides, Ordering::Relaxed);
+}
+
+/// A key, or the name of a client or user, as a line of the log may show it.
+pub fn user_data(text: impl fmt::Display) -> String {
+    match HIDES_USER_DATA.load(Ordering::Relaxed) {
+        true => "*redacted*".to_owned(),
+        false => text.to_string(),
+    }
+}
 
 /// Sets the role to show in further lines.
 pub fn set_role(is_replica: bool) {
@@ -40,7 +66,7 @@ pub fn start(path: &str, level: u8) -> io::Result<()> {
     Ok(())
 }
 
-/// Prints only events at or above `level`: 0 debug, 1 verbose, 2 notice, 3 warning.
+/// Prints only events at or above `level`: 0 debug, 1 verbose, 2 notice, 3 warning, 4 nothing.
 pub fn set_level(level: u8) {
     LEVEL.store(level, Ordering::Relaxed);
     tracing::callsite::rebuild_interest_cache();
@@ -63,9 +89,27 @@ pub fn early_warning(message: &str) -> String {
 
 /// A log line. `role` is `M` for a primary, `S` for a replica, `C` for a process that does not serve yet.
 fn line(role: char, rank: u8, message: &str) -> String {
-    let mark = [".", "-", "*", "#"][usize::from(rank)];
-    let now = chrono::Local::now().format("%d %b %Y %H:%M:%S%.3f");
-    format!("{}:{role} {now} {mark} {message}\n", std::process::id())
+    let (pid, now) = (std::process::id(), chrono::Local::now());
+    let now = match TIME_FORMAT.load(Ordering::Relaxed) {
+        0 => now.format("%d %b %Y %H:%M:%S%.3f").to_string(),
+        1 => now.format("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string(),
+        _ => now.timestamp_millis().to_string(),
+    };
+    let format = FORMAT.load(Ordering::Relaxed);
+    if format == 0 {
+        let mark = [".", "-", "*", "#"][usize::from(rank)];
+        return format!("{pid}:{role} {now} {mark} {message}\n");
+    }
+    let role = if role == 'S' { "replica" } else { "primary" };
+    let level = ["debug", "info", "notice", "warning"][usize::from(rank)];
+    // Both formats read a string with the escapes of JSON.
+    let message = serde_json::Value::from(message);
+    match format {
+        1 => format!("pid={pid} role={role} timestamp=\"{now}\" level={level} message={message}\n"),
+        _ => format!(
+            "{{\"pid\":{pid},\"role\":\"{role}\",\"timestamp\":\"{now}\",\"level\":\"{level}\",\"message\":{message}}}\n"
+        ),
+    }
 }
 
 enum Target {

@@ -15,15 +15,16 @@ use crate::metrics::DefragStats;
 use crate::metrics::health::Signs;
 use crate::metrics::tap::Tap;
 use crate::metrics::{
-    Counter, ErrorStats, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats, WorkerStats,
+    Counter, ErrorStats, KeySizes, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats,
+    WorkerStats,
 };
-use crate::persist::aof::AppendLog;
+use crate::persist::aof::{AofPlace, AppendLog, Manifest};
 use crate::persist::{Loading, Saving};
 use crate::pressure::{self, Pressure};
 use crate::propagation::Stream;
 use crate::pubsub::{Broker, RemoteListeners};
 pub use crate::repl::random_hex_id;
-use crate::repl::{Failover, Following, History, Replicas, Syncs};
+use crate::repl::{Failover, Following, History, Link, Replicas, Syncs};
 use crate::script;
 use crate::session::{
     BlockedTable, CachingFlags, ClientInfo, Monitors, Pause, Registry, WatchTable,
@@ -32,7 +33,7 @@ use crate::shared::{Copied, Local};
 use crate::tls::LiveTls;
 use crate::tracking::{Addressee, Delivery, Tracking, TurnChanges};
 use bytes::Bytes;
-use eagle_core::store::{Keyspace, Lack, OpenReport, Seen, Worker};
+use eagle_core::store::{Keyspace, Lack, OpenReport, ReadSet, Worker};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
@@ -87,6 +88,11 @@ pub struct Node {
     /// Active defragmentation.
     pub defrag: DefragStats,
     pub slowlog: Slowlog,
+    /// The other two logs of COMMANDLOG.
+    pub large_requests: Slowlog,
+    pub large_replies: Slowlog,
+    /// How many keys there are of which size (INFO keysizes).
+    pub key_sizes: KeySizes,
     /// Counters of each slot, if they are enabled.
     pub slot_stats: SlotStats,
     /// Whether requests are looked at, for these counters or for samples of their keys.
@@ -143,8 +149,18 @@ pub struct Node {
     pub expire_cycle_us: AtomicU64,
     /// What opening the pool found, and how long it took.
     pub opened: (OpenReport, Duration),
+    pub sources: Sources,
     /// Clients are served: the listeners are open and the workers run.
     pub is_serving: AtomicBool,
+}
+
+/// What sends requests to a node besides its clients. Commands start these (REPLICAOF, DEBUG LOADAOF) and these run
+/// commands, so whoever puts the node together connects the two.
+pub struct Sources {
+    /// Follows a primary until the link has ended.
+    pub follow_primary: fn(&Arc<Node>, &Arc<Link>),
+    /// Loads the append-only files of a manifest. The error text is meant as the last line in the log about it.
+    pub replay: fn(&Arc<Node>, &AofPlace, &Manifest) -> Result<(), String>,
 }
 
 /// What a loaded file contained.
@@ -179,10 +195,12 @@ impl Node {
         self.keyspace.ring_is_on() && !self.following.is_replica()
     }
 
-    /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, and
-    /// on a replica, whose primary sends the deletions.
+    /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
+    /// a replica, whose primary sends the deletions, and in `import-mode`, where a client does.
     pub fn keeps_expired(&self, now_ms: u64) -> bool {
-        self.following.is_replica() || self.pause.current(now_ms).is_some()
+        self.following.is_replica()
+            || self.pause.current(now_ms).is_some()
+            || self.config.load().memory.import_mode
     }
 
     /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.
@@ -196,6 +214,14 @@ impl Node {
                 _ if self.following.is_replica() => true,
                 // The append-only files are written from the ring.
                 _ if is_logged => true,
+                // So are the changes of slots that move to another node.
+                _ if self
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|cluster| cluster.jobs.is_exporting()) =>
+                {
+                    true
+                }
                 PoolLog::Yes => true,
                 PoolLog::No => false,
                 PoolLog::Auto => {
@@ -361,9 +387,6 @@ pub struct OwnInvalidations {
     pub behind: Vec<Bytes>,
 }
 
-#[doc(hidden)]
-pub use OwnInvalidations as Told;
-
 impl OwnInvalidations {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
@@ -388,7 +411,7 @@ pub struct Thread {
     /// Idle connections. They are served while a slow script keeps this thread busy.
     pub parked: RefCell<Vec<Weak<dyn Parked>>>,
     /// What the present request has read, if it reads several keys.
-    pub seen: Seen,
+    pub seen: ReadSet,
     /// The channel whose subscribers were last checked for disconnects, in the present batch of requests.
     asked_for: RefCell<Option<Box<[u8]>>>,
     /// When a request last had to wait for slots that another thread held for too long.
@@ -515,6 +538,9 @@ impl Thread {
         let mut parked = self.parked.borrow_mut();
         if parked.len() == parked.capacity() {
             parked.retain(|other| other.strong_count() > 0);
+            // So that the next search comes only after as many more.
+            let kept = parked.len();
+            parked.reserve(kept);
         }
         parked.push(connection);
     }
@@ -538,7 +564,7 @@ impl Thread {
             engines: Default::default(),
             spare: OnceCell::new(),
             parked: RefCell::default(),
-            seen: Seen::default(),
+            seen: ReadSet::default(),
             asked_for: RefCell::default(),
             slots_held_at: Cell::new(None),
             waited_ns_counted: Cell::new(eagle_core::sync::waiting::waited_ns()),

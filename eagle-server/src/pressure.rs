@@ -35,6 +35,29 @@ pub struct Walk {
     pub kept_bytes: AtomicU64,
     /// Wasted bytes that the last walk could do nothing about.
     pub lasting_waste: AtomicU64,
+    /// The free bytes with which a walk must begin, so that writes need not wait for it. That depends on how fast they
+    /// come and on the time that a walk takes, so it is learnt from those that had to wait.
+    lead_bytes: AtomicU64,
+}
+
+impl Walk {
+    /// How many bytes should be free when a walk begins.
+    pub fn lead(&self) -> u64 {
+        self.lead_bytes.load(Relaxed)
+    }
+
+    /// Raises the [lead](Walk::lead) to `bytes`.
+    pub fn raise_lead(&self, bytes: u64) {
+        self.lead_bytes.fetch_max(bytes, Relaxed);
+    }
+
+    /// Lowers the [lead](Walk::lead), after `time` in which no write depended on a walk: by half in about 20 seconds.
+    pub fn lower_lead(&self, time: Duration) {
+        const FADING_MS: u64 = 30_000;
+        let time_ms = (time.as_millis() as u64).min(FADING_MS);
+        let lowered = |bytes: u64| Some(bytes - (bytes * time_ms).div_ceil(FADING_MS));
+        let _ = self.lead_bytes.fetch_update(Relaxed, Relaxed, lowered);
+    }
 }
 
 impl Pressure {

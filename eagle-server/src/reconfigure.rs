@@ -5,10 +5,26 @@ use crate::log;
 use crate::oom_score::OomScore;
 use crate::proc_title::ProcTitle;
 
+/// The directives that [`set_log`] passes on.
+const OF_LOG: &[&str] = &[
+    "loglevel",
+    "log-format",
+    "log-timestamp-format",
+    "hide-user-data-from-log",
+];
+
+/// Tells the log what to print, and how.
+pub fn set_log(config: &Config) {
+    let process = &config.process;
+    log::set_level(process.loglevel as u8);
+    log::set_formats(process.log_format as u8, process.log_timestamp_format as u8);
+    log::hide_user_data(process.hide_user_data_from_log);
+}
+
 /// Makes the server act on changes of its configuration.
 pub fn follow(config: &Live) {
-    config.on_apply(&["loglevel"], |change| {
-        log::set_level(change.new.process.loglevel as u8);
+    config.on_apply(OF_LOG, |change| {
+        set_log(change.new);
         Ok(())
     });
     config.on_apply(&["dir"], |change| {
@@ -51,7 +67,7 @@ pub fn worker_count(config: &Config) -> usize {
 /// File descriptors that the server needs besides those of its clients.
 pub fn own_descriptors(config: &Config) -> u64 {
     const OF_SERVER: u64 = 32;
-    const OF_WORKER: u64 = 5;
+    const OF_WORKER: u64 = 8;
     OF_SERVER + OF_WORKER * worker_count(config) as u64
 }
 

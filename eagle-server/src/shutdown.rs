@@ -27,6 +27,10 @@ pub struct ShutdownRequest {
     pub now: bool,
     /// Whether to write a snapshot; `None` to write one if there are save points.
     pub save: Option<bool>,
+    /// Do not end while this node is a primary with slots.
+    pub safe: bool,
+    /// Have a replica take this node's slots first.
+    pub failover: bool,
     /// It was requested by a signal, so no client is waiting for an error.
     pub by_signal: bool,
 }

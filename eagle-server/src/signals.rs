@@ -42,6 +42,8 @@ pub async fn obey(node: Arc<Node>) {
             by_signal: true,
             force: request.force,
             now: request.now,
+            safe: request.safe,
+            failover: request.failover,
             save: match (request.save, request.no_save) {
                 (true, _) => Some(true),
                 (_, true) => Some(false),

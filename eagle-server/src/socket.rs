@@ -70,3 +70,21 @@ fn bind(name: &str, port: u16, backlog: i32) -> io::Result<TcpListener> {
     socket.listen(backlog)?;
     TcpListener::from_std(socket.into())
 }
+
+/// Gives the file of a Unix socket to `group`: a number, or a name in `/etc/group`. An empty one changes nothing.
+pub fn give_to_group(path: &str, group: &str) -> io::Result<()> {
+    if group.is_empty() {
+        return Ok(());
+    }
+    let groups = std::fs::read_to_string("/etc/group").unwrap_or_default();
+    let listed = groups.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        (fields.next()? == group).then(|| fields.nth(1))?
+    });
+    let id = listed.unwrap_or(group).parse().map_err(|_| {
+        io::Error::other(format!(
+            "'{group}' is not in /etc/group; give the group's number instead"
+        ))
+    })?;
+    std::os::unix::fs::chown(path, None, Some(id))
+}

@@ -47,7 +47,7 @@ impl SpareTime {
 }
 
 /// How long the calling thread has waited for a processor since it started.
-fn waited() -> Option<Duration> {
+pub fn waited() -> Option<Duration> {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     let nanos = text.split_whitespace().nth(1)?.parse().ok()?;
     Some(Duration::from_nanos(nanos))

@@ -4,7 +4,7 @@ use crate::acl::{Acl, Declaration};
 use crate::admin;
 use crate::command;
 use crate::config::command_line::{
-    Invocation, Sources, help_text, test_memory_usage, version_text,
+    Invocation, Sources, help_text, test_memory_usage, version_text_of,
 };
 use crate::config::file::{self, ConfigError, Startup, Surroundings};
 use crate::log;
@@ -33,7 +33,13 @@ pub fn main() -> ExitCode {
         return admin::run(&args);
     }
     match Invocation::from_args(&words) {
-        Invocation::Version => println!("{}", version_text()),
+        Invocation::Version => {
+            let mut sources = Sources::from_args(&words[1..]);
+            sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
+            // Scripts read the first line and close the pipe, which is no error.
+            let text = version_text_of(sources.dialect()) + "\n";
+            let _ = io::Write::write_all(&mut io::stdout(), text.as_bytes());
+        }
         Invocation::Help => print!("{}", help_text(&program)),
         Invocation::TestMemory(None) => {
             eprint!("{}", test_memory_usage(&program));

@@ -19,8 +19,9 @@ machine hits both, and only ratios count. Parts:
 All but counts, memory and crashes need a quiet machine. What the last three need is built before anything is measured
 (--build does only that); their programs are eagle-core/examples/figures and the tests themselves. What has a target is
 shown with it, and counted at the end if it is missed. `--scale 10` makes all data ten times smaller: a trial run.
+`--short` is all cases of throughput alone, in two rounds of short runs: about three minutes beside two others.
 
-usage: figures.py [--parts throughput,memory,...|all] [--cases REGEX] [--rounds 3] [--scale 1] EAGLEDB_BINARY
+usage: figures.py [--parts throughput,memory,...|all] [--cases REGEX] [--rounds 3] [--scale 1] [--short] EAGLEDB_BINARY
            [-- --worker-threads 1]
 """
 
@@ -277,11 +278,14 @@ def main():
     parser.add_argument("--kills", type=int, default=100, help="rounds of kill -9, on disk and on tmpfs")
     parser.add_argument("--dir", help="where the servers' folders are made")
     parser.add_argument("--port", type=int, default=17801)
+    parser.add_argument("--short", action="store_true", help="changes the defaults of --parts, --rounds and --requests")
     parser.add_argument("--build", action="store_true", help="only build what is needed")
     parser.add_argument("--redis", action="append", metavar="[NAME=]PROGRAM",
                         help="what to compare with; memory and snapshot compare with the first")
     words = sys.argv[1:]
     own = words.index("--") if "--" in words else len(words)
+    if parser.parse_args(words[:own]).short:
+        parser.set_defaults(parts="throughput", rounds=2, requests=30_000)
     options = parser.parse_args(words[:own])
     options.arguments = words[own + 1:]
     options.keys //= options.scale

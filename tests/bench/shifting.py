@@ -115,8 +115,8 @@ class Subject(Client):
         self.name = server.name
         self.lookups = self.hits = self.requests = 0
         self.errors = collections.Counter()
-        # How many batches took how many tenths of a millisecond; the longest, and its phase.
-        self.waits, self.waited, self.worst = collections.Counter(), 0, (0, "")
+        # How many batches took how many tenths of a millisecond; the longest for each kind of value.
+        self.waits, self.waited, self.longest = collections.Counter(), 0, collections.Counter()
 
     def reply(self):
         kind = self.replies.peek(1)[:1]
@@ -135,7 +135,7 @@ class Subject(Client):
         self.requests += count
         self.waits[int(10_000 * wait)] += 1
         self.waited += wait
-        self.worst = max(self.worst, (1000 * wait, phase.name))
+        self.longest[phase.name] = max(self.longest[phase.name], 1000 * wait)
         return replies
 
     def serve(self, wanted, lookups, phase):
@@ -149,6 +149,9 @@ class Subject(Client):
 
     def hit_rate(self):
         return 100 * self.hits / self.lookups
+
+    def batches_above(self, wait_ms):
+        return sum(count for tenths, count in self.waits.items() if tenths >= 10 * wait_ms)
 
     def wait_ms(self, part):
         left = part * self.waits.total()
@@ -181,16 +184,27 @@ def drive(subjects, options):
 
 def report(ours, others, wait_ms):
     """Prints the table; returns what is missed."""
-    print("| server | requests | refused | hit rate, % | requests/s | wait p99.9 | longest | in phase |\n" + "|---" * 8 + "|")
-    for it in ours + others:
-        row = [it.name, it.requests, it.errors.total(), f"{it.hit_rate():.2f}", f"{it.requests / it.waited:.0f}"]
-        print("|", " | ".join(map(str, [*row, it.wait_ms(0.999), f"{it.worst[0]:.1f}", it.worst[1]])), "|")
+
+    def line(*cells):
+        print("|", " | ".join(map(str, cells)), "|")
+
+    subjects = ours + others
+    line("", *(it.name for it in subjects))
+    print("|---" * (1 + len(subjects)) + "|")
+    line("requests", *(it.requests for it in subjects))
+    line("refused", *(it.errors.total() for it in subjects))
+    line("hit rate, %", *(f"{it.hit_rate():.2f}" for it in subjects))
+    line("requests/s", *(f"{it.requests / it.waited:.0f}" for it in subjects))
+    line("wait p99.9", *(it.wait_ms(0.999) for it in subjects))
+    line(f"waits above {wait_ms:g}", *(f"{it.batches_above(wait_ms)} of {it.waits.total()}" for it in subjects))
+    for kind in ours[0].longest:
+        line(f"longest, {kind}", *(f"{it.longest[kind]:.1f}" for it in subjects))
     missed = []
     for it in ours:
         missed += [f"{it.name}: {count} times {error}" for error, count in it.errors.items()]
         missed += [f"{it.name}: hit rate below {other.name}" for other in others if it.hit_rate() < other.hit_rate() - CHANCE]
-        if it.worst[0] > wait_ms:
-            missed.append(f"{it.name}: a wait of {it.worst[0]:.1f} ms")
+        if (longest := max(it.longest.values())) > wait_ms:
+            missed.append(f"{it.name}: a wait of {longest:.1f} ms")
     return missed
 
 

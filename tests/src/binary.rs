@@ -51,14 +51,9 @@ fn build() -> PathBuf {
         Some(name) => name,
     };
     let status = Command::new(env!("CARGO"))
-        .args([
-            "build",
-            "--quiet",
-            "--package",
-            "eagledb",
-            "--profile",
-            profile,
-        ])
+        .args(["build", "--quiet", "--profile", profile])
+        // As `tests/run.sh` does it: with a test, the dependencies get the features that they have for all others.
+        .args(["--workspace", "--bin", "eagledb", "--test", "code"])
         .current_dir(workspace())
         .status()
         .expect("cargo runs");

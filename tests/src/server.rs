@@ -35,6 +35,8 @@ pub enum Kind {
 #[derive(Clone, Debug)]
 pub struct Launch {
     kind: Kind,
+    /// The program, if it is not the usual one of this kind.
+    program: Option<PathBuf>,
     options: Vec<String>,
     /// Text of the configuration file, if there is one.
     config_file: Option<String>,
@@ -84,6 +86,7 @@ impl Launch {
     pub fn sentinel(config: &str) -> Launch {
         Launch {
             kind: Kind::Redis,
+            program: None,
             options: vec!["--sentinel".to_owned()],
             config_file: Some(format!("bind 127.0.0.1\n{config}")),
             under: Vec::new(),
@@ -96,6 +99,7 @@ impl Launch {
     fn new(kind: Kind) -> Launch {
         let launch = Launch {
             kind,
+            program: None,
             options: Vec::new(),
             config_file: None,
             under: Vec::new(),
@@ -109,10 +113,27 @@ impl Launch {
             .option("enable-debug-command", "yes")
     }
 
+    /// Runs this program instead of the usual one, such as a later version of the reference server.
+    pub fn program(self, program: PathBuf) -> Launch {
+        Launch {
+            program: Some(program),
+            ..self
+        }
+    }
+
     /// Adds `--name value`.
     pub fn option(mut self, name: &str, value: &str) -> Launch {
         self.options.extend([format!("--{name}"), value.to_owned()]);
         self
+    }
+
+    /// Makes EagleDB give its connections to its threads in turn, for good. Tests that look for races need that: otherwise
+    /// one thread would serve all their clients.
+    pub fn on_all_threads(self) -> Launch {
+        match self.kind {
+            Kind::EagleDb => self.option("worker-assignment", "fixed"),
+            Kind::Redis => self,
+        }
     }
 
     /// Makes the server's only port a TLS port. [`Server::client`] and [`Server::cli`] then speak TLS.
@@ -247,7 +268,7 @@ impl Server {
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
             .args(&self.launch.under)
-            .arg(program)
+            .arg(self.launch.program.as_deref().unwrap_or(program))
             .args(self.launch.config_file.as_ref().map(|_| self.config_path()))
             .args(self.port_options())
             .arg("--dir")

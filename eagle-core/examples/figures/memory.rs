@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use eagle_core::pmem::Pool;
-use eagle_core::store::{Access, Entry, Keyspace, SnapshotSink, View};
+use eagle_core::store::{Access, KeyInfo, Keyspace, SnapshotSink, View};
 
 use super::{Random, figure, fill, name, open, set};
 
@@ -92,7 +92,7 @@ mod parking {
 }
 
 impl SnapshotSink for Encoder {
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         self.keys.fetch_add(1, Relaxed);
         self.buffer.write(entry.key());
         if let Ok(Some(text)) = view.string(db, entry.key()) {

@@ -79,6 +79,14 @@ pub enum Operation {
     Xor,
     /// The complement of the only string.
     Not,
+    /// The bits of the first string that no other one has.
+    OnlyFirst,
+    /// The bits of the other strings that the first one has not.
+    OnlyOthers,
+    /// The bits of the first string that some other one has too.
+    FirstAndAny,
+    /// The bits that exactly one string has.
+    One,
 }
 
 /// Combines strings. Shorter ones are extended with zeros.
@@ -89,23 +97,40 @@ pub fn combine(operation: Operation, strings: &[&[u8]]) -> Vec<u8> {
     };
     let mut result = first.to_vec();
     result.resize(len, 0);
-    if operation == Operation::Not {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-        return result;
-    }
-    for other in others {
-        let (shared, rest) = result.split_at_mut(other.len());
-        let pairs = shared.iter_mut().zip(*other);
-        match operation {
-            Operation::And => {
-                pairs.for_each(|(byte, other)| *byte &= other);
-                rest.fill(0);
+    let any_other = || combine(Operation::Or, others);
+    match operation {
+        Operation::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
+        Operation::And => merge(&mut result, others, |a, b| a & b),
+        Operation::Or => merge(&mut result, others, |a, b| a | b),
+        Operation::Xor => merge(&mut result, others, |a, b| a ^ b),
+        Operation::OnlyFirst => merge(&mut result, others, |a, b| a & !b),
+        Operation::OnlyOthers => merge(&mut result, &[&any_other()], |a, b| !a & b),
+        Operation::FirstAndAny => merge(&mut result, &[&any_other()], |a, b| a & b),
+        Operation::One => {
+            let mut twice = vec![0; len];
+            for other in others {
+                for ((seen, twice), byte) in result.iter_mut().zip(&mut twice).zip(*other) {
+                    *twice |= *seen & byte;
+                    *seen |= byte;
+                }
             }
-            Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
-            Operation::Xor | Operation::Not => pairs.for_each(|(byte, other)| *byte ^= other),
+            merge(&mut result, &[&twice], |seen, twice| seen & !twice);
         }
     }
     result
+}
+
+/// Combines `result` with one string after the other. None of them is longer.
+fn merge(result: &mut [u8], others: &[&[u8]], of: impl Fn(u8, u8) -> u8) {
+    for other in others {
+        let (shared, rest) = result.split_at_mut(other.len());
+        let pairs = shared.iter_mut().zip(*other);
+        pairs.for_each(|(byte, other)| *byte = of(*byte, *other));
+        // Most operations leave a byte as it is where the other string has ended.
+        if of(0xff, 0) != 0xff {
+            rest.fill(0);
+        }
+    }
 }
 
 #[cfg(test)]

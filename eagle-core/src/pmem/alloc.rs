@@ -26,7 +26,7 @@ use super::{
     pages::PageMap,
     reserve::Draw,
     room::Gauge,
-    slab::{ClassLists, NO_PAGE, Slab, SlabTable, State},
+    slab::{ClassLists, NO_PAGE, Slab, SlabState, SlabTable},
     space::{Ground, Space},
 };
 use parking_lot::{Mutex, MutexGuard};
@@ -225,7 +225,7 @@ impl Heap {
         let mut lists = self.class(class);
         // SAFETY: the lane owns the slab.
         let slab = unsafe { self.slabs.at(page) }.expect("an owned slab exists");
-        lists.set_state(&self.slabs, page, slab, State::Full);
+        lists.set_state(&self.slabs, page, slab, SlabState::Full);
         self.settle_slab(&mut lists, class, page);
         let pages = TABLE[usize::from(class)].pages;
         self.held.fetch_sub(pages, Ordering::Relaxed);
@@ -234,41 +234,41 @@ impl Heap {
     /// Finds a slab with free blocks for a lane: a `Ready` one, else a new one, else any. When pages get scarce, and
     /// for work that is to free some, a new one comes last.
     fn own_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
-        if let Some(page) = self.own_listed(class, State::Ready) {
+        if let Some(page) = self.own_listed(class, SlabState::Ready) {
             return Ok(page);
         }
         let room = self.space.gauge.headroom();
         if (draw != Draw::Nothing || room.free < 2 * room.margin())
-            && let Some(page) = self.own_listed(class, State::Thin)
+            && let Some(page) = self.own_listed(class, SlabState::Thin)
         {
             return Ok(page);
         }
         match self.new_slab(class, draw) {
             Ok(page) => return Ok(page),
             Err(OutOfSpace) => {
-                if let Some(page) = self.own_listed(class, State::Thin) {
+                if let Some(page) = self.own_listed(class, SlabState::Thin) {
                     return Ok(page);
                 }
             }
         }
         // The last resort: there may be room in slabs that are not indexed yet, or are being drained.
         while !self.index_step(1024) {
-            if let Some(page) = self.own_listed(class, State::Ready) {
+            if let Some(page) = self.own_listed(class, SlabState::Ready) {
                 return Ok(page);
             }
         }
-        self.own_listed(class, State::Ready)
-            .or_else(|| self.own_listed(class, State::Thin))
+        self.own_listed(class, SlabState::Ready)
+            .or_else(|| self.own_listed(class, SlabState::Thin))
             .or_else(|| self.own_draining(class))
             .map_or_else(|| self.new_slab(class, draw), Ok)
     }
 
-    fn own_listed(&self, class: u8, state: State) -> Option<u32> {
+    fn own_listed(&self, class: u8, state: SlabState) -> Option<u32> {
         let mut lists = self.class(class);
         let page = lists.first(state)?;
         // SAFETY: listed slabs of this class exist while its lock is held.
         let slab = unsafe { self.slabs.at(page) }.expect("a listed slab exists");
-        lists.set_state(&self.slabs, page, slab, State::Owned);
+        lists.set_state(&self.slabs, page, slab, SlabState::Owned);
         Some(page)
     }
 
@@ -293,7 +293,7 @@ impl Heap {
         self.set_entry(page, PageEntry::Slab { class });
         self.medium.fence(Site::PageTable);
         let slab = Slab::new(class, |_| 0);
-        lists.set_state(&self.slabs, page, &slab, State::Owned);
+        lists.set_state(&self.slabs, page, &slab, SlabState::Owned);
         self.slabs.insert(page, slab);
         Ok(page)
     }
@@ -307,9 +307,9 @@ impl Heap {
         };
         let free = slab.free();
         let state = match slab.state() {
-            State::Owned => return,
+            SlabState::Owned => return,
             _ if free == shape.blocks && !lists.closed => {
-                lists.set_state(&self.slabs, page, slab, State::Full);
+                lists.set_state(&self.slabs, page, slab, SlabState::Full);
                 lists.draining.remove(&page);
                 // SAFETY: class lock held, all blocks free.
                 unsafe { self.slabs.remove(page) };
@@ -320,10 +320,10 @@ impl Heap {
                 self.give_pages(page, shape.pages);
                 return;
             }
-            State::Draining => return,
-            _ if free >= shape.ready => State::Ready,
-            _ if free > 0 => State::Thin,
-            _ => State::Full,
+            SlabState::Draining => return,
+            _ if free >= shape.ready => SlabState::Ready,
+            _ if free > 0 => SlabState::Thin,
+            _ => SlabState::Full,
         };
         if state != slab.state() {
             lists.set_state(&self.slabs, page, slab, state);

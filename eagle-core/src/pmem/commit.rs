@@ -29,7 +29,7 @@ use super::{
     changes::{self, BlockChange},
     lane::Retired,
     layout::RING_HEAD,
-    log::{self, Kind},
+    log::{self, LogEntryKind},
     medium::Site,
     ring::RingRecord,
     tx::Undo,
@@ -105,7 +105,7 @@ impl Tx<'_> {
                 medium.fence(Site::Publish);
                 return;
             }
-            self.append_names(Kind::Publish, at, value);
+            self.append_names(LogEntryKind::Publish, at, value);
             medium.fence(Site::Commit);
             medium.store(at, value);
             medium.flush(at, 8, Site::Publish);
@@ -145,11 +145,11 @@ impl Tx<'_> {
         let publish = self.publish.take();
         if let Some((at, _)) = publish {
             let old = medium.load(at, Ordering::Relaxed);
-            self.append_short(Kind::UndoWord, at, old);
+            self.append_short(LogEntryKind::UndoWord, at, old);
         }
-        self.append_short(Kind::Ring, RING_HEAD, append.head);
+        self.append_short(LogEntryKind::Ring, RING_HEAD, append.head);
         match publish {
-            Some((at, value)) => self.append_names(Kind::Publish, at, value),
+            Some((at, value)) => self.append_names(LogEntryKind::Publish, at, value),
             None => self.append_left_names(),
         }
         medium.fence(Site::Commit);

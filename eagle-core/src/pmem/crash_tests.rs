@@ -18,7 +18,7 @@ const SLOTS: usize = 8;
 /// What these tests keep in the root area: a counter, eight slots that refer to blocks (the first word is the length,
 /// then comes the content), and a node of plain bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct State {
+struct RootModel {
     counter: u64,
     slots: [Option<Vec<u8>>; SLOTS],
     node: [u8; 24],
@@ -39,11 +39,11 @@ fn node_at(pool: &Pool) -> Offset {
     pool.root().plus(1024)
 }
 
-fn read(pool: &Pool) -> (State, Vec<Offset>) {
+fn read(pool: &Pool) -> (RootModel, Vec<Offset>) {
     let guard = pin();
-    let mut state = State {
+    let mut state = RootModel {
         counter: pool.load_u64(counter_at(pool), Ordering::Acquire),
-        ..State::default()
+        ..RootModel::default()
     };
     let mut blocks = Vec::new();
     for slot in 0..SLOTS {
@@ -97,7 +97,7 @@ fn record(body: &[u8]) -> RingRecord<'_> {
 /// Executes steps in a transaction and in the model.
 struct Step<'a, 'p> {
     tx: &'a mut Tx<'p>,
-    state: &'a mut State,
+    state: &'a mut RootModel,
 }
 
 impl Step<'_, '_> {
@@ -152,11 +152,11 @@ impl Step<'_, '_> {
         stream.extend((0..len).map(|i| fill.wrapping_add(i as u8)));
     }
 
-    fn savepoint(&mut self) -> (Savepoint, State) {
+    fn savepoint(&mut self) -> (Savepoint, RootModel) {
         (self.tx.savepoint(), self.state.clone())
     }
 
-    fn rollback_to(&mut self, (savepoint, state): &(Savepoint, State)) {
+    fn rollback_to(&mut self, (savepoint, state): &(Savepoint, RootModel)) {
         self.tx.rollback_to(savepoint);
         *self.state = state.clone();
     }
@@ -348,15 +348,15 @@ fn script() -> Script {
 struct Span {
     begin: usize,
     end: usize,
-    before: State,
-    after: State,
+    before: RootModel,
+    after: RootModel,
 }
 
 /// Runs the script on a medium. Returns when each transaction ran.
 fn run(sim: &Sim, script: &Script) -> Vec<Span> {
     let (pool, report) = Pool::simulated(sim).unwrap();
     assert!(report.created);
-    let mut state = State::default();
+    let mut state = RootModel::default();
     let mut spans = vec![Span {
         begin: 0,
         end: sim.points(),
@@ -401,8 +401,8 @@ fn run(sim: &Sim, script: &Script) -> Vec<Span> {
 }
 
 /// The state without the stream, of which a pool only has the end.
-fn without_stream(state: State) -> State {
-    State {
+fn without_stream(state: RootModel) -> RootModel {
+    RootModel {
         stream: Vec::new(),
         ..state
     }
@@ -427,7 +427,7 @@ fn verify_open(crashed: &Sim, spans: &[Span], point: usize) -> Result<(), String
         .rfind(|span| span.begin <= point)
         .expect("spans begin at 0");
     let in_flight = point < span.end;
-    let is = |expected: &State| {
+    let is = |expected: &RootModel| {
         without_stream(expected.clone()) == state && ring_holds(&pool, &expected.stream).is_ok()
     };
     let is_explained = is(&span.after) || in_flight && is(&span.before);

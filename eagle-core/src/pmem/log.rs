@@ -40,7 +40,7 @@ pub const RESERVE_BYTES: u64 = 3 * ENTRY_BYTES + NAMES_BYTES;
 /// The meaning of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u32)]
-pub enum Kind {
+pub enum LogEntryKind {
     /// The word at `at` was `value`.
     UndoWord = 1,
     /// The `len` bytes at `at` were the payload.
@@ -62,17 +62,17 @@ pub enum Kind {
     Blocks = 8,
 }
 
-impl Kind {
-    fn from_u32(raw: u32) -> Option<Kind> {
+impl LogEntryKind {
+    fn from_u32(raw: u32) -> Option<LogEntryKind> {
         Some(match raw {
-            1 => Kind::UndoWord,
-            2 => Kind::UndoBytes,
-            3 => Kind::Alloc,
-            4 => Kind::Free,
-            5 => Kind::Publish,
-            6 => Kind::Link,
-            7 => Kind::Ring,
-            8 => Kind::Blocks,
+            1 => LogEntryKind::UndoWord,
+            2 => LogEntryKind::UndoBytes,
+            3 => LogEntryKind::Alloc,
+            4 => LogEntryKind::Free,
+            5 => LogEntryKind::Publish,
+            6 => LogEntryKind::Link,
+            7 => LogEntryKind::Ring,
+            8 => LogEntryKind::Blocks,
             _ => return None,
         })
     }
@@ -116,14 +116,14 @@ impl Name {
 
 /// An entry without its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry {
+pub struct LogEntry {
     /// Its meaning.
-    pub kind: Kind,
+    pub kind: LogEntryKind,
     /// Payload bytes.
     pub len: u32,
     /// The offset it is about.
     pub at: Offset,
-    /// See [`Kind`].
+    /// See [`LogEntryKind`].
     pub value: u64,
 }
 
@@ -195,7 +195,7 @@ pub fn write_words(
     identity: Identity,
     position: Offset,
     seq: u32,
-    kind: Kind,
+    kind: LogEntryKind,
     (at, value): (Offset, u64),
     payload: &[u64],
 ) {
@@ -236,7 +236,7 @@ pub fn write(
     identity: Identity,
     position: Offset,
     seq: u32,
-    entry: Entry,
+    entry: LogEntry,
     payload: &[u8],
 ) {
     debug_assert_eq!(entry.len as usize, payload.len());
@@ -272,15 +272,18 @@ pub fn read(
     position: Offset,
     end: Offset,
     seq_before: u32,
-) -> Option<(Entry, u32)> {
+) -> Option<(LogEntry, u32)> {
     if position.plus(ENTRY_BYTES) > end {
         return None;
     }
     let words: [u64; 4] =
         std::array::from_fn(|word| medium.load(position.plus(word as u64 * 8), Ordering::Relaxed));
-    let kind = Kind::from_u32((words[0] >> 32) as u32)?;
+    let kind = LogEntryKind::from_u32((words[0] >> 32) as u32)?;
     let (seq, len) = (words[1] as u32, (words[1] >> 32) as u32);
-    let has_payload = matches!(kind, Kind::UndoBytes | Kind::Publish | Kind::Blocks);
+    let has_payload = matches!(
+        kind,
+        LogEntryKind::UndoBytes | LogEntryKind::Publish | LogEntryKind::Blocks
+    );
     let bounded = (len as usize) <= PAYLOAD_BYTES_MAX && (has_payload || len == 0);
     if !bounded || seq <= seq_before || position.plus(entry_bytes(len as usize)) > end {
         return None;
@@ -290,7 +293,7 @@ pub fn read(
     medium.read_shared(position.plus(ENTRY_BYTES), payload);
     let sum = check(identity, position, words, payload);
     (sum == words[0] as u32).then_some((
-        Entry {
+        LogEntry {
             kind,
             len,
             at: Offset::from_raw(words[2]),
@@ -328,9 +331,9 @@ mod tests {
         Identity::new(&[7; 16], lane, generation)
     }
 
-    fn word(value: u64) -> Entry {
-        Entry {
-            kind: Kind::UndoWord,
+    fn word(value: u64) -> LogEntry {
+        LogEntry {
+            kind: LogEntryKind::UndoWord,
             len: 0,
             at: Offset::from_raw(12288),
             value,
@@ -341,8 +344,8 @@ mod tests {
     fn entries_round_trip() {
         let (medium, own) = (medium(), identity(3, 9));
         let payload: Vec<u8> = (0..=99).collect();
-        let bytes = Entry {
-            kind: Kind::UndoBytes,
+        let bytes = LogEntry {
+            kind: LogEntryKind::UndoBytes,
             len: 100,
             at: Offset::from_raw(77),
             value: 0,
@@ -366,14 +369,14 @@ mod tests {
                 own,
                 CHUNK,
                 1,
-                Kind::Publish,
+                LogEntryKind::Publish,
                 publish,
                 &names[..len],
             );
             let (entry, seq) = read(&medium, own, CHUNK, END, 0).unwrap();
             assert_eq!(
                 (entry.kind, entry.at, entry.value),
-                (Kind::Publish, publish.0, publish.1)
+                (LogEntryKind::Publish, publish.0, publish.1)
             );
             assert_eq!((seq, entry.len as usize), (1, 8 * len));
             let mut payload = vec![0; 8 * len];
@@ -435,8 +438,8 @@ mod tests {
     #[test]
     fn any_flipped_bit_is_noticed() {
         let (medium, own) = (medium(), identity(0, 1));
-        let entry = Entry {
-            kind: Kind::UndoBytes,
+        let entry = LogEntry {
+            kind: LogEntryKind::UndoBytes,
             len: 13,
             at: Offset::from_raw(40),
             value: 0,

@@ -23,7 +23,7 @@ use super::{
         self, FRAME_BYTES, FRONTIER, Geometry, LANE_BYTES, LANE_HEADER_BYTES, PAGE_BYTES,
         PAGE_FRAMES, PageEntry, RING_HEAD, ROOT, Runs,
     },
-    log::{self, Entry, Identity, Kind, Name},
+    log::{self, Identity, LogEntry, LogEntryKind, Name},
     medium::{Medium, Site},
     page_walk::PageWalk,
 };
@@ -34,7 +34,7 @@ use std::sync::atomic::Ordering;
 pub struct LaneLog {
     lane: Offset,
     generation: u64,
-    entries: Vec<(Entry, Offset)>,
+    entries: Vec<(LogEntry, Offset)>,
     committed: bool,
 }
 
@@ -85,18 +85,21 @@ fn read_log(
         seq = number;
         check_entry(medium, geometry, entry, position)
             .ok_or_else(|| format!("log of lane {lane_index}: {entry:?}"))?;
-        if entry.kind == Kind::Link {
+        if entry.kind == LogEntryKind::Link {
             (position, end) = (entry.at, entry.at.plus(entry.value));
         } else {
             entries.push((entry, position));
             position = position.plus(log::entry_bytes(entry.len as usize));
         }
     }
-    let ring = entries.iter().find(|(entry, _)| entry.kind == Kind::Ring);
+    let ring = entries
+        .iter()
+        .find(|(entry, _)| entry.kind == LogEntryKind::Ring);
     let committed = match (ring, entries.last()) {
         (Some((entry, _)), _) => medium.load(RING_HEAD, Ordering::Relaxed) >= entry.value,
         (None, Some((entry, _))) => {
-            entry.kind == Kind::Publish && medium.load(entry.at, Ordering::Relaxed) == entry.value
+            entry.kind == LogEntryKind::Publish
+                && medium.load(entry.at, Ordering::Relaxed) == entry.value
         }
         (None, None) => false,
     };
@@ -109,7 +112,12 @@ fn read_log(
 }
 
 /// Whether an entry can be applied: everything it refers to exists.
-fn check_entry(medium: &Medium, geometry: Geometry, entry: Entry, position: Offset) -> Option<()> {
+fn check_entry(
+    medium: &Medium,
+    geometry: Geometry,
+    entry: LogEntry,
+    position: Offset,
+) -> Option<()> {
     let reachable = |len: u64| {
         let ring_end = layout::RING_LABEL.plus(layout::RING_LABEL_BYTES as u64);
         let outside_tables = (ROOT..ROOT.plus(layout::ROOT_BYTES)).contains(&entry.at)
@@ -124,13 +132,13 @@ fn check_entry(medium: &Medium, geometry: Geometry, entry: Entry, position: Offs
     };
     let names_exist = || named(medium, geometry, entry, position).all(|block| block.is_some());
     let valid = match entry.kind {
-        Kind::UndoWord => reachable(8) && entry.at.raw().is_multiple_of(8),
-        Kind::Publish => reachable(8) && entry.at.raw().is_multiple_of(8) && names_exist(),
-        Kind::Blocks => names_exist(),
-        Kind::UndoBytes => reachable(u64::from(entry.len)),
-        Kind::Alloc | Kind::Free => block(medium, geometry, entry).is_some(),
-        Kind::Ring => entry.at == RING_HEAD,
-        Kind::Link => {
+        LogEntryKind::UndoWord => reachable(8) && entry.at.raw().is_multiple_of(8),
+        LogEntryKind::Publish => reachable(8) && entry.at.raw().is_multiple_of(8) && names_exist(),
+        LogEntryKind::Blocks => names_exist(),
+        LogEntryKind::UndoBytes => reachable(u64::from(entry.len)),
+        LogEntryKind::Alloc | LogEntryKind::Free => block(medium, geometry, entry).is_some(),
+        LogEntryKind::Ring => entry.at == RING_HEAD,
+        LogEntryKind::Link => {
             let page = geometry.page_of(entry.at)?;
             let pages = u32::try_from(entry.value / PAGE_BYTES).ok()?;
             entry.at == geometry.page(page)
@@ -144,7 +152,7 @@ fn check_entry(medium: &Medium, geometry: Geometry, entry: Entry, position: Offs
 }
 
 /// The block of an ALLOC or FREE entry.
-fn block(medium: &Medium, geometry: Geometry, entry: Entry) -> Option<Block> {
+fn block(medium: &Medium, geometry: Geometry, entry: LogEntry) -> Option<Block> {
     match PageEntry::decode(entry.value)? {
         extent @ PageEntry::Slab { .. } => {
             let (_, block) = locate(medium, geometry, entry.at)?;
@@ -186,11 +194,11 @@ fn block(medium: &Medium, geometry: Geometry, entry: Entry) -> Option<Block> {
 fn named(
     medium: &Medium,
     geometry: Geometry,
-    entry: Entry,
+    entry: LogEntry,
     position: Offset,
 ) -> impl DoubleEndedIterator<Item = Option<(Block, bool)>> {
     let bytes = match entry.kind {
-        Kind::Publish | Kind::Blocks => entry.len as usize,
+        LogEntryKind::Publish | LogEntryKind::Blocks => entry.len as usize,
         _ => 0,
     };
     (0..bytes.div_ceil(8) as u64).map(move |i| {
@@ -211,10 +219,10 @@ pub fn recover(medium: &Medium, geometry: Geometry, logs: &[LaneLog]) {
                     set_allocated(medium, &block, !freed);
                 }
                 match entry.kind {
-                    Kind::Alloc | Kind::Free => {
-                        mark(medium, geometry, *entry, entry.kind == Kind::Alloc);
+                    LogEntryKind::Alloc | LogEntryKind::Free => {
+                        mark(medium, geometry, *entry, entry.kind == LogEntryKind::Alloc);
                     }
-                    Kind::Publish => {
+                    LogEntryKind::Publish => {
                         // The ring's head may be persistent although the published word is not.
                         medium.store(entry.at, entry.value);
                         medium.flush(entry.at, 8, Site::Rollback);
@@ -266,27 +274,29 @@ fn tidy(medium: &Medium, geometry: Geometry) {
     }
 }
 
-fn undo(medium: &Medium, geometry: Geometry, entry: Entry, position: Offset) {
+fn undo(medium: &Medium, geometry: Geometry, entry: LogEntry, position: Offset) {
     for (block, freed) in named(medium, geometry, entry, position).flatten().rev() {
         set_allocated(medium, &block, freed);
     }
     match entry.kind {
-        Kind::UndoWord => {
+        LogEntryKind::UndoWord => {
             medium.store(entry.at, entry.value);
             medium.flush(entry.at, 8, Site::Rollback);
         }
-        Kind::UndoBytes => {
+        LogEntryKind::UndoBytes => {
             let mut old = vec![0; entry.len as usize];
             medium.read_shared(position.plus(log::ENTRY_BYTES), &mut old);
             medium.write_shared(entry.at, &old);
             medium.flush(entry.at, old.len(), Site::Rollback);
         }
-        Kind::Alloc | Kind::Free => mark(medium, geometry, entry, entry.kind == Kind::Free),
-        Kind::Publish | Kind::Link | Kind::Ring | Kind::Blocks => {}
+        LogEntryKind::Alloc | LogEntryKind::Free => {
+            mark(medium, geometry, entry, entry.kind == LogEntryKind::Free)
+        }
+        LogEntryKind::Publish | LogEntryKind::Link | LogEntryKind::Ring | LogEntryKind::Blocks => {}
     }
 }
 
-fn mark(medium: &Medium, geometry: Geometry, entry: Entry, allocated: bool) {
+fn mark(medium: &Medium, geometry: Geometry, entry: LogEntry, allocated: bool) {
     if let Some(block) = block(medium, geometry, entry) {
         set_allocated(medium, &block, allocated);
     }

@@ -5,7 +5,7 @@ use super::{
     alloc::Claims,
     check,
     layout::{FRONTIER, LANE_HEADER_BYTES, PageEntry},
-    log::{self, Identity, Kind},
+    log::{self, Identity, LogEntryKind},
     sim::Survivors,
 };
 use crate::sync::pin;
@@ -33,9 +33,9 @@ fn logs_of_format_2_are_ended() {
         let generation = medium.load(header, Ordering::Relaxed);
         let identity = Identity::new(&pool.hash_seed(), 0, generation);
         let entries = [
-            (Kind::Alloc, new.at, new.extent.encode()),
-            (Kind::Free, old, new.extent.encode()),
-            (Kind::Publish, pool.root(), new.at.raw()),
+            (LogEntryKind::Alloc, new.at, new.extent.encode()),
+            (LogEntryKind::Free, old, new.extent.encode()),
+            (LogEntryKind::Publish, pool.root(), new.at.raw()),
         ];
         for (i, (kind, at, value)) in (0..).zip(entries) {
             let position = header.plus(LANE_HEADER_BYTES + i * log::ENTRY_BYTES);
@@ -101,9 +101,9 @@ fn runs_of_format_3_are_taken_over() {
             let generation = medium.load(header, Ordering::Relaxed);
             let identity = Identity::new(&pool.hash_seed(), 0, generation);
             let entries = [
-                (Kind::Alloc, new, new_word),
-                (Kind::Free, old, old_word),
-                (Kind::Publish, pool.root(), new.raw()),
+                (LogEntryKind::Alloc, new, new_word),
+                (LogEntryKind::Free, old, old_word),
+                (LogEntryKind::Publish, pool.root(), new.raw()),
             ];
             for (i, (kind, at, value)) in (0..).zip(entries) {
                 let position = header.plus(LANE_HEADER_BYTES + i * log::ENTRY_BYTES);
@@ -176,7 +176,7 @@ fn names_of_no_block_are_refused() {
             identity,
             position,
             1,
-            Kind::Blocks,
+            LogEntryKind::Blocks,
             nothing,
             &[word],
         );

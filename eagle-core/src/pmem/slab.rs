@@ -27,7 +27,7 @@ pub const NO_PAGE: u32 = u32::MAX;
 
 /// The state of a slab, which says in which list of its class it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum State {
+pub enum SlabState {
     /// A lane allocates from it.
     Owned = 0,
     /// In no list: it had no free blocks when it was last checked.
@@ -50,7 +50,7 @@ pub struct Slab {
     /// of clear bits.
     free: AtomicI32,
     class: u8,
-    /// A [`State`], and the neighbours in the list of that state (their first pages). Accessed only under the class
+    /// A [`SlabState`], and the neighbours in the list of that state (their first pages). Accessed only under the class
     /// lock.
     state: AtomicU8,
     before: AtomicU32,
@@ -75,7 +75,7 @@ impl Slab {
             busy,
             free: AtomicI32::new(free),
             class,
-            state: AtomicU8::new(State::Full as u8),
+            state: AtomicU8::new(SlabState::Full as u8),
             before: AtomicU32::new(NO_PAGE),
             after: AtomicU32::new(NO_PAGE),
         }
@@ -98,13 +98,13 @@ impl Slab {
     }
 
     /// The state. It is certain only if the caller holds the class lock.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> SlabState {
         match self.state.load(Ordering::Relaxed) {
-            0 => State::Owned,
-            1 => State::Full,
-            2 => State::Thin,
-            3 => State::Ready,
-            _ => State::Draining,
+            0 => SlabState::Owned,
+            1 => SlabState::Full,
+            2 => SlabState::Thin,
+            3 => SlabState::Ready,
+            _ => SlabState::Draining,
         }
     }
 
@@ -222,11 +222,11 @@ impl Drop for SlabTable {
 /// The lists of one class. A `&mut` reference proves that the class lock is held.
 #[derive(Debug)]
 pub struct ClassLists {
-    /// First and last slab of the lists for [`State::Thin`] and [`State::Ready`].
+    /// First and last slab of the lists for [`SlabState::Thin`] and [`SlabState::Ready`].
     ends: [(u32, u32); 2],
     /// Set when the pool closes: nothing may be released any more.
     pub closed: bool,
-    /// Slabs in [`State::Draining`].
+    /// Slabs in [`SlabState::Draining`].
     pub draining: BTreeSet<u32>,
     /// Set while slabs are drained for a walk through all data: those that were not handed out singly yet, the
     /// sparsest last. Some may be gone.
@@ -250,16 +250,16 @@ impl Default for ClassLists {
 }
 
 impl ClassLists {
-    fn ends(&mut self, state: State) -> Option<&mut (u32, u32)> {
+    fn ends(&mut self, state: SlabState) -> Option<&mut (u32, u32)> {
         match state {
-            State::Thin => Some(&mut self.ends[0]),
-            State::Ready => Some(&mut self.ends[1]),
-            State::Owned | State::Full | State::Draining => None,
+            SlabState::Thin => Some(&mut self.ends[0]),
+            SlabState::Ready => Some(&mut self.ends[1]),
+            SlabState::Owned | SlabState::Full | SlabState::Draining => None,
         }
     }
 
     /// Moves a slab to another state, and to the end of that state's list.
-    pub fn set_state(&mut self, table: &SlabTable, page: u32, slab: &Slab, state: State) {
+    pub fn set_state(&mut self, table: &SlabTable, page: u32, slab: &Slab, state: SlabState) {
         // SAFETY: the lists hold slabs of this class only, whose lock the caller holds.
         let link = |page: u32| unsafe { table.at(page) };
         if let Some(ends) = self.ends(slab.state()) {
@@ -290,7 +290,7 @@ impl ClassLists {
     pub fn listed<'l>(
         &'l self,
         table: &'l SlabTable,
-        state: State,
+        state: SlabState,
     ) -> impl Iterator<Item = (u32, u32)> + 'l {
         let mut next = self.first(state).unwrap_or(NO_PAGE);
         std::iter::from_fn(move || {
@@ -302,11 +302,11 @@ impl ClassLists {
     }
 
     /// The slab that has been in a list for the longest time.
-    pub fn first(&self, state: State) -> Option<u32> {
+    pub fn first(&self, state: SlabState) -> Option<u32> {
         let (first, _) = match state {
-            State::Thin => self.ends[0],
-            State::Ready => self.ends[1],
-            State::Owned | State::Full | State::Draining => return None,
+            SlabState::Thin => self.ends[0],
+            SlabState::Ready => self.ends[1],
+            SlabState::Owned | SlabState::Full | SlabState::Draining => return None,
         };
         (first != NO_PAGE).then_some(first)
     }

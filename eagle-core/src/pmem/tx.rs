@@ -18,7 +18,7 @@ use super::{
     changes::BlockChange,
     lane::LaneState,
     layout::{PAGE_BYTES, PageEntry},
-    log::{self, Entry, Kind, Name},
+    log::{self, LogEntry, LogEntryKind, Name},
     medium::{Medium, Site},
     reserve::Draw,
     sim::Part,
@@ -140,7 +140,7 @@ impl<'p> Tx<'p> {
             return Err(error);
         }
         if is_logged {
-            self.append_short(Kind::Alloc, block.at, block.extent.encode());
+            self.append_short(LogEntryKind::Alloc, block.at, block.extent.encode());
         }
         self.medium().fence(Site::Log);
         self.pool.heap().set_allocated(block, true);
@@ -167,7 +167,7 @@ impl<'p> Tx<'p> {
     #[cold]
     fn log_names(&mut self) -> Result<(), OutOfSpace> {
         self.reserve(log::NAMES_BYTES)?;
-        self.append_names(Kind::Blocks, Offset::NULL, 0);
+        self.append_names(LogEntryKind::Blocks, Offset::NULL, 0);
         Ok(())
     }
 
@@ -301,7 +301,7 @@ impl<'p> Tx<'p> {
         let medium = self.medium();
         let old = medium.load(at, Ordering::Relaxed);
         if !medium.leaves_out(Part::Entry) {
-            self.append_short(Kind::UndoWord, at, old);
+            self.append_short(LogEntryKind::UndoWord, at, old);
         }
         if !medium.leaves_out(Part::Fence) {
             medium.fence(Site::Log);
@@ -468,7 +468,7 @@ impl<'p> Tx<'p> {
             _ => {
                 self.reserve(log::ENTRY_BYTES)?;
                 if is_logged {
-                    self.append_short(Kind::Free, block.at, block.extent.encode());
+                    self.append_short(LogEntryKind::Free, block.at, block.extent.encode());
                 }
             }
         }
@@ -483,8 +483,8 @@ impl<'p> Tx<'p> {
         let lane = &mut *self.lane;
         let position = lane.position;
         lane.seq += 1;
-        let entry = Entry {
-            kind: Kind::UndoBytes,
+        let entry = LogEntry {
+            kind: LogEntryKind::UndoBytes,
             len: payload.len() as u32,
             at,
             value: 0,
@@ -507,7 +507,7 @@ impl<'p> Tx<'p> {
     /// Appends an entry without payload, for which there must be room. Not inlined, and with few arguments, as every
     /// transaction calls it several times.
     #[inline(never)]
-    pub(super) fn append_short(&mut self, kind: Kind, at: Offset, value: u64) {
+    pub(super) fn append_short(&mut self, kind: LogEntryKind, at: Offset, value: u64) {
         let lane = &mut *self.lane;
         let position = lane.position;
         lane.seq += 1;
@@ -524,14 +524,14 @@ impl<'p> Tx<'p> {
         let position = lane.position;
         lane.seq += 1;
         let medium = self.pool.medium();
-        let (identity, seq, kind) = (lane.identity, lane.seq, Kind::UndoBytes);
+        let (identity, seq, kind) = (lane.identity, lane.seq, LogEntryKind::UndoBytes);
         log::write_words(medium, identity, position, seq, kind, (at, 0), old);
         lane.position = position.plus(log::entry_bytes(size_of_val(old)));
     }
 
     /// Appends an entry that names the blocks not logged yet, for which there must be room.
     #[inline(never)]
-    pub(super) fn append_names(&mut self, kind: Kind, at: Offset, value: u64) {
+    pub(super) fn append_names(&mut self, kind: LogEntryKind, at: Offset, value: u64) {
         let lane = &mut *self.lane;
         let position = lane.position;
         lane.seq += 1;
@@ -547,7 +547,7 @@ impl<'p> Tx<'p> {
     #[inline]
     pub(super) fn append_left_names(&mut self) {
         if self.lane.names_logged < self.lane.names.len() {
-            self.append_names(Kind::Blocks, Offset::NULL, 0);
+            self.append_names(LogEntryKind::Blocks, Offset::NULL, 0);
         }
     }
 
@@ -568,7 +568,7 @@ impl<'p> Tx<'p> {
             chunk => (chunk?, pages),
         };
         let bytes = u64::from(pages) * PAGE_BYTES;
-        self.append_short(Kind::Link, chunk, bytes);
+        self.append_short(LogEntryKind::Link, chunk, bytes);
         self.lane.chunks.push((chunk, pages));
         self.lane.position = chunk;
         self.lane.chunk_end = chunk.plus(bytes);

@@ -6,8 +6,8 @@
 //! incomplete, is left to the [parser](super::Parser), with everything after it.
 
 use super::argv::{Argv, Span};
-use super::limits::Limits;
-use super::parser::{short_array_head, short_bulk_head};
+use super::limits::{Limits, Syntax};
+use super::parser::{has_line_ends, short_array_head, short_bulk_head};
 
 /// The most words of a request that is found here. The parser accepts any number.
 const WORDS_MAX: usize = 64;
@@ -66,7 +66,21 @@ impl Ahead {
             self.requests.push(Request { bytes, words_end });
             rest = &rest[bytes..];
         }
+        if limits.syntax == Syntax::Valkey {
+            self.keep_well_ended(buf);
+        }
         self.requests.len()
+    }
+
+    /// Leaves the first request with a wrong line end to the parser, and all behind it.
+    fn keep_well_ended(&mut self, buf: &[u8]) {
+        let (mut at, mut first) = (0, 0);
+        let wrong = self.requests.iter().position(|request| {
+            let is_right = has_line_ends(&buf[at..], &self.words[first..request.words_end]);
+            (at, first) = (at + request.bytes, request.words_end);
+            !is_right
+        });
+        self.requests.truncate(wrong.unwrap_or(usize::MAX));
     }
 
     /// Stores the words of the request at the start of `buf`, and returns its length. If it does not have the usual
@@ -164,6 +178,7 @@ mod tests {
         args_max: 1024,
         bulk_bytes_max: 512,
         unauthenticated: false,
+        syntax: Syntax::Redis,
     };
 
     fn found(input: &[u8]) -> (usize, Vec<Vec<u8>>) {

@@ -15,7 +15,7 @@ mod writer;
 
 pub use ahead::Ahead;
 pub use argv::Argv;
-pub use limits::Limits;
+pub use limits::{Limits, Syntax};
 pub use parser::{Parser, Step};
 pub use protocol_error::ProtocolError;
 pub use reply::Reply;

@@ -20,16 +20,16 @@
 //!
 //! Some behaviour of Redis is kept, since clients depend on it: the byte after a `\r` and the two bytes after an
 //! argument are skipped unchecked, a line end after a NUL byte is not found, and an inline command may end with just
-//! `\n`.
+//! `\n`. With [`Syntax::Valkey`] those bytes are checked, once the request is complete.
 
 use memchr::memchr2;
 
 use super::argv::{Argv, Span};
-use super::limits::{LINE_BYTES_MAX, Limits};
+use super::limits::{LINE_BYTES_MAX, Limits, Syntax};
 use super::protocol_error::ProtocolError;
 use crate::text::integer::parse_i64;
 use crate::text::plain::unmarked;
-use crate::text::split_args::split_args_into;
+use crate::text::split_args::{split_args_into, split_joined_args_into};
 
 /// The most bytes that a hint asks for at once, so that buffers grow only with the data that arrives.
 const NEED_HINT_MAX: usize = 1024 * 1024;
@@ -133,7 +133,7 @@ impl Parser {
             };
         }
         match self.shape {
-            Shape::Inline => self.inline(buf),
+            Shape::Inline => self.inline(buf, limits),
             _ => self.array(buf, limits),
         }
     }
@@ -158,7 +158,7 @@ impl Parser {
         if self.is_mid_request() { self.pos } else { 0 }
     }
 
-    fn inline(&mut self, buf: &[u8]) -> Result<Step, ProtocolError> {
+    fn inline(&mut self, buf: &[u8], limits: &Limits) -> Result<Step, ProtocolError> {
         let Some(line_feed) = self.find(b'\n', buf, ProtocolError::InlineTooLong)? else {
             return Ok(Step::Incomplete { need_hint: 1 });
         };
@@ -167,9 +167,11 @@ impl Parser {
         self.unquoted.clear();
         let spans = &mut self.spans;
         spans.clear();
-        split_args_into(line, &mut self.unquoted, |start, end| {
-            spans.push(Span { start, end })
-        })
+        let found = |start, end| spans.push(Span { start, end });
+        match limits.syntax {
+            Syntax::Redis => split_args_into(line, &mut self.unquoted, found),
+            Syntax::Valkey => split_joined_args_into(line, &mut self.unquoted, found),
+        }
         .map_err(|_| ProtocolError::UnbalancedQuotes)?;
         self.pos = line_feed + 1;
         Ok(self.complete())
@@ -215,6 +217,11 @@ impl Parser {
             self.pos += want;
             self.bulk_bytes = None;
             self.args_left -= 1;
+        }
+        if limits.syntax == Syntax::Valkey && !has_line_ends(buf, &self.spans) {
+            // Back to the start, so that the next call finds the same error.
+            *self = Self::new();
+            return Err(ProtocolError::InvalidLineEnd);
         }
         Ok(self.complete())
     }
@@ -317,6 +324,16 @@ impl Parser {
             Step::Command { consumed }
         }
     }
+}
+
+/// Whether all lines end with CR LF in the array at the start of `buf`, whose arguments are at `words`.
+pub(super) fn has_line_ends(buf: &[u8], words: &[Span]) -> bool {
+    let ends_line = |at: usize| buf[at..].starts_with(b"\r\n");
+    let count_end = buf.iter().position(|byte| *byte == b'\r');
+    count_end.is_some_and(ends_line)
+        && words
+            .iter()
+            .all(|word| ends_line(word.start - 2) && ends_line(word.end))
 }
 
 struct LengthLine {

@@ -26,6 +26,8 @@ pub enum ProtocolError {
     UnauthenticatedMultibulkLength,
     /// A longer argument than an unauthenticated client may send.
     UnauthenticatedBulkLength,
+    /// A line of an array does not end with CR LF.
+    InvalidLineEnd,
 }
 
 impl ProtocolError {
@@ -44,6 +46,7 @@ impl ProtocolError {
                 "ERR Protocol error: unauthenticated multibulk length"
             }
             Self::UnauthenticatedBulkLength => "ERR Protocol error: unauthenticated bulk length",
+            Self::InvalidLineEnd => "ERR Protocol error: invalid CRLF in request",
             Self::ExpectedDollar(got) => {
                 // A line end inside an error reply would end it.
                 let got = if matches!(got, b'\r' | b'\n') {

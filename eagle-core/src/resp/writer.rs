@@ -251,6 +251,14 @@ impl Writer {
         }
     }
 
+    /// An integer; above the range of a signed one, a big number.
+    pub fn unsigned(&mut self, value: u64) {
+        match i64::try_from(value) {
+            Ok(value) => self.integer(value),
+            Err(_) => self.big_number(itoa::Buffer::new().format(value)),
+        }
+    }
+
     /// A byte string.
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         self.bulk_of(b'$', bytes.as_ref());

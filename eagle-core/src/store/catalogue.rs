@@ -9,7 +9,7 @@
 //! The block never changes: a new catalogue is another block, and one word of the root area tells which counts. That
 //! word is changed with all slots locked, so a change of the catalogue goes with whatever else its transaction does.
 
-use super::blocks::{Reader, Writer};
+use super::blocks::{PoolWriter, Reader};
 use super::dash::{Words, WordsMut};
 use super::error::StoreError;
 use super::root;
@@ -30,7 +30,7 @@ pub(super) fn block(reader: &Reader<'_>, root: u64) -> Option<(u64, u64)> {
     (at != 0).then(|| (at, HEADER_BYTES as u64 + reader.load_header(at)))
 }
 
-fn write(writer: &mut Writer<'_, '_>, bytes: &[u8]) -> Result<u64, StoreError> {
+fn write(writer: &mut PoolWriter<'_, '_>, bytes: &[u8]) -> Result<u64, StoreError> {
     let at = writer.alloc(HEADER_BYTES + bytes.len())?;
     writer.fill_word(at, bytes.len() as u64);
     writer.fill(at + HEADER_BYTES as u64, bytes);

@@ -89,13 +89,14 @@ impl Checker<'_> {
                     break;
                 };
                 let known = match kind {
-                    trash::Kind::Array => self.trashed_array(node),
-                    trash::Kind::Collection => self.collection(node, node + 24, None),
-                    trash::Kind::List => self.list(node, false),
-                    trash::Kind::Stream => self.trashed_stream(node),
-                    trash::Kind::Sorted => self.sorted(node, node + 24, None),
-                    trash::Kind::String => self.large_string(node, false),
-                    trash::Kind::Slot => self.trashed_table(node, node, node + 24),
+                    trash::TrashKind::Array => self.trashed_array(node),
+                    trash::TrashKind::Collection => self.collection(node, node + 24, None),
+                    trash::TrashKind::List => self.list(node, false),
+                    trash::TrashKind::Stream => self.trashed_stream(node),
+                    trash::TrashKind::Sorted => self.sorted(node, node + 24, None),
+                    trash::TrashKind::String => self.large_string(node, false),
+                    trash::TrashKind::Sparse => self.sparse(node, false),
+                    trash::TrashKind::Slot => self.trashed_table(node, node, node + 24),
                 };
                 self.dues.clear();
                 if !known {
@@ -230,6 +231,9 @@ impl Checker<'_> {
         }
         if blob.encoding() == Encoding::Stream {
             self.stream(blob.value_word(&self.reader));
+        }
+        if blob.encoding() == Encoding::Sparse {
+            self.sparse(blob.value_word(&self.reader), true);
         }
         if blob.encoding() == Encoding::Intset && !Intset::is_sound(blob.value(&self.reader)) {
             self.fault(format!("blob {:#x} is no proper intset", record.blob()));

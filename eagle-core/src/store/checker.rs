@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use super::blocks::{Blob, Reader};
-use super::btree::{self, Entry};
+use super::btree::{self, LeafEntry};
 use super::dash::Words;
 use super::dash::layout::{NodeRef, Record};
 use super::dash::verify::{self, Visitor};
@@ -124,7 +124,7 @@ impl Checker<'_> {
 /// Collects the entries of a tree. Its nodes are noted as reached at once.
 pub(super) struct TreeWalk<'w, 'a> {
     pub(super) checker: &'w mut Checker<'a>,
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<LeafEntry>,
 }
 
 impl btree::verify::Visitor for TreeWalk<'_, '_> {
@@ -132,7 +132,7 @@ impl btree::verify::Visitor for TreeWalk<'_, '_> {
         self.checker.reach(at, bytes)
     }
 
-    fn entry(&mut self, entry: Entry) {
+    fn entry(&mut self, entry: LeafEntry) {
         self.entries.push(entry);
     }
 

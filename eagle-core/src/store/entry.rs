@@ -14,17 +14,19 @@ pub enum Kind {
     Set,
     Zset,
     Stream,
+    Array,
 }
 
 impl Kind {
     /// All types, in the order of their numbers.
-    pub const ALL: [Kind; 6] = [
+    pub const ALL: [Kind; 7] = [
         Kind::String,
         Kind::Hash,
         Kind::List,
         Kind::Set,
         Kind::Zset,
         Kind::Stream,
+        Kind::Array,
     ];
 
     /// The word that `TYPE` replies.
@@ -36,6 +38,7 @@ impl Kind {
             Kind::Set => "set",
             Kind::Zset => "zset",
             Kind::Stream => "stream",
+            Kind::Array => "array",
         }
     }
 
@@ -48,6 +51,7 @@ impl Kind {
             Kind::Set => 3,
             Kind::Zset => 4,
             Kind::Stream => 5,
+            Kind::Array => 6,
         }
     }
 
@@ -59,6 +63,7 @@ impl Kind {
             3 => Kind::Set,
             4 => Kind::Zset,
             5 => Kind::Stream,
+            6 => Kind::Array,
             _ => Kind::String,
         }
     }
@@ -91,6 +96,8 @@ pub enum Encoding {
     Stream,
     /// A long string in chunks, since parts of it were changed. Clients see it as `raw`.
     Chunked,
+    /// An array: a tree of packed chunks by index.
+    Sparse,
 }
 
 impl Encoding {
@@ -104,7 +111,7 @@ impl Encoding {
             Encoding::Hashtable => 4,
             Encoding::Intset | Encoding::ListpackEx => 5,
             Encoding::Skiplist | Encoding::Quicklist | Encoding::Stream | Encoding::Chunked => 6,
-            Encoding::HashtableEx => 6,
+            Encoding::HashtableEx | Encoding::Sparse => 6,
         }
     }
 
@@ -122,6 +129,7 @@ impl Encoding {
             (6, Kind::List) => Encoding::Quicklist,
             (6, Kind::Stream) => Encoding::Stream,
             (6, Kind::String) => Encoding::Chunked,
+            (6, Kind::Array) => Encoding::Sparse,
             _ => Encoding::Raw,
         }
     }
@@ -139,6 +147,7 @@ impl Encoding {
             Encoding::Skiplist => "skiplist",
             Encoding::Quicklist => "quicklist",
             Encoding::Stream => "stream",
+            Encoding::Sparse => "sliced-array",
         }
     }
 }
@@ -315,7 +324,7 @@ impl<'a> StringValue<'a> {
 
 /// A key, and what is known about its value without reading it.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'a> {
+pub struct KeyInfo<'a> {
     pub(super) key: &'a [u8],
     pub(super) kind: Kind,
     pub(super) encoding: Encoding,
@@ -324,7 +333,7 @@ pub struct Entry<'a> {
     pub(super) bytes: u64,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> KeyInfo<'a> {
     /// The key.
     pub fn key(&self) -> &'a [u8] {
         self.key

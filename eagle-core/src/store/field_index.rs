@@ -15,8 +15,8 @@
 //! `Change::put` and `Change::remove` keep the trees, as they see every entry blob come and go. Code that changes a
 //! large hash in place calls `Change::settle_due`.
 
-use super::blocks::{Blob, Draft, Reader, Writer};
-use super::btree::{Cursor, Entry, Order, Tree};
+use super::blocks::{Blob, Draft, PoolWriter, Reader};
+use super::btree::{Cursor, LeafEntry, Order, Tree};
 use super::dash::Words;
 use super::entry::{Encoding, Kind};
 use super::error::StoreError;
@@ -61,7 +61,7 @@ pub(super) fn due_of(reader: &Reader<'_>, blob: &Blob) -> Option<u64> {
 
 /// When the hash in a blob that is about to be written is due; `None` for everything else.
 #[inline]
-pub(super) fn due_of_draft(writer: &Writer<'_, '_>, draft: &Draft<'_>) -> Option<u64> {
+pub(super) fn due_of_draft(writer: &PoolWriter<'_, '_>, draft: &Draft<'_>) -> Option<u64> {
     match draft.encoding {
         Encoding::ListpackEx => packed_due(draft.value),
         Encoding::HashtableEx => {
@@ -100,13 +100,13 @@ pub(super) fn seek(tree: Tree<Dues>, reader: &Reader<'_>, due: u64, name: &[u8])
 /// a new one removed.
 pub(super) fn move_due(
     tree: Tree<Dues>,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     name: &[u8],
     old: Option<u64>,
     new: Option<(u64, u64)>,
 ) -> Result<(), StoreError> {
     let reader = writer.reader();
-    let entry = new.map(|(a, b)| Entry { a, b });
+    let entry = new.map(|(a, b)| LeafEntry { a, b });
     match (old, entry) {
         (Some(old), Some(entry)) if old == entry.a => {
             let here = seek(tree, &reader, old, name);

@@ -8,7 +8,7 @@
 //! Changes go to the header; the entry blob that names it may be rewritten at any time (RENAME, EXPIRE). A table in
 //! use has at least one member: removing the last one removes the entry, and the table goes to the trash as it is.
 
-use super::blocks::{Blob, Draft, Reader, Writer, write_lean};
+use super::blocks::{Blob, Draft, PoolWriter, Reader, write_lean};
 use super::dash::hash::Hash;
 use super::dash::layout::{NodeRef, Record};
 use super::dash::table::{self, Found};
@@ -36,7 +36,7 @@ impl MemberTable {
 
     /// A table of these members, whose names are distinct.
     pub(super) fn build<'p>(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         members: impl ExactSizeIterator<Item = Pair<'p>>,
     ) -> Result<MemberTable, StoreError> {
         let len = members.len() as u64;
@@ -53,7 +53,10 @@ impl MemberTable {
     }
 
     /// A table with the same members.
-    pub(super) fn duplicate(self, writer: &mut Writer<'_, '_>) -> Result<MemberTable, StoreError> {
+    pub(super) fn duplicate(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+    ) -> Result<MemberTable, StoreError> {
         let reader = writer.reader();
         let records = self.records(&reader).into_iter();
         MemberTable::build(writer, records.map(|record| pair(&reader, record)))
@@ -143,7 +146,7 @@ impl MemberTable {
     /// Sets the value of a member, which is added if absent; whether it is new.
     pub(super) fn set(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         name: &[u8],
         value: &[u8],
     ) -> Result<bool, StoreError> {
@@ -164,7 +167,11 @@ impl MemberTable {
     }
 
     /// Adds a member without a value; whether it is new.
-    pub(super) fn add(self, writer: &mut Writer<'_, '_>, name: &[u8]) -> Result<bool, StoreError> {
+    pub(super) fn add(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        name: &[u8],
+    ) -> Result<bool, StoreError> {
         let hash = writer.hasher.hash(name);
         if self.find(&writer.reader(), hash, name).is_some() {
             return Ok(false);
@@ -177,7 +184,7 @@ impl MemberTable {
     /// Adds the record of a member that is not there.
     pub(super) fn insert(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         hash: Hash,
         record: Record,
     ) -> Result<(), StoreError> {
@@ -189,7 +196,7 @@ impl MemberTable {
     /// Removes these members, but never the last one of the table: it is removed together with the entry.
     pub(super) fn remove_all(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         names: &[&[u8]],
     ) -> Result<Removal, StoreError> {
         let mut removed = 0;
@@ -212,7 +219,7 @@ impl MemberTable {
     /// Removes a member, which must not be the last one.
     pub(super) fn remove(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         hash: Hash,
         found: &Found,
     ) -> Result<(), StoreError> {
@@ -240,7 +247,7 @@ pub(super) fn pair<'a>(reader: &Reader<'a>, record: Record) -> (&'a [u8], &'a [u
 
 /// Writes the blob of a member that does not expire.
 pub(super) fn write(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     name: &[u8],
     value: &[u8],
 ) -> Result<Record, StoreError> {

@@ -4,7 +4,7 @@
 //! commands ([`Keyspace::pin`]) and runs each command (or each EXEC, each script) inside one [`View`]. A view is
 //! all-or-nothing: dropping it undoes everything, [`View::commit`] makes it durable and visible at once.
 //!
-//! Borrowed results ([`Text`], [`Entry`], field values) live as long as the pin, not as long as the borrow of the
+//! Borrowed results ([`Text`], [`KeyInfo`], field values) live as long as the pin, not as long as the borrow of the
 //! view: a command may hold the old value while it writes the new one.
 //!
 //! # Floors
@@ -15,7 +15,7 @@
 //! ```text
 //! open  check  snapshot  staging  expiry  reaper  defrag      work on the whole keyspace
 //! keys  catalogue                                             keys of any type, whole databases; what is no key
-//! string  hash  list  set  zset  stream                       the types: form, reads, changes and check of each
+//! string  hash  list  set  zset  stream  array                the types: form, reads, changes and check of each
 //! view                                                        one command's transaction
 //! change                                                      one change in it: find a key's place, put, remove
 //! keyspace                                                    what all threads share: slots, counts, settings
@@ -26,6 +26,7 @@
 //! root  entry  error  key_slot                                layout, and words that all use
 //! ```
 
+mod array;
 mod blocks;
 mod btree;
 mod catalogue;
@@ -61,15 +62,16 @@ mod trash;
 mod view;
 mod zset;
 
+pub use array::{ArrayElement, ArrayRef, Deleted};
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
 pub use defrag::{DefragCursor, Emptied, Moved};
-pub use entry::{Encoding, Entry, FieldTtl, HashField, Kind, StringForm, StringValue, Text, Ttl};
+pub use entry::{Encoding, FieldTtl, HashField, KeyInfo, Kind, StringForm, StringValue, Text, Ttl};
 pub use error::StoreError;
 pub use hash::expiry::{FieldChange, FieldRule};
 pub use hash::read::{FieldIter, HashIter, HashRef};
-pub use hashed_key::{HashedKey as KnownKey, HashedKeys as KnownKeys};
+pub use hashed_key::{HashedKey, HashedKeys};
 pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
 pub use keys::sample::Among;
@@ -90,18 +92,16 @@ pub use snapshot::names::Names;
 pub use snapshot::{SNAPSHOTS_MAX, Snapshot, SnapshotSink};
 pub use staging::staged;
 pub use stream::{
-    ConsumerImage, ConsumerRef, GroupImage, GroupRef, NodeEntry, NodeImage, Pending, PendingImage,
-    StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage, StreamNode, StreamRef, Trim,
-    TrimTo,
+    ConsumerImage, ConsumerRef, DeliveryOrder, GroupImage, GroupRef, NodeEntry, NodeImage, Pending,
+    PendingImage, RELEASED, StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage,
+    StreamNode, StreamRef, Trim, TrimTo,
 };
 pub use string::large::{LARGE_STRING_BYTES_MIN, Piece};
 pub use string::read::StringRead;
 pub use string::view::{MakePart, StringWindow};
 pub use view::commit::Committed;
-pub use view::found_expired::{
-    ExpiredField as MetField, ExpiredKey as MetKey, FoundExpired as Met,
-};
-pub use view::read_set::ReadSet as Seen;
+pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
+pub use view::read_set::ReadSet;
 pub use view::{Savepoint, SlotHeld, View};
 pub use zset::edit::{AddRule, Added, RemovedMembers};
 pub use zset::range::{LexBound, LexRange, ScoreRange};
@@ -110,6 +110,13 @@ pub use zset::read::{ZsetIter, ZsetRef};
 pub use crate::pmem::{
     Headroom, Lack, Lapped, NOTE_WORDS, OutOfSpace, RING_LABEL_BYTES, RingReader, RingRecord,
     RingState,
+};
+
+// The names that released versions have, for programs that link this crate.
+#[doc(hidden)]
+pub use self::{
+    ExpiredField as MetField, ExpiredKey as MetKey, FoundExpired as Met, HashedKey as KnownKey,
+    HashedKeys as KnownKeys, KeyInfo as Entry, ReadSet as Seen,
 };
 
 /// Number of databases (`SELECT 0..15`).

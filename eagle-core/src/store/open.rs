@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use super::keyspace::Keyspace;
-use super::root::{VERSION, VERSION_MIN};
+use super::root::{VERSION, VERSION_EXTENDED, VERSION_MIN};
 use crate::pmem::{self, OutOfSpace, Pool};
 use crate::sync::primitive::Ordering;
 
@@ -144,7 +144,7 @@ impl Keyspace {
         let mut maker = pool.lane();
         let version_at = pool.root();
         match pool.load_u64(version_at, Ordering::Acquire) {
-            VERSION => {}
+            VERSION | VERSION_EXTENDED => {}
             0 | VERSION_MIN..VERSION => {
                 let guard = crate::sync::pin();
                 let mut tx = pool.begin(&mut maker, &guard);

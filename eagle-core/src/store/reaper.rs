@@ -2,7 +2,8 @@
 //!
 //! Large values found in a root array are pushed on the same list, so that each is freed in bounded steps of its own.
 
-use super::blocks::{Blob, Writer, WriterState};
+use super::array::Sparse;
+use super::blocks::{Blob, PoolWriter, WriterState};
 use super::btree::Tree;
 use super::dash::layout::Record;
 use super::dash::{Words, WordsMut, walk};
@@ -11,7 +12,7 @@ use super::field_index::{Dues, index_of, tree_at};
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::{self, TRASH_LISTS};
-use super::trash::{Kind, follow, push};
+use super::trash::{TrashKind, follow, push};
 use super::zset::sorted::Sorted;
 use super::{SLOTS, list, stream, string};
 
@@ -67,7 +68,7 @@ impl Keyspace {
                 let locks = self.slots().lock(Access::LockFree);
                 let mut state = WriterState::new(self.pool().begin(&mut worker.lane, &guard));
                 state.tx.use_reserve(true);
-                let mut writer = Writer {
+                let mut writer = PoolWriter {
                     state: &mut state,
                     locks: &locks,
                     pool: self.pool(),
@@ -96,7 +97,7 @@ impl Keyspace {
 /// more. Stops at a root array that `is_held` by a snapshot. Returns the number of blocks freed, where zero means
 /// that nothing can be freed now, and the number of keys of flushed databases among them.
 fn step(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     head_at: u64,
     blocks_min: usize,
     is_held: &dyn Fn(u64) -> bool,
@@ -106,26 +107,29 @@ fn step(
         let Some((kind, node, next)) = follow(writer, writer.load(head_at)) else {
             break;
         };
-        if kind == Kind::Array && is_held(node) {
+        if kind == TrashKind::Array && is_held(node) {
             break;
         }
         let gone = match kind {
-            Kind::Collection => walk::dismantle(writer, node, node + 24, &mut |writer, member| {
-                freed += 1;
-                writer.free(member.blob())
-            })?,
-            Kind::Sorted => sorted(writer, node, &mut freed)?,
-            Kind::Slot => {
+            TrashKind::Collection => {
+                walk::dismantle(writer, node, node + 24, &mut |writer, member| {
+                    freed += 1;
+                    writer.free(member.blob())
+                })?
+            }
+            TrashKind::Sorted => sorted(writer, node, &mut freed)?,
+            TrashKind::Slot => {
                 dues(writer, node + 8, &mut freed)?
                     && walk::dismantle(writer, node, node + 24, &mut |writer, record| {
                         (freed, keys) = (freed + 1, keys + 1);
                         drop_entry(writer, head_at, record)
                     })?
             }
-            Kind::List => list::discard(writer, node, &mut freed)?,
-            Kind::String => string::large::discard(writer, node, &mut freed)?,
-            Kind::Stream => stream::discard::step(writer, head_at, node, &mut freed)?,
-            Kind::Array => {
+            TrashKind::List => list::discard(writer, node, &mut freed)?,
+            TrashKind::Sparse => Sparse { header: node }.discard(writer, &mut freed)?,
+            TrashKind::String => string::large::discard(writer, node, &mut freed)?,
+            TrashKind::Stream => stream::discard::step(writer, head_at, node, &mut freed)?,
+            TrashKind::Array => {
                 let counts = (&mut freed, &mut keys);
                 array(writer, head_at, node, blocks_min, counts)?
             }
@@ -142,7 +146,11 @@ fn step(
 }
 
 /// Frees a piece of a sorted set; whether all is gone. The tree goes first, as it only orders what the table holds.
-fn sorted(writer: &mut Writer<'_, '_>, node: u64, freed: &mut usize) -> Result<bool, StoreError> {
+fn sorted(
+    writer: &mut PoolWriter<'_, '_>,
+    node: u64,
+    freed: &mut usize,
+) -> Result<bool, StoreError> {
     let set = Sorted { header: node };
     if !set.tree().is_empty(writer) {
         set.tree().dismantle(writer, &mut |_, _| Ok(()))?;
@@ -155,7 +163,11 @@ fn sorted(writer: &mut Writer<'_, '_>, node: u64, freed: &mut usize) -> Result<b
 }
 
 /// Frees a piece of a tree of due times; whether all is gone. What it refers to is freed elsewhere.
-fn dues(writer: &mut Writer<'_, '_>, tree_at: u64, freed: &mut usize) -> Result<bool, StoreError> {
+fn dues(
+    writer: &mut PoolWriter<'_, '_>,
+    tree_at: u64,
+    freed: &mut usize,
+) -> Result<bool, StoreError> {
     let tree = Tree::<Dues>::new(tree_at);
     if tree.is_empty(writer) {
         return Ok(true);
@@ -166,7 +178,7 @@ fn dues(writer: &mut Writer<'_, '_>, tree_at: u64, freed: &mut usize) -> Result<
 
 /// Frees a piece of the index of expiring fields that belongs to a root array; whether it is gone.
 fn index(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     node: u64,
     blocks_min: usize,
     freed: &mut usize,
@@ -192,7 +204,7 @@ fn index(
 
 /// Frees some slots of a root array; whether all are gone.
 fn array(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     head_at: u64,
     node: u64,
     blocks_min: usize,
@@ -227,10 +239,14 @@ fn array(
     Ok(slot == SLOTS as u64)
 }
 
-fn drop_entry(writer: &mut Writer<'_, '_>, head_at: u64, record: Record) -> Result<(), StoreError> {
+fn drop_entry(
+    writer: &mut PoolWriter<'_, '_>,
+    head_at: u64,
+    record: Record,
+) -> Result<(), StoreError> {
     let reader = writer.reader();
     let blob = Blob::read(&reader, record.blob());
-    if let Some(kind) = Kind::of(&blob) {
+    if let Some(kind) = TrashKind::of(&blob) {
         push(writer, head_at, kind, blob.value_word(&reader))?;
     }
     writer.free(record.blob())

@@ -23,6 +23,10 @@ use super::{DATABASES_MAX, SLOTS};
 /// The version of the store's layout that this program writes.
 pub(super) const VERSION: u64 = 4;
 
+/// The version of a pool that has had an array, or a consumer group ordered by delivery. Nothing else differs, and other
+/// pools keep [`VERSION`], so that older programs still open them.
+pub(super) const VERSION_EXTENDED: u64 = 5;
+
 /// The oldest version that it reads, and makes its own when it opens a pool: everything in such a pool means the same.
 pub(super) const VERSION_MIN: u64 = 1;
 

@@ -9,7 +9,7 @@
 //! ```text
 //!   link                 byte offset of a trash node | kind (bits 0..3), or 0
 //!   collection header    { root word, count, link, cursor }
-//!   stream, group, consumer   the same, but the fourth word says which of them it is
+//!   stream, group, consumer, array   the same, but the fourth word says which of them it is
 //!   large string         { length, directory, link, cursor }
 //!   of a sorted set, or of a hash whose fields expire   the same, and the root word of its tree
 //!   table of a slot      the same, made when a slot is flushed; the second word is its tree of expiring hashes
@@ -18,14 +18,14 @@
 //!
 //! The lists are stacks.
 
-use super::blocks::{Blob, Writer};
+use super::blocks::{Blob, PoolWriter};
 use super::dash::{Words, WordsMut};
 use super::entry::Encoding;
 use super::error::StoreError;
 
 /// What a trash node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum TrashKind {
     /// A database's root array: tables of entries.
     Array,
     /// A large collection: a table of its members.
@@ -40,43 +40,47 @@ pub(super) enum Kind {
     Stream,
     /// A large string.
     String,
+    /// A value of the type array. It shares the code of a stream, and is known by [`SPARSE_MARK`].
+    Sparse,
 }
 
-impl Kind {
+impl TrashKind {
     /// The kind of the large value to which a blob refers; `None` if the blob holds the whole value.
-    pub(super) fn of(blob: &Blob) -> Option<Kind> {
+    pub(super) fn of(blob: &Blob) -> Option<TrashKind> {
         match blob.encoding() {
-            Encoding::Hashtable => Some(Kind::Collection),
-            Encoding::Quicklist => Some(Kind::List),
-            Encoding::Stream => Some(Kind::Stream),
-            Encoding::Skiplist | Encoding::HashtableEx => Some(Kind::Sorted),
-            Encoding::Chunked => Some(Kind::String),
+            Encoding::Hashtable => Some(TrashKind::Collection),
+            Encoding::Quicklist => Some(TrashKind::List),
+            Encoding::Stream => Some(TrashKind::Stream),
+            Encoding::Skiplist | Encoding::HashtableEx => Some(TrashKind::Sorted),
+            Encoding::Chunked => Some(TrashKind::String),
+            Encoding::Sparse => Some(TrashKind::Sparse),
             _ => None,
         }
     }
 
     pub(super) fn code(self) -> u64 {
         match self {
-            Kind::Array => 1,
-            Kind::Collection => 2,
-            Kind::Slot => 3,
-            Kind::List => 5,
-            Kind::Stream => 6,
-            Kind::Sorted => 4,
-            Kind::String => 7,
+            TrashKind::Array => 1,
+            TrashKind::Collection => 2,
+            TrashKind::Slot => 3,
+            TrashKind::List => 5,
+            TrashKind::Stream | TrashKind::Sparse => 6,
+            TrashKind::Sorted => 4,
+            TrashKind::String => 7,
         }
     }
 
     /// Byte offset of the link in a node.
     fn link(self, node: u64) -> u64 {
         match self {
-            Kind::Array => node,
-            Kind::Collection
-            | Kind::Slot
-            | Kind::Sorted
-            | Kind::List
-            | Kind::Stream
-            | Kind::String => node + 16,
+            TrashKind::Array => node,
+            TrashKind::Collection
+            | TrashKind::Slot
+            | TrashKind::Sorted
+            | TrashKind::List
+            | TrashKind::Stream
+            | TrashKind::Sparse
+            | TrashKind::String => node + 16,
         }
     }
 }
@@ -84,27 +88,32 @@ impl Kind {
 /// Bytes of a collection's header and of a flushed slot's node.
 pub(super) const HEADER_BYTES: usize = 32;
 
+/// Byte offset of the word that tells apart the nodes whose links have the code 6, and what it is in an array's header.
+pub(super) const MARK_AT: u64 = 24;
+pub(super) const SPARSE_MARK: u64 = 4;
+
 /// Reads a link: kind, node, and the node's own link. `None` for zero, or for a word that is no link.
-pub(super) fn follow<W: Words>(words: &W, link: u64) -> Option<(Kind, u64, u64)> {
+pub(super) fn follow<W: Words>(words: &W, link: u64) -> Option<(TrashKind, u64, u64)> {
+    let node = link & !7;
     let kind = match link & 7 {
-        1 => Kind::Array,
-        2 => Kind::Collection,
-        3 => Kind::Slot,
-        5 => Kind::List,
-        6 => Kind::Stream,
-        4 => Kind::Sorted,
-        7 => Kind::String,
+        1 => TrashKind::Array,
+        2 => TrashKind::Collection,
+        3 => TrashKind::Slot,
+        5 => TrashKind::List,
+        6 if words.load(node + MARK_AT) == SPARSE_MARK => TrashKind::Sparse,
+        6 => TrashKind::Stream,
+        4 => TrashKind::Sorted,
+        7 => TrashKind::String,
         _ => return None,
     };
-    let node = link & !7;
     Some((kind, node, words.load(kind.link(node))))
 }
 
 /// Pushes a node on the list whose head is at `head_at`, which the caller has locked.
 pub(super) fn push(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     head_at: u64,
-    kind: Kind,
+    kind: TrashKind,
     node: u64,
 ) -> Result<(), StoreError> {
     let head = writer.load(head_at);

@@ -2,13 +2,14 @@
 //!
 //! Parsing follows C's `strtod` on the whole text, with `inf` and hexadecimal numbers, but without `nan`. Formatting
 //! is C's `%.17g`, which Redis 7.0 uses everywhere: it can be parsed back exactly, and shows `3.14` as
-//! `3.1400000000000001`.
+//! `3.1400000000000001`. Later versions show few digits ([`DoubleForm::Short`]).
 
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::Double;
 use std::io::Write;
 
 use super::c_float::CFloat;
+use super::grisu;
 use super::integer::TrimC;
 
 /// Parses a score or an increment. Refuses `nan`, any white space, and numbers that are too large, or so small that
@@ -76,7 +77,35 @@ fn has_nonzero_digit(text: &str) -> bool {
         .any(|byte| matches!(byte, b'1'..=b'9'))
 }
 
-/// A double, formatted like `%.17g`.
+/// How a double is printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DoubleForm {
+    /// Like `%.17g`: `3.1400000000000001`.
+    Long,
+    /// With few digits: `3.14`.
+    Short,
+}
+
+impl DoubleForm {
+    /// The text of `value` in a reply.
+    pub fn text(self, value: f64) -> DoubleText {
+        /// Whole numbers up to this one are shown with all their digits.
+        const WHOLE_MAX: f64 = (1u64 << 62) as f64;
+        match self {
+            DoubleForm::Long => DoubleText::new(value),
+            DoubleForm::Short
+                if value == value.trunc() && (1.0..=WHOLE_MAX).contains(&value.abs()) =>
+            {
+                let mut text = DoubleText::EMPTY;
+                text.push(itoa::Buffer::new().format(value as i64).as_bytes());
+                text
+            }
+            DoubleForm::Short => DoubleText::short(value),
+        }
+    }
+}
+
+/// The text of a double.
 #[derive(Clone, Copy)]
 pub struct DoubleText {
     bytes: [u8; Self::CHARS_MAX],
@@ -84,15 +113,17 @@ pub struct DoubleText {
 }
 
 impl DoubleText {
-    /// The longest text: sign, 17 digits, dot and `e-308`.
-    pub const CHARS_MAX: usize = 24;
+    /// The longest text: sign, 17 digits and 7 zeros.
+    pub const CHARS_MAX: usize = 25;
 
-    /// Formats `value`.
+    const EMPTY: Self = Self {
+        bytes: [0; Self::CHARS_MAX],
+        len: 0,
+    };
+
+    /// Formats `value` like `%.17g`.
     pub fn new(value: f64) -> Self {
-        let mut text = Self {
-            bytes: [0; Self::CHARS_MAX],
-            len: 0,
-        };
+        let mut text = Self::EMPTY;
         if value.is_nan() {
             text.push(if value.is_sign_negative() {
                 b"-nan"
@@ -109,6 +140,33 @@ impl DoubleText {
             text.push(itoa::Buffer::new().format(value as i64).as_bytes());
         } else {
             text.push_general(value);
+        }
+        text
+    }
+
+    /// Formats `value` with few digits, whole numbers too: `1e+8`.
+    pub fn short(value: f64) -> Self {
+        if value == 0.0 || !value.is_finite() {
+            return Self::new(if value.is_nan() { value.abs() } else { value });
+        }
+        let decimal = grisu::decimal(value.abs());
+        let mut buffer = itoa::Buffer::new();
+        let digits = buffer.format(decimal.digits).as_bytes();
+        // Of the first digit.
+        let exponent = decimal.exponent + digits.len() as i32 - 1;
+        let is_plain = match decimal.exponent {
+            0.. => decimal.exponent < 8,
+            _ => decimal.exponent > -7 || exponent.abs() < 4,
+        };
+        let mut text = Self::EMPTY;
+        if value < 0.0 {
+            text.push(b"-");
+        }
+        if is_plain {
+            text.push_plain(digits, exponent);
+        } else {
+            text.push_before_exponent(digits, exponent);
+            text.push(itoa::Buffer::new().format(exponent.abs()).as_bytes());
         }
         text
     }
@@ -147,23 +205,36 @@ impl DoubleText {
         if value.is_sign_negative() {
             self.push(b"-");
         }
-        if !(-4..17).contains(&exponent) {
-            self.push(&digits[..1]);
-            self.push_decimals(&digits[1..]);
-            self.push(if exponent < 0 { b"e-" } else { b"e+" });
-            if exponent.abs() < 10 {
-                self.push(b"0");
-            }
-            self.push(itoa::Buffer::new().format(exponent.abs()).as_bytes());
-        } else if exponent < 0 {
+        if (-4..17).contains(&exponent) {
+            return self.push_plain(digits, exponent);
+        }
+        self.push_before_exponent(digits, exponent);
+        if exponent.abs() < 10 {
+            self.push(b"0");
+        }
+        self.push(itoa::Buffer::new().format(exponent.abs()).as_bytes());
+    }
+
+    /// Writes `d.ddde+`, without the digits of the exponent.
+    fn push_before_exponent(&mut self, digits: &[u8], exponent: i32) {
+        self.push(&digits[..1]);
+        self.push_decimals(&digits[1..]);
+        self.push(if exponent < 0 { b"e-" } else { b"e+" });
+    }
+
+    /// Writes digits without an exponent; `exponent` is that of the first one.
+    fn push_plain(&mut self, digits: &[u8], exponent: i32) {
+        const ZEROS: [u8; 17] = [b'0'; 17];
+        if exponent < 0 {
             self.push(b"0.");
-            self.push(&b"000"[..(-exponent - 1) as usize]);
+            self.push(&ZEROS[..(-exponent - 1) as usize]);
             self.push(digits);
         } else {
             let whole = exponent as usize + 1;
-            self.push(&digits[..whole.min(kept)]);
-            self.push(&[b'0'; 17][..whole.saturating_sub(kept)]);
-            self.push_decimals(&digits[whole.min(kept)..]);
+            let (before, behind) = digits.split_at(whole.min(digits.len()));
+            self.push(before);
+            self.push(&ZEROS[..whole - before.len()]);
+            self.push_decimals(behind);
         }
     }
 

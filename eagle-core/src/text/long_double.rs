@@ -8,8 +8,8 @@
 //! 10^17` divided by a power of two, and 64 + 57 bits fit in a `u128`. With `e >= 0` it is an integer of up to 4933
 //! digits, computed with limbs in base 10^9.
 
-use rustc_apfloat::ieee::X87DoubleExtended;
-use rustc_apfloat::{Float, Round, Status};
+use rustc_apfloat::ieee::{Double, X87DoubleExtended};
+use rustc_apfloat::{Float, FloatConvert, Round, Status};
 
 use super::c_float::{CFloat, nearest};
 
@@ -20,12 +20,17 @@ const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
 const DECIMALS: usize = 17;
 
 /// An 80-bit floating point number, never a `nan` when read from text.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
     /// Positive zero: the value of a key or field that does not exist.
     pub const ZERO: Self = Self(X87DoubleExtended::ZERO);
+
+    /// The largest finite number.
+    pub fn largest() -> Self {
+        Self(X87DoubleExtended::largest())
+    }
 
     /// Parses a stored value or an increment. `inf` and hexadecimal numbers are accepted; `nan`, white space and
     /// numbers out of range are not.
@@ -72,13 +77,9 @@ impl LongDouble {
             return out.extend_from_slice(b"inf");
         }
         let digits = out.len();
-        let bits = self.0.to_bits();
-        let mantissa = bits as u64;
-        // A subnormal number has exponent field 0, which means 1.
-        let field = ((bits >> 64) & 0x7fff) as i32;
-        let exponent = field.max(1) - 16383 - 63;
+        let (mantissa, exponent) = self.parts();
         if exponent >= 0 {
-            print_integer(mantissa, exponent as u32, out);
+            print_integer(mantissa, 2, exponent as u32, out);
         } else {
             print_fraction(mantissa, exponent.unsigned_abs(), out);
         }
@@ -94,6 +95,44 @@ impl LongDouble {
         self.print_into(&mut out);
         out
     }
+
+    /// The number with 17 significant digits, formatted like `%.17Lg`.
+    pub fn print_significant(self) -> Vec<u8> {
+        if !self.is_finite() {
+            return self.print();
+        }
+        let mut out = b"-"[..usize::from(self.0.is_negative())].to_vec();
+        // m * 2^-k is m * 5^k / 10^k.
+        let (mantissa, exponent) = self.parts();
+        let (mut digits, base) = (Vec::new(), if exponent >= 0 { 2 } else { 5 });
+        print_integer(mantissa, base, exponent.unsigned_abs(), &mut digits);
+        let power = match mantissa {
+            0 => 0,
+            _ => digits.len() as i32 - 1 + exponent.min(0),
+        };
+        print_general(digits, power, &mut out);
+        out
+    }
+
+    /// The whole part of the number, if the number lies in the range of an `i64`.
+    pub fn truncated(self) -> Option<i64> {
+        let fits = Self::from(i64::MIN) <= self && self <= Self::from(i64::MAX);
+        fits.then(|| self.0.to_i128_r(64, Round::TowardZero, &mut false).value as i64)
+    }
+
+    /// The same number as a double. Exact.
+    pub fn of_double(value: f64) -> Self {
+        let double = Double::from_bits(value.to_bits().into());
+        Self(double.convert(&mut false).value)
+    }
+
+    /// `m` and `e` of a finite number whose size is `m * 2^e`.
+    fn parts(self) -> (u64, i32) {
+        let bits = self.0.to_bits();
+        // A subnormal number has exponent field 0, which means 1.
+        let field = ((bits >> 64) & 0x7fff) as i32;
+        (bits as u64, field.max(1) - 16383 - 63)
+    }
 }
 
 impl std::ops::Add for LongDouble {
@@ -102,6 +141,14 @@ impl std::ops::Add for LongDouble {
     /// The sum rounded to nearest, ties to even.
     fn add(self, other: Self) -> Self {
         Self((self.0 + other.0).value)
+    }
+}
+
+impl std::ops::Neg for LongDouble {
+    type Output = Self;
+
+    fn neg(self) -> Self {
+        Self(-self.0)
     }
 }
 
@@ -137,8 +184,40 @@ fn print_fraction(mantissa: u64, shift: u32, out: &mut Vec<u8>) {
     }
 }
 
-/// Prints the integer `mantissa * 2^shift`.
-fn print_integer(mantissa: u64, shift: u32, out: &mut Vec<u8>) {
+/// Prints `d.ddd * 10^power` with at most 17 of its digits, ties to even, and with an exponent if it is far from 1.
+fn print_general(mut digits: Vec<u8>, mut power: i32, out: &mut Vec<u8>) {
+    if digits.len() > DECIMALS {
+        let cut = digits.split_off(DECIMALS);
+        let is_tie = cut[0] == b'5' && cut[1..].iter().all(|&digit| digit == b'0');
+        if cut[0] >= b'5' && (!is_tie || digits[DECIMALS - 1] % 2 == 1) {
+            while digits.pop_if(|digit| *digit == b'9').is_some() {}
+            match digits.last_mut() {
+                Some(digit) => *digit += 1,
+                None => (digits, power) = (vec![b'1'], power + 1),
+            }
+        }
+    }
+    while digits.len() > 1 && digits.pop_if(|digit| *digit == b'0').is_some() {}
+    let is_plain = (-4..DECIMALS as i32).contains(&power);
+    if is_plain && power < 0 {
+        digits.splice(
+            ..0,
+            std::iter::repeat_n(b'0', power.unsigned_abs() as usize),
+        );
+    }
+    let whole = 1 + if is_plain { power.max(0) as usize } else { 0 };
+    match digits.len() > whole {
+        true => digits.insert(whole, b'.'),
+        false => digits.resize(whole, b'0'),
+    }
+    out.extend_from_slice(&digits);
+    if !is_plain {
+        out.extend_from_slice(format!("e{power:+03}").as_bytes());
+    }
+}
+
+/// Prints the integer `mantissa * base^power`.
+fn print_integer(mantissa: u64, base: u32, power: u32, out: &mut Vec<u8>) {
     const BASE: u64 = 1_000_000_000;
     // Limbs below 10^9, the least significant first.
     let mut limbs: Vec<u64> = Vec::new();
@@ -147,13 +226,14 @@ fn print_integer(mantissa: u64, shift: u32, out: &mut Vec<u8>) {
         limbs.push(rest % BASE);
         rest /= BASE;
     }
-    let mut left = shift;
+    let mut left = power;
     while left > 0 {
-        // A limb has 30 bits. Shifted by 32, it leaves room for the carry.
-        let step = left.min(32);
+        // A limb has 30 bits. Times a factor of 32 bits, it leaves room for the carry.
+        let step = left.min(u32::MAX.ilog(base));
+        let factor = u64::from(base.pow(step));
         let mut carry = 0;
         for limb in &mut limbs {
-            let value = (*limb << step) + carry;
+            let value = *limb * factor + carry;
             *limb = value % BASE;
             carry = value / BASE;
         }
@@ -275,7 +355,7 @@ mod tests {
         #[test]
         fn shifted_integers_agree_with_wide_ones(mantissa: u64, shift in 0u32..64) {
             let mut out = Vec::new();
-            print_integer(mantissa, shift, &mut out);
+            print_integer(mantissa, 2, shift, &mut out);
             prop_assert_eq!(out, (u128::from(mantissa) << shift).to_string().into_bytes());
         }
 

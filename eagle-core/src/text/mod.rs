@@ -16,3 +16,4 @@ pub mod split_args;
 pub mod unix_time;
 
 mod c_float;
+mod grisu;

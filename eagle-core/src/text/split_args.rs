@@ -31,6 +31,24 @@ pub fn split_args(line: &[u8]) -> Result<Vec<Vec<u8>>, UnbalancedQuotes> {
 pub fn split_args_into(
     line: &[u8],
     out: &mut Vec<u8>,
+    found: impl FnMut(usize, usize),
+) -> Result<(), UnbalancedQuotes> {
+    split_into(line, false, out, found)
+}
+
+/// Like [`split_args_into`], but an argument may go on behind a closing quote, as in a shell.
+pub fn split_joined_args_into(
+    line: &[u8],
+    out: &mut Vec<u8>,
+    found: impl FnMut(usize, usize),
+) -> Result<(), UnbalancedQuotes> {
+    split_into(line, true, out, found)
+}
+
+fn split_into(
+    line: &[u8],
+    joins: bool,
+    out: &mut Vec<u8>,
     mut found: impl FnMut(usize, usize),
 ) -> Result<(), UnbalancedQuotes> {
     let line = line.split(|&byte| byte == 0).next().unwrap_or_default();
@@ -42,7 +60,7 @@ pub fn split_args_into(
             return Ok(());
         }
         let start = out.len();
-        rest = argument(rest, out)?;
+        rest = argument(rest, joins, out)?;
         found(start, out.len());
     }
 }
@@ -87,16 +105,25 @@ pub fn needs_quotes(bytes: &[u8]) -> bool {
 }
 
 /// Unquotes the argument at the start of `rest` into `out`. Returns the rest after it.
-fn argument<'a>(mut rest: &'a [u8], out: &mut Vec<u8>) -> Result<&'a [u8], UnbalancedQuotes> {
+fn argument<'a>(
+    mut rest: &'a [u8],
+    joins: bool,
+    out: &mut Vec<u8>,
+) -> Result<&'a [u8], UnbalancedQuotes> {
     while let [byte, after @ ..] = rest {
-        match byte {
+        rest = match byte {
             // Vertical tabs and form feeds separate arguments, but do not end one, as in Redis.
             b' ' | b'\n' | b'\r' | b'\t' => return Ok(after),
-            b'"' => return double_quoted(after, out),
-            b'\'' => return single_quoted(after, out),
-            _ => out.push(*byte),
+            b'"' => double_quoted(after, out)?,
+            b'\'' => single_quoted(after, out)?,
+            _ => {
+                out.push(*byte);
+                after
+            }
+        };
+        if !joins && matches!(byte, b'"' | b'\'') {
+            return closed(rest);
         }
-        rest = after;
     }
     Ok(rest)
 }
@@ -121,7 +148,7 @@ fn double_quoted<'a>(mut rest: &'a [u8], out: &mut Vec<u8>) -> Result<&'a [u8], 
                 });
                 after
             }
-            [b'"', after @ ..] => return closed(after),
+            [b'"', after @ ..] => return Ok(after),
             [byte, after @ ..] => {
                 out.push(*byte);
                 after
@@ -138,7 +165,7 @@ fn single_quoted<'a>(mut rest: &'a [u8], out: &mut Vec<u8>) -> Result<&'a [u8], 
                 out.push(b'\'');
                 after
             }
-            [b'\'', after @ ..] => return closed(after),
+            [b'\'', after @ ..] => return Ok(after),
             [byte, after @ ..] => {
                 out.push(*byte);
                 after

@@ -34,6 +34,7 @@ fn check(frame: Bytes) {
     let Ok((header, body)) = decode(&frame) else {
         return;
     };
-    let again = decode(&encode(&header, &body)).expect("what was decoded can be encoded and decoded");
+    let again =
+        decode(&encode(&header, &body)).expect("what was decoded can be encoded and decoded");
     assert_eq!(again, (header, body));
 }

@@ -20,7 +20,7 @@ fuzz_target!(|input: (u16, &[u8])| {
     if let Ok(elements) = listpack::elements(blob)
         && let Ok(elements) = elements.collect::<Result<Vec<Element<'_>>, _>>()
     {
-        let mut writer = listpack::Writer::default();
+        let mut writer = listpack::ListpackWriter::default();
         elements
             .iter()
             .for_each(|element| writer.push(&element.text()));

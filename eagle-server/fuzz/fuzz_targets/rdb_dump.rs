@@ -44,7 +44,12 @@ fuzz_target!(|body: &[u8]| {
                         ttl_at: *ttl_at,
                     })
                     .collect();
-                value::write_timed_hash(&mut again, fields.into_iter(), HashForm::Table, compression);
+                value::write_timed_hash(
+                    &mut again,
+                    fields.into_iter(),
+                    HashForm::Table,
+                    compression,
+                );
             }
             Value::Set(members) => {
                 value::write_set(&mut again, members.iter().map(AsRef::as_ref), compression);
@@ -62,7 +67,7 @@ fuzz_target!(|body: &[u8]| {
                 );
             }
             // Written from the keyspace only: sorted, or from the nodes of the pool.
-            Value::Zset(_) | Value::Stream(_) => return,
+            Value::Zset(_) | Value::Stream(_) | Value::Array(_) => return,
             Value::PackedString(_) | Value::PackedHash(_) | Value::PackedZset(_) => {
                 unreachable!("looked at above")
             }

@@ -1,13 +1,28 @@
 //! Writing permissions as rules that recreate them.
 //!
-//! Only one bit per command is stored, so the original rules must be reconstructed: start with all commands or none,
+//! Later dialects show the rules about commands as they were given. That of 7.0 reconstructs them from the bits: start with all commands or none,
 //! add the categories that fit best, then single commands for the rest. The choice of categories is the same as in
 //! Redis, because people and tools compare these lines.
 
 use super::catalogue::Catalogue;
 use super::selector::Selector;
+use crate::config::{Dialect, Manners};
 
 impl Selector {
+    /// The command rules as a dialect shows them.
+    pub fn command_rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
+        if !manners.shows_rules_as_given {
+            return self.command_rules(catalogue);
+        }
+        let mut rules: Vec<&[u8]> = vec![if self.has_future_commands() {
+            b"+@all"
+        } else {
+            b"-@all"
+        }];
+        rules.extend(self.given_rules().iter().map(|rule| &**rule));
+        rules.join(&b' ')
+    }
+
     /// The command rules: `+@all` or `-@all`, then the differences.
     pub fn command_rules(&self, catalogue: &Catalogue) -> Vec<u8> {
         let adds = !self.has_future_commands();
@@ -48,6 +63,11 @@ impl Selector {
 
     /// All rules of the selector.
     pub fn rules(&self, catalogue: &Catalogue) -> Vec<u8> {
+        self.rules_in(catalogue, Dialect::Redis70.manners())
+    }
+
+    /// All rules as a dialect shows them.
+    pub(super) fn rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
         let mut rules = self.key_rules();
         if !rules.is_empty() {
             rules.push(b' ');
@@ -60,7 +80,13 @@ impl Selector {
             rules.extend_from_slice(&channels);
             rules.push(b' ');
         }
-        rules.extend(self.command_rules(catalogue));
+        // Without `alldbs`, which is the default, servers that do not know it can read the line.
+        if !self.databases().are_all() {
+            let rule = self.databases().rule();
+            rules.extend(if rule.is_empty() { "resetdbs" } else { &rule }.bytes());
+            rules.push(b' ');
+        }
+        rules.extend(self.command_rules_in(catalogue, manners));
         rules
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Zeroizing<Vec<u8>>>
     let mut merged = Vec::with_capacity(words.len());
     let mut open: Option<(usize, Zeroizing<Vec<u8>>)> = None;
     for (index, word) in words.iter().enumerate() {
-        if word.starts_with(b"(") && !word.ends_with(b")") {
+        if open.is_none() && word.starts_with(b"(") && !word.ends_with(b")") {
             open = Some((index, Zeroizing::new(word.to_vec())));
         } else if let Some((start, mut selector)) = open.take() {
             selector.push(b' ');

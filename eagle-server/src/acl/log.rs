@@ -19,7 +19,11 @@ pub enum Reason {
     Auth,
     /// A login by the name in a certificate.
     Certificate,
+    Database,
 }
+
+/// How many variants [`Reason`] has.
+const REASONS: usize = Reason::Database as usize + 1;
 
 impl Reason {
     pub fn name(self) -> &'static str {
@@ -29,6 +33,7 @@ impl Reason {
             Reason::Channel => "channel",
             Reason::Auth => "auth",
             Reason::Certificate => "tls-cert",
+            Reason::Database => "database",
         }
     }
 }
@@ -76,36 +81,85 @@ impl LogEntry {
     }
 }
 
+/// An entry with what the log has added to it.
+#[derive(Clone, Debug)]
+pub struct Numbered {
+    /// Entries are numbered from 0, and no number is used again.
+    pub id: u64,
+    /// When it was first denied.
+    pub first_at_ms: u64,
+    pub entry: LogEntry,
+}
+
 #[derive(Default)]
-pub struct Log(Mutex<VecDeque<LogEntry>>);
+struct Records {
+    entries: VecDeque<Numbered>,
+    next_id: u64,
+    /// All denials by reason, also those whose entries are gone.
+    counts: [u64; REASONS],
+}
+
+#[derive(Default)]
+pub struct Log(Mutex<Records>);
 
 impl Log {
     /// Adds a denial, with a `count` of 1. Removes the oldest entries above `len_max`.
     pub fn add(&self, entry: LogEntry, len_max: usize) {
-        let mut entries = self.0.lock();
-        let like = entries
+        let Records {
+            entries,
+            next_id,
+            counts,
+        } = &mut *self.0.lock();
+        counts[entry.reason as usize] += 1;
+        let mut scanned = entries
             .iter()
-            .take(SIMILAR_SCAN_MAX)
-            .position(|known| known.is_like(&entry));
+            .take(if len_max == 0 { 0 } else { SIMILAR_SCAN_MAX });
+        let like = scanned.position(|known| known.entry.is_like(&entry));
         match like.and_then(|position| entries.remove(position)) {
-            Some(known) => entries.push_front(LogEntry {
-                count: known.count + 1,
-                ..entry
-            }),
+            Some(known) => {
+                let count = known.entry.count + 1;
+                entries.push_front(Numbered {
+                    entry: LogEntry { count, ..entry },
+                    ..known
+                });
+            }
             None => {
-                entries.push_front(entry);
+                entries.push_front(Numbered {
+                    id: *next_id,
+                    first_at_ms: entry.at_ms,
+                    entry,
+                });
                 entries.truncate(len_max);
+                *next_id += 1;
             }
         }
     }
 
     /// The newest `count` entries.
     pub fn newest(&self, count: usize) -> Vec<LogEntry> {
-        self.0.lock().iter().take(count).cloned().collect()
+        self.newest_numbered(count)
+            .into_iter()
+            .map(|known| known.entry)
+            .collect()
+    }
+
+    /// The same, with their numbers.
+    pub fn newest_numbered(&self, count: usize) -> Vec<Numbered> {
+        self.0.lock().entries.iter().take(count).cloned().collect()
     }
 
     /// Forgets all entries.
     pub fn reset(&self) {
-        self.0.lock().clear();
+        self.0.lock().entries.clear();
+    }
+
+    /// How many denials there were for this reason.
+    pub fn count(&self, reason: Reason) -> u64 {
+        self.0.lock().counts[reason as usize]
+    }
+
+    /// CONFIG RESETSTAT: the counts start at zero again.
+    pub fn reset_counts(&self) {
+        self.0.lock().counts = [0; REASONS];
     }
 }

@@ -7,14 +7,15 @@
 //!                                                                 └ more Selectors
 //! ```
 //!
-//! A request is allowed if one selector of the user allows its command, its keys and its channels. A change of a user
-//! builds new rules and replaces the old ones at once. All connections of the user follow them from their next
+//! A request is allowed if one selector of the user allows its databases, its command, its keys and its channels. A change
+//! of a user builds new rules and replaces the old ones at once. All connections of the user follow them from their next
 //! command on, and never see half of a change.
 //!
 //! This layer knows commands only as rows of a [`Catalogue`]. The caller says which arguments of a request are keys
 //! and channels.
 
 mod catalogue;
+mod databases;
 mod describe;
 mod file;
 mod identity;
@@ -29,14 +30,11 @@ mod users;
 mod tests;
 
 pub use catalogue::{Catalogue, CommandRow};
+pub use databases::Databases;
 pub use file::Declaration;
 pub use identity::Identity;
-#[doc(hidden)]
-pub use log::DenialContext as Place;
-pub use log::{DenialContext, Log, LogEntry, Reason};
+pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use rule_error::RuleError;
-#[doc(hidden)]
-pub use selector::AccessRequest as Request;
-pub use selector::{AccessRequest, ChannelUse, Denial, KeyUse, Selector};
+pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::User;
 pub use users::Acl;

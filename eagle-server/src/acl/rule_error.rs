@@ -19,6 +19,8 @@ pub enum RuleError {
     ArgumentOfSubcommand,
     /// A selector without a closing parenthesis.
     Unmatched,
+    /// A number in `db=` that no database can have.
+    DatabaseOutOfRange,
 }
 
 impl fmt::Display for RuleError {
@@ -45,6 +47,7 @@ impl fmt::Display for RuleError {
             }
             RuleError::ArgumentOfSubcommand => "Allowing first-arg of a subcommand is not supported",
             RuleError::Unmatched => "Wrong format",
+            RuleError::DatabaseOutOfRange => "The provided database ID is out of range",
         })
     }
 }

@@ -1,6 +1,7 @@
-//! A selector: one set of permissions for commands, keys and channels.
+//! A selector: one set of permissions for commands, keys, channels and databases.
 
 use super::catalogue::Catalogue;
+use super::databases::Databases;
 use super::rule_error::RuleError;
 use crate::config::elsewhere::has_command;
 use crate::ordered::Ordered;
@@ -28,6 +29,14 @@ pub struct ChannelUse {
     pub is_pattern: bool,
 }
 
+/// A database of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DatabaseUse {
+    /// The index of its number among the arguments; 0 if no argument names it.
+    pub position: usize,
+    pub number: usize,
+}
+
 /// The parts of a request that permissions depend on.
 pub struct AccessRequest<'a> {
     /// The command's number in the catalogue.
@@ -35,11 +44,14 @@ pub struct AccessRequest<'a> {
     pub argv: &'a [&'a [u8]],
     pub keys: SmallVec<[KeyUse; 4]>,
     pub channels: SmallVec<[ChannelUse; 4]>,
+    pub databases: SmallVec<[DatabaseUse; 2]>,
 }
 
 /// Why a request is denied. If several selectors deny it, the greatest reason is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Denial {
+    /// The database at this position; 0 if no argument names it.
+    Database(usize),
     Command,
     /// The key at this position.
     Key(usize),
@@ -65,6 +77,9 @@ pub struct Selector {
     future_commands: bool,
     /// First arguments that are allowed for a command that is otherwise forbidden (`+command|argument`).
     first_arguments: BTreeMap<usize, Vec<Box<[u8]>>>,
+    /// The rules about commands since `+@all` or `-@all`, without those that later ones have made void.
+    given: Vec<Box<[u8]>>,
+    databases: Databases,
     all_keys: bool,
     keys: Ordered<Box<[u8]>, KeyRights>,
     all_channels: bool,
@@ -79,6 +94,8 @@ impl Selector {
             all_commands: false,
             future_commands: false,
             first_arguments: BTreeMap::new(),
+            given: Vec::new(),
+            databases: Databases::default(),
             all_keys: false,
             keys: Ordered::default(),
             all_channels,
@@ -105,6 +122,8 @@ impl Selector {
             self.set_all_commands(true);
         } else if is("nocommands") || is("-@all") {
             self.set_all_commands(false);
+        } else if let Some(databases) = Databases::parse(rule) {
+            self.databases = databases?;
         } else {
             match rule {
                 [b'~', pattern @ ..] => self.add_keys(pattern, true, true)?,
@@ -118,10 +137,14 @@ impl Selector {
                     for id in catalogue.in_category(bit) {
                         self.set_command(catalogue, id, *sign == b'+');
                     }
+                    self.note_given(*sign, &rule[1..]);
                 }
                 [b'+', name @ ..] => self.allow(catalogue, name)?,
                 [b'-', name @ ..] => match catalogue.find(name) {
-                    Some(id) => self.set_command(catalogue, id, false),
+                    Some(id) => {
+                        self.set_command(catalogue, id, false);
+                        self.note_given(b'-', name);
+                    }
                     // Another server's command, which nobody can run here.
                     None if has_command(name) => {}
                     None => return Err(RuleError::UnknownCommand),
@@ -137,6 +160,15 @@ impl Selector {
         self.all_commands = allowed;
         self.future_commands = allowed;
         self.first_arguments.clear();
+        self.given.clear();
+    }
+
+    /// Keeps a rule about the command or category `name`, in place of earlier ones about it and its subcommands.
+    fn note_given(&mut self, sign: u8, name: &[u8]) {
+        let name = name.to_ascii_lowercase();
+        self.given
+            .retain(|rule| !matches!(rule[1..].strip_prefix(&*name), Some([] | [b'|', ..])));
+        self.given.push([&[sign][..], &name].concat().into());
     }
 
     /// Allows or forbids a command and all its subcommands.
@@ -167,6 +199,7 @@ impl Selector {
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
             let id = catalogue.find(name).ok_or(RuleError::UnknownCommand)?;
             self.set_command(catalogue, id, true);
+            self.note_given(b'+', name);
             return Ok(());
         };
         let (outer, inner) = (&name[..bar], &name[bar + 1..]);
@@ -180,6 +213,7 @@ impl Selector {
         if !catalogue.subcommands(id).is_empty() {
             let id = catalogue.find(name).ok_or(RuleError::UnknownCommand)?;
             self.set_command(catalogue, id, true);
+            self.note_given(b'+', name);
             return Ok(());
         }
         tracing::warn!(
@@ -191,6 +225,7 @@ impl Selector {
         if !allowed.iter().any(|word| word.eq_ignore_ascii_case(inner)) {
             allowed.push(inner.into());
         }
+        self.note_given(b'+', name);
         Ok(())
     }
 
@@ -226,11 +261,18 @@ impl Selector {
 
     /// Whether nothing is forbidden.
     pub fn allows_everything(&self) -> bool {
-        self.all_commands && self.all_keys && self.all_channels
+        self.all_commands && self.all_keys && self.all_channels && self.databases.are_all()
     }
 
     /// Whether `request` is allowed.
     pub fn check(&self, catalogue: &Catalogue, request: &AccessRequest<'_>) -> Result<(), Denial> {
+        if let Some(db) = request
+            .databases
+            .iter()
+            .find(|db| !self.databases.has(db.number))
+        {
+            return Err(Denial::Database(db.position));
+        }
         if !self.may_run(catalogue, request) {
             return Err(Denial::Command);
         }
@@ -302,6 +344,15 @@ impl Selector {
         self.first_arguments.get(&id).map_or(&[], Vec::as_slice)
     }
 
+    pub(super) fn given_rules(&self) -> &[Box<[u8]>] {
+        &self.given
+    }
+
+    /// The databases that may be used.
+    pub fn databases(&self) -> &Databases {
+        &self.databases
+    }
+
     pub(super) fn has_all_channels(&self) -> bool {
         self.all_channels
     }
@@ -363,12 +414,14 @@ fn parse_key_permission(rest: &[u8]) -> Result<(bool, bool, &[u8]), RuleError> {
         match byte.to_ascii_uppercase() {
             b'R' if !reads => reads = true,
             b'W' if !writes => writes = true,
-            b'~' => return Ok((reads, writes, &rest[index + 1..])),
+            b'~' if reads || writes => return Ok((reads, writes, &rest[index + 1..])),
             _ => return Err(RuleError::Syntax),
         }
     }
     // As in Redis, permissions without a pattern apply to the key with the empty name.
-    Ok((reads, writes, b""))
+    (reads || writes)
+        .then_some((reads, writes, &b""[..]))
+        .ok_or(RuleError::Syntax)
 }
 
 /// Whether `text` has spaces or zero bytes, which a rule in a file cannot contain.

@@ -73,6 +73,7 @@ fn check(acl: &Acl, name: &str, words: &[&str]) -> Result<(), Denial> {
             })
             .collect(),
         channels: Default::default(),
+        databases: Default::default(),
     };
     acl.find(name.as_bytes())
         .expect("it exists")

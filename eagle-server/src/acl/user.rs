@@ -4,6 +4,7 @@ use super::catalogue::Catalogue;
 use super::password::PasswordHash;
 use super::rule_error::RuleError;
 use super::selector::{AccessRequest, Denial, Selector};
+use crate::config::{Dialect, Manners};
 use crate::ordered::Ordered;
 use eagle_core::text::split_args::split_args;
 
@@ -157,7 +158,7 @@ impl User {
 
     /// Whether a selector allows `request`. If none does, returns the reason to report.
     pub fn check(&self, catalogue: &Catalogue, request: &AccessRequest<'_>) -> Result<(), Denial> {
-        let mut told = Denial::Command;
+        let mut told = Denial::Database(0);
         for selector in self.selectors() {
             match selector.check(catalogue, request) {
                 Ok(()) => return Ok(()),
@@ -215,14 +216,20 @@ impl User {
 
     /// The names of the flags, in the same order as in Redis.
     pub fn flags(&self) -> Vec<&'static str> {
+        self.flags_in(Dialect::Redis70.manners())
+    }
+
+    /// The flags that a dialect shows.
+    pub fn flags_in(&self, manners: &Manners) -> Vec<&'static str> {
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         if self.nopass {
             flags.push("nopass");
         }
         match self.sanitize {
-            Sanitize::Unsaid => {}
+            _ if !manners.shows_sanitize_flags => {}
+            Sanitize::Unsaid if !manners.users_start_sanitizing => {}
             Sanitize::Skip => flags.push("skip-sanitize-payload"),
-            Sanitize::Always => flags.push("sanitize-payload"),
+            Sanitize::Unsaid | Sanitize::Always => flags.push("sanitize-payload"),
         }
         flags
     }
@@ -234,8 +241,13 @@ impl User {
 
     /// Rules that recreate this user, in one line.
     pub fn rules(&self, catalogue: &Catalogue) -> Vec<u8> {
+        self.rules_in(catalogue, Dialect::Redis70.manners())
+    }
+
+    /// The same, as a dialect shows them.
+    pub(super) fn rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
         let mut words: Vec<Vec<u8>> = self
-            .flags()
+            .flags_in(manners)
             .iter()
             .map(|flag| flag.as_bytes().to_vec())
             .collect();
@@ -244,9 +256,12 @@ impl User {
                 .keys()
                 .map(|hash| format!("#{hash}").into_bytes()),
         );
-        words.push(self.root.rules(catalogue));
+        words.push(self.root.rules_in(catalogue, manners));
         let selectors = self.selectors.iter();
-        words.extend(selectors.map(|selector| [b"(", &*selector.rules(catalogue), b")"].concat()));
+        words.extend(
+            selectors
+                .map(|selector| [b"(", &*selector.rules_in(catalogue, manners), b")"].concat()),
+        );
         words.join(&b' ')
     }
 }

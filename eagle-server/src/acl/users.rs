@@ -7,6 +7,7 @@ use super::log::Log;
 use super::rule_error::RuleError;
 use super::selector::has_spaces;
 use super::user::{Setting, User};
+use crate::config::{Dialect, Manners};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ const DEFAULT: &[u8] = b"default";
 /// Access control of one server.
 pub struct Acl {
     catalogue: &'static Catalogue,
+    /// How rules are shown and saved.
+    manners: &'static Manners,
     /// Sorted by name, by bytes.
     users: RwLock<BTreeMap<Box<[u8]>, Arc<Identity>>>,
     default: Arc<Identity>,
@@ -31,11 +34,17 @@ impl Acl {
         let default = Arc::new(Identity::new(DEFAULT, User::all_powerful(catalogue)));
         Acl {
             catalogue,
+            manners: Dialect::Redis70.manners(),
             users: RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())])),
             default,
             saving: Mutex::default(),
             log: Log::default(),
         }
+    }
+
+    /// Has rules shown and saved as this dialect does.
+    pub fn showing(self, manners: &'static Manners) -> Acl {
+        Acl { manners, ..self }
     }
 
     /// The user for requests from this node's primary. It may do everything, and nobody can log in as it.
@@ -71,7 +80,7 @@ impl Acl {
     /// A line for each user that recreates it, without the word `user`.
     pub fn lines(&self) -> Vec<Vec<u8>> {
         let line = |identity: &Arc<Identity>| {
-            let rules = identity.user().rules(self.catalogue);
+            let rules = identity.user().rules_in(self.catalogue, self.manners);
             [identity.name(), b" ", &rules].concat()
         };
         self.users.read().values().map(line).collect()
@@ -188,7 +197,7 @@ impl Acl {
                 tracing::info!(
                     "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this is \
                      not a configuration error.",
-                    String::from_utf8_lossy(name)
+                    crate::log::user_data(String::from_utf8_lossy(name))
                 );
             }
             match users.get(&**name) {
@@ -203,24 +212,36 @@ impl Acl {
     }
 
     /// Replaces all users by those of the ACL file `path`, or leaves all unchanged after an error, which says what is
-    /// wrong with the file. Returns the users that no longer exist. A user in the file is a new one, even if there
-    /// was one with the same name.
+    /// wrong with the file. Returns the users that no longer exist. The others keep their connections.
     pub fn load(&self, path: &str, all_channels: bool) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
-        let setting = self.setting(all_channels);
-        let mut fresh = read_file(path, setting)?;
-        let default = fresh
-            .remove(DEFAULT)
-            .unwrap_or_else(|| User::all_powerful(self.catalogue));
+        self.load_and_tell(path, all_channels, |_, _, _| {})
+    }
+
+    /// The same, calling `changed` as [`Acl::set`] does for each user that stays.
+    pub fn load_and_tell(
+        &self,
+        path: &str,
+        all_channels: bool,
+        mut changed: impl FnMut(&Arc<Identity>, &User, &User),
+    ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
+        let mut fresh = read_file(path, self.setting(all_channels))?;
+        let all_powerful = || User::all_powerful(self.catalogue);
+        fresh.entry(DEFAULT.into()).or_insert_with(all_powerful);
         let mut users = self.users.write();
-        let mut old = std::mem::take(&mut *users);
-        old.remove(DEFAULT);
-        self.default.replace(default);
-        users.insert(DEFAULT.into(), self.default.clone());
+        let mut known = std::mem::take(&mut *users);
         for (name, user) in fresh {
-            let identity = Arc::new(Identity::new(&name, user));
+            let identity = match known.remove(&name) {
+                Some(identity) => {
+                    let old = identity.user();
+                    identity.replace(user);
+                    changed(&identity, &old, &identity.user());
+                    identity
+                }
+                None => Arc::new(Identity::new(&name, user)),
+            };
             users.insert(name, identity);
         }
-        let gone: Vec<_> = old.into_values().collect();
+        let gone: Vec<_> = known.into_values().collect();
         gone.iter().for_each(|identity| identity.retire());
         Ok(gone)
     }

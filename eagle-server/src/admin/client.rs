@@ -9,7 +9,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// The error at the end of the connection.
-pub const CLOSED: &str = "it has closed the connection";
+const CLOSED: &str = "it has closed the connection";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time to block on the socket at once, so that Ctrl-C is noticed.
 const LOOK: Duration = Duration::from_millis(100);

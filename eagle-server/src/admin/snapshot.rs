@@ -1,6 +1,6 @@
 //! Snapshots: fetching one from a running server as a replica does, and reading one through to learn what it holds.
 
-use super::client::{self, Client};
+use super::client::Client;
 use super::outcome::{Failure, percent};
 use super::peer::Peer;
 use super::waiting;
@@ -9,7 +9,7 @@ use crate::persist::load::LoadError;
 use crate::persist::member_expiry;
 use crate::persist::rdb::Value;
 use crate::persist::rdb::reader::{Reader, Record};
-use crate::repl::follow::Length;
+use crate::repl::follow::{AS_VALKEY, Length};
 use eagle_core::store::key_slot;
 use eagle_core::text::human_bytes::human_bytes;
 use sha2::{Digest, Sha256};
@@ -61,8 +61,6 @@ pub fn fetch(
     copy: impl Write,
     tally: &Tally,
 ) -> Result<Contents, Failure> {
-    let server = peer.section("server");
-    let is_valkey = server.is_ok_and(|info| info.product().0 == "Valkey");
     let contents = peer.with(|client| {
         let download = Download::begin(client, tally)?;
         let bytes = match download.length {
@@ -73,12 +71,7 @@ pub fn fetch(
     });
     // The connection is that of a replica now.
     peer.close();
-    contents.map_err(|failure| match is_valkey && failure.to_string().ends_with(client::CLOSED) {
-        true => failure.and(
-            "Valkey 9 does that if it has hashes whose fields expire: it sends them only to its own kind. Its dump.rdb can be restored.",
-        ),
-        false => failure,
-    })
+    contents
 }
 
 /// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.
@@ -192,8 +185,9 @@ struct Download<'c> {
 impl<'c> Download<'c> {
     fn begin(client: &'c mut Client, tally: &Tally) -> io::Result<Download<'c>> {
         const LINE_BYTES_MAX: usize = 64 << 10;
-        // Old servers know neither. They write a file first, and send their stream after it.
+        // Old servers know none of these. They write a file first, and send their stream after it.
         client.request(&["REPLCONF", "capa", "eof"])?;
+        client.request(&AS_VALKEY)?;
         client.request(&["REPLCONF", "rdb-only", "1"])?;
         client.send(b"*1\r\n$4\r\nSYNC\r\n")?;
         loop {

@@ -4,13 +4,15 @@
 //! id ip:port@cport[,hostname] flags primary ping pong epoch link [slots ...]
 //! vars currentEpoch 6 lastVoteEpoch 4 shardId <40 characters> [ports id=port/tls-port,...] [networks id=address,...]
 //! ```
-//! Redis 7.0 can read these files: it ignores the last three variables. Redis 7.2 and Valkey write `,shard-id=...` and
+//! Redis 7.0 can read these files: it ignores the last three variables, and [those of moves](SavedMoves).
+//! Redis 7.2 and Valkey write `,shard-id=...` and
 //! `,tls-port=...` after the address instead, which 7.0 would take for part of the host name. Their files can be read
 //! here. Any invalid line makes the whole file invalid: with half a configuration, a node would claim slots that belong
 //! to others.
 
 use super::address::{HostName, HumanName, IpText};
 use super::endpoint::Endpoint;
+use super::moves::{SavedMoves, parse_ranges};
 use super::{NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, SlotSet};
 use eagle_core::text::misleading::Misleading;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,6 +132,8 @@ pub struct ClusterFile {
     pub last_vote_epoch: u64,
     /// The shard this node belongs to.
     pub shard_id: Option<NodeId>,
+    /// Slots that move as a whole.
+    pub moves: SavedMoves,
 }
 
 /// Why a text is not a valid `nodes.conf`.
@@ -184,6 +188,7 @@ impl ClusterFile {
             current_epoch: 0,
             last_vote_epoch: 0,
             shard_id: None,
+            moves: SavedMoves::default(),
         }
     }
 
@@ -194,6 +199,7 @@ impl ClusterFile {
             current_epoch: 0,
             last_vote_epoch: 0,
             shard_id: None,
+            moves: SavedMoves::default(),
         };
         let mut lines = 0;
         for (number, line) in text
@@ -234,6 +240,8 @@ impl ClusterFile {
                 "currentEpoch" => self.current_epoch = number(value)?,
                 "lastVoteEpoch" => self.last_vote_epoch = number(value)?,
                 "shardId" => self.shard_id = Some(node_id(value)?),
+                "moves" => self.moves.parse_moves(value).ok_or("malformed moves")?,
+                "copies" => self.moves.copies = parse_ranges(value).ok_or("malformed slots")?,
                 "ports" => self.parse_list(value, |line, text| {
                     let (plain, tls) = text.split_once('/').ok_or("malformed ports")?;
                     line.ports = Some(Ports {
@@ -357,7 +365,7 @@ impl fmt::Display for ClusterFile {
             line.networks.iter().map(item)
         });
         write_list(f, "networks", networks.collect())?;
-        f.write_char('\n')
+        writeln!(f, "{}", self.moves)
     }
 }
 

@@ -26,11 +26,11 @@ pub(super) struct Journal {
     path: PathBuf,
     /// The hash of `nodes.conf`.
     seed: u64,
-    state: State,
+    state: JournalState,
 }
 
 #[derive(Debug)]
-enum State {
+enum JournalState {
     Missing,
     Open {
         file: File,
@@ -49,9 +49,9 @@ impl Journal {
         let state = match File::open(&path) {
             Ok(file) => {
                 file.take(BYTES_MAX as u64).read_to_end(&mut records)?;
-                State::Closed
+                JournalState::Closed
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => State::Missing,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => JournalState::Missing,
             Err(error) => return Err(error),
         };
         let journal = Journal {
@@ -73,10 +73,10 @@ impl Journal {
 
     /// Appends a new content. After an error, the caller must save `nodes.conf` itself.
     pub(super) fn append(&mut self, text: &str) -> io::Result<()> {
-        let (mut file, bytes) = match std::mem::replace(&mut self.state, State::Closed) {
-            State::Missing => (File::create_new(&self.path)?, 0),
-            State::Open { file, bytes } => (file, bytes),
-            State::Closed => return Err(io::Error::other("the journal is closed")),
+        let (mut file, bytes) = match std::mem::replace(&mut self.state, JournalState::Closed) {
+            JournalState::Missing => (File::create_new(&self.path)?, 0),
+            JournalState::Open { file, bytes } => (file, bytes),
+            JournalState::Closed => return Err(io::Error::other("the journal is closed")),
         };
         let len = (text.len() as u32).to_le_bytes();
         let checksum = xxh3_64_with_seed(text.as_bytes(), self.seed).to_le_bytes();
@@ -86,17 +86,17 @@ impl Journal {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         file.write_all(&record)?;
-        self.state = State::Open { file, bytes };
+        self.state = JournalState::Open { file, bytes };
         Ok(())
     }
 
     /// Removes the journal. Call it when `nodes.conf` has been replaced by `saved`.
     pub(super) fn clear(&mut self, saved: &str) {
         self.seed = xxh3_64(saved.as_bytes());
-        if !matches!(self.state, State::Missing) {
+        if !matches!(self.state, JournalState::Missing) {
             self.state = match std::fs::remove_file(&self.path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => State::Closed,
-                _ => State::Missing,
+                Err(error) if error.kind() != io::ErrorKind::NotFound => JournalState::Closed,
+                _ => JournalState::Missing,
             };
         }
     }

@@ -7,6 +7,7 @@ mod config_journal;
 pub mod config_store;
 mod endpoint;
 pub mod migrate;
+pub mod moves;
 mod namespace;
 mod node_flags;
 mod node_id;

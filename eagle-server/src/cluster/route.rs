@@ -25,9 +25,6 @@ pub struct RoutedCommand<'a> {
     pub allow_shard_channels_when_down: bool,
 }
 
-#[doc(hidden)]
-pub use RoutedCommand as Request;
-
 /// Where a command is to run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Route {

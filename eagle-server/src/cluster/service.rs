@@ -11,6 +11,7 @@
 
 use super::bus::shell::{self, Links};
 use super::config_store::ConfigStore;
+use super::moves::Jobs;
 use super::state::{ClusterState, Effect, LinkId, LogLevel, ReplicationView};
 use super::{
     Topology,
@@ -37,6 +38,8 @@ pub struct Cluster {
     inner: Mutex<Inner>,
     links: Links,
     cleaner: SlotCleaner,
+    /// Slots that move as a whole.
+    pub jobs: Jobs,
     /// Runs the links and the tick.
     runtime: Handle,
     /// `cluster-link-sendbuf-limit`; 0 sets no bound.
@@ -70,7 +73,7 @@ pub trait Listener: Send + Sync {
     /// old one.
     fn follow(&self, primary: (String, u16), has_my_data: bool);
     /// This node must be a primary. `flush`: delete all data.
-    fn lead(&self, flush: bool);
+    fn become_primary(&self, flush: bool);
     /// Pauses writes until this time (Unix milliseconds); `None` ends the pause.
     fn pause_writes(&self, until_ms: Option<u64>);
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
@@ -93,6 +96,7 @@ impl Cluster {
         runtime: Handle,
     ) -> Arc<Cluster> {
         let topology = Shared::new(state.topology());
+        cleaner.hide(topology.load().hidden());
         let cluster = Arc::new(Cluster {
             topology,
             inner: Mutex::new(Inner {
@@ -102,6 +106,7 @@ impl Cluster {
             }),
             links: Links::default(),
             cleaner,
+            jobs: Jobs::default(),
             runtime,
             link_bytes_max: AtomicU64::new(0),
             listener: OnceLock::new(),
@@ -175,6 +180,10 @@ impl Cluster {
         }
         let result = change(state, *latest_ms);
         for effect in state.drain_effects() {
+            if matches!(effect, Effect::SlotsLost(_)) && state.has_unsaved_changes() {
+                // Otherwise a restart would find slots of this node without their keys.
+                write_or_exit(store, |store| store.keep(&state.config_text()));
+            }
             self.carry_out(store, effect);
         }
         result
@@ -230,6 +239,9 @@ impl Cluster {
                 write_or_exit(store, |store| store.save(&text, fsync));
             }
             Effect::Topology(topology) => {
+                if topology.hidden() != self.topology.load().hidden() {
+                    self.cleaner.hide(topology.hidden());
+                }
                 self.topology.store(topology.clone());
                 self.news.lock().push_back(News::Reshaped(topology));
             }
@@ -270,7 +282,7 @@ impl Cluster {
             }
             Effect::BecomePrimary { flush } => {
                 if let Some(listener) = self.listener.get() {
-                    listener.lead(flush);
+                    listener.become_primary(flush);
                 }
             }
             Effect::Log(level, text) => match level {

@@ -2,12 +2,13 @@
 //! for slot locks: a thread that holds slot locks may be waiting for the bus.
 
 use super::{SlotSet, Topology};
+use crate::affinity::Work;
 use crate::propagation::Stream;
 use arc_swap::ArcSwapOption;
-use eagle_core::store::{Access, DATABASES_MAX, Keyspace, StoreError, View};
+use eagle_core::store::{Access, DATABASES_MAX, KeyInfo, Keyspace, StoreError, View};
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 pub struct SlotCleaner {
     leftovers: Arc<Leftovers>,
     orders: mpsc::Sender<()>,
+    keyspace: Weak<Keyspace>,
 }
 
 /// Where the thread looks up the present owner of a slot.
@@ -32,11 +34,13 @@ impl SlotCleaner {
         let cleaner = SlotCleaner {
             leftovers: leftovers.clone(),
             orders,
+            keyspace: Arc::downgrade(&keyspace),
         };
         let thread = std::thread::Builder::new()
             .name("slot-cleaner".into())
             .spawn(move || {
-                let mut worker = keyspace.worker();
+                Work::Background.pin();
+                let (mut worker, mut cursor) = (keyspace.worker(), Cursor::default());
                 while wait(&received, &leftovers) {
                     while let Some(slot) = leftovers.first() {
                         let guard = keyspace.pin();
@@ -52,12 +56,13 @@ impl SlotCleaner {
                             continue;
                         }
                         let mut stream = Stream::new(keyspace.ring_is_on());
-                        if empty(slot, &cluster.topology(), &mut view, &mut stream).is_err() {
+                        match cursor.step(slot, &cluster.topology(), &mut view, &mut stream) {
+                            Ok(true) => drop(leftovers.0.lock().remove(slot)),
+                            Ok(false) => {}
                             // The pool is full. The slot stays marked for the next attempt, or until it returns to
                             // this node.
-                            break;
+                            Err(_) => break,
                         }
-                        leftovers.0.lock().remove(slot);
                         drop(stream.commit_apart(view));
                     }
                 }
@@ -69,6 +74,13 @@ impl SlotCleaner {
         self.leftovers.0.lock().union_with(slots);
         // The thread ends only when the process does.
         let _ = self.orders.send(());
+    }
+
+    /// Keeps clients from seeing the keys of these slots, and of no others.
+    pub(super) fn hide(&self, slots: &SlotSet) {
+        if let Some(keyspace) = self.keyspace.upgrade() {
+            keyspace.hide_slots(slots.iter());
+        }
     }
 
     pub(super) fn leftovers(&self) -> &Leftovers {
@@ -95,6 +107,11 @@ impl Leftovers {
         self.0.lock().iter().next()
     }
 
+    /// Whether one of `slots` is among them.
+    pub fn has_any(&self, slots: &SlotSet) -> bool {
+        self.0.lock().intersects(slots)
+    }
+
     /// Deletes the keys of all these slots. `view` has locked all slots. This is needed before slots are assigned to
     /// this node: old keys must not come back with them. The slots stay marked, as the view may be rolled back.
     pub fn empty_all(
@@ -112,6 +129,62 @@ impl Leftovers {
     /// Unmarks all slots, once their deletion is committed.
     pub fn forget_all(&self) {
         self.0.lock().clear();
+    }
+}
+
+/// How far the deletion of a slot has come. Replicas are told each key, so a large slot goes in steps: one record of the
+/// stream for all keys might be longer than the log ring.
+#[derive(Default)]
+struct Cursor {
+    slot: u16,
+    db: u8,
+    position: u64,
+}
+
+impl Cursor {
+    /// Keys to delete in one step.
+    const STEP_KEYS: usize = 512;
+
+    /// Deletes some keys of a slot, which `view` has locked. Returns whether they were the last.
+    fn step(
+        &mut self,
+        slot: u16,
+        topology: &Topology,
+        view: &mut View<'_>,
+        stream: &mut Stream,
+    ) -> Result<bool, StoreError> {
+        // A replica has the data and the stream of its primary, and adds nothing to them.
+        if topology.my_primary().is_some() || may_be_current(topology, slot) {
+            return Ok(true);
+        }
+        if slot != self.slot {
+            *self = Cursor {
+                slot,
+                ..Cursor::default()
+            };
+        }
+        while stream.is_wanted() && usize::from(self.db) < DATABASES_MAX {
+            let (db, mut keys) = (self.db, Vec::new());
+            let mut take = |entry: &KeyInfo<'_>, _| keys.push(Box::<[u8]>::from(entry.key()));
+            let next = match view.len(db) {
+                0 => None,
+                _ => view.scan_slot(db, slot, self.position, Self::STEP_KEYS, &mut take),
+            };
+            let Some(position) = next else {
+                // The rest of this database goes with the last step.
+                (self.db, self.position) = (db + 1, 0);
+                continue;
+            };
+            view.use_reserve(true);
+            for key in &keys {
+                view.remove(db, key)?;
+                stream.push_removal(db, key, false);
+            }
+            self.position = position;
+            return Ok(false);
+        }
+        *self = Cursor::default();
+        empty(slot, topology, view, stream).map(|()| true)
     }
 }
 

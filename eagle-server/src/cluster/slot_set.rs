@@ -107,6 +107,12 @@ impl SlotSet {
             .any(|(a, b)| a & b != 0)
     }
 
+    /// Whether all members of `other` are members.
+    pub fn contains_all(&self, other: &Self) -> bool {
+        let mut words = self.words.iter().zip(other.words.iter());
+        words.all(|(own, other)| own & other == *other)
+    }
+
     /// Adds all members of `other`.
     pub fn union_with(&mut self, other: &Self) {
         for (a, b) in self.words.iter_mut().zip(other.words.iter()) {

@@ -53,6 +53,7 @@ pub struct Topology {
     importing_from: BTreeMap<u16, NodeIndex>,
     /// See [`Topology::is_settled`].
     settled: SlotSet,
+    hidden: SlotSet,
 }
 
 impl Topology {
@@ -156,6 +157,11 @@ impl Topology {
         self.settled.contains(slot)
     }
 
+    /// The slots whose keys on this node are only copies, which clients must not see.
+    pub fn hidden(&self) -> &SlotSet {
+        &self.hidden
+    }
+
     /// Whether `slot` is being moved from or to this node.
     pub fn is_open(&self, slot: u16) -> bool {
         self.migrating_to.contains_key(&slot) || self.importing_from.contains_key(&slot)
@@ -240,6 +246,7 @@ impl TopologyBuilder {
                 migrating_to: BTreeMap::new(),
                 importing_from: BTreeMap::new(),
                 settled: SlotSet::new(),
+                hidden: SlotSet::new(),
             },
         }
     }
@@ -263,6 +270,11 @@ impl TopologyBuilder {
         importing_from: BTreeMap<u16, NodeIndex>,
     ) {
         (self.topology.migrating_to, self.topology.importing_from) = (migrating_to, importing_from);
+    }
+
+    /// Sets the [hidden](Topology::hidden) slots.
+    pub fn hidden(&mut self, slots: SlotSet) {
+        self.topology.hidden = slots;
     }
 
     /// Sets this node's networks of clients.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   source    who sends commands besides clients: a primary's stream, an append-only file
-//!   gate      may it run now, and for this client?  run, queue or refuse
+//!   gate      read the request; may it run now, and for this client?  run, queue or refuse
 //!   route     in a cluster: here, at another node, at several, or nowhere
 //!   family    the commands themselves: row and handler, a file for each family
 //!   run       lock the slots, call the handler, commit; scripts and transactions call on
@@ -11,12 +11,11 @@
 //!   request   a command's row, its keys and arguments, and what its handler works with
 //! ```
 //!
-//! The way of a `GET` from a client: [`gate::run`] looks up its row and asks the gates; `route::execute` finds that the key is
-//! here; `run::execute` looks up the slot and pins what it reads; `run::invoke` calls the handler in `family/string/read.rs`,
-//! which writes the value to the client's output.
+//! The gate reads a request once (`request/facts.rs`), and all floors below work with the result. The way of a `GET` is
+//! told in `eagle-server/docs/architecture.md`.
 //!
-//! Four calls have to go up, since the nature of things is a circle: a script calls commands, a command may start what runs others.
-//! The floor that asks owns the type of the answer, and only this file knows who gives it: see the constants below.
+//! Two things point up. The table of commands is made of the rows in `family`: `request/table.rs` is the one file that
+//! may import them. And commands start sources, which the node is given as [`SOURCES`].
 
 pub mod family;
 mod gate;
@@ -27,38 +26,27 @@ mod run;
 mod service;
 mod source;
 
-/// The rows of all commands, of which [`request::table`] is made.
-const FAMILIES: &[&request::spec::Family] = family::FAMILIES;
-/// Who knows where in the cluster a command runs.
-static PLACEMENT: &dyn run::placement::Placement = &route::in_cluster::Nodes;
-/// What the thread does that follows a primary.
-const FOLLOW_PRIMARY: service::follow::FollowPrimary = source::primary::run;
-/// Loads append-only files (DEBUG LOADAOF).
-const REPLAY: service::append_log::Replay = source::replay::load;
-
-pub use gate::{Counted, counted, follow_slot_stats, run};
+pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
 pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
 pub use request::args::{Args, parse_integer};
 pub use request::context::{Context, Flow, Hold, Outcome};
 pub use request::errors::{self, CommandError};
 pub use request::keys::{KeyRef, KeyRefs, find as find_keys, find_routed, slots as key_slots};
 pub use request::permission::{
-    catalogue as acl_catalogue, check as check_permission, may_access_channel, may_read_any_key,
-    note_denial, note_unknown_certificate, script_reason,
+    catalogue as acl_catalogue, check_user as check_permission, may_access_channel,
+    may_read_any_key, note_denial, note_unknown_certificate, script_reason,
 };
 pub use request::table::{Entry, Lookup, Table, is_declared, rename, table};
 pub use request::{forwarding, spec};
 pub use route::forward::serve_relay;
-pub use run::batch::Batch;
+pub use run::batch::{Batch, Counted};
 pub use run::bulk;
-pub use run::invoke::run_queued;
-pub use run::plan::named_at;
-pub use run::section::{changes_keys, only_reads};
+pub use service::moves;
 pub use service::{
-    append_log, ending, evict, failover, follow, headroom, health, libraries, pool_file,
+    append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
     replication, saving,
 };
-pub use source::replay;
+pub use source::{SOURCES, replay};
 
 /// Clients that wait for keys.
 pub mod blocking {

@@ -4,7 +4,7 @@
 //! outside,listen=7001,host=db.example.com   office,local=10.2.0.0/16,host=10.2.0.5
 //! ```
 
-use super::kind::{Kind, Reject};
+use super::kind::{Reject, ValueSyntax};
 use super::special::{joined, without_lone_empty};
 use ipnet::IpNet;
 use std::fmt;
@@ -141,7 +141,7 @@ impl fmt::Display for ClientNetwork {
 /// `name,field=value,...`, any number of times. The lines of a file add up.
 pub struct ClientNetworks;
 
-impl Kind<Vec<ClientNetwork>> for ClientNetworks {
+impl ValueSyntax<Vec<ClientNetwork>> for ClientNetworks {
     fn is_many(&self) -> bool {
         true
     }

@@ -5,9 +5,11 @@
 //! two dashes; later arguments that start with two dashes begin the next option. Only `--save` may have no value.
 //! Administrative subcommands are parsed elsewhere.
 
+use super::kind::choice;
+use super::{Dialect, Product};
 use eagle_core::text::split_args::{quote_into, split_args};
 
-/// The Redis version whose behaviour this server has. Clients and scripts check it.
+/// The Redis version whose behaviour this server has by default. Clients and scripts check it.
 pub const REDIS_VERSION: &str = "7.0.15";
 
 /// The sources of a configuration.
@@ -100,16 +102,40 @@ impl Sources {
         }
         sources
     }
+
+    /// The dialect that the defaults and the options name. No file is read for it.
+    pub fn dialect(&self) -> Dialect {
+        let lines = [&self.defaults, &self.options].map(|text| text.split(|byte| *byte == b'\n'));
+        let mut named =
+            lines
+                .into_iter()
+                .flatten()
+                .filter_map(|line| match &split_args(line).ok()?[..] {
+                    [name, value] if name.eq_ignore_ascii_case(b"dialect") => choice(value).ok(),
+                    _ => None,
+                });
+        named.next_back().unwrap_or(Dialect::Redis70)
+    }
 }
 
 /// The output of `--version`. The first line has the format of Redis, because installation scripts and test
 /// frameworks read the version after `v=`.
 pub fn version_text() -> String {
+    version_text_of(Dialect::Redis70)
+}
+
+/// The same for a server in this dialect.
+pub fn version_text_of(dialect: Dialect) -> String {
+    let Product {
+        title,
+        version: theirs,
+        ..
+    } = dialect.manners().product;
     let version = env!("CARGO_PKG_VERSION");
     let bits = usize::BITS;
     format!(
-        "Redis server v={REDIS_VERSION} sha=00000000:0 malloc=eagledb bits={bits} build=eagledb-{version}\n\
-         EagleDB {version}, compatible with Redis {REDIS_VERSION}"
+        "{title} server v={theirs} sha=00000000:0 malloc=eagledb bits={bits} build=eagledb-{version}\n\
+         EagleDB {version}, compatible with {title} {theirs}"
     )
 }
 

@@ -5,12 +5,17 @@ use std::collections::BTreeMap;
 
 use crate::reference::Reference;
 
-use super::directive::{Flags, all, find};
+use super::directive::{Directive, Flags, all, find};
 use super::live::{Caller, Live, matching};
 use super::{Change, Config, Permission};
 
 /// Directives whose defaults differ on purpose, or depend on how the reference server was started.
 const STARTED_WITH: [&str; 3] = ["port", "dir", "enable-protected-configs"];
+
+/// The directives that 7.0.15 has too.
+fn of_7_0() -> impl Iterator<Item = &'static Directive> {
+    all().filter(|d| !d.flags.has(Flags::OWN) && !d.flags.has(Flags::LATER))
+}
 
 #[test]
 fn names_and_defaults_are_those_of_7_0_15() {
@@ -24,7 +29,7 @@ fn names_and_defaults_are_those_of_7_0_15() {
         .map(|pair| (pair[0].text(), pair[1].text()))
         .collect();
     let config = Config::default();
-    let ours: BTreeMap<String, String> = matching(&[b"*"])
+    let ours: BTreeMap<String, String> = matching(&[b"*"], config.manners())
         .into_iter()
         .filter(|(_, directive)| !directive.flags.has(Flags::OWN))
         .map(|(name, directive)| {
@@ -39,7 +44,7 @@ fn names_and_defaults_are_those_of_7_0_15() {
             assert_eq!(value, &theirs[name], "default of {name}");
         }
     }
-    for directive in all().filter(|d| d.flags.has(Flags::HIDDEN)) {
+    for directive in of_7_0().filter(|d| d.flags.has(Flags::HIDDEN)) {
         let reply = server.call(&["CONFIG", "GET", directive.name]);
         let value = String::from_utf8(directive.show(&config)).expect("defaults are text");
         assert_eq!(
@@ -114,7 +119,7 @@ fn config_set_accepts_and_refuses_what_7_0_15_does() {
         "5%",
         "1mb",
     ];
-    for directive in all().filter(|d| !d.flags.has(Flags::OWN) && !acts.contains(&d.name)) {
+    for directive in of_7_0().filter(|d| !acts.contains(&d.name)) {
         for name in [directive.name].iter().chain(directive.aliases) {
             for value in simple {
                 compare(name, value);

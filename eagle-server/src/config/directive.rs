@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 use hashbrown::HashMap;
 
 use super::Config;
-use super::kind::{Kind, Line, Reject};
+use super::elsewhere;
+use super::kind::{Line, Reject, ValueSyntax};
 
 /// One directive of the configuration.
 pub struct Directive {
@@ -24,7 +25,7 @@ pub struct Directive {
 
 /// Properties of a directive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flags(u8);
+pub struct Flags(u16);
 
 impl Flags {
     /// No special properties: CONFIG SET can change it at any time.
@@ -45,6 +46,8 @@ impl Flags {
     pub const ACCUMULATES: Flags = Flags(1 << 6);
     /// A directive of EagleDB that Redis does not have.
     pub const OWN: Flags = Flags(1 << 7);
+    /// A directive of a later Redis or of Valkey. It can always be named; a pattern finds it only in their dialects.
+    pub const LATER: Flags = Flags(1 << 8);
 
     /// Both sets of flags together.
     pub const fn with(self, other: Flags) -> Flags {
@@ -100,7 +103,9 @@ pub fn find(name: &[u8]) -> Option<&'static Directive> {
         let names = |d: &'static Directive| {
             d.aliases
                 .iter()
-                .chain([&d.name])
+                .copied()
+                .chain([d.name])
+                .chain(elsewhere::later_names(d.name))
                 .map(move |n| (n.as_bytes(), d))
         };
         all().flat_map(names).collect()
@@ -125,7 +130,7 @@ pub(super) struct Field<T: 'static, K> {
     pub kind: K,
 }
 
-impl<T: PartialEq, K: Kind<T>> Access for Field<T, K> {
+impl<T: PartialEq, K: ValueSyntax<T>> Access for Field<T, K> {
     fn is_many(&self) -> bool {
         self.kind.is_many()
     }

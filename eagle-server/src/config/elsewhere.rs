@@ -12,9 +12,7 @@ pub(super) enum Later {
 
 /// Directives of Redis 7.2 to 8.6 and Valkey 7.2 to 9.1 that 7.0.15 does not have, sorted.
 const DIRECTIVES: &[(&str, Later)] = &[
-    ("active-defrag-cycle-us", Later::Inert),
     ("aof-rewrite-cpulist", Later::Is("aof_rewrite_cpulist")),
-    ("availability-zone", Later::Inert),
     ("bgsave-cpulist", Later::Is("bgsave_cpulist")),
     ("bio-cpulist", Later::Is("bio_cpulist")),
     ("cluster-announce-client-ipv4", Later::Inert),
@@ -27,75 +25,32 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("cluster-config-save-behavior", Later::Inert),
     ("cluster-manual-failover-timeout", Later::Inert),
     ("cluster-slot-migration-handoff-max-lag-bytes", Later::Inert),
-    ("cluster-slot-migration-log-max-len", Later::Inert),
     (
         "cluster-slot-migration-sync-buffer-drain-timeout",
         Later::Inert,
     ),
-    ("cluster-slot-migration-write-pause-timeout", Later::Inert),
     (
         "commandlog-execution-slower-than",
         Later::Is("slowlog-log-slower-than"),
     ),
-    ("commandlog-large-reply-max-len", Later::Inert),
-    ("commandlog-large-request-max-len", Later::Inert),
-    ("commandlog-reply-larger-than", Later::Inert),
-    ("commandlog-request-larger-than", Later::Inert),
     (
         "commandlog-slow-execution-max-len",
         Later::Is("slowlog-max-len"),
     ),
-    ("dual-channel-replication-enabled", Later::Inert),
     ("events-per-io-thread", Later::Inert),
-    ("extended-redis-compatibility", Later::Inert),
-    ("hash-seed", Later::Inert),
-    ("hide-user-data-from-log", Later::Inert),
-    ("import-mode", Later::Inert),
-    ("locale-collate", Later::Inert),
-    ("log-format", Later::Inert),
-    ("log-timestamp-format", Later::Inert),
-    ("max-new-connections-per-cycle", Later::Inert),
-    ("max-new-tls-connections-per-cycle", Later::Inert),
-    ("mptcp", Later::Inert),
-    ("prefetch-batch-max-size", Later::Inert),
     ("primaryauth", Later::Is("masterauth")),
     ("primaryuser", Later::Is("masteruser")),
-    ("rdb-version-check", Later::Inert),
-    ("repl-mptcp", Later::Inert),
-    ("replica-full-sync-buffer-limit", Later::Inert),
     ("server-cpulist", Later::Is("server_cpulist")),
-    ("set-max-listpack-entries", Later::Inert),
-    ("set-max-listpack-value", Later::Inert),
     ("slot-migration-max-failover-repl-bytes", Later::Inert),
 ];
 
 /// The defaults of those directives, where they are not empty. A stock configuration file spells some of them out.
 const DEFAULTS: &[(&str, &str)] = &[
-    ("active-defrag-cycle-us", "500"),
     ("cluster-blacklist-ttl", "60"),
     ("cluster-compatibility-sample-ratio", "0"),
     ("cluster-config-save-behavior", "sync"),
     ("cluster-manual-failover-timeout", "5000"),
-    ("cluster-slot-migration-log-max-len", "1000"),
-    ("commandlog-large-reply-max-len", "128"),
-    ("commandlog-large-request-max-len", "128"),
-    ("commandlog-reply-larger-than", "1048576"),
-    ("commandlog-request-larger-than", "1048576"),
-    ("dual-channel-replication-enabled", "no"),
-    ("extended-redis-compatibility", "no"),
-    ("hide-user-data-from-log", "no"),
-    ("import-mode", "no"),
-    ("log-format", "legacy"),
-    ("log-timestamp-format", "legacy"),
-    ("max-new-connections-per-cycle", "10"),
-    ("max-new-tls-connections-per-cycle", "1"),
-    ("mptcp", "no"),
-    ("prefetch-batch-max-size", "16"),
-    ("rdb-version-check", "strict"),
-    ("repl-mptcp", "no"),
-    ("replica-full-sync-buffer-limit", "0"),
-    ("set-max-listpack-entries", "128"),
-    ("set-max-listpack-value", "64"),
+    ("cluster-slot-migration-handoff-max-lag-bytes", "1048576"),
     ("slot-migration-max-failover-repl-bytes", "0"),
 ];
 
@@ -118,13 +73,20 @@ const COMMANDS: &[&str] = &[
     "vrem",
     "vsetattr",
     "vsim",
-    "waitaof",
 ];
 
 /// Looks up a directive of a later version by its name in lower case. Returns its name and what it means here.
 pub(super) fn directive(name: &[u8]) -> Option<(&'static str, Later)> {
     let found = DIRECTIVES.binary_search_by(|(known, _)| known.as_bytes().cmp(name));
     found.ok().map(|at| DIRECTIVES[at])
+}
+
+/// The names that later versions have given to the directive `name`.
+pub(super) fn later_names(name: &'static str) -> impl Iterator<Item = &'static str> {
+    let same = DIRECTIVES
+        .iter()
+        .filter(move |(_, later)| *later == Later::Is(name));
+    same.map(|(later_name, _)| *later_name)
 }
 
 /// Whether `value` is the default of this directive of a later version.
@@ -152,10 +114,8 @@ mod tests {
     fn names_are_found() {
         assert!(DIRECTIVES.is_sorted_by_key(|(name, _)| *name) && COMMANDS.is_sorted());
         for (name, later) in DIRECTIVES {
-            assert!(find(name.as_bytes()).is_none(), "{name} is here");
-            if let Later::Is(other) = later {
-                assert!(find(other.as_bytes()).is_some(), "{other}");
-            }
+            let found = find(name.as_bytes()).map(|directive| directive.name);
+            assert_eq!(found.map_or(Later::Inert, Later::Is), *later, "{name}");
         }
         for (name, _) in DEFAULTS {
             assert_eq!(directive(name.as_bytes()), Some((*name, Later::Inert)));

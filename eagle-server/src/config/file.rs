@@ -144,16 +144,21 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
             doubts: Vec::new(),
         },
         accumulated: Vec::new(),
-        is_pool_named: false,
+        named: Vec::new(),
         depth: 0,
         around,
     };
     loader.read_text(&sources.defaults)?;
     loader.accumulated.clear();
     loader.read_text(&text)?;
-    let is_pool_named = loader.is_pool_named;
-    let mut startup = loader.startup;
-    if !is_pool_named {
+    let Loader {
+        mut startup, named, ..
+    } = loader;
+    let dialect = startup.config.process.dialect;
+    startup
+        .config
+        .take_defaults(dialect, |name| !named.contains(&name));
+    if !named.contains(&"pool-path") {
         startup.config.pool.pool_path = pool_beside(&startup.config.persistence.dbfilename);
     }
     startup.config.settle();
@@ -165,8 +170,8 @@ struct Loader<'a, 'b> {
     startup: Startup,
     /// Directives that were read and whose further lines add up.
     accumulated: Vec<&'static str>,
-    /// There was a line with `pool-path`.
-    is_pool_named: bool,
+    /// The directives for which there was a line.
+    named: Vec<&'static str>,
     depth: usize,
     around: &'a Surroundings<'b>,
 }
@@ -219,16 +224,9 @@ impl Loader<'_, '_> {
         if let Some(directive) = find(&name) {
             return Ok(self.assign(directive, values)?);
         }
-        match elsewhere::directive(&name) {
-            Some((_, Later::Is(other))) => {
-                let directive = find(other.as_bytes()).expect("a test looks for them");
-                return Ok(self.assign(directive, values)?);
-            }
-            Some((name, Later::Inert)) => {
-                self.set_inert(name, elsewhere::is_default(name, &values.join(&b' ')));
-                return Ok(());
-            }
-            None => {}
+        if let Some((name, Later::Inert)) = elsewhere::directive(&name) {
+            self.set_inert(name, elsewhere::is_default(name, &values.join(&b' ')));
+            return Ok(());
         }
         match (name.as_slice(), values) {
             // Directives of old versions, which no longer have a meaning but are still in old files.
@@ -254,7 +252,9 @@ impl Loader<'_, '_> {
                 .map_err(|_| Reject::from("Unbalanced quotes in configuration line"))?;
             words = split.iter().map(Vec::as_slice).collect();
         }
-        self.is_pool_named |= directive.name == "pool-path";
+        if !self.named.contains(&directive.name) {
+            self.named.push(directive.name);
+        }
         let config = &mut self.startup.config;
         if directive.flags.has(Flags::ACCUMULATES) {
             if !self.accumulated.contains(&directive.name) {

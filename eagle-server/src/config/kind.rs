@@ -50,7 +50,7 @@ pub struct Line {
 }
 
 /// How a value of type `T` appears in a configuration.
-pub trait Kind<T>: Sync {
+pub trait ValueSyntax<T>: Sync {
     /// Whether the directive can have several arguments. Such a kind checks their number itself.
     fn is_many(&self) -> bool {
         false
@@ -91,7 +91,7 @@ fn only<'a>(words: &[&'a [u8]]) -> Result<&'a [u8], Reject> {
 /// `yes` or `no`.
 pub struct YesNo;
 
-impl Kind<bool> for YesNo {
+impl ValueSyntax<bool> for YesNo {
     fn read(&self, words: &[&[u8]], _: &bool) -> Result<bool, Reject> {
         let word = only(words)?;
         if word.eq_ignore_ascii_case(b"yes") {
@@ -138,7 +138,7 @@ pub const fn int(min: i128, max: i128) -> Int {
 /// A TCP port; 0 means none.
 pub const PORT: Int = int(0, 65535);
 
-impl<T: Number> Kind<T> for Int {
+impl<T: Number> ValueSyntax<T> for Int {
     fn read(&self, words: &[&[u8]], _: &T) -> Result<T, Reject> {
         let number =
             parse_i64(only(words)?).ok_or("argument couldn't be parsed into an integer")?;
@@ -180,7 +180,7 @@ pub const fn memory(min: u64, max: i128) -> Memory {
 /// The largest size of Redis's unsigned memory directives.
 pub const SIZE_MAX: i128 = u64::MAX as i128;
 
-impl Kind<u64> for Memory {
+impl ValueSyntax<u64> for Memory {
     fn read(&self, words: &[&[u8]], _: &u64) -> Result<u64, Reject> {
         let bytes = parse_memory_size(only(words)?).ok_or("argument must be a memory value")?;
         bounded(
@@ -227,7 +227,7 @@ impl ByteBound {
 /// A memory size or a percentage.
 pub struct MemoryOrPercent;
 
-impl Kind<ByteBound> for MemoryOrPercent {
+impl ValueSyntax<ByteBound> for MemoryOrPercent {
     fn read(&self, words: &[&[u8]], _: &ByteBound) -> Result<ByteBound, Reject> {
         const NEITHER: &str = "argument must be a memory or percent value";
         let word = only(words)?;
@@ -266,7 +266,7 @@ pub struct Octal {
     pub max: u32,
 }
 
-impl Kind<u32> for Octal {
+impl ValueSyntax<u32> for Octal {
     fn read(&self, words: &[&[u8]], _: &u32) -> Result<u32, Reject> {
         const NOT_OCTAL: &str = "argument couldn't be parsed as an octal number";
         let word = only(words)?;
@@ -315,7 +315,7 @@ pub(super) use choices;
 /// One name of an enumeration.
 pub struct OneOf;
 
-impl<T: Choice> Kind<T> for OneOf {
+impl<T: Choice> ValueSyntax<T> for OneOf {
     fn read(&self, words: &[&[u8]], _: &T) -> Result<T, Reject> {
         choice(only(words)?)
     }
@@ -325,13 +325,30 @@ impl<T: Choice> Kind<T> for OneOf {
     }
 }
 
+/// One name of an enumeration, of which the error lists only so many: the others came after Redis 7.0.
+pub struct OneOfFirst(pub usize);
+
+impl<T: Choice> ValueSyntax<T> for OneOfFirst {
+    fn read(&self, words: &[&[u8]], _: &T) -> Result<T, Reject> {
+        choice_listing(only(words)?, self.0)
+    }
+
+    fn show(&self, value: &T) -> Vec<u8> {
+        OneOf.show(value)
+    }
+}
+
 /// The variant with this name, ignoring case.
 pub fn choice<T: Choice>(word: &[u8]) -> Result<T, Reject> {
+    choice_listing(word, T::NAMES.len())
+}
+
+fn choice_listing<T: Choice>(word: &[u8], listed: usize) -> Result<T, Reject> {
     let found = T::NAMES
         .iter()
         .find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
     found.map(|(_, variant)| *variant).ok_or_else(|| {
-        let names: Vec<&str> = T::NAMES.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&str> = T::NAMES[..listed].iter().map(|(name, _)| *name).collect();
         format!(
             "argument(s) must be one of the following: {}",
             names.join(", ")
@@ -349,7 +366,7 @@ pub struct Text {
 /// Any text.
 pub const TEXT: Text = Text { check: |_| Ok(()) };
 
-impl Kind<String> for Text {
+impl ValueSyntax<String> for Text {
     fn read(&self, words: &[&[u8]], _: &String) -> Result<String, Reject> {
         let word = std::str::from_utf8(only(words)?).map_err(|_| "argument must be valid UTF-8")?;
         (self.check)(word)?;
@@ -411,7 +428,7 @@ impl fmt::Debug for Secret {
 /// A secret of any bytes.
 pub struct Password;
 
-impl Kind<Secret> for Password {
+impl ValueSyntax<Secret> for Password {
     fn read(&self, words: &[&[u8]], _: &Secret) -> Result<Secret, Reject> {
         Ok(Secret::from(only(words)?))
     }

@@ -17,10 +17,11 @@ use arc_swap::Guard;
 use eagle_core::text::glob;
 use parking_lot::{Mutex, RwLock};
 
-use super::Config;
 use super::directive::{Directive, Flags, all, find};
+use super::elsewhere::later_names;
 use super::kind::Reject;
 use super::rewrite::rewrite;
+use super::{Config, Manners};
 use crate::shared::{Copied, Shared};
 
 /// A change that is about to be published.
@@ -112,7 +113,7 @@ pub struct Live {
 impl Live {
     pub fn new(config: Config) -> Live {
         Live {
-            current: Shared::new(config),
+            current: Shared::new(config.derive()),
             writing: Mutex::new(()),
             hooks: RwLock::new(Vec::new()),
         }
@@ -140,7 +141,7 @@ impl Live {
     }
 
     fn publish(&self, new: Config) {
-        self.current.store(new);
+        self.current.store(new.derive());
     }
 
     /// Adds a hook for later changes of the directives in `names`. It may change the configuration only through
@@ -260,8 +261,12 @@ fn admissible(
             ));
         };
         // Some tools set everything that they have read before. They do not know which of our own directives are
-        // immutable, so allow the same value.
-        let changes_nothing = directive.flags.has(Flags::OWN) && directive.show(current) == *value;
+        // immutable, so allow the same value. Nor do tools for later versions, where some inert ones may be set.
+        let is_inert =
+            directive.flags.has(Flags::INERT) && current.manners().lists_later_directives;
+        let is_unexpected =
+            directive.flags.has(Flags::OWN) || directive.flags.has(Flags::LATER) || is_inert;
+        let changes_nothing = is_unexpected && directive.show(current) == *value;
         if directive.flags.has(Flags::IMMUTABLE) && !changes_nothing {
             return Err(refusal(name, "can't set immutable config".into()));
         }
@@ -301,7 +306,10 @@ fn words_of(value: &[u8]) -> Vec<&[u8]> {
 ///
 /// A pattern without wildcards is a name. It also finds hidden directives, and is listed as the client wrote it. An
 /// alias is matched and listed separately.
-pub fn matching(patterns: &[&[u8]]) -> Vec<(Vec<u8>, &'static Directive)> {
+pub fn matching(patterns: &[&[u8]], manners: &Manners) -> Vec<(Vec<u8>, &'static Directive)> {
+    let lists_later = manners.lists_later_directives;
+    let is_listed =
+        |flags: Flags| !flags.has(Flags::HIDDEN) && (lists_later || !flags.has(Flags::LATER));
     let mut found: Vec<(Vec<u8>, &'static Directive)> = Vec::new();
     let add = |found: &mut Vec<(Vec<u8>, &'static Directive)>, name: &[u8], directive| {
         if !found
@@ -321,13 +329,18 @@ pub fn matching(patterns: &[&[u8]]) -> Vec<(Vec<u8>, &'static Directive)> {
             }
             continue;
         }
-        for directive in all().filter(|directive| !directive.flags.has(Flags::HIDDEN)) {
-            for name in [&directive.name].into_iter().chain(directive.aliases) {
+        for directive in all().filter(|directive| is_listed(directive.flags)) {
+            let later = later_names(directive.name).filter(|_| lists_later);
+            let aliases = directive.aliases.iter().copied().chain(later);
+            for name in [directive.name].into_iter().chain(aliases) {
                 if glob::matches(pattern, name.as_bytes(), glob::Case::Insensitive) {
                     add(&mut found, name.as_bytes(), directive);
                 }
             }
         }
+    }
+    if manners.sorts_directives {
+        found.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     }
     found
 }
@@ -425,7 +438,7 @@ mod tests {
     fn get_lists_aliases_and_hides_what_is_hidden() {
         let names = |patterns: &[&str]| -> Vec<String> {
             let patterns: Vec<&[u8]> = patterns.iter().map(|pattern| pattern.as_bytes()).collect();
-            let found = matching(&patterns).into_iter();
+            let found = matching(&patterns, Config::default().manners()).into_iter();
             found
                 .map(|(name, _)| String::from_utf8(name).unwrap())
                 .collect()

@@ -6,6 +6,7 @@
 
 pub mod client_networks;
 pub mod command_line;
+pub mod dialect;
 pub mod directive;
 pub mod elsewhere;
 pub mod file;
@@ -18,6 +19,7 @@ pub mod topic;
 #[cfg(test)]
 mod conformance;
 
+pub use dialect::{Dialect, Manners, Product};
 use eagle_core::store::DATABASES_MAX;
 pub use kind::{ByteBound, Choice, Reject, Secret};
 pub use live::{Caller, Change, Live, Refusal, SetError, Snapshot};
@@ -44,6 +46,9 @@ pub struct Config {
     pub monitoring: topic::Monitoring,
     pub debug: topic::Debug,
     pub inert: topic::Inert,
+    /// A command that took fewer microseconds than this concerns no log of commands and no count by client. It follows
+    /// from the directives, so that one comparison is all that most commands need.
+    pub noted_from_us: u64,
 }
 
 impl Config {
@@ -52,6 +57,55 @@ impl Config {
         let mut config = Config::default();
         dir.clone_into(&mut config.process.dir);
         config
+    }
+
+    /// The defaults of a server in this dialect.
+    pub fn defaults_of(dialect: Dialect) -> Config {
+        let mut config = Config::default();
+        config.take_defaults(dialect, |_| true);
+        config
+    }
+
+    /// Gives the dialect's own defaults to the directives for whose names `is_unset` holds.
+    fn take_defaults(&mut self, dialect: Dialect, is_unset: impl Fn(&str) -> bool) {
+        let defaults = dialect.manners().defaults.iter();
+        for (name, value) in defaults.filter(|(name, _)| is_unset(name)) {
+            let directive = directive::find(name.as_bytes());
+            let taken = directive.map(|directive| directive.assign(self, &[value.as_bytes()]));
+            debug_assert_eq!(taken, Some(Ok(())), "{name}");
+        }
+    }
+
+    /// Works out the values that follow from the directives.
+    fn derive(mut self) -> Config {
+        let logs = &self.monitoring;
+        let sizes = [
+            logs.commandlog_request_larger_than,
+            logs.commandlog_reply_larger_than,
+        ];
+        let notes_all =
+            self.manners().client_line_has_totals || sizes.iter().any(|least| *least >= 0);
+        let slow_us = u64::try_from(logs.slowlog_log_slower_than).unwrap_or(u64::MAX);
+        let spike_us = match logs.latency_monitor_threshold {
+            0 => u64::MAX,
+            threshold_ms => threshold_ms.saturating_mul(1000),
+        };
+        self.noted_from_us = if notes_all { 0 } else { slow_us.min(spike_us) };
+        self
+    }
+
+    /// Who the server says it is. With `extended-redis-compatibility`, that is Redis in every dialect.
+    pub fn product(&self) -> Product {
+        match self.process.extended_redis_compatibility {
+            true => Product::redis(self.manners().redis_version),
+            false => self.manners().product,
+        }
+    }
+
+    /// How the server answers where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
+    #[inline]
+    pub fn manners(&self) -> &'static Manners {
+        self.process.dialect.manners()
     }
 
     /// The port that stands for the server in logs and reports: the plain one, or the TLS port if there is no other.

@@ -18,7 +18,6 @@ use hashbrown::HashMap;
 
 use super::Config;
 use super::directive::{all, find};
-use super::elsewhere::{self, Later};
 use super::file::trimmed;
 use super::kind::Line;
 use super::topic::pool_beside;
@@ -50,7 +49,7 @@ pub fn rewrite(
 /// Updates the text `old`.
 fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
     let mut page = Page::read(old);
-    let mut default = Config::default();
+    let mut default = Config::defaults_of(config.process.dialect);
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     for directive in all() {
@@ -93,11 +92,7 @@ impl Page {
             page.is_signed |= line == SIGNATURE;
             if let Some(name) = words.as_ref().and_then(|words| words.first()) {
                 let name = name.to_ascii_lowercase();
-                let name = match (find(&name), elsewhere::directive(&name)) {
-                    (Some(directive), _) => directive.name.as_bytes().to_vec(),
-                    (_, Some((_, Later::Is(other)))) => other.as_bytes().to_vec(),
-                    _ => name,
-                };
+                let name = find(&name).map_or(name, |directive| directive.name.into());
                 page.mentions
                     .entry(name)
                     .or_default()

@@ -8,7 +8,7 @@ use eagle_core::text::integer::parse_i64;
 use eagle_core::text::memory_size::parse_memory_size;
 use eagle_core::text::split_args::quoted;
 
-use super::kind::{Kind, Line, Reject, choice, choices, memory_words};
+use super::kind::{Line, Reject, ValueSyntax, choice, choices, memory_words};
 
 pub(super) fn joined<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) -> Vec<u8> {
     let words: Vec<W> = words.into_iter().collect();
@@ -36,7 +36,7 @@ pub struct SavePoint {
 /// The save points. Several lines in one file add up.
 pub struct SavePoints;
 
-impl Kind<Vec<SavePoint>> for SavePoints {
+impl ValueSyntax<Vec<SavePoint>> for SavePoints {
     fn is_many(&self) -> bool {
         true
     }
@@ -128,7 +128,7 @@ impl OutputLimit {
 /// `class hard soft seconds`, any number of times. Classes that are not named keep their limits.
 pub struct OutputLimitsByClass;
 
-impl Kind<OutputLimits> for OutputLimitsByClass {
+impl ValueSyntax<OutputLimits> for OutputLimitsByClass {
     fn is_many(&self) -> bool {
         true
     }
@@ -226,11 +226,12 @@ impl EventClasses {
     pub const MODULE: EventClasses = EventClasses(1 << 12);
     /// New keys (`n`); not part of `A`.
     pub const NEW_KEY: EventClasses = EventClasses(1 << 13);
-    /// The classes of `A`.
+    pub const ARRAY: EventClasses = EventClasses(1 << 14);
+    /// The classes that are shown as `A`. It stands for [`Self::ARRAY`] too, which older servers do not have.
     pub const ALL: EventClasses = EventClasses(0b1_0111_1111_1100);
 
     /// The letters, in the order of CONFIG GET.
-    const LETTERS: [(u8, EventClasses); 14] = [
+    const LETTERS: [(u8, EventClasses); 15] = [
         (b'g', Self::GENERIC),
         (b'$', Self::STRING),
         (b'l', Self::LIST),
@@ -241,6 +242,7 @@ impl EventClasses {
         (b'e', Self::EVICTED),
         (b't', Self::STREAM),
         (b'd', Self::MODULE),
+        (b'a', Self::ARRAY),
         (b'n', Self::NEW_KEY),
         (b'K', Self::KEYSPACE),
         (b'E', Self::KEYEVENT),
@@ -262,7 +264,8 @@ impl EventClasses {
         let mut letters = if has_all { vec![b'A'] } else { Vec::new() };
         for (letter, class) in Self::LETTERS {
             // As in Redis, `n` is only shown if `A` is not.
-            let is_covered = has_all && (Self::ALL.has(class) || class == Self::NEW_KEY);
+            let is_covered =
+                has_all && (Self::ALL.has(class) || [Self::NEW_KEY, Self::ARRAY].contains(&class));
             if self.has(class) && !is_covered {
                 letters.push(letter);
             }
@@ -274,7 +277,7 @@ impl EventClasses {
 /// A string of letters, one for each event class.
 pub struct EventLetters;
 
-impl Kind<EventClasses> for EventLetters {
+impl ValueSyntax<EventClasses> for EventLetters {
     fn read(&self, words: &[&[u8]], _: &EventClasses) -> Result<EventClasses, Reject> {
         let [word] = words else {
             return Err(Reject::WORD_COUNT);
@@ -285,7 +288,7 @@ impl Kind<EventClasses> for EventLetters {
                 .iter()
                 .find(|(letter, _)| letter == byte);
             classes.0 |= match (byte, known) {
-                (b'A', _) => EventClasses::ALL.0,
+                (b'A', _) => EventClasses::ALL.0 | EventClasses::ARRAY.0,
                 (_, Some((_, class))) => class.0,
                 _ => return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into()),
             };
@@ -322,7 +325,7 @@ pub fn is_namespace(name: &[u8]) -> bool {
 /// `user=namespace`, or `user` for a namespace of that name, any number of times.
 pub struct UserNamespaces;
 
-impl Kind<Vec<UserNamespace>> for UserNamespaces {
+impl ValueSyntax<Vec<UserNamespace>> for UserNamespaces {
     fn is_many(&self) -> bool {
         true
     }
@@ -359,7 +362,7 @@ impl Kind<Vec<UserNamespace>> for UserNamespaces {
 /// `oom_score_adj` of the process in its three roles: primary, replica, child.
 pub struct OomScores;
 
-impl Kind<[i32; 3]> for OomScores {
+impl ValueSyntax<[i32; 3]> for OomScores {
     fn is_many(&self) -> bool {
         true
     }
@@ -410,7 +413,7 @@ impl BindAddress {
 /// A list of addresses; empty to accept no TCP connections.
 pub struct BindAddresses;
 
-impl Kind<Vec<BindAddress>> for BindAddresses {
+impl ValueSyntax<Vec<BindAddress>> for BindAddresses {
     fn is_many(&self) -> bool {
         true
     }
@@ -466,7 +469,7 @@ pub struct PrimaryAddress {
 /// `host port`, or `no one`.
 pub struct PrimaryHostPort;
 
-impl Kind<Option<PrimaryAddress>> for PrimaryHostPort {
+impl ValueSyntax<Option<PrimaryAddress>> for PrimaryHostPort {
     fn is_many(&self) -> bool {
         true
     }
@@ -514,7 +517,7 @@ impl Kind<Option<PrimaryAddress>> for PrimaryHostPort {
 /// Percentiles shown by INFO latencystats, each within 0 and 100.
 pub struct Percentiles;
 
-impl Kind<Vec<f64>> for Percentiles {
+impl ValueSyntax<Vec<f64>> for Percentiles {
     fn is_many(&self) -> bool {
         true
     }
@@ -578,12 +581,16 @@ pub struct SignalShutdown {
     pub now: bool,
     /// Shut down even if saving fails.
     pub force: bool,
+    /// Do not shut down a primary with slots.
+    pub safe: bool,
+    /// Have a replica take the slots first.
+    pub failover: bool,
 }
 
 /// One or more shutdown words.
 pub struct ShutdownWords;
 
-impl Kind<SignalShutdown> for ShutdownWords {
+impl ValueSyntax<SignalShutdown> for ShutdownWords {
     fn is_many(&self) -> bool {
         true
     }
@@ -594,6 +601,18 @@ impl Kind<SignalShutdown> for ShutdownWords {
         }
         let mut shutdown = SignalShutdown::default();
         for word in words {
+            // The error for other words names only those of Redis.
+            let later = [
+                ("safe", &mut shutdown.safe),
+                ("failover", &mut shutdown.failover),
+            ];
+            if let Some((_, is_set)) = later
+                .into_iter()
+                .find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()))
+            {
+                *is_set = true;
+                continue;
+            }
             match choice::<ShutdownWord>(word)? {
                 ShutdownWord::Default => {}
                 ShutdownWord::Save => shutdown.save = true,
@@ -614,6 +633,8 @@ impl Kind<SignalShutdown> for ShutdownWords {
             (value.no_save, "nosave"),
             (value.now, "now"),
             (value.force, "force"),
+            (value.safe, "safe"),
+            (value.failover, "failover"),
         ];
         if *value == SignalShutdown::default() {
             return b"default".to_vec();
@@ -630,7 +651,7 @@ impl Kind<SignalShutdown> for ShutdownWords {
 /// An existing directory. A relative name is relative to the present one.
 pub struct Directory;
 
-impl Kind<String> for Directory {
+impl ValueSyntax<String> for Directory {
     fn read(&self, words: &[&[u8]], current: &String) -> Result<String, Reject> {
         let [word] = words else {
             return Err(Reject::WORD_COUNT);

@@ -1,6 +1,6 @@
 //! Metrics of memory and files: eviction, the last snapshot, the append-only files.
 
-use crate::metrics::export::{Exposition, Kind};
+use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
 use crate::persist::aof::Mode;
 use std::sync::atomic::Ordering;
@@ -10,25 +10,25 @@ pub(super) fn memory(page: &mut Exposition, node: &Node) {
     let clients = node.clients.all();
     let clients: usize = clients.iter().map(|client| client.memory_bytes()).sum();
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_memory_used_bytes",
         "What maxmemory bounds: the pool space of keys, values and tables, and what clients hold.",
         (used + clients as u64) as f64,
     );
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_memory_max_bytes",
         "The directive maxmemory; 0 is no bound.",
         node.config.load().memory.maxmemory as f64,
     );
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_evicted_keys_total",
         "Keys removed to make room.",
         node.stats.evicted_keys.value() as f64,
     );
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_evicted_clients_total",
         "Clients ended to make room.",
         node.clients.memory.evicted.load(Ordering::Relaxed) as f64,
@@ -59,10 +59,10 @@ pub(super) fn snapshots(page: &mut Exposition, node: &Node) {
             node.changes(),
         ),
     ] {
-        page.value(Kind::Gauge, name, help, value as f64);
+        page.value(MetricKind::Gauge, name, help, value as f64);
     }
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_snapshots_total",
         "Snapshots written since the start.",
         past.saves as f64,
@@ -103,6 +103,6 @@ pub(super) fn append_log(page: &mut Exposition, node: &Node) {
             (!figures.is_failing).into(),
         ),
     ] {
-        page.value(Kind::Gauge, name, help, value as f64);
+        page.value(MetricKind::Gauge, name, help, value as f64);
     }
 }

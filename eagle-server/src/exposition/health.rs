@@ -1,7 +1,7 @@
 //! Metrics of the server's health, and of the room on its disks.
 
 use crate::command::health;
-use crate::metrics::export::{Exposition, Kind};
+use crate::metrics::export::{Exposition, MetricKind};
 use crate::metrics::health::{DiskSpace, Judgement, Level, Reason};
 use crate::node::Node;
 
@@ -16,13 +16,13 @@ pub(super) fn judge(node: Option<&Node>) -> Judgement {
 pub(super) fn judgement(page: &mut Exposition, judgement: &Judgement) {
     let number = |level: Level| f64::from(level as u8);
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_health_level",
         "The worst finding: 0 none, 1 warning, 2 critical.",
         number(judgement.level()),
     );
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_health_finding",
         "Each thing that can be wrong: 0 not found, 1 warning, 2 critical.",
         "reason",
@@ -34,7 +34,7 @@ pub(super) fn judgement(page: &mut Exposition, judgement: &Judgement) {
         }),
     );
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_ready",
         "Whether /readyz says that clients should be sent here.",
         f64::from(u8::from(judgement.unready().is_none())),
@@ -49,14 +49,14 @@ pub(super) fn disks(page: &mut Exposition, node: &Node) {
         known.filter_map(move |(of, disk)| Some((of.to_owned(), bytes(disk?) as f64)))
     };
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_disk_free_bytes",
         "Free space on the disk of the pool, and on that of snapshots and append-only files.",
         "of",
         samples(|disk| disk.free),
     );
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_disk_size_bytes",
         "Size of these disks.",
         "of",

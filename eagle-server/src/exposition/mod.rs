@@ -10,7 +10,7 @@ use crate::cluster::SLOT_COUNT;
 use crate::command::{self, pool_file};
 use crate::config::Config;
 use crate::config::command_line::REDIS_VERSION;
-use crate::metrics::export::{Exposition, Kind};
+use crate::metrics::export::{Exposition, MetricKind};
 use crate::metrics::http::{Monitoring, Pages};
 use crate::metrics::{CommandTotals, Counter, WorkerStats, process};
 use crate::node::Node;
@@ -97,12 +97,15 @@ const TOPICS: &[fn(&mut Exposition, &Node)] = &[
 
 fn scrape(node: Option<&Node>) -> Exposition {
     let mut page = Exposition::default();
+    let redis_version = node.map_or(REDIS_VERSION, |node| {
+        node.config.load().manners().redis_version
+    });
     page.facts(
         "eagledb_build_info",
         "Version of EagleDB, and of the Redis it is compatible with.",
         &[
             ("version", env!("CARGO_PKG_VERSION")),
-            ("redis_version", REDIS_VERSION),
+            ("redis_version", redis_version),
         ],
     );
     process(&mut page);
@@ -115,14 +118,14 @@ fn scrape(node: Option<&Node>) -> Exposition {
 
 fn process(page: &mut Exposition) {
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_process_resident_memory_bytes",
         "Memory of the process that is resident, mapped pool pages included.",
         process::resident_bytes() as f64,
     );
     let times = process::cpu_times();
     page.labelled(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_process_cpu_seconds_total",
         "CPU time of the process.",
         "mode",
@@ -133,13 +136,13 @@ fn process(page: &mut Exposition) {
 
 fn server(page: &mut Exposition, node: &Node) {
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_uptime_seconds",
         "Time since the start.",
         node.started.elapsed().as_secs_f64(),
     );
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_slowlog_entries",
         "Entries of the slow log.",
         node.slowlog.len() as f64,
@@ -168,7 +171,7 @@ fn clients(page: &mut Exposition, node: &Node) {
             node.config.load().clients.maxclients as usize,
         ),
     ] {
-        page.value(Kind::Gauge, name, help, value as f64);
+        page.value(MetricKind::Gauge, name, help, value as f64);
     }
 }
 
@@ -223,7 +226,12 @@ const NETWORK: &[Total] = &[
 
 fn totals(page: &mut Exposition, node: &Node, totals: &[Total]) {
     for (name, help, counter) in totals {
-        page.value(Kind::Counter, name, help, node.stats.sum(counter) as f64);
+        page.value(
+            MetricKind::Counter,
+            name,
+            help,
+            node.stats.sum(counter) as f64,
+        );
     }
 }
 
@@ -239,7 +247,7 @@ fn network(page: &mut Exposition, node: &Node) {
         *errors.entry(code).or_default() += count;
     }
     page.labelled(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_errors_total",
         "Error replies by code.",
         "error",
@@ -276,7 +284,7 @@ fn commands(page: &mut Exposition, node: &Node) {
         let samples = used
             .iter()
             .map(|(command, totals)| ((*command).to_owned(), count(totals) as f64));
-        page.labelled(Kind::Counter, name, help, "command", samples);
+        page.labelled(MetricKind::Counter, name, help, "command", samples);
     }
     used.retain(|(_, totals)| totals.calls > 0);
     page.latencies(
@@ -293,34 +301,34 @@ fn keyspace(page: &mut Exposition, node: &Node) {
             .map(|db| (db.to_string(), db))
     };
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_keys",
         "Keys by database.",
         "db",
         databases().map(|(label, db)| (label, node.keyspace.len(db) as f64)),
     );
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_expiring_keys",
         "Keys with an expiry by database.",
         "db",
         databases().map(|(label, db)| (label, node.keyspace.expires(db) as f64)),
     );
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_expired_keys_total",
         "Keys removed because their time had come.",
         node.keyspace.counters().expired_keys as f64,
     );
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_expired_fields_total",
         "Fields of hashes removed because their time had come.",
         node.keyspace.counters().expired_fields as f64,
     );
     totals(page, node, SHARING);
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_lock_wait_seconds_total",
         "Time that requests have waited for locks. It is not part of the time of commands.",
         node.stats.sum(|w| &w.lock_wait_ns) as f64 / 1e9,
@@ -381,22 +389,22 @@ fn pool(page: &mut Exposition, node: &Node) {
             usage.retired,
         ),
     ] {
-        page.value(Kind::Gauge, name, help, bytes as f64);
+        page.value(MetricKind::Gauge, name, help, bytes as f64);
     }
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_pool_ok",
         "Whether the next start will find all data in the pool.",
         f64::from(u8::from(pool_file::loss(node).is_none())),
     );
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_pool_recovered",
         "Whether the last start had to settle unfinished transactions.",
         f64::from(u8::from(report.recovered)),
     );
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_pool_open_seconds",
         "How long opening the pool took at the last start, recovery included.",
         took.as_secs_f64(),
@@ -406,32 +414,32 @@ fn pool(page: &mut Exposition, node: &Node) {
 fn cluster(page: &mut Exposition, node: &Node) {
     let enabled = node.cluster.is_some();
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_cluster_enabled",
         "Whether this node is part of a cluster.",
         f64::from(u8::from(enabled)),
     );
     let Some(cluster) = &node.cluster else { return };
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_cluster_state_ok",
         "Whether the cluster is in order, as this node sees it.",
         f64::from(u8::from(cluster.topology().is_ok())),
     );
     let (info, links) = cluster.look(|state| (state.info_text(), state.link_reports().len()));
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_cluster_links",
         "Links of the cluster bus.",
         links as f64,
     );
     for (field, name, help) in CLUSTER_GAUGES {
         if let Some(value) = number_in(&info, field) {
-            page.value(Kind::Gauge, name, help, value);
+            page.value(MetricKind::Gauge, name, help, value);
         }
     }
     page.labelled(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_cluster_bus_messages_total",
         "Messages of the cluster bus.",
         "direction",
@@ -448,7 +456,7 @@ fn hot_slots(page: &mut Exposition, node: &Node) {
     }
     let slots = busiest_slots(node).into_iter();
     page.labelled(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_slot_cpu_seconds_total",
         "Time spent running commands on the slots that took most of it.",
         "slot",

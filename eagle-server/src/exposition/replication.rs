@@ -1,7 +1,7 @@
 //! Metrics of replication: the primary of this node, and its replicas.
 
 use crate::clock::unix_ms;
-use crate::metrics::export::{Exposition, Kind};
+use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
 use crate::repl::{Phase, Replica};
 use std::collections::BTreeMap;
@@ -10,34 +10,34 @@ use std::sync::Arc;
 pub(super) fn replication(page: &mut Exposition, node: &Node) {
     let link = node.following.link();
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_replica",
         "Whether this node follows a primary.",
         f64::from(u8::from(link.is_some())),
     );
     let written = node.keyspace.ring_head();
     page.value(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_replication_offset_bytes_total",
         "Bytes of the stream of changes that this node has written, or applied.",
         written as f64,
     );
     // As a counter it would be the same family as the one above, for parsers that drop or add `_total`.
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_replication_offset_bytes",
         "The same by its older name.",
         written as f64,
     );
     if let Some(link) = link {
         page.value(
-            Kind::Gauge,
+            MetricKind::Gauge,
             "eagledb_primary_link_up",
             "Whether the primary is connected and nothing but its stream is missing.",
             f64::from(u8::from(link.is_up())),
         );
         page.value(
-            Kind::Gauge,
+            MetricKind::Gauge,
             "eagledb_primary_silent_seconds",
             "Time since the primary was heard last.",
             link.silent_s(unix_ms() / 1000) as f64,
@@ -45,14 +45,14 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
     }
     let replicas = node.replicas.all();
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_connected_replicas",
         "Replicas that follow this node.",
         replicas.len() as f64,
     );
     let named = || names(&replicas).into_iter().zip(&replicas);
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_replica_online",
         "Whether a replica has the whole dataset.",
         "replica",
@@ -62,7 +62,7 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
         }),
     );
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_replica_lag_bytes",
         "Bytes of the stream that a replica has not confirmed yet.",
         "replica",

@@ -1,6 +1,6 @@
 //! Metrics of TLS. There are none while it is off.
 
-use crate::metrics::export::{Exposition, Kind};
+use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
 use crate::tls::Count;
 
@@ -11,13 +11,13 @@ pub(super) fn tls(page: &mut Exposition, node: &Node) {
     let sample = |(label, count): (&str, &Count)| (label.to_owned(), count.get() as f64);
     let clients = node.clients.all();
     page.value(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_tls_connected_clients",
         "Connections to the TLS port.",
         clients.iter().filter(|client| client.is_tls).count() as f64,
     );
     page.labelled(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_tls_handshakes_total",
         "Handshakes on the TLS port.",
         "outcome",
@@ -29,7 +29,7 @@ pub(super) fn tls(page: &mut Exposition, node: &Node) {
         .map(sample),
     );
     page.labelled(
-        Kind::Counter,
+        MetricKind::Counter,
         "eagledb_tls_reloads_total",
         "Changes of the files of certificates and keys.",
         "outcome",
@@ -41,7 +41,7 @@ pub(super) fn tls(page: &mut Exposition, node: &Node) {
     );
     let certificates = context.certificates();
     page.labelled(
-        Kind::Gauge,
+        MetricKind::Gauge,
         "eagledb_tls_certificate_expiry_timestamp_seconds",
         "When a certificate in force expires; of a chain or of the authorities, the first to do so.",
         "certificate",

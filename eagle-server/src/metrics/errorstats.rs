@@ -13,6 +13,8 @@ pub struct ErrorStats {
     counts: Mutex<BTreeMap<Box<[u8]>, u64>>,
     /// Errors sent to peers that do not read replies.
     unexpected: AtomicU64,
+    /// Errors whose codes found no room.
+    overflowed: AtomicU64,
 }
 
 impl ErrorStats {
@@ -24,7 +26,14 @@ impl ErrorStats {
             *count += 1;
         } else if counts.len() < CODES_MAX {
             counts.insert(code.into(), 1);
+        } else {
+            self.overflowed.fetch_add(1, Relaxed);
         }
+    }
+
+    /// How many errors are in no count, as there were too many codes.
+    pub fn overflowed(&self) -> u64 {
+        self.overflowed.load(Relaxed)
     }
 
     /// The counts, sorted by code.
@@ -50,6 +59,11 @@ impl ErrorStats {
         );
     }
 
+    /// Counts a request of a primary that was not run at all.
+    pub fn count_unexpected(&self) {
+        self.unexpected.fetch_add(1, Relaxed);
+    }
+
     /// How many such errors there were.
     pub fn unexpected(&self) -> u64 {
         self.unexpected.load(Relaxed)
@@ -58,6 +72,7 @@ impl ErrorStats {
     pub fn reset(&self) {
         self.counts.lock().clear();
         self.unexpected.store(0, Relaxed);
+        self.overflowed.store(0, Relaxed);
     }
 }
 

@@ -15,7 +15,7 @@ pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 
 /// The type of a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum MetricKind {
     /// Never decreases, except by a restart or CONFIG RESETSTAT.
     Counter,
     Gauge,
@@ -29,14 +29,14 @@ pub struct Exposition {
 
 impl Exposition {
     /// Adds a metric with a single value and no labels.
-    pub fn value(&mut self, kind: Kind, name: &str, help: &str, value: f64) {
+    pub fn value(&mut self, kind: MetricKind, name: &str, help: &str, value: f64) {
         self.push(kind.into(), name, help, vec![sample(kind, vec![], value)]);
     }
 
     /// Adds a metric with one value for each value of `label`. Adds nothing if there are none.
     pub fn labelled(
         &mut self,
-        kind: Kind,
+        kind: MetricKind,
         name: &str,
         help: &str,
         label: &str,
@@ -52,7 +52,7 @@ impl Exposition {
     /// Adds a gauge that is always 1, with information in its labels.
     pub fn facts(&mut self, name: &str, help: &str, facts: &[(&str, &str)]) {
         let labels = facts.iter().map(|(name, value)| pair(name, value));
-        let metric = sample(Kind::Gauge, labels.collect(), 1.0);
+        let metric = sample(MetricKind::Gauge, labels.collect(), 1.0);
         self.push(MetricType::GAUGE, name, help, vec![metric]);
     }
 
@@ -92,24 +92,24 @@ impl Exposition {
     }
 }
 
-impl From<Kind> for MetricType {
-    fn from(kind: Kind) -> MetricType {
+impl From<MetricKind> for MetricType {
+    fn from(kind: MetricKind) -> MetricType {
         match kind {
-            Kind::Counter => MetricType::COUNTER,
-            Kind::Gauge => MetricType::GAUGE,
+            MetricKind::Counter => MetricType::COUNTER,
+            MetricKind::Gauge => MetricType::GAUGE,
         }
     }
 }
 
-fn sample(kind: Kind, labels: Vec<LabelPair>, value: f64) -> Metric {
+fn sample(kind: MetricKind, labels: Vec<LabelPair>, value: f64) -> Metric {
     let mut metric = Metric::from_label(labels);
     match kind {
-        Kind::Counter => {
+        MetricKind::Counter => {
             let mut counter = Counter::default();
             counter.set_value(value);
             metric.set_counter(counter);
         }
-        Kind::Gauge => {
+        MetricKind::Gauge => {
             let mut gauge = Gauge::default();
             gauge.set_value(value);
             metric.set_gauge(gauge);
@@ -158,15 +158,15 @@ mod tests {
     #[test]
     fn samples_have_help_type_and_escaped_labels() {
         let mut exposition = Exposition::default();
-        exposition.value(Kind::Gauge, "eagledb_up", "Whether.", 1.0);
+        exposition.value(MetricKind::Gauge, "eagledb_up", "Whether.", 1.0);
         exposition.labelled(
-            Kind::Counter,
+            MetricKind::Counter,
             "eagledb_errors_total",
             "Errors.",
             "error",
             [("A\"B".to_owned(), 2.0)],
         );
-        exposition.labelled(Kind::Gauge, "eagledb_none", "None.", "x", []);
+        exposition.labelled(MetricKind::Gauge, "eagledb_none", "None.", "x", []);
         exposition.facts(
             "eagledb_build_info",
             "Build.",

@@ -13,6 +13,9 @@ pub struct LatencyEvent {
     pub samples: Vec<(u64, u64)>,
     /// The longest time ever, in milliseconds.
     pub max_ms: u64,
+    /// The sum of all times, and how many there were.
+    pub sum_ms: u64,
+    pub count: u64,
 }
 
 #[derive(Default)]
@@ -30,6 +33,8 @@ impl LatencyMonitor {
         let mut events = self.events.lock();
         let event = events.entry(event).or_default();
         event.max_ms = event.max_ms.max(duration_ms);
+        event.sum_ms = event.sum_ms.saturating_add(duration_ms);
+        event.count += 1;
         match event.samples.last_mut() {
             Some((last, worst_ms)) if *last == time => *worst_ms = (*worst_ms).max(duration_ms),
             _ => {

@@ -19,11 +19,11 @@ const RATES: usize = 3;
 
 #[derive(Default)]
 pub struct Rates {
-    state: Mutex<State>,
+    state: Mutex<RateSamples>,
 }
 
 #[derive(Default)]
-struct State {
+struct RateSamples {
     /// Time and counters at the last sample.
     last: Option<(u64, [u64; RATES])>,
     /// Rates per second, as a ring: the oldest is overwritten next.
@@ -59,7 +59,7 @@ impl Rates {
 
     /// Resets the rates (CONFIG RESETSTAT).
     pub fn reset(&self) {
-        *self.state.lock() = State::default();
+        *self.state.lock() = RateSamples::default();
     }
 }
 

@@ -1,4 +1,4 @@
-//! SLOWLOG: the slowest commands, newest first.
+//! A log of commands, newest first: the slow ones (SLOWLOG), or those with large requests or replies (COMMANDLOG).
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -14,6 +14,7 @@ pub struct SlowEntry {
     pub id: u64,
     /// Unix time in seconds.
     pub time: u64,
+    /// In the logs of large requests and replies, their bytes.
     pub duration_us: u64,
     pub argv: Vec<Vec<u8>>,
     pub addr: String,

@@ -1,103 +1,120 @@
 //! A new connection: what its socket is set to, whether it may stay, and the client that it becomes.
 
+use super::admitted::Admitted;
 use super::connection::Connection;
 use super::encrypted::EncryptedStream;
-use super::parking::Parking;
+use super::idle::{Detached, Idle};
 use super::reactor::Reactor;
 use super::replies::Replies;
-use super::requests::Requests;
-use super::stream::ClientStream;
+use super::task::{self, CREDIT_MAX, Leave};
+use super::team::Arrival;
 use super::worker::Incoming;
 use crate::clock::unix_ms;
-use crate::node::{Node, Parked, Thread};
+use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, Session};
-use crate::tracking::TurnChanges;
-use bytes::BytesMut;
-use eagle_core::resp::{Protocol, Writer};
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
-use std::rc::{Rc, Weak};
+use std::os::unix::net::UnixStream;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// Serves one connection to its end.
-pub(super) async fn serve(thread: Rc<Thread>, reactor: Rc<Reactor>, incoming: Incoming) {
-    match incoming {
-        Incoming::Tcp(stream) => serve_tcp(thread, reactor, stream).await,
+/// Begins to serve the first connection that was handed to this worker, if there still is one.
+pub(super) async fn serve_next(reactor: Rc<Reactor>) {
+    let arrival = reactor.seat.member.arrivals.lock().pop_front();
+    match arrival {
+        Some(Arrival::New(Incoming::Tcp(stream))) => serve_tcp(reactor, stream),
+        Some(Arrival::New(Incoming::Unix(stream, path))) => serve_unix(reactor, stream, &path),
         // On the heap, so that the tasks of plain clients stay as small as they are.
-        Incoming::Tls(stream) => Box::pin(serve_tls(thread, reactor, stream)).await,
-        Incoming::Unix(stream, path) => {
-            if stream.set_nonblocking(true).is_err() {
-                return;
-            }
-            let Ok(stream) = tokio::net::UnixStream::from_std(stream) else {
-                return;
-            };
-            let id = thread.node.clients.next_id();
-            let addr = format!("{path}:0");
-            let info = ClientInfo::new(id, addr.clone(), addr, None, stream.as_raw_fd(), unix_ms());
-            serve_stream(thread, reactor, stream, info).await;
+        Some(Arrival::New(Incoming::Tls(stream))) => Box::pin(serve_tls(&reactor, stream)).await,
+        Some(Arrival::Moved(connection)) => {
+            let Detached { idle, socket } = *connection;
+            let connection = attach(&reactor.thread, idle);
+            task::start(reactor, connection, socket, Leave::WhenCalm);
         }
+        None => {}
     }
 }
 
-async fn serve_tcp(thread: Rc<Thread>, reactor: Rc<Reactor>, stream: std::net::TcpStream) {
-    let Ok((mut stream, peer)) = set_up(&thread.node, stream) else {
+fn serve_unix(reactor: Rc<Reactor>, stream: UnixStream, path: &str) {
+    if stream.set_nonblocking(true).is_ok() {
+        let id = reactor.thread.node.clients.next_id();
+        let addr = format!("{path}:0");
+        let info = ClientInfo::new(id, addr.clone(), addr, None, stream.as_raw_fd(), unix_ms());
+        serve_plain(reactor, stream.into(), info);
+    }
+}
+
+fn serve_tcp(reactor: Rc<Reactor>, stream: std::net::TcpStream) {
+    let thread = &reactor.thread;
+    let Ok((info, peer)) = set_up(&thread.node, &stream) else {
         return;
     };
     if is_protected(&thread.node, peer) {
         thread.stats.connections_rejected.add(1);
-        let _ = stream.write_all(PROTECTED.as_bytes()).await;
-        return;
+        return refuse(stream.into(), PROTECTED);
     }
-    if let Ok(info) = describe(&thread.node, &stream, peer) {
-        serve_stream(thread, reactor, stream, info).await;
+    serve_plain(reactor, stream.into(), info);
+}
+
+fn serve_plain(reactor: Rc<Reactor>, socket: Socket, info: ClientInfo) {
+    let Some(mut connection) = admit(&reactor.thread, Arc::new(info)) else {
+        return refuse(socket, "-ERR max number of clients reached\r\n");
+    };
+    welcome(&mut connection);
+    match Leave::at_first(&reactor.seat) {
+        Leave::AtOnce if !connection.session.closing => {
+            let (idle, _) = connection.detach();
+            reactor.seat.parking_group().park(Detached { idle, socket });
+        }
+        leave => task::start(reactor, connection, socket, leave),
     }
+}
+
+/// Says why, and closes the socket. A new one has room for that.
+fn refuse(socket: Socket, reply: &str) {
+    let _ = socket.send(reply.as_bytes());
 }
 
 /// As in Redis, a TLS connection is a client from before its handshake. So `maxclients` bounds the handshakes in
 /// progress, and one connection too many is closed without a word.
-async fn serve_tls(thread: Rc<Thread>, reactor: Rc<Reactor>, stream: std::net::TcpStream) {
-    let Ok((mut socket, peer)) = set_up(&thread.node, stream) else {
+async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
+    let thread = &reactor.thread;
+    let Ok((mut info, peer)) = set_up(&thread.node, &stream) else {
         return;
     };
-    let Ok(mut info) = describe(&thread.node, &socket, peer) else {
+    let Ok(mut socket) = TcpStream::from_std(stream) else {
         return;
     };
     info.is_tls = true;
     let (node, info) = (&thread.node, Arc::new(info));
-    let Some(mut connection) = admit(&thread, info.clone()) else {
+    let Some(mut connection) = admit(thread, info.clone()).map(Box::new) else {
         return node.tls.tally.log(format_args!(
             "Error accepting a client connection: max number of clients reached (addr={peer} laddr={})",
             info.laddr
         ));
     };
     // On the heap, so that its memory is released afterwards.
-    let Some(records) = Box::pin(connection.shake_hands(&mut socket, &reactor)).await else {
+    let Some(records) = Box::pin(connection.shake_hands(&mut socket, reactor)).await else {
         return;
     };
-    let mut stream = EncryptedStream::new(socket, records.clone());
     if is_protected(node, peer) {
         drop(connection);
         thread.stats.connections_rejected.add(1);
+        let mut stream = EncryptedStream::new(socket, records);
         let _ = stream.write_all(PROTECTED.as_bytes()).await;
         return;
     }
-    run(stream, reactor, connection).await;
-    if let Some(error) = records.failure() {
-        let (tally, id) = (&node.tls.tally, info.id);
-        tally.log(format_args!(
-            "Closing TLS client: {error} (id={id} addr={peer})"
-        ));
-    }
+    welcome(&mut connection);
+    task::run_new(socket, reactor, connection).await;
 }
 
-/// Sets the options of a client's socket, and puts it into the runtime. Also returns the client's address.
-fn set_up(node: &Node, stream: std::net::TcpStream) -> io::Result<(TcpStream, SocketAddr)> {
+/// Sets the options of a client's socket. Returns the client that it would be, and its address.
+fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, SocketAddr)> {
     let _ = stream.set_nodelay(true);
     let peer = stream.peer_addr()?;
     let keepalive = node.config.load().network.tcp_keepalive;
@@ -107,22 +124,19 @@ fn set_up(node: &Node, stream: std::net::TcpStream) -> io::Result<(TcpStream, So
             .with_time(every)
             .with_interval(every / 3)
             .with_retries(3);
-        let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
+        let _ = SockRef::from(stream).set_tcp_keepalive(&probes);
     }
     stream.set_nonblocking(true)?;
-    Ok((TcpStream::from_std(stream)?, peer))
-}
-
-fn describe(node: &Node, stream: &TcpStream, peer: SocketAddr) -> io::Result<ClientInfo> {
     let local = stream.local_addr()?;
-    Ok(ClientInfo::new(
+    let info = ClientInfo::new(
         node.clients.next_id(),
         peer.to_string(),
         local.to_string(),
         Some(peer),
         stream.as_raw_fd(),
         unix_ms(),
-    ))
+    );
+    Ok((info, peer))
 }
 
 /// Protected mode: without a password only this machine may connect.
@@ -138,62 +152,27 @@ const PROTECTED: &str = "-DENIED EagleDB is running in protected mode because pr
      To accept connections from other hosts set a password (requirepass), or turn protected mode off with \
      'CONFIG SET protected-mode no' from this machine and with 'protected-mode no' in the configuration file.\r\n";
 
-async fn serve_stream<S: ClientStream>(
-    thread: Rc<Thread>,
-    reactor: Rc<Reactor>,
-    mut stream: S,
-    info: ClientInfo,
-) {
-    match admit(&thread, Arc::new(info)) {
-        Some(connection) => run(stream, reactor, connection).await,
-        None => {
-            let _ = stream
-                .write_all(b"-ERR max number of clients reached\r\n")
-                .await;
-        }
-    }
-}
-
 /// Adds a client to the registry, unless `maxclients` are connected. It stays there until its connection is dropped.
-fn admit(thread: &Rc<Thread>, info: Arc<ClientInfo>) -> Option<Box<Connection>> {
+fn admit(thread: &Rc<Thread>, info: Arc<ClientInfo>) -> Option<Connection> {
     let node = &thread.node;
     let clients_max = node.config.load().clients.maxclients as usize;
     if !node.clients.insert(info.clone(), clients_max) {
         thread.stats.connections_rejected.add(1);
         return None;
     }
-    Some(Box::new(Connection {
-        thread: thread.clone(),
-        unfinished: None,
-        turn_changes: TurnChanges::default(),
-        requests: Requests::new(),
-        input: BytesMut::new(),
-        input_size: 0,
-        used_at_ms: 0,
-        session: Session::new(info, node.acl.default_user()),
-        awaited_slot: None,
-        out: Writer::new(Protocol::Resp2),
-        replies: Replies::of(node),
-        held_for: 0,
-        is_sent_by_reactor: false,
-        has_wiped: false,
-        tls: None,
-    }))
+    let session = Admitted::new(Session::new(info, node.acl.default_user()), node.clone());
+    Some(attach(thread, Idle::new(session, CREDIT_MAX)))
 }
 
-/// Begins to serve a client that may stay.
-fn run<S: ClientStream>(
-    stream: S,
-    reactor: Rc<Reactor>,
-    mut connection: Box<Connection>,
-) -> impl Future<Output = ()> {
+fn attach(thread: &Rc<Thread>, idle: Idle) -> Connection {
+    idle.attach(thread.clone(), Replies::of(&thread.node))
+}
+
+/// Counts a client that may stay, and puts it into its user's namespace.
+fn welcome(connection: &mut Connection) {
     let thread = &connection.thread;
     thread.stats.connections_received.add(1);
     connection
         .session
         .enter_namespace(&thread.node.config.load());
-    let parking = Parking::new(stream.as_raw_fd(), connection.session.info.clone());
-    let parked: Weak<dyn Parked> = Rc::downgrade(&(parking.clone() as Rc<dyn Parked>));
-    thread.park(parked);
-    Connection::run(stream, parking, reactor, connection)
 }

@@ -1,26 +1,22 @@
 //! The socket of a TLS client in the runtime.
 
-use super::connection::Event;
-use super::parking::Parking;
-use super::reactor::Reactor;
 use super::stream::ClientStream;
 use crate::tls::Records;
-use socket2::SockRef;
+use socket2::{SockRef, Socket};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-const IN_RUNTIME: &str = "only `serve_in` takes the socket, and it owns the stream meanwhile";
+const IN_RUNTIME: &str = "only `into_socket` takes the socket, and that ends the stream";
 
 /// Reads and writes through the connection's records. It has no bytes of its own, so the reactor can go on with the
 /// bare socket and the same records.
 pub(super) struct EncryptedStream {
-    /// `None` while the reactor has it.
+    /// `None` once the connection goes on without this stream.
     socket: Option<TcpStream>,
     records: Arc<Records>,
 }
@@ -39,7 +35,10 @@ impl EncryptedStream {
 
     /// Tells the client that the stream ends here, if the socket takes that at once.
     fn say_goodbye(&self) {
-        if let (Some(socket), Some(record)) = (&self.socket, self.records.close()) {
+        // Without the socket the connection goes on, so its records must stay open.
+        if let Some(socket) = &self.socket
+            && let Some(record) = self.records.close()
+        {
             let _ = SockRef::from(socket).send(&record);
         }
     }
@@ -52,15 +51,8 @@ impl Drop for EncryptedStream {
 }
 
 impl ClientStream for EncryptedStream {
-    async fn serve_in(
-        mut self,
-        reactor: &Reactor,
-        place: &Rc<Parking>,
-    ) -> io::Result<(Self, Event<()>)> {
-        let socket = self.socket.take().expect(IN_RUNTIME);
-        let (socket, event) = socket.serve_in(reactor, place).await?;
-        self.socket = Some(socket);
-        Ok((self, event))
+    fn into_socket(mut self) -> io::Result<Socket> {
+        self.socket.take().expect(IN_RUNTIME).into_socket()
     }
 }
 

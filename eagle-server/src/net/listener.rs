@@ -94,6 +94,8 @@ pub fn bind_configured(config: &Config) -> Result<Vec<Listener>, String> {
     if !network.unixsocket.is_empty() {
         let listener = bind_unix(Path::new(&network.unixsocket), network.unixsocketperm)
             .map_err(|error| format!("Failed opening Unix socket: bind: {error}"))?;
+        crate::socket::give_to_group(&network.unixsocket, &network.unixsocketgroup)
+            .map_err(|error| format!("Failed opening Unix socket: unixsocketgroup: {error}"))?;
         listeners.push(listener);
     }
     if listeners.is_empty() {

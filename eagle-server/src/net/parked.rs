@@ -1,12 +1,17 @@
-//! Serving a connection without its task, while it is [parked](super::parking).
+//! Serving a connection without its task, while it is parked or a script blocks its thread.
 
 use super::connection::{Connection, Progress, UnfinishedWork};
+use super::group::{Cause, Place, Visit};
 use super::reactor::{READ_BYTES, Room};
+use super::task::CREDIT_MAX;
 use crate::command::Batch;
 use crate::config::Config;
+use crate::session::Alert;
 use crate::tls::{RECORD_BYTES_MAX, Records, Wire};
 use socket2::Socket;
 use std::io::{self, Read};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use zeroize::Zeroize;
 
 /// How often one connection is read before others get their turn.
@@ -15,26 +20,79 @@ const READS_MAX: usize = 4;
 /// Replies up to this length are sent directly from `out`, and never exceed an output limit.
 const REPLY_BYTES_MAX: usize = 16 * 1024;
 
+/// How a visit of a parked connection has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Served {
+    /// It waits for requests again. Short replies may be in `out`.
+    Idle,
+    /// A task must do the rest.
+    Unfinished,
+    /// Nothing more can be read.
+    Ended,
+}
+
 impl Connection {
-    /// Reads, runs what has arrived, and replies. Returns whether the connection is idle again; if not, its task goes
-    /// on. `is_ended`: nothing more will come.
+    /// Does what the visit is for.
     #[inline]
-    pub(super) fn serve_ready(
+    pub(super) fn serve_parked(
         &mut self,
         batch: &mut Batch<'_>,
         socket: &Socket,
-        is_ended: bool,
+        visit: &Visit,
         room: &Room,
-    ) -> bool {
+    ) -> Served {
+        match visit.cause {
+            Cause::Bytes => self.serve_requests(batch, socket, false, room),
+            Cause::Alert => self.serve_alert(socket, &visit.place),
+            Cause::Unknown => match self.serve_alert(socket, &visit.place) {
+                Served::Idle => self.serve_requests(batch, socket, true, room),
+                other => other,
+            },
+        }
+    }
+
+    /// Whether something may have to be sent or logged before a connection that has ended is closed.
+    pub(super) fn has_last_words(&self) -> bool {
+        !self.out.is_empty() || self.session.info.outbox.bytes() > 0 || self.tls.is_some()
+    }
+
+    /// Acts on the client's alert, if it has one. The next one wakes `place` again.
+    fn serve_alert(&mut self, socket: &Socket, place: &Arc<Place>) -> Served {
+        let waker = Waker::from(place.clone());
+        let cx = &mut Context::from_waker(&waker);
+        let is_idle = match self.session.info.poll_alert(cx) {
+            Poll::Ready(Alert::Killed) => false,
+            Poll::Ready(Alert::Mail) => self.serve_mail(socket),
+            Poll::Ready(Alert::Trim) => {
+                // It is allocated again when bytes arrive.
+                self.give_back_input();
+                true
+            }
+            Poll::Pending => true,
+        };
+        if is_idle {
+            Served::Idle
+        } else {
+            Served::Unfinished
+        }
+    }
+
+    /// Reads, runs what has arrived, and replies. `may_have_ended`: the group will not report the end of the stream.
+    #[inline]
+    fn serve_requests(
+        &mut self,
+        batch: &mut Batch<'_>,
+        socket: &Socket,
+        may_have_ended: bool,
+        room: &Room,
+    ) -> Served {
         for _ in 0..READS_MAX {
             let count = match self.read_now(socket, room) {
                 Ok(count) if count > 0 => count,
                 // Nothing to read after all.
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return true,
-                // The connection has ended, which the task will see too.
-                Ok(_) | Err(_) => return false,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Served::Idle,
+                Ok(_) | Err(_) => return Served::Ended,
             };
-            self.is_sent_by_reactor = false;
             self.collect_mail();
             batch.renew();
             let progress = self.process_in(batch);
@@ -45,7 +103,7 @@ impl Connection {
             }
             match progress {
                 Progress::Drained { room } if room <= READ_BYTES => {}
-                Progress::Drained { .. } => return false,
+                Progress::Drained { .. } => return Served::Unfinished,
                 progress => {
                     // End the turn now, before other connections of the thread end theirs.
                     self.end_turn(&progress);
@@ -53,12 +111,12 @@ impl Connection {
                         progress,
                         has_ended_turn: true,
                     });
-                    return false;
+                    return Served::Unfinished;
                 }
             }
             self.thread.end_turn();
             if !self.reply_now(socket) {
-                return false;
+                return Served::Unfinished;
             }
             self.shrink_input();
             if self.input_size == 0 {
@@ -71,11 +129,12 @@ impl Connection {
                 None => count < READ_BYTES,
                 Some(records) => records.is_drained(),
             };
-            if is_drained && !is_ended {
-                return true;
+            if is_drained && !may_have_ended {
+                self.credit = CREDIT_MAX.min(self.credit + 1);
+                return Served::Idle;
             }
         }
-        false
+        Served::Unfinished
     }
 
     /// Reads what has arrived. Returns the number of bytes.
@@ -122,14 +181,13 @@ impl Connection {
         if self.replies.wait_for_disk() && !self.out.is_empty() {
             self.held_for = self.replies.awaited_position();
         }
-        self.is_sent_by_reactor = true;
         self.note_sizes();
         true
     }
 
     /// Leaves short messages for the client in `out`, for the reactor to send them, and sends long ones. Returns false if the task
     /// is needed.
-    pub(super) fn serve_mail(&mut self, socket: &Socket) -> bool {
+    fn serve_mail(&mut self, socket: &Socket) -> bool {
         if self.held_for != 0 {
             // They must not overtake the replies.
             return false;
@@ -144,37 +202,8 @@ impl Connection {
         for message in info.outbox.take() {
             self.out.raw(&message);
         }
-        self.is_sent_by_reactor = true;
         self.note_sizes();
         true
-    }
-
-    /// What the reactor has to send now, if anything.
-    #[inline]
-    pub(super) fn reply(&self) -> Option<&[u8]> {
-        let is_due = self.is_sent_by_reactor && self.held_for == 0 && !self.out.is_empty();
-        is_due.then(|| self.out.as_bytes())
-    }
-
-    /// Drops as much of the [reply](Self::reply) as is sent, now that the socket has taken `count` bytes. Returns whether
-    /// that was all.
-    #[inline]
-    pub(super) fn drop_sent(&mut self, count: usize) -> bool {
-        let count = self.tls.as_ref().map_or(count, |tls| tls.note_sent(count));
-        self.count_sent(count);
-        self.out.consume(count);
-        self.note_sizes();
-        self.out.is_empty()
-    }
-
-    /// Whether replies that were held for the disk may be sent now.
-    pub(super) fn release_held(&mut self) -> bool {
-        let durable = &self.thread.node.append_log.durable;
-        let is_released = !durable.is_awaited() || durable.has(self.held_for);
-        if is_released {
-            self.held_for = 0;
-        }
-        is_released
     }
 
     /// Does the same as `reply_now` when there are long replies, messages, or a limit on client memory.
@@ -216,6 +245,7 @@ impl Connection {
             };
             self.input.extend_from_slice(&bytes[..count]);
             self.thread.stats.net_input_bytes.add(count as u64);
+            self.session.info.bytes_in.add(count as u64);
             let progress = self.process();
             if std::mem::take(&mut self.has_wiped) {
                 bytes.zeroize();
@@ -230,6 +260,9 @@ impl Connection {
                 });
             }
         }
+        // It may have had replies when it was parked.
+        self.replies.push(&mut self.out);
+        self.thread.send_stream();
         self.replies.send_arrived(&mut socket);
         self.unfinished.is_some()
             || !self.input.is_empty()

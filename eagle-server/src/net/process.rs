@@ -3,7 +3,7 @@
 use super::connection::{Connection, Progress};
 use super::reactor::READ_BYTES;
 use super::requests::{ARGUMENTS_FEW, ARGUMENTS_INLINE, filled};
-use crate::command::{self, Batch, Counted, Flow};
+use crate::command::{self, Batch, Flow};
 use crate::metrics::SlotUsage;
 use crate::session::Taker;
 use bytes::{Buf, BytesMut};
@@ -80,76 +80,94 @@ impl Connection {
                     return Progress::Closing;
                 }
             };
-            let words = self.requests.argv(input);
-            // Initialising unused elements costs time too, so there are arrays of two sizes.
-            let (mut few, mut some, many);
-            let argv = if words.len() <= ARGUMENTS_FEW {
-                few = [&[][..]; ARGUMENTS_FEW];
-                filled(&mut few, words)
-            } else if words.len() <= ARGUMENTS_INLINE {
-                some = [&[][..]; ARGUMENTS_INLINE];
-                filled(&mut some, words)
-            } else {
-                many = words.iter().collect::<Vec<&[u8]>>();
-                &many
-            };
-            self.out.set_bytes_max(self.output_bytes_left(batch));
             let authenticated = self.session.authenticated;
-            let counted = match self.thread.node.tap.is_open() {
-                true => command::counted(batch, &self.session, argv, self.out.len()),
-                false => None,
-            };
-            self.session.handover.offer();
-            batch.take_over_section(argv.last().copied().unwrap_or_default());
-            let flow = command::run(batch, &mut self.session, &mut self.out, argv);
+            let flow = self.run_request(batch, *done);
             if let Flow::Paused(hold) = flow {
+                batch.counted = None;
                 self.requests.put_back(consumed);
                 return Progress::Paused(hold);
             }
-            if let Some(counted) = counted {
-                self.count_for_slot(&counted, batch, &flow, consumed);
+            if batch.counted.is_some() {
+                self.count_for_slot(batch, &flow, consumed);
             }
-            if self.session.forget_redacted() {
-                self.input[*done..*done + consumed].zeroize();
-                self.has_wiped = true;
-            }
-            match self.session.handover.end() {
-                None => *done += consumed,
-                Some(taker) => {
-                    let end = std::mem::take(done) + consumed;
-                    self.hand_over(end, consumed, taker);
-                }
-            }
+            *done = self.end_request(*done, consumed);
             if self.session.authenticated != authenticated {
                 // The limits for the next requests depend on it.
                 self.requests.forget_ahead();
             }
-            // A reply that comes later is noted when it is there. The one of WAIT is not: WAIT need not wait for its
-            // own REPLCONF GETACK.
-            if !matches!(flow, Flow::Later(_)) {
-                self.note_written();
-            }
-            match flow {
-                Flow::Done | Flow::Paused { .. } => {}
-                Flow::Later(reply) => return Progress::Later(reply),
-                Flow::Blocked(blocked) => return Progress::Blocked(blocked),
-                Flow::Replica(feed) => return Progress::Replica(feed),
-                Flow::Forwarded(reply) => {
-                    self.replies.push(&mut self.out);
-                    self.replies.push_pending(reply);
-                }
-            }
-            if self.out.has_overflowed() {
-                self.end_over_output_limit();
-            }
-            if self.session.closing {
-                return Progress::Closing;
+            if let Some(progress) = self.follow(flow) {
+                return progress;
             }
             if *done == self.input.len() {
                 return Progress::Drained { room: READ_BYTES };
             }
         }
         Progress::Yield
+    }
+
+    /// Runs the present request, which begins at `start` in the read buffer.
+    #[inline(always)]
+    fn run_request(&mut self, batch: &mut Batch<'_>, start: usize) -> Flow {
+        let words = self.requests.argv(&self.input[start..]);
+        // Initialising unused elements costs time too, so there are arrays of two sizes.
+        let (mut few, mut some, many);
+        let argv = if words.len() <= ARGUMENTS_FEW {
+            few = [&[][..]; ARGUMENTS_FEW];
+            filled(&mut few, words)
+        } else if words.len() <= ARGUMENTS_INLINE {
+            some = [&[][..]; ARGUMENTS_INLINE];
+            filled(&mut some, words)
+        } else {
+            many = words.iter().collect::<Vec<&[u8]>>();
+            &many
+        };
+        self.out.set_bytes_max(self.output_bytes_left(batch));
+        self.session.handover.offer();
+        batch.take_over_section(argv.last().copied().unwrap_or_default());
+        command::run(batch, &mut self.session, &mut self.out, argv)
+    }
+
+    /// Wipes the bytes of a request that has run, or gives them away, if it asks for that. Returns where the next
+    /// request begins.
+    #[inline(always)]
+    fn end_request(&mut self, start: usize, consumed: usize) -> usize {
+        let end = start + consumed;
+        if self.session.forget_redacted() {
+            self.input[start..end].zeroize();
+            self.has_wiped = true;
+        }
+        let Some(taker) = self.session.handover.end() else {
+            return end;
+        };
+        self.hand_over(end, consumed, taker);
+        0
+    }
+
+    /// Does what the flow of a request says. `None` if the next request may run.
+    #[inline(always)]
+    fn follow(&mut self, flow: Flow) -> Option<Progress> {
+        // A reply that comes later is noted when it is there. The one of WAIT is not: WAIT need not wait for its own
+        // REPLCONF GETACK.
+        if !matches!(flow, Flow::Later(_)) {
+            self.note_written();
+        }
+        match flow {
+            Flow::Done | Flow::Paused(_) => {}
+            Flow::Later(reply) => return Some(Progress::Later(reply)),
+            Flow::Blocked(blocked) => return Some(Progress::Blocked(blocked)),
+            Flow::Replica(feed) => return Some(Progress::Replica(feed)),
+            Flow::Forwarded(reply) => {
+                self.replies.push(&mut self.out);
+                self.replies.push_pending(reply);
+            }
+        }
+        if self.out.has_overflowed() {
+            self.end_over_output_limit();
+        }
+        if self.session.closing {
+            return Some(Progress::Closing);
+        }
+        None
     }
 
     /// Moves a request out of the read buffer and gives it to `taker`: the last `consumed` of the first `end` bytes.
@@ -166,13 +184,11 @@ impl Connection {
     }
 
     /// Adds a request that has run to the statistics of its slot.
-    fn count_for_slot(
-        &mut self,
-        counted: &Counted,
-        batch: &Batch<'_>,
-        flow: &Flow,
-        consumed: usize,
-    ) {
+    #[inline(never)]
+    fn count_for_slot(&mut self, batch: &mut Batch<'_>, flow: &Flow, consumed: usize) {
+        let Some(counted) = batch.counted.take() else {
+            return;
+        };
         let usage = SlotUsage {
             cpu_ns: batch.clock.nanos_since(counted.since),
             bytes_in: consumed as u64,

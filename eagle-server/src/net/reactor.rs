@@ -1,83 +1,74 @@
-//! Serves idle connections: all of a thread in one task.
+//! Serves parked connections: all of a worker's [`Group`] in one task.
 //!
 //! Each time a task waits, the runtime tracks what the socket is ready for, queues the task, takes it out again, sets
 //! up its context and registers its waker. For a client that sends one request and waits for the reply, all that takes
-//! longer than the command. So each thread has a second `epoll` instance, for the sockets of connections that only
-//! wait for requests:
+//! longer than the command. And a task cannot leave its thread. So a connection that only waits for requests has no
+//! task:
 //!
 //! ```text
-//!                       several waits for requests, and nothing else
+//!                       it only waits for requests
 //!   task, its socket ----------------------------------------------> parked, its socket
-//!   in the runtime   <---------------------------------------------- in the reactor
+//!   in a runtime     <---------------------------------------------- in a group
 //!                       anything but whole requests, short replies and messages
 //! ```
 //!
-//! The task of a parked connection sleeps. It wakes when there is a message for the client, which it leaves to the reactor too, or
-//! when the reactor cannot finish something: the client blocks, is paused, disconnects, or does not read its replies.
+//! It gets a [task](super::task) when the reactor cannot finish something: the client blocks, is paused, or does not read
+//! its replies.
 //!
 //! Rules:
 //!
-//! 1. A socket is registered with the runtime or with the reactor, never with both.
-//! 2. The reactor's `epoll` is edge-triggered: it reports arriving bytes once. So the reactor reads until a read
-//!    returns less than there was room for, or leaves the connection to its task. Registering a socket again reports
-//!    bytes that are still unread.
-//! 3. The runtime watches the reactor's `epoll` in the same way. So the reactor does not wait before it has seen all
-//!    sockets that are ready.
-//! 4. Replies are sent together, once all sockets that were ready have been served: one system call for many costs less.
-//! 5. No `RefCell` of the reactor is borrowed while a connection is served: if that runs a slow script, the script's
+//! 1. The group reports arriving bytes once. So the reactor reads until a read returns less than there was room for, or
+//!    gives the connection a task.
+//! 2. The runtime watches the group in the same way. So the reactor does not wait before it has seen all sockets that are
+//!    ready.
+//! 3. Replies are [sent together](super::sending), once all sockets that were ready have been served.
+//! 4. No `RefCell` of the reactor is borrowed while a connection is served: if that runs a slow script, the script's
 //!    hook serves the other connections meanwhile.
 
-use super::connection::Event;
-use super::parking::Parking;
+use super::connection::Connection;
+use super::group::{Cause, EVENTS_MAX, Group, Place, Visit};
+use super::idle::Detached;
+use super::parked::Served;
+use super::replies::Replies;
+use super::seat::Seat;
+use super::sending::Sending;
+use super::task::{self, Leave};
 use crate::command::Batch;
 use crate::node::{Parked, Thread};
-use crate::session::Alert;
-use eagle_core::process::{MESSAGES_MAX, Sender};
-use rustix::buffer::spare_capacity;
-use rustix::event::Timespec;
-use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
+use eagle_core::process::MESSAGES_MAX;
+use rustix::event::epoll;
 use socket2::Socket;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::rc::Rc;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 
-/// The most sockets that one `epoll_wait` reports.
-const EVENTS_MAX: usize = 128;
-
-/// With this many sockets ready at once, it looks again at once: more are likely to be ready when these are served.
+/// With this many connections ready at once, it looks again at once: more are likely to be ready when these are served.
 const EVENTS_MANY: usize = 3;
 
 /// How often it looks for ready sockets before the other tasks of the thread get their turn.
 const LOOKS_MAX: usize = 8;
 
+/// The most visits after one look. Other threads may queue more all the time.
+const VISITS_MAX: usize = 2 * EVENTS_MAX;
+
 /// The most bytes of one read.
 pub(super) const READ_BYTES: usize = 16 * 1024;
 
-const NO_TIME: Timespec = Timespec {
-    tv_sec: 0,
-    tv_nsec: 0,
-};
-
 pub(super) struct Reactor {
-    thread: Rc<Thread>,
-    epoll: AsyncFd<OwnedFd>,
-    /// The connections served here, by the descriptors of their sockets.
-    places: RefCell<Vec<Option<Rc<Parking>>>>,
+    this: Weak<Reactor>,
+    pub(super) thread: Rc<Thread>,
+    pub(super) seat: Rc<Seat>,
+    group: AsyncFd<Arc<Group>>,
     /// The buffer for reading requests.
     room: Room,
-    /// Connections whose replies wait for the disk.
-    held: RefCell<Vec<Rc<Parking>>>,
-    is_holding: Notify,
-    /// Connections that were served since replies were last sent.
-    answered: RefCell<Vec<Rc<Parking>>>,
-    /// Some of those have messages from other clients.
-    has_mail: Notify,
-    /// Sends several replies at once, where the system allows it.
-    sender: RefCell<Option<Sender>>,
+    /// An empty queue of replies, which each connection has during its visit.
+    replies: Cell<Option<Replies>>,
+    pub(super) sending: Sending,
     /// The TLS handshakes of the thread take turns by its one permit, so that they do not hold up the reactor.
     pub(super) handshakes: Semaphore,
 }
@@ -86,65 +77,43 @@ pub(super) struct Reactor {
 pub(super) type Room = Cell<Vec<u8>>;
 
 impl Reactor {
-    /// Creates the `epoll` instance for a reactor, in the runtime of the caller.
+    /// Has the runtime of the caller watch a group.
     #[expect(
         deprecated,
-        reason = "what replaces it asks for a descriptor that stays what it is, and an owned one does"
+        reason = "what replaces it asks for a descriptor that stays what it is, and that of a group does"
     )]
-    pub(super) fn epoll() -> io::Result<AsyncFd<OwnedFd>> {
-        AsyncFd::with_interest(epoll::create(CreateFlags::CLOEXEC)?, Interest::READABLE)
+    pub(super) fn watch(group: Arc<Group>) -> io::Result<AsyncFd<Arc<Group>>> {
+        AsyncFd::with_interest(group, Interest::READABLE)
     }
 
-    /// Creates the reactor of this thread, without connections.
-    pub(super) fn new(thread: Rc<Thread>, epoll: AsyncFd<OwnedFd>) -> Reactor {
-        Reactor {
+    /// Creates the reactor of this thread.
+    pub(super) fn new(
+        thread: Rc<Thread>,
+        seat: Rc<Seat>,
+        group: AsyncFd<Arc<Group>>,
+    ) -> Rc<Reactor> {
+        Rc::new_cyclic(|this| Reactor {
+            this: this.clone(),
             thread,
-            epoll,
-            places: RefCell::default(),
+            seat,
+            group,
             room: Cell::new(vec![0; READ_BYTES]),
-            held: RefCell::default(),
-            is_holding: Notify::new(),
-            answered: RefCell::default(),
-            has_mail: Notify::new(),
-            sender: RefCell::new(Sender::new().ok()),
+            replies: Cell::new(None),
+            sending: Sending::new(),
             handshakes: Semaphore::new(1),
-        }
+        })
     }
 
-    /// Sends held replies once the disk has the changes they could reveal (`appendfsync always`). One sync releases
-    /// those of all connections of the thread.
-    pub(super) async fn send_held(self: Rc<Self>) {
-        let durable = &self.thread.node.append_log.durable;
-        loop {
-            let first = self.held.borrow().first().map(|place| place.held_for());
-            match first {
-                None => self.is_holding.notified().await,
-                Some(position) => {
-                    durable.until(position).await;
-                    let mut held = self.held.borrow_mut();
-                    let released = held.extract_if(.., |place| place.release_held());
-                    self.answered.borrow_mut().extend(released);
-                    drop(held);
-                    self.send_replies();
-                }
-            }
-        }
-    }
-
-    /// Sends messages from other clients. Those of one message that are on this thread have all been woken before this runs, so
-    /// that they are sent together.
-    pub(super) async fn send_mail(self: Rc<Self>) {
-        loop {
-            self.has_mail.notified().await;
-            self.send_replies();
-        }
+    #[inline]
+    pub(super) fn group(&self) -> &Arc<Group> {
+        self.group.get_ref()
     }
 
     /// Serves the connections as requests come.
     pub(super) async fn run(self: Rc<Self>) {
-        let mut events = Vec::with_capacity(EVENTS_MAX);
+        let mut events = Vec::new();
         // Fails only when the runtime ends.
-        while let Ok(mut ready) = self.epoll.readable().await {
+        while let Ok(mut ready) = self.group.readable().await {
             if self.serve_ready(&mut events) {
                 ready.clear_ready();
             } else {
@@ -153,163 +122,139 @@ impl Reactor {
         }
     }
 
-    /// Serves the connections whose sockets are ready. Returns whether all ready sockets have been seen.
+    /// Serves the connections that are ready. Returns whether none is left.
     fn serve_ready(&self, events: &mut Vec<epoll::Event>) -> bool {
-        let mut found = 0;
+        let mut is_done = true;
         for _ in 0..LOOKS_MAX {
-            let room = spare_capacity(events);
-            if epoll::wait(self.epoll.get_ref(), room, Some(&NO_TIME)).is_err() {
-                return false;
-            }
-            found = events.len();
-            if found == 0 {
-                break;
-            }
-            self.thread.node.following.catch_up();
-            // What is costly to set up, such as a pin of the epoch, is set up once for all of them.
-            let guard = self.thread.node.keyspace.pin();
-            let mut batch = Batch::new(&self.thread, &guard);
-            batch.has_several = found > 1;
-            for event in events.drain(..) {
-                let (flags, fd) = (event.flags, event.data.u64());
-                let place = self.places.borrow().get(fd as usize).cloned().flatten();
-                if let Some(place) = place {
-                    let is_ended =
-                        flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
-                    let was_held = place.held_for() != 0;
-                    place.serve_ready(&mut batch, is_ended, &self.room);
-                    if place.held_for() == 0 {
-                        self.answered.borrow_mut().push(place);
-                    } else if !was_held {
-                        self.held.borrow_mut().push(place);
-                        self.is_holding.notify_one();
-                    }
-                }
-                if self.answered.borrow().len() >= MESSAGES_MAX {
-                    batch.end_passed_on();
-                    self.send_replies();
-                }
-            }
-            batch.end_passed_on();
-            self.send_replies();
+            let (found, has_seen_all) = self.group().look(events);
+            is_done = (found == 0 || self.visit_all(found > 1)) && has_seen_all;
             if found < EVENTS_MANY {
                 break;
             }
         }
-        found < EVENTS_MAX
+        is_done
     }
 
-    /// Sends the replies of the connections in `answered`.
-    fn send_replies(&self) {
-        self.thread.send_stream();
-        let (mut answered, mut sender) = (self.answered.borrow_mut(), self.sender.borrow_mut());
-        for places in answered.chunks(MESSAGES_MAX) {
-            match &mut *sender {
-                Some(together) if places.len() > 1 => {
-                    if let Err(error) = send_together(together, places) {
-                        tracing::warn!("Sending by io_uring has failed: {error}");
-                        *sender = None;
-                    }
-                }
-                _ => places.iter().for_each(|place| place.send_reply()),
+    /// Makes the visits that are queued, and sends the replies. Returns whether no visit is left.
+    fn visit_all(&self, are_several: bool) -> bool {
+        let (node, group) = (&self.thread.node, self.group());
+        node.following.catch_up();
+        // What is costly to set up, such as a pin of the epoch, is set up once for all of them.
+        let guard = node.keyspace.pin();
+        let mut batch = Batch::new(&self.thread, &guard);
+        batch.has_several = are_several;
+        let mut visits = 0;
+        while visits < VISITS_MAX
+            && let Some(visit) = group.next()
+        {
+            visits += 1;
+            if visit.cause != Cause::Bytes {
+                batch.end_passed_on();
+            }
+            if visit.cause == Cause::Unknown {
+                // Its request may have come after the look.
+                node.following.catch_up();
+            }
+            if self.visit(&mut batch, &visit) && group.note_answered(visit.place) >= MESSAGES_MAX {
+                batch.end_passed_on();
+                self.send_replies();
             }
         }
-        answered.clear();
+        batch.end_passed_on();
+        self.send_replies();
+        visits < VISITS_MAX
     }
 
-    /// Serves the connection parked at `place` until its task is needed. Returns its socket, and why the task is
-    /// needed.
-    pub(super) async fn serve(
-        &self,
-        place: &Rc<Parking>,
-        socket: Socket,
-    ) -> io::Result<(Socket, Event<()>)> {
-        place.lend(socket);
-        let registered = Registered::new(self, place)?;
-        let event = loop {
-            match place.until_needed().await {
-                Event::Alert(Alert::Mail) if place.serve_mail() => {
-                    self.answered.borrow_mut().push(place.clone());
-                    self.has_mail.notify_one();
-                }
-                event => break event,
-            }
+    /// Serves one connection. Returns whether it is parked again, with replies to send.
+    #[inline]
+    fn visit(&self, batch: &mut Batch<'_>, visit: &Visit) -> bool {
+        let place = &visit.place;
+        let Some(Detached { idle, socket }) = place.take() else {
+            return false;
         };
-        drop(registered);
-        let socket = place.take_back().ok_or(io::ErrorKind::NotConnected)?;
-        Ok((socket, event))
+        self.seat.begin_turn(idle.info().id);
+        let mut connection = idle.attach(self.thread.clone(), self.empty_replies());
+        // A panic in a command must end only its own connection, as in a task, and not all of the thread.
+        let served = catch_unwind(AssertUnwindSafe(|| {
+            connection.serve_parked(batch, &socket, visit, &self.room)
+        }));
+        match served {
+            Ok(Served::Idle) if connection.can_detach() => {
+                let (idle, replies) = connection.detach();
+                self.replies.set(Some(replies));
+                let has_reply = idle.has_reply();
+                self.put_back(place, Detached { idle, socket });
+                return has_reply;
+            }
+            Ok(Served::Idle | Served::Unfinished) => {
+                place.leave(&socket);
+                self.give_task(connection, socket);
+            }
+            // The task must read, to see the end too.
+            Ok(Served::Ended) if connection.has_last_words() => {
+                place.leave(&socket);
+                self.start_task(connection, socket, Leave::WhenCalm);
+            }
+            Ok(Served::Ended) | Err(_) => {
+                batch.end_passed_on();
+                if served.is_err() {
+                    *batch = Batch::new(batch.thread, batch.guard);
+                }
+                place.leave(&socket);
+                drop(connection);
+            }
+        }
+        false
+    }
+
+    #[inline]
+    fn empty_replies(&self) -> Replies {
+        let spare = self.replies.take();
+        spare.unwrap_or_else(|| Replies::of(&self.thread.node))
+    }
+
+    /// Parks a connection again after its visit, in another group if the load asks for that.
+    #[inline]
+    fn put_back(&self, place: &Arc<Place>, connection: Detached) {
+        match self.seat.other_group_for(place) {
+            None => place.put(connection),
+            Some(group) => {
+                place.leave(&connection.socket);
+                place.join(group, connection);
+            }
+        }
+    }
+
+    /// Takes a connection out of its group, and gives it a task on this thread.
+    pub(super) fn unpark(&self, place: &Place, Detached { idle, socket }: Detached) {
+        place.leave(&socket);
+        let connection = idle.attach(self.thread.clone(), self.empty_replies());
+        self.give_task(connection, socket);
+    }
+
+    fn give_task(&self, mut connection: Connection, socket: Socket) {
+        let leave = Leave::after_parking(&mut connection, &self.seat);
+        self.start_task(connection, socket, leave);
+    }
+
+    fn start_task(&self, connection: Connection, socket: Socket, leave: Leave) {
+        let this = self.this.upgrade().expect("somebody has called it");
+        task::start(this, connection, socket, leave);
     }
 }
 
-/// A slow script keeps the thread busy: the others' replies do not wait for its end.
+/// A slow script keeps the thread busy. If no other worker can serve the parked connections, those that need something
+/// get a task, as the script's hook serves the connections of tasks.
 impl Parked for Reactor {
     fn serve(&self) {
         self.send_replies();
-    }
-}
-
-/// Sends the replies of several connections by one system call. If it fails, the connections are closed.
-fn send_together(sender: &mut Sender, places: &[Rc<Parking>]) -> io::Result<()> {
-    for place in places {
-        // A connection may be here twice, if its replies were held for the disk more than once.
-        if !place.is_being_sent.get() {
-            let added = place.with_reply(|socket, reply| sender.add(socket.as_raw_fd(), reply));
-            place.is_being_sent.set(added.is_some());
+        if self.seat.has_relief() {
+            return;
         }
-    }
-    let replying = places
-        .iter()
-        .filter(|place| place.is_being_sent.replace(false));
-    match sender.send() {
-        Ok(taken) => {
-            for (place, count) in replying.zip(taken) {
-                place.drop_sent(*count);
+        for Visit { place, .. } in self.group().take_work(&mut Vec::new()) {
+            if let Some(connection) = place.take() {
+                self.unpark(&place, connection);
             }
-            Ok(())
         }
-        Err(error) => {
-            replying.for_each(|place| place.hang_up());
-            Err(error)
-        }
-    }
-}
-
-/// A socket registered with the reactor. It is removed on drop.
-struct Registered<'r> {
-    reactor: &'r Reactor,
-    place: &'r Parking,
-    fd: usize,
-}
-
-impl<'r> Registered<'r> {
-    fn new(reactor: &'r Reactor, place: &'r Rc<Parking>) -> io::Result<Registered<'r>> {
-        let fd = place.with_lent(|socket| {
-            let fd = socket.as_raw_fd() as u64;
-            let flags = EventFlags::IN | EventFlags::RDHUP | EventFlags::ET;
-            epoll::add(
-                reactor.epoll.get_ref(),
-                socket,
-                EventData::new_u64(fd),
-                flags,
-            )?;
-            Ok(fd as usize)
-        })?;
-        let mut places = reactor.places.borrow_mut();
-        if places.len() <= fd {
-            places.resize(fd + 1, None);
-        }
-        places[fd] = Some(place.clone());
-        Ok(Registered { reactor, place, fd })
-    }
-}
-
-/// Runs also when the task is dropped while it sleeps.
-impl Drop for Registered<'_> {
-    fn drop(&mut self) {
-        self.reactor.places.borrow_mut()[self.fd] = None;
-        // Fails only if the socket is gone already.
-        let _ = self
-            .place
-            .with_lent(|socket| Ok(epoll::delete(self.reactor.epoll.get_ref(), socket)?));
     }
 }

@@ -14,7 +14,6 @@ use crate::command::{self, Batch};
 use crate::session::Session;
 use eagle_core::resp::{Ahead, Argv, Limits, Parser, ProtocolError, Step};
 use eagle_core::store::{Intent, PREFETCH_MAX};
-use smallvec::SmallVec;
 
 /// The most arguments of one request.
 const ARGUMENTS_MAX: usize = 1024 * 1024;
@@ -77,34 +76,38 @@ impl Requests {
         batch.known.clear();
         // In a namespace keys are kept by other names.
         if found > 1 && session.namespace().is_none() {
-            let keyspace = &batch.thread.node.keyspace;
-            let mut names: SmallVec<[&[u8]; PREFETCH_MAX + 1]> = SmallVec::new();
-            let mut named = self.ahead.named(input, command::named_at).peekable();
-            // Usually all of them are the same command.
-            let intent = match named.peek() {
-                Some((name, ..)) if command::changes_keys(name) => Intent::Change,
-                _ => Intent::Read,
-            };
-            let mut keys = named.map(|(name, key, inside)| {
-                names.push(name);
-                (key, inside)
-            });
-            keyspace.prefetch_for(intent, batch.guard, session.db, &mut keys, &mut batch.known);
-            if let Some((key, _)) = keys.next() {
-                batch.known.push_next(keyspace.know(key));
-            }
-            drop(keys);
-            if batch.known.has_run() {
-                let mut last = (&b""[..], false);
-                batch.known.note_reads(names.iter().map(|name| {
-                    if *name != last.0 {
-                        last = (name, command::only_reads(name));
-                    }
-                    last.1
-                }));
-            }
+            self.prefetch(batch, session.db, input);
         }
         self.ahead.keep(PREFETCH_MAX);
+    }
+
+    /// Hashes the keys of the requests that were found ahead, and prefetches what they will access.
+    #[inline(never)]
+    fn prefetch(&self, batch: &mut Batch<'_>, db: u8, input: &[u8]) {
+        let keyspace = &batch.thread.node.keyspace;
+        let names = || {
+            let key_only = |name: &[u8]| (command::named_at(name).0, None);
+            self.ahead.named(input, key_only).map(|(name, ..)| name)
+        };
+        // Usually all of them are the same command.
+        let intent = match names().next() {
+            Some(name) if command::changes_keys(name) => Intent::Change,
+            _ => Intent::Read,
+        };
+        let mut keys = self.ahead.keys(input, command::named_at);
+        keyspace.prefetch_for(intent, batch.guard, db, &mut keys, &mut batch.known);
+        if let Some((key, _)) = keys.next() {
+            batch.known.push_next(keyspace.know(key));
+        }
+        if batch.known.has_run() {
+            let mut last = (&b""[..], false);
+            batch.known.note_reads(names().map(|name| {
+                if name != last.0 {
+                    last = (name, command::only_reads(name));
+                }
+                last.1
+            }));
+        }
     }
 
     /// The arguments of the present request, which begins where `input` does.
@@ -149,5 +152,6 @@ fn limits(batch: &Batch<'_>, session: &Session) -> Limits {
         args_max: ARGUMENTS_MAX,
         bulk_bytes_max: batch.config.clients.proto_max_bulk_len as usize,
         unauthenticated: !session.authenticated,
+        syntax: batch.config.manners().request_syntax,
     }
 }

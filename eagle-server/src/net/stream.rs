@@ -1,11 +1,8 @@
-//! Client sockets, and moving them between the runtime and the reactor.
+//! Client sockets in the runtime.
 
-use super::connection::Event;
-use super::parking::Parking;
-use super::reactor::Reactor;
+use socket2::Socket;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::rc::Rc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -13,35 +10,18 @@ use tokio::net::{TcpStream, UnixStream};
 pub(super) trait ClientStream:
     AsyncRead + AsyncWrite + AsFd + AsRawFd + Unpin + Sized
 {
-    /// Lets the reactor serve the connection parked at `place` until its task is needed. Returns the socket, and why
-    /// the task is needed.
-    async fn serve_in(
-        self,
-        reactor: &Reactor,
-        place: &Rc<Parking>,
-    ) -> io::Result<(Self, Event<()>)>;
+    /// Takes the socket out of the runtime.
+    fn into_socket(self) -> io::Result<Socket>;
 }
 
 impl ClientStream for TcpStream {
-    async fn serve_in(
-        self,
-        reactor: &Reactor,
-        place: &Rc<Parking>,
-    ) -> io::Result<(Self, Event<()>)> {
-        let socket = OwnedFd::from(self.into_std()?).into();
-        let (socket, event) = reactor.serve(place, socket).await?;
-        Ok((TcpStream::from_std(OwnedFd::from(socket).into())?, event))
+    fn into_socket(self) -> io::Result<Socket> {
+        Ok(OwnedFd::from(self.into_std()?).into())
     }
 }
 
 impl ClientStream for UnixStream {
-    async fn serve_in(
-        self,
-        reactor: &Reactor,
-        place: &Rc<Parking>,
-    ) -> io::Result<(Self, Event<()>)> {
-        let socket = OwnedFd::from(self.into_std()?).into();
-        let (socket, event) = reactor.serve(place, socket).await?;
-        Ok((UnixStream::from_std(OwnedFd::from(socket).into())?, event))
+    fn into_socket(self) -> io::Result<Socket> {
+        Ok(OwnedFd::from(self.into_std()?).into())
     }
 }

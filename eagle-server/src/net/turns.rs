@@ -18,7 +18,7 @@ impl Connection {
     /// Ends the turn after its requests have run. If the last one replies later (`progress`), the turn goes on then.
     pub(super) fn end_turn(&mut self, progress: &Progress) {
         if matches!(progress, Progress::Later(_)) && !self.session.info.is_waiting() {
-            self.turn_changes = self.thread.turn.take();
+            self.session.turn_changes = self.thread.turn.take();
         } else if self.session.closing {
             // Nothing may be sent to the client after its last reply.
             self.collect_mail();
@@ -41,7 +41,8 @@ impl Connection {
         // requests sent behind it, before it sees that the connection has ended.
         let reads_on = info.is_waiting();
         let mut too_late = pin!(tokio::time::sleep(TURN_MAX));
-        let mut can_wait = self.turn_changes.is_empty() || self.turn_changes.can_wait();
+        let mut can_wait =
+            self.session.turn_changes.is_empty() || self.session.turn_changes.can_wait();
         let reply = loop {
             let next = async {
                 tokio::select! {
@@ -93,12 +94,12 @@ impl Connection {
         self.thread.end_turn();
         self.thread
             .turn
-            .replace(std::mem::take(&mut self.turn_changes));
+            .replace(std::mem::take(&mut self.session.turn_changes));
     }
 
     /// Ends the turn that was kept.
     pub(super) fn tell_turn(&mut self) {
-        if !self.turn_changes.is_empty() {
+        if !self.session.turn_changes.is_empty() {
             self.resume_turn();
             self.thread.end_turn();
         }

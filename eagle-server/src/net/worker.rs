@@ -1,25 +1,26 @@
-//! Worker threads: each runs a single-threaded runtime that serves its share of the connections.
+//! Worker threads: each runs a single-threaded runtime, with the tasks of connections and a reactor for parked ones.
 //!
-//! A command runs to completion on the worker where its bytes arrive. There is no hand-off between
+//! A command runs to completion on the worker that has read its bytes. There is no hand-off between
 //! threads on the way of a request, and no lock is held across an `.await`.
 
 use super::arrival;
+use super::group::Group;
 use super::reactor::Reactor;
+use super::seat::Seat;
+use super::team::{Arrival, Member, Team};
+use super::watchdog::Watchdog;
 use crate::command::{blocking, serve_relay};
+use crate::config::topic::Assignment;
 use crate::node::{Node, Parked, Thread};
 use parking_lot::Mutex;
-use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::pin::pin;
-use std::rc::{self, Rc};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use tokio::io::unix::AsyncFd;
-use tokio::sync::mpsc;
+use tokio::task::{LocalSet, spawn_local};
 
 /// An accepted connection on its way to a worker.
 pub enum Incoming {
@@ -34,147 +35,125 @@ const STACK_BYTES: usize = 16 << 20;
 
 /// The worker threads.
 pub struct Pool {
-    node: Weak<Node>,
+    team: Arc<Team>,
     workers: Vec<Worker>,
-    /// Serves new connections while slow scripts block all other workers.
-    spare: Mutex<Option<Worker>>,
-    next: AtomicUsize,
-}
-
-struct Worker {
-    inbox: mpsc::UnboundedSender<Incoming>,
-    thread: JoinHandle<()>,
-    /// A slow script blocks it.
-    stuck: Arc<AtomicBool>,
-}
-
-impl Worker {
-    fn start(node: &Arc<Node>, pool: Weak<Pool>, name: String) -> io::Result<Worker> {
-        // Bounded by `maxclients`, which the listener enforces before it hands over.
-        let (inbox, handed) = mpsc::unbounded_channel();
-        let (node, stuck) = (node.clone(), Arc::<AtomicBool>::default());
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let epoll = {
-            let _entered = runtime.enter();
-            Reactor::epoll()?
-        };
-        let is_stuck = stuck.clone();
-        let thread = std::thread::Builder::new()
-            .name(name)
-            .stack_size(STACK_BYTES)
-            .spawn(move || {
-                let inbox = Inbox {
-                    handed: RefCell::new(handed),
-                    arrived: RefCell::default(),
-                    pool,
-                };
-                let serve = serve(node, epoll, Rc::new(inbox), stuck);
-                tokio::task::LocalSet::new().block_on(&runtime, serve);
-            })?;
-        Ok(Worker {
-            inbox,
-            thread,
-            stuck: is_stuck,
-        })
-    }
-
-    fn is_stuck(&self) -> bool {
-        self.stuck.load(Ordering::Acquire)
-    }
+    watchdog: Option<Watchdog>,
 }
 
 impl Pool {
     /// Starts `count` workers.
     pub fn start(node: &Arc<Node>, count: usize) -> io::Result<Arc<Pool>> {
-        let mut started = Ok(());
-        let pool = Arc::new_cyclic(|pool| {
-            let start = |index| Worker::start(node, Weak::clone(pool), format!("worker-{index}"));
-            let workers: io::Result<_> = (0..count).map(start).collect();
-            Pool {
-                node: Arc::downgrade(node),
-                workers: workers.unwrap_or_else(|error| {
-                    started = Err(error);
-                    Vec::new()
-                }),
-                spare: Mutex::new(None),
-                next: AtomicUsize::new(0),
-            }
+        let assignment = node.config.load().process.worker_assignment;
+        let is_on_demand = assignment == Assignment::OnDemand && count > 1;
+        let spare = Spare {
+            node: Arc::downgrade(node),
+            worker: Mutex::new(None),
+        };
+        let team = Arc::new(Team::new(count, is_on_demand, spare)?);
+        let members = team.members().iter().enumerate();
+        let workers = members.map(|(index, member)| {
+            let seat = Seat::new(member.clone(), Some((team.clone(), index)));
+            Worker::start(node.clone(), seat, format!("worker-{index}"))
         });
-        started.map(|()| pool)
+        let workers = workers.collect::<io::Result<_>>()?;
+        let watchdog = is_on_demand.then(|| Watchdog::start(team.clone()));
+        Ok(Arc::new(Pool {
+            watchdog: watchdog.transpose()?,
+            workers,
+            team,
+        }))
     }
 
     /// Hands a connection to the next worker in turn.
     pub fn assign(&self, incoming: Incoming) {
-        let count = self.workers.len();
-        let first = self.next.fetch_add(1, Ordering::Relaxed);
-        let free = (0..count)
-            .map(|offset| &self.workers[(first + offset) % count])
-            .find(|worker| !worker.is_stuck());
-        let Some(worker) = free else {
-            return self.assign_to_spare(incoming);
-        };
-        // Fails only if the worker has ended because the server shuts down. Then the connection is closed.
-        let _ = worker.inbox.send(incoming);
+        self.team.assign(Arrival::New(incoming));
     }
 
-    fn assign_to_spare(&self, incoming: Incoming) {
-        let mut spare = self.spare.lock();
-        if spare.is_none() {
-            let start = |node| Worker::start(&node, Weak::new(), "worker-spare".to_owned());
-            *spare = self.node.upgrade().and_then(|node| start(node).ok());
-        }
-        if let Some(worker) = &*spare {
-            let _ = worker.inbox.send(incoming);
-        }
-    }
-
-    /// Waits for the workers to end, which they do after shutdown was requested.
+    /// Waits for the workers to end, which they do after shutdown was requested, and closes the parked connections.
     pub fn join(self) {
-        let spare = self.spare.into_inner();
-        for Worker { inbox, thread, .. } in self.workers.into_iter().chain(spare) {
-            drop(inbox);
+        drop(self.watchdog);
+        let mut members: Vec<_> = self.workers.into_iter().map(Worker::join).collect();
+        // Only now: one of the others may have started it.
+        let spare = self.team.spare.worker.lock().take();
+        members.extend(spare.map(Worker::join));
+        for member in members {
+            member.group.close();
+            let late = std::mem::take(&mut *member.arrivals.lock());
+            drop(late);
+        }
+    }
+}
+
+/// Serves new connections while slow scripts block all other workers. It is started when it is first needed.
+pub(super) struct Spare {
+    node: Weak<Node>,
+    worker: Mutex<Option<Worker>>,
+}
+
+impl Spare {
+    /// `None` if it cannot be started.
+    pub(super) fn member(&self) -> Option<Arc<Member>> {
+        let mut worker = self.worker.lock();
+        if worker.is_none() {
+            let seat = Seat::new(Member::new().ok()?, None);
+            *worker = Worker::start(self.node.upgrade()?, seat, "worker-spare".to_owned()).ok();
+        }
+        worker.as_ref().map(|worker| worker.member.clone())
+    }
+}
+
+/// Its thread is told to end when it is dropped.
+struct Worker {
+    member: Arc<Member>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Worker {
+    fn start(node: Arc<Node>, seat: Seat, name: String) -> io::Result<Worker> {
+        let member = seat.member.clone();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let group = {
+            let _entered = runtime.enter();
+            Reactor::watch(member.group.clone())?
+        };
+        let thread = std::thread::Builder::new()
+            .name(name)
+            .stack_size(STACK_BYTES)
+            .spawn(move || {
+                let (seat, tasks) = (Rc::new(seat), LocalSet::new());
+                let mut serving = pin!(tasks.run_until(serve(node, seat.clone(), group)));
+                runtime.block_on(poll_fn(|cx| seat.while_busy(|| serving.as_mut().poll(cx))));
+            })?;
+        Ok(Worker {
+            member,
+            thread: Some(thread),
+        })
+    }
+
+    fn join(mut self) -> Arc<Member> {
+        let (member, thread) = (self.member.clone(), self.thread.take());
+        drop(self);
+        if let Some(thread) = thread {
             let _ = thread.join();
         }
+        member
     }
 }
 
-/// Connections that were handed to a worker but are not served yet.
-struct Inbox {
-    handed: RefCell<mpsc::UnboundedReceiver<Incoming>>,
-    /// Those whose task was spawned but has not run yet.
-    arrived: RefCell<VecDeque<Incoming>>,
-    /// For handing connections on to other workers. The spare worker has none: there is no other worker left.
-    pool: Weak<Pool>,
-}
-
-impl Inbox {
-    /// Waits for the next connection and leaves it to [`Inbox::take`]. `None` if no more will come.
-    async fn receive(&self) -> Option<()> {
-        let incoming = poll_fn(|cx| self.handed.borrow_mut().poll_recv(cx)).await?;
-        self.arrived.borrow_mut().push_back(incoming);
-        Some(())
-    }
-
-    fn take(&self) -> Option<Incoming> {
-        self.arrived.borrow_mut().pop_front()
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.member.is_dismissed.notify_one();
     }
 }
 
 /// A script blocks the thread: new connections move to another worker. Otherwise their clients could not even kill the
 /// script.
-impl Parked for Inbox {
+impl Parked for Seat {
     fn serve(&self) {
-        let Some(pool) = self.pool.upgrade() else {
-            return;
-        };
-        let next = || {
-            self.take()
-                .or_else(|| self.handed.borrow_mut().try_recv().ok())
-        };
-        while let Some(incoming) = next() {
-            pool.assign(incoming);
+        if let Some(team) = self.team() {
+            team.reassign_arrivals(&self.member);
         }
     }
 }
@@ -183,41 +162,38 @@ async fn give_back_when_asked(thread: Rc<Thread>) {
     thread.node.surrender.obey(|| thread.give_back()).await;
 }
 
-async fn serve(node: Arc<Node>, epoll: AsyncFd<OwnedFd>, inbox: Rc<Inbox>, stuck: Arc<AtomicBool>) {
+async fn serve(node: Arc<Node>, seat: Rc<Seat>, group: AsyncFd<Arc<Group>>) {
+    let member = &seat.member;
     let mut thread = Thread::new(node.clone());
-    thread.stuck = stuck;
+    thread.stuck = member.stuck.clone();
     let thread = Rc::new(thread);
-    tokio::task::spawn_local(blocking::serve_posted(thread.clone()));
-    tokio::task::spawn_local(serve_relay(thread.clone()));
-    let parked: rc::Weak<dyn Parked> = Rc::downgrade(&(inbox.clone() as Rc<dyn Parked>));
-    thread.park(parked);
-    let reactor = Rc::new(Reactor::new(thread.clone(), epoll));
-    let parked: rc::Weak<dyn Parked> = Rc::downgrade(&(reactor.clone() as Rc<dyn Parked>));
-    thread.park(parked);
-    tokio::task::spawn_local(reactor.clone().run());
-    tokio::task::spawn_local(reactor.clone().send_held());
-    tokio::task::spawn_local(reactor.clone().send_mail());
-    tokio::task::spawn_local(give_back_when_asked(thread.clone()));
+    spawn_local(blocking::serve_posted(thread.clone()));
+    spawn_local(serve_relay(thread.clone()));
+    thread.park(Rc::<Seat>::downgrade(&seat));
+    let reactor = Reactor::new(thread.clone(), seat.clone(), group);
+    thread.park(Rc::<Reactor>::downgrade(&reactor));
+    spawn_local(reactor.clone().run());
+    spawn_local(reactor.clone().send_held());
+    spawn_local(give_back_when_asked(thread.clone()));
     let mut debug_sleep = pin!(node.halt.obey());
+    let mut shutdown = pin!(node.shutdown.requested());
+    let mut dismissal = pin!(member.is_dismissed.notified());
     loop {
-        let received = tokio::select! {
+        tokio::select! {
             biased;
-            () = node.shutdown.requested() => {
+            () = &mut shutdown => {
                 // Lets the client that asked for the shutdown run once more.
                 tokio::task::yield_now().await;
                 break;
             }
-            received = inbox.receive() => received,
+            () = member.has_arrivals.notified() => {}
+            () = &mut dismissal => break,
             () = &mut debug_sleep => break,
-        };
-        if received.is_none() {
-            break;
         }
-        let (thread, reactor, inbox) = (thread.clone(), reactor.clone(), inbox.clone());
-        tokio::task::spawn_local(async move {
-            if let Some(incoming) = inbox.take() {
-                arrival::serve(thread, reactor, incoming).await;
-            }
-        });
+        // Each stays in the queue until its task runs, so that it can be handed on if this worker stalls before.
+        let count = member.arrivals.lock().len();
+        for _ in 0..count {
+            spawn_local(arrival::serve_next(reactor.clone()));
+        }
     }
 }

@@ -1,10 +1,10 @@
 //! Encoding the keys of a dataset for a file: as an RDB snapshot, or as requests that create them.
 
 use super::aof::requests;
-use super::rdb::keyspace::write_value;
-use super::rdb::writer::{Use, Writer};
-use super::rdb::{Compression, function};
-use eagle_core::store::{Entry, View};
+use super::rdb::keyspace::write_value_for;
+use super::rdb::writer::{RdbWriter, Use};
+use super::rdb::{Compression, Format, Lack, LeftOut, function};
+use eagle_core::store::{KeyInfo, View};
 use std::io::{self, Write};
 
 /// The format of a file.
@@ -21,7 +21,9 @@ pub enum Spelling {
 /// A file being written.
 pub(super) enum Encoder<W> {
     Snapshot {
-        writer: Writer<W>,
+        writer: RdbWriter<W>,
+        format: Format,
+        left_out: LeftOut,
         compression: Compression,
         /// Buffer for a value, reused.
         value: Vec<u8>,
@@ -41,12 +43,15 @@ impl<W: Write> Encoder<W> {
     pub fn begin(
         out: W,
         spelling: Spelling,
+        format: Format,
         compression: Compression,
         is_checked: bool,
     ) -> io::Result<Encoder<W>> {
         Ok(match spelling {
             Spelling::Snapshot | Spelling::Base => Encoder::Snapshot {
-                writer: Writer::begin(out, compression, is_checked)?,
+                writer: RdbWriter::begin_for(out, format, compression, is_checked)?,
+                format,
+                left_out: LeftOut::default(),
                 compression,
                 value: Vec::new(),
             },
@@ -76,19 +81,27 @@ impl<W: Write> Encoder<W> {
         &mut self,
         view: &View<'_>,
         db: u8,
-        entry: &Entry<'_>,
+        entry: &KeyInfo<'_>,
         last_use: Use,
     ) -> io::Result<()> {
         match self {
             Encoder::Snapshot {
                 writer,
+                format,
+                left_out,
                 compression,
                 value,
             } => {
                 value.clear();
-                let written = write_value(value, view, db, entry, *compression)
-                    .map_err(io::Error::other)
-                    .and_then(|()| writer.key(db, entry.key(), entry.ttl_at(), last_use, value));
+                let lack = write_value_for(value, view, db, entry, *format, *compression);
+                let lack = lack.map_err(io::Error::other)?;
+                if let Some(lack) = lack {
+                    left_out.note(lack, *format);
+                }
+                let written = match lack {
+                    Some(Lack::Type(_)) => Ok(()),
+                    _ => writer.key(db, entry.key(), entry.ttl_at(), last_use, value),
+                };
                 if value.capacity() > VALUE_ROOM_BYTES {
                     *value = Vec::new();
                 }

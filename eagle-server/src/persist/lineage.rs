@@ -136,14 +136,14 @@ pub fn leave(
 mod tests {
     use super::*;
     use crate::persist::rdb::Compression;
-    use crate::persist::rdb::writer::Writer;
+    use crate::persist::rdb::writer::RdbWriter;
     use crate::persist::snapshot::{NUMBER_NOTE, POOL_NOTE};
     use eagle_core::store::PoolOptions;
     use std::fs;
 
     /// Writes a file with the marks of a snapshot.
     fn write(path: &Path, pool: &str, number: u64) {
-        let mut writer = Writer::begin(Vec::new(), Compression::Off, false).unwrap();
+        let mut writer = RdbWriter::begin(Vec::new(), Compression::Off, false).unwrap();
         writer.note(POOL_NOTE, pool.as_bytes()).unwrap();
         let number = number.to_string();
         writer.note(NUMBER_NOTE, number.as_bytes()).unwrap();

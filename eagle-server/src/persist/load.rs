@@ -2,6 +2,7 @@
 
 use crate::persist::loading::LoadGuard;
 use crate::persist::member_expiry::MemberExpiry;
+use crate::persist::rdb::Versions;
 use crate::persist::rdb::keyspace::store_value;
 use crate::persist::rdb::read_error::ReadError;
 use crate::persist::rdb::reader::{Key, Reader, Record};
@@ -46,6 +47,11 @@ impl fmt::Display for LoadError {
             LoadError::Duplicate(key) => {
                 write!(f, "RDB has duplicated key '{}' in DB", key.escape_ascii())
             }
+            LoadError::Databases(db) if *db == DATABASES_MAX as u64 => write!(
+                f,
+                "The data use a database with the number {db} or more. EagleDB has {db} databases at most, whatever \
+                 'databases' says; move those keys to lower numbers (SWAPDB), and save again"
+            ),
             LoadError::Databases(db) => write!(
                 f,
                 "Data file was created with a Redis server configured to handle more than {db} databases"
@@ -59,6 +65,19 @@ impl fmt::Display for LoadError {
             ),
             LoadError::Cancelled => f.write_str("Loading was called off"),
         }
+    }
+}
+
+impl LoadError {
+    /// Whether the file is sound, but has something that this server cannot hold. Then reading it again does not help.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(
+            self,
+            LoadError::Read(
+                ReadError::Version { .. } | ReadError::Unknown { .. } | ReadError::Module { .. }
+            ) | LoadError::Databases(_)
+                | LoadError::MemberExpiry { .. }
+        )
     }
 }
 
@@ -76,6 +95,7 @@ pub struct Options {
     /// Unix milliseconds. Keys that have expired by then are skipped.
     pub now_ms: u64,
     pub databases: u64,
+    pub versions: Versions,
     pub is_checked: bool,
     /// Computes a key's access clock (for eviction) from its last use, as far as the file has that.
     pub clock: fn(Use, u64) -> Option<u32>,
@@ -127,7 +147,8 @@ pub fn load_from(
     load_guard: &LoadGuard<'_>,
     mut beat: impl FnMut() -> io::Result<()>,
 ) -> Result<Loaded, LoadError> {
-    let mut reader = Reader::begin(input, bytes, options.is_checked).map_err(LoadError::Read)?;
+    let mut reader = Reader::begin_of(options.versions, input, bytes, options.is_checked)
+        .map_err(LoadError::Read)?;
     let mut loaded = Loaded::default();
     let mut worker = keyspace.worker();
     let mut members = MemberExpiry::default();
@@ -192,7 +213,10 @@ fn take(
         Record::Note(name, value) => loaded.notes.push((name.into_owned(), value.into_owned())),
         Record::Function(code) => loaded.functions.push(code.into_owned()),
         Record::Empty { key, .. } => {
-            tracing::info!("rdb: skipping empty key: {}", key.escape_ascii());
+            tracing::info!(
+                "rdb: skipping empty key: {}",
+                crate::log::user_data(key.escape_ascii())
+            );
             members.behind(None);
             loaded.empty += 1;
         }
@@ -356,7 +380,7 @@ pub fn stream_of(path: &Path) -> io::Result<Option<StreamPosition>> {
 /// Passes the notes (AUX fields) before the first key to `take`.
 fn read_notes(file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> {
     let bytes = file.metadata()?.len();
-    let Ok(mut reader) = Reader::begin(file, bytes, false) else {
+    let Ok(mut reader) = Reader::begin_of(Versions::Any, file, bytes, false) else {
         return Ok(());
     };
     let mut read_note = || {

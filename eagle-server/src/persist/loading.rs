@@ -60,9 +60,6 @@ impl Progress {
 /// A file being loaded. Dropping it ends the loading.
 pub struct LoadGuard<'l>(&'l Loading);
 
-#[doc(hidden)]
-pub use LoadGuard as Turn;
-
 impl Loading {
     /// Starts to load a file of `total_bytes`. Clients are refused once `quiet_bytes` have been read.
     pub fn begin(&self, total_bytes: u64, quiet_bytes: u64, now_s: u64) -> LoadGuard<'_> {

@@ -6,7 +6,7 @@ pub mod lineage;
 pub mod load;
 pub mod loading;
 pub(crate) mod member_expiry;
-mod pace;
+pub(crate) mod pace;
 pub mod rdb;
 pub mod saving;
 pub mod snapshot;

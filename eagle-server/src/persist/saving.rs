@@ -14,7 +14,7 @@ const RETRY_S: u64 = 5;
 /// The snapshots of one node.
 #[derive(Default)]
 pub struct Saving {
-    state: Mutex<State>,
+    state: Mutex<SavingState>,
     /// Signals that a snapshot has ended, whether it succeeded or not.
     ended: Condvar,
     /// What could not be written, as bits. Checked before every write command.
@@ -27,7 +27,7 @@ const SNAPSHOT: u8 = 1;
 const LOG: u8 = 2;
 
 #[derive(Default)]
-struct State {
+struct SavingState {
     current: Option<Current>,
     /// Threads that write in the background, or did lately.
     threads: Vec<JoinHandle<()>>,
@@ -36,7 +36,7 @@ struct State {
     is_closed: bool,
 }
 
-impl State {
+impl SavingState {
     fn begin(&mut self, now_s: u64, in_background: bool) -> Arc<Progress> {
         let progress = Arc::new(Progress {
             is_cancelled: self.is_closed.into(),
@@ -88,9 +88,6 @@ pub struct SaveGuard<'s> {
     pub progress: Arc<Progress>,
     is_over: bool,
 }
-
-#[doc(hidden)]
-pub use SaveGuard as Turn;
 
 impl Saving {
     /// Resets the counters.

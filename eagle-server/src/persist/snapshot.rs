@@ -14,11 +14,11 @@ use super::lineage;
 use super::pace::Pace;
 use super::staged::Staged;
 use crate::persist::rdb::writer::Use;
-use crate::persist::rdb::{Compression, VERSION};
+use crate::persist::rdb::{Compression, Format};
 use crate::propagation::label;
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::store::{
-    DATABASES_MAX, Entry, Keyspace, RING_LABEL_BYTES, Snapshot, SnapshotSink, View,
+    DATABASES_MAX, KeyInfo, Keyspace, RING_LABEL_BYTES, Snapshot, SnapshotSink, View,
 };
 use parking_lot::Mutex;
 use std::io::{self, Write};
@@ -55,6 +55,8 @@ impl Parts {
 pub struct Form {
     pub parts: Parts,
     pub spelling: Spelling,
+    /// What its reader can take.
+    pub format: Format,
     /// Its receiver continues with the replication stream.
     pub is_followed: bool,
     pub compression: Compression,
@@ -170,7 +172,13 @@ pub fn stream<W: Write + Send + 'static>(
 ) -> io::Result<W> {
     let sink = Arc::new(Sink {
         output: Mutex::new(Some(Output {
-            encoder: Encoder::begin(out, form.spelling, form.compression, form.is_checked)?,
+            encoder: Encoder::begin(
+                out,
+                form.spelling,
+                form.format,
+                form.compression,
+                form.is_checked,
+            )?,
             outcome: Ok(()),
         })),
         form: form.clone(),
@@ -243,10 +251,8 @@ fn head<W: Write>(
     let Encoder::Snapshot { writer, .. } = encoder else {
         return encoder.functions(snapshot.catalogue());
     };
-    writer.note(
-        "redis-ver",
-        crate::config::command_line::REDIS_VERSION.as_bytes(),
-    )?;
+    let (server, release) = form.format.author();
+    writer.note(server, release.as_bytes())?;
     writer.note("redis-bits", b"64")?;
     writer.note("ctime", form.now_s.to_string().as_bytes())?;
     let used = keyspace.usage().used;
@@ -270,7 +276,6 @@ fn head<W: Write>(
             progress.keys_total.fetch_add(keys, Relaxed);
         }
     }
-    debug_assert_eq!(VERSION, 10, "the notes are those of version 10");
     Ok(())
 }
 
@@ -322,7 +327,7 @@ impl<W: Write + Send> SnapshotSink for Sink<W> {
         });
     }
 
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         let mut held = self.output.lock();
         let Some(output) = held.as_mut().filter(|output| output.outcome.is_ok()) else {
             return;
@@ -355,6 +360,7 @@ mod tests {
             form: Form {
                 parts: Parts::ALL,
                 spelling: Spelling::Snapshot,
+                format: Format::whole(10),
                 is_followed: false,
                 compression: Compression::Off,
                 is_checked: true,

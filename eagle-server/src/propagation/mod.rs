@@ -5,6 +5,7 @@
 //! commands that belong together. A replica adds nothing of its own; it [copies](Carried) the stream of its primary.
 
 mod carried;
+pub mod filler;
 pub mod label;
 
 pub use carried::{Carried, Fate, LabelWord};

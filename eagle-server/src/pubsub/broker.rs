@@ -77,11 +77,6 @@ impl Broker {
         }
     }
 
-    #[doc(hidden)]
-    pub fn turn(&self) -> PublishGuard<'_> {
-        self.lock()
-    }
-
     /// Number of channels with subscribers.
     pub fn channel_count(&self) -> usize {
         self.channels.len()
@@ -289,8 +284,36 @@ impl PublishGuard<'_> {
         are_meant: impl Fn(&ClientInfo) -> bool,
         to: Receipt<'_>,
     ) -> usize {
+        self.lend_among(channel, payload, are_meant, |client, message| {
+            to(client, message.clone());
+        })
+    }
+
+    /// Publishes to a channel or a shard channel, and only lends the message to `to`. That is cheaper if `to` copies it.
+    pub fn publish_lent(
+        &self,
+        channel: &[u8],
+        payload: &[u8],
+        is_sharded: bool,
+        to: impl FnMut(&Arc<ClientInfo>, &Bytes),
+    ) -> usize {
+        let shard_channels = &self.broker.shard_channels;
+        match is_sharded {
+            true => shard_channels.publish(channel, payload, |_| true, to),
+            false => self.lend_among(channel, payload, |_| true, to),
+        }
+    }
+
+    fn lend_among(
+        &self,
+        channel: &[u8],
+        payload: &[u8],
+        are_meant: impl Fn(&ClientInfo) -> bool,
+        mut to: impl FnMut(&Arc<ClientInfo>, &Bytes),
+    ) -> usize {
         let broker = self.broker;
-        let mut count = broker.channels.publish(channel, payload, &are_meant, to);
+        let channels = &broker.channels;
+        let mut count = channels.publish(channel, payload, &are_meant, &mut to);
         if broker.pattern_count() > 0 {
             let patterns = broker.patterns.read();
             let matching = patterns
@@ -311,10 +334,9 @@ impl PublishGuard<'_> {
 
     /// Sends a message to the subscribers of a shard channel. Returns how many there are.
     pub fn publish_sharded(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
-        let everybody = |_: &ClientInfo| true;
-        self.broker
-            .shard_channels
-            .publish(channel, payload, everybody, to)
+        self.publish_lent(channel, payload, true, |client, message| {
+            to(client, message.clone());
+        })
     }
 }
 
@@ -415,7 +437,7 @@ impl Channels {
         channel: &[u8],
         payload: &[u8],
         are_meant: impl Fn(&ClientInfo) -> bool,
-        to: Receipt<'_>,
+        mut to: impl FnMut(&Arc<ClientInfo>, &Bytes),
     ) -> usize {
         if self.len() == 0 {
             return 0;

@@ -62,7 +62,7 @@ impl<'c, F: Fn(&mut Writer, Said<'_>)> NamedMessage<'c, F> {
     }
 
     /// The message's bytes for this client.
-    pub fn bytes(&mut self, client: &ClientInfo) -> Bytes {
+    pub fn bytes(&mut self, client: &ClientInfo) -> &Bytes {
         let protocol = client.protocol();
         let lives_in = || client.subscriptions.event_scope().namespace;
         let own = self.prefix.filter(|prefix| {
@@ -70,12 +70,11 @@ impl<'c, F: Fn(&mut Writer, Said<'_>)> NamedMessage<'c, F> {
             own.is_some_and(|own| own.prefix() == *prefix)
         });
         let at = 2 * usize::from(own.is_some()) + usize::from(protocol == Protocol::Resp3);
-        let encoded = self.encoded[at].get_or_insert_with(|| {
+        self.encoded[at].get_or_insert_with(|| {
             let mut out = Writer::new(protocol);
             (self.write)(&mut out, Said(own.unwrap_or_default()));
             out.take()
-        });
-        encoded.clone()
+        })
     }
 }
 

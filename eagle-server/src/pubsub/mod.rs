@@ -4,8 +4,6 @@ mod broker;
 mod events;
 mod message;
 
-#[doc(hidden)]
-pub use broker::PublishGuard as Turn;
 pub use broker::{Broker, PublishGuard, Receipt};
 pub use events::{EventChannel, KeyEvent, RemoteListeners, events_meant};
 pub use message::{Confirmation, Topic};

@@ -222,7 +222,7 @@ impl History {
     }
 
     /// From here on the stream is this node's own, under a new ID. Call it while nothing is added to the stream.
-    pub fn take_over(&self, keyspace: &Keyspace, guard: &Guard) {
+    pub fn become_primary(&self, keyspace: &Keyspace, guard: &Guard) {
         let mut identity = self.identity.lock();
         self.is_untold.store(false, Relaxed);
         *identity = identity.renamed(random_hex_id(), keyspace.ring_head());
@@ -235,7 +235,7 @@ impl History {
     pub fn begin(&self, keyspace: &Keyspace) {
         let guard = keyspace.pin();
         if keyspace.ring_is_on() {
-            self.take_over(keyspace, &guard);
+            self.become_primary(keyspace, &guard);
             self.is_untold.store(true, Relaxed);
         } else {
             self.renew(keyspace, &guard);
@@ -355,7 +355,7 @@ mod tests {
             (theirs.clone(), Some((own.id, 11)))
         );
         keyspace.append_apart(b"0123456789");
-        history.take_over(&keyspace, &guard);
+        history.become_primary(&keyspace, &guard);
         let identity = History::open(&keyspace).identity();
         assert_eq!(identity.before, Some((theirs, 21)));
         assert_eq!(History::selected(&keyspace), None);

@@ -15,7 +15,9 @@
 //! While there are replicas, a separate thread makes sure that a slow one does not block writers ([`Unsent`]). The
 //! threads that serve clients cannot do that: they may be the ones that are blocked.
 
+use super::source::{Barrier, Recoding};
 use super::unsent::Unsent;
+use crate::persist::rdb::Format;
 use crate::session::{ClientInfo, ReplicaOffer};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -59,6 +61,8 @@ pub struct Replica {
     phase: AtomicU8,
     /// The last stream position that it acknowledged.
     acked: AtomicU64,
+    /// One more than the last position that it has in its synced append-only files; 0 if it has not told of any.
+    synced_end: AtomicU64,
     /// When it last sent something (Unix seconds).
     heard_at_s: AtomicU64,
     /// It has sent an acknowledgement.
@@ -77,6 +81,7 @@ impl Replica {
             acknowledges,
             phase: AtomicU8::new(Phase::Waiting as u8),
             acked: AtomicU64::new(0),
+            synced_end: AtomicU64::new(0),
             heard_at_s: AtomicU64::new(0),
             has_acked: AtomicBool::new(false),
             took_at_s: AtomicU64::new(0),
@@ -109,6 +114,12 @@ impl Replica {
         self.acked.fetch_max(position, RELAXED);
         self.note_heard(now_s);
         self.has_acked.store(true, Ordering::Release);
+    }
+
+    /// Records that its append-only files have everything before `position`, and are synced.
+    pub fn note_synced(&self, position: u64) {
+        self.synced_end
+            .fetch_max(position.saturating_add(1), RELAXED);
     }
 
     /// Records that it has sent something. While it loads its snapshot, that is only empty lines.
@@ -183,6 +194,8 @@ pub struct Replicas {
     asked_at: AtomicU64,
     /// Since when no replica has followed the stream (Unix seconds).
     left_at_s: AtomicU64,
+    /// For replicas whose stream is recoded.
+    pub barrier: Barrier,
     /// Number of full, partial, and refused partial synchronisations.
     pub full: AtomicU64,
     pub partial: AtomicU64,
@@ -207,6 +220,7 @@ impl Replicas {
             acknowledged: Notify::new(),
             asked_at: AtomicU64::new(0),
             left_at_s: AtomicU64::new(now_s),
+            barrier: Barrier::default(),
             full: AtomicU64::new(0),
             partial: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -221,6 +235,10 @@ impl Replicas {
         acknowledges: bool,
     ) -> Membership {
         let replica = Arc::new(Replica::new(client.clone(), offer, acknowledges));
+        if let Some(version) = replica.offer.limit {
+            let recoding = Recoding::new(Format::limited(version), &self.barrier);
+            replica.unsent.lock().recoding = Some(recoding);
+        }
         if !replica.offer.snapshot_only {
             self.followers.fetch_add(1, Ordering::AcqRel);
             self.keep_up();
@@ -309,6 +327,11 @@ impl Replicas {
     /// How many have acknowledged everything before `position`.
     pub fn count_acked(&self, position: u64) -> usize {
         self.count(|replica| replica.acked() >= position)
+    }
+
+    /// How many have everything before `position` in their synced append-only files.
+    pub fn count_synced(&self, position: u64) -> usize {
+        self.count(|replica| replica.synced_end.load(RELAXED) > position)
     }
 
     /// How many have sent something in the last `lag_max_s` seconds.

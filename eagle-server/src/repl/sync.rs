@@ -13,6 +13,8 @@
 use super::history::{History, random_hex_id};
 use super::replicas::{Phase, Replica};
 use super::transfer::{End, Transfer};
+use crate::affinity::Work;
+use crate::persist::rdb::{Format, VERSION_TIMED};
 use crate::persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
 use bytes::Bytes;
 use eagle_core::store::{Keyspace, Snapshot};
@@ -43,6 +45,15 @@ impl Member {
         self.transfer.is_abandoned() || self.replica.client.is_killed()
     }
 
+    /// The format of its snapshot; `None` for a tool, which gets that of this server's files.
+    fn format(&self) -> Option<Format> {
+        let offer = &self.replica.offer;
+        match offer.limit {
+            Some(version) => Some(Format::limited(version)),
+            None => offer.is_eagledb.then_some(Format::whole(VERSION_TIMED)),
+        }
+    }
+
     /// Which parts of the dataset it wants.
     pub fn parts(&self) -> Parts {
         let offer = &self.replica.offer;
@@ -62,6 +73,8 @@ impl Member {
 pub struct Batch {
     pub members: Vec<Member>,
     pub parts: Parts,
+    /// `None`: that of this server's files.
+    pub format: Option<Format>,
     /// The snapshot is sent while it is written, and ends with a mark.
     pub is_diskless: bool,
 }
@@ -128,7 +141,7 @@ impl Syncs {
         let guarded = Guarded(batch);
         let thread = std::thread::Builder::new()
             .name("synchronise".to_owned())
-            .spawn(move || work(&guarded.0, &watched))?;
+            .spawn(Work::Snapshot.pinned(move || work(&guarded.0, &watched)))?;
         *running = Some(Running { progress, thread });
         Ok(())
     }
@@ -151,11 +164,12 @@ impl Syncs {
     }
 }
 
-/// Takes the next batch from the waiting replicas: the first, and all that want the same parts.
+/// Takes the next batch from the waiting replicas: the first, and all that want the same parts in the same format.
 fn next_batch(waiting: &mut Vec<Member>, terms: Terms, now_ms: u64) -> Option<Batch> {
     waiting.retain(|member| !member.is_gone());
     let parts = waiting.first()?.parts();
-    let is_meant = |member: &Member| member.parts() == parts;
+    let format = waiting[0].format();
+    let is_meant = |member: &Member| member.parts() == parts && member.format() == format;
     let meant = || waiting.iter().filter(|member| is_meant(member));
     let is_diskless = (terms.diskless || parts != Parts::ALL)
         && meant().all(|member| member.replica.offer.takes_marks);
@@ -169,6 +183,7 @@ fn next_batch(waiting: &mut Vec<Member>, terms: Terms, now_ms: u64) -> Option<Ba
     Some(Batch {
         members,
         parts,
+        format,
         is_diskless,
     })
 }

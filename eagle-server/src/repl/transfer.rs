@@ -21,13 +21,13 @@ const BYTES_MAX: usize = 4 << 20;
 /// One transfer.
 pub struct Transfer {
     client: Arc<ClientInfo>,
-    state: Mutex<State>,
+    state: Mutex<TransferQueue>,
     /// Signals that bytes were taken.
     room: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct TransferQueue {
     chunks: VecDeque<Bytes>,
     bytes: usize,
     /// The snapshot itself has begun, so nothing else may be put between its bytes.
@@ -72,7 +72,7 @@ impl Transfer {
     /// Waits for room, up to `wait_max`; returns whether there is some.
     pub fn wait_for_room(&self, wait_max: Duration) -> bool {
         let mut state = self.state.lock();
-        let has_room = |state: &State| state.is_abandoned || state.bytes < BYTES_MAX;
+        let has_room = |state: &TransferQueue| state.is_abandoned || state.bytes < BYTES_MAX;
         if !has_room(&state) {
             self.room.wait_for(&mut state, wait_max);
         }

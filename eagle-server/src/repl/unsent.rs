@@ -9,6 +9,7 @@
 //! data, and comes back for a snapshot.
 
 use super::in_step::Direct;
+use super::source::{Recoding, Source};
 use bytes::{Bytes, BytesMut};
 use eagle_core::store::{Lapped, RingReader};
 use std::collections::VecDeque;
@@ -20,7 +21,9 @@ const HELD_BYTES: usize = 256 << 10;
 /// The stream for one replica. It stays empty until it is opened.
 #[derive(Default)]
 pub struct Unsent {
-    reader: Option<RingReader>,
+    reader: Option<Source>,
+    /// For a replica that cannot take everything, until the stream is opened.
+    pub(super) recoding: Option<Box<Recoding>>,
     /// Moved out of the ring; comes before what `reader` reads next.
     held: VecDeque<Bytes>,
     held_bytes: usize,
@@ -37,7 +40,10 @@ impl Unsent {
     /// The stream continues with what `reader` reads.
     pub fn open(&mut self, reader: RingReader) {
         if !self.is_closed {
-            self.reader = Some(reader);
+            self.reader = Some(Source {
+                ring: reader,
+                recoding: self.recoding.take(),
+            });
         }
     }
 
@@ -89,7 +95,7 @@ impl Unsent {
 
     /// Whether [`Unsent::take`] has something to return; if not, wakes `waker` when it has.
     pub fn poll(&self, waker: &Waker) -> bool {
-        let has_more = |reader: &RingReader| reader.poll(waker);
+        let has_more = |reader: &Source| reader.poll(waker);
         self.is_lost || !self.held.is_empty() || self.reader.as_ref().is_some_and(has_more)
     }
 

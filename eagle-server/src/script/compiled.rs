@@ -17,6 +17,9 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 /// What a script counts besides its text.
 const SCRIPT_BYTES: usize = 512;
 
+/// With fewer scripts than this, an interpreter does not look for those that the node's cache has evicted.
+const SWEPT_MIN: usize = 1024;
+
 /// A script, compiled by the interpreter that will run it.
 #[derive(Debug)]
 pub struct Compiled {
@@ -41,6 +44,10 @@ impl Compiled {
         &self.name
     }
 
+    pub(super) fn sha(&self) -> Sha {
+        self.sha
+    }
+
     /// The script itself.
     pub fn source(&self) -> &Arc<Source> {
         &self.source
@@ -54,6 +61,8 @@ pub(super) struct Scripts {
     by_text: HashTable<Rc<Compiled>>,
     hasher: DefaultHashBuilder,
     bytes: usize,
+    /// How many scripts were left by the last [`Scripts::sweep`].
+    swept_to: usize,
 }
 
 impl Scripts {
@@ -61,12 +70,15 @@ impl Scripts {
     pub(super) fn with_text(&self, text: &[u8]) -> Option<&Rc<Compiled>> {
         let hash = self.hasher.hash_one(text);
         let is_it = |script: &Rc<Compiled>| script.source.body() == text;
-        self.by_text.find(hash, is_it)
+        let found = self.by_text.find(hash, is_it);
+        found.filter(|script| !script.source.is_evicted())
     }
 
     /// The script with this SHA1.
     pub(super) fn with_sha(&self, sha: &Sha) -> Option<&Rc<Compiled>> {
-        self.by_sha.get(sha)
+        self.by_sha
+            .get(sha)
+            .filter(|script| !script.source.is_evicted())
     }
 
     /// Whether the interpreter should drop its scripts before it compiles another one.
@@ -74,17 +86,43 @@ impl Scripts {
         self.bytes > KEPT_BYTES_MAX
     }
 
-    /// Adds a script, unless there is one with the same SHA1.
+    /// Drops the scripts that the node's cache has evicted, each time that their number has doubled. Returns whether any
+    /// were dropped.
+    pub(super) fn sweep(&mut self) -> bool {
+        let before = self.by_sha.len();
+        if before < SWEPT_MIN.max(2 * self.swept_to) {
+            return false;
+        }
+        let evicted = self
+            .by_sha
+            .extract_if(|_, script| script.source.is_evicted());
+        let evicted: Vec<_> = evicted.map(|(_, script)| script).collect();
+        for script in &evicted {
+            self.remove_text(script);
+        }
+        self.swept_to = self.by_sha.len();
+        self.swept_to < before
+    }
+
+    /// Adds a script, in place of one with the same SHA1.
     pub(super) fn insert(&mut self, script: &Rc<Compiled>) {
-        if self.by_sha.contains_key(&script.sha) {
-            return;
+        if let Some(old) = self.by_sha.insert(script.sha, script.clone()) {
+            self.remove_text(&old);
         }
         self.bytes += SCRIPT_BYTES + script.source.body().len();
         let hasher = &self.hasher;
         let hash = |script: &Rc<Compiled>| hasher.hash_one(script.source.body());
         self.by_text
             .insert_unique(hash(script), script.clone(), hash);
-        self.by_sha.insert(script.sha, script.clone());
+    }
+
+    fn remove_text(&mut self, script: &Rc<Compiled>) {
+        let text = script.source.body();
+        let is_it = |other: &Rc<Compiled>| Rc::ptr_eq(other, script);
+        if let Ok(found) = self.by_text.find_entry(self.hasher.hash_one(text), is_it) {
+            found.remove();
+            self.bytes -= SCRIPT_BYTES + text.len();
+        }
     }
 }
 

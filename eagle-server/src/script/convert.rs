@@ -4,7 +4,7 @@ use super::library::to_integer;
 use super::raise;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::c_string::c_string;
-use eagle_core::text::double::parse_range_end;
+use eagle_core::text::double::{DoubleForm, parse_range_end};
 use eagle_core::text::integer::parse_i64;
 use mlua::{Function, IntoLua, Lua, Table, Value};
 
@@ -139,8 +139,10 @@ pub(super) fn write_reply(
     next: &Function,
     value: Value,
     protocol: Protocol,
+    form: DoubleForm,
 ) -> ReplyErrors {
     let mut writing = Writing {
+        form,
         out,
         next,
         protocol,
@@ -195,6 +197,7 @@ struct Writing<'a> {
     out: &'a mut Writer,
     next: &'a Function,
     protocol: Protocol,
+    form: DoubleForm,
     errors: ReplyErrors,
     open: Vec<Open>,
     /// The Lua values that `open` holds.
@@ -249,8 +252,14 @@ impl Writing<'_> {
             return;
         }
         match field("double") {
-            Value::Number(number) => return self.out.double(number),
-            Value::Integer(number) => return self.out.double(number as f64),
+            Value::Number(number) => {
+                return self.out.double_text(self.form.text(number).as_bytes());
+            }
+            Value::Integer(number) => {
+                return self
+                    .out
+                    .double_text(self.form.text(number as f64).as_bytes());
+            }
             _ => {}
         }
         if let Value::String(digits) = field("big_number") {

@@ -5,11 +5,12 @@
 
 use super::error::ScriptError;
 use super::host::{self, Host};
-use super::state::{self, Registered, State};
-use super::{ReplyErrors, convert, library, raise, sandbox};
+use super::state::{self, InterpreterState, Registered};
+use super::{ReplyErrors, Shared, convert, library, raise, sandbox};
 use bstr::BStr;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::c_string::c_string;
+use eagle_core::text::double::DoubleForm;
 use mlua::{Error, Lua, LuaOptions, RegistryKey, StdLib, Value};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -89,13 +90,14 @@ pub enum Finished {
 /// The value that a script returned.
 pub struct Returned {
     value: Value,
+    form: DoubleForm,
     next: mlua::Function,
 }
 
 impl Returned {
     /// Writes the value as a reply. `protocol` is the version that the script has chosen.
     pub fn write(self, out: &mut Writer, protocol: Protocol) -> ReplyErrors {
-        convert::write_reply(out, &self.next, self.value, protocol)
+        convert::write_reply(out, &self.next, self.value, protocol, self.form)
     }
 }
 
@@ -136,16 +138,16 @@ impl Drop for Engine {
 
 impl Engine {
     /// The error is the reply's text.
-    pub(super) fn new(mode: Mode, memory: &Memory) -> Result<Engine, ScriptError> {
-        Engine::make(mode, memory)
+    pub(super) fn new(mode: Mode, shared: &Shared) -> Result<Engine, ScriptError> {
+        Engine::make(mode, shared)
             .map_err(|error| format!("ERR Can't start the Lua interpreter: {error}").into())
     }
 
-    fn make(mode: Mode, memory: &Memory) -> mlua::Result<Engine> {
+    fn make(mode: Mode, shared: &Shared) -> mlua::Result<Engine> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let options = LuaOptions::new().catch_rust_panics(false);
         let lua = Lua::new_with(libraries, options)?;
-        State::install(&lua);
+        InterpreterState::install(&lua, shared.manners);
         let next = lua.globals().get("next")?;
         let loadstring = lua.globals().get("loadstring")?;
         let sandbox = sandbox::make(&lua, mode)?;
@@ -157,8 +159,8 @@ impl Engine {
             sandbox,
             next,
             total: match mode {
-                Mode::Eval => memory.scripts.clone(),
-                Mode::Functions => memory.functions.clone(),
+                Mode::Eval => shared.memory.scripts.clone(),
+                Mode::Functions => shared.memory.functions.clone(),
             },
             noted: Cell::new(0),
             collect_at: Cell::new(0),
@@ -168,7 +170,7 @@ impl Engine {
 
     /// Prepares the engine for the next script.
     fn rearm(&self) {
-        if State::of(&self.lua).take_stopped() {
+        if InterpreterState::of(&self.lua).take_stopped() {
             let _ = state::arm(&self.lua);
             // The stopped script may have left much memory behind.
             let _ = self.lua.gc_collect();
@@ -241,9 +243,9 @@ impl Engine {
     ) -> Result<Vec<Registered>, ScriptError> {
         // The hook counts from zero, so that what ran before has no part in whether the time is checked.
         let _ = state::arm(&self.lua);
-        State::of(&self.lua).begin_load(until);
+        InterpreterState::of(&self.lua).begin_load(until);
         let outcome = self.sandbox.load(&self.lua, chunk);
-        let registered = State::of(&self.lua).end_load();
+        let registered = InterpreterState::of(&self.lua).end_load();
         self.rearm();
         self.sandbox.end_load(&self.lua);
         self.note_memory();
@@ -289,6 +291,7 @@ impl Engine {
         let finished = match outcome {
             Ok((true, value)) => Finished::Returned(Returned {
                 value,
+                form: InterpreterState::of(&self.lua).manners.double_form,
                 next: self.next.clone(),
             }),
             Ok((false, error)) => Finished::Failed(self.failure(name, &error)),
@@ -339,6 +342,10 @@ impl Engine {
 
     /// The error reply for an error that a script did not catch.
     fn failure(&self, name: &str, error: &Value) -> Failure {
+        let name = InterpreterState::of(&self.lua)
+            .manners
+            .errors_name_script
+            .then_some(name);
         let Value::Table(table) = error else {
             let text = match error {
                 Value::String(text) => text.as_bytes().to_vec(),
@@ -347,7 +354,8 @@ impl Engine {
             // Free the memory that the script used when it ran out.
             let _ = self.lua.gc_collect();
             let text = &text[..text.len().min(100)];
-            let prefix = format!("ERR Error running script {name}, ");
+            let name = name.map(|name| format!(" {name}")).unwrap_or_default();
+            let prefix = format!("ERR Error running script{name}, ");
             return Failure {
                 text: [prefix.as_bytes(), text].concat(),
                 counted: false,
@@ -363,7 +371,8 @@ impl Engine {
         if let (Ok(Value::String(source)), Some(line)) = (&source, line) {
             let line = String::from_utf8_lossy(&line.as_bytes()).into_owned();
             let source = String::from_utf8_lossy(&source.as_bytes()).into_owned();
-            text.extend(format!(" script: {name}, on {source}:{line}.").bytes());
+            let name = name.map(|name| format!(" {name},")).unwrap_or_default();
+            text.extend(format!(" script:{name} on {source}:{line}.").bytes());
         }
         Failure { text, counted }
     }
@@ -395,7 +404,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_but_for_small_values() {
-        let engine = Engine::new(Mode::Eval, &Memory::default()).unwrap();
+        let engine = Engine::new(Mode::Eval, &Shared::default()).unwrap();
         let bound = || {
             let bound = engine.lua.set_memory_limit(MEMORY_BYTES_MAX).unwrap();
             engine.lua.set_memory_limit(bound).unwrap();

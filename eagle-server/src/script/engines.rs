@@ -56,30 +56,50 @@ impl Engines {
             return Ok(eval.clone());
         }
         let new = Rc::new(EvalEngine {
-            engine: Engine::new(Mode::Eval, &shared.memory)?,
+            engine: Engine::new(Mode::Eval, shared)?,
             scripts: RefCell::default(),
             generation,
         });
         Ok(eval.insert(new).clone())
     }
 
-    /// The script with this text. Adds it to the node's cache if necessary. The error is the reply's text.
+    /// The script with this text, for EVAL. Adds it to the node's cache if necessary. The error is the reply's text.
     pub fn script(&self, shared: &Shared, body: &[u8]) -> Result<Script, ScriptError> {
-        // As long as the engine is current, the node's cache has all scripts that the engine has.
+        self.script_of(shared, body, shared.manners.eval_scripts_max)
+    }
+
+    /// The same for SCRIPT LOAD: the script is never evicted, even if EVAL has brought it first.
+    pub fn load_script(&self, shared: &Shared, body: &[u8]) -> Result<Script, ScriptError> {
+        let script = self.script_of(shared, body, None)?;
+        if script.source().is_evictable() {
+            // A new source, in case the old one is being evicted.
+            let source = Arc::new(Source::new(body)?);
+            shared.sources.insert(script.sha(), source);
+        }
+        Ok(script)
+    }
+
+    fn script_of(
+        &self,
+        shared: &Shared,
+        body: &[u8],
+        evictable_max: Option<usize>,
+    ) -> Result<Script, ScriptError> {
+        // As long as the engine is current, the node's cache has all scripts that the engine finds.
         let eval = self.eval(shared)?;
         let known = eval.scripts.borrow().with_text(body).cloned();
         if let Some(compiled) = known {
             return Ok(Script { eval, compiled });
         }
         let sha = sha1_hex(body);
-        let (source, is_new) = match shared.sources.get(&sha) {
-            Some(source) => (source, false),
-            None => (Arc::new(Source::new(body)?), true),
+        let compiled = match shared.sources.get(&sha) {
+            Some(source) => eval.compile(sha, source, |known| known)?,
+            None => {
+                shebang::check_engine(body, shared.manners)?;
+                let cache = |new| shared.sources.add(sha, new, evictable_max);
+                eval.compile(sha, Arc::new(Source::new(body)?), cache)?
+            }
         };
-        let compiled = eval.compile(sha, source)?;
-        if is_new {
-            shared.sources.insert(sha, compiled.source().clone());
-        }
         Ok(Script { eval, compiled })
     }
 
@@ -96,19 +116,20 @@ impl Engines {
         let Some(source) = shared.sources.get(&sha) else {
             return Ok(None);
         };
-        let compiled = eval.compile(sha, source)?;
+        let compiled = eval.compile(sha, source, |known| known)?;
         Ok(Some(Script { eval, compiled }))
     }
 
     /// Runs a script.
     pub fn run_script(
         &self,
-        _: &Shared,
+        shared: &Shared,
         script: &Script,
         given: Given<'_>,
         host: &mut (dyn Host + '_),
     ) -> Finished {
         let Script { eval, compiled } = script;
+        shared.sources.note_use(compiled.source());
         eval.engine
             .run(&compiled.function, compiled.name(), given, host)
     }
@@ -180,15 +201,23 @@ struct EvalEngine {
 }
 
 impl EvalEngine {
-    fn compile(&self, sha: Sha, source: Arc<Source>) -> Result<Rc<Compiled>, ScriptError> {
+    /// Compiles a script. If that succeeds, `cache` returns the source as the node's cache has it.
+    fn compile(
+        &self,
+        sha: Sha,
+        source: Arc<Source>,
+        cache: impl FnOnce(Arc<Source>) -> Arc<Source>,
+    ) -> Result<Rc<Compiled>, ScriptError> {
         let mut scripts = self.scripts.borrow_mut();
         if scripts.is_full() {
             // The node's cache keeps their texts. Those still in use are compiled again.
             *scripts = Scripts::default();
             self.engine.free_dropped();
+        } else if scripts.sweep() {
+            self.engine.release_dropped();
         }
         let function = self.engine.compile(source.code())?;
-        let compiled = Rc::new(Compiled::new(sha, source, function));
+        let compiled = Rc::new(Compiled::new(sha, cache(source), function));
         scripts.insert(&compiled);
         Ok(compiled)
     }
@@ -241,7 +270,7 @@ impl FunctionEngine {
         if let Some(functions) = place.get() {
             return Ok(functions);
         }
-        let engine = Engine::new(Mode::Functions, &shared.memory)?;
+        let engine = Engine::new(Mode::Functions, shared)?;
         Ok(place.get_or_init(|| FunctionEngine {
             engine,
             loaded: RefCell::default(),

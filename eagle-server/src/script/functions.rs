@@ -7,7 +7,7 @@ use super::shebang::{self, ScriptFlags};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A function, as registered by its library.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,7 +169,6 @@ pub struct Registry {
     libraries: RwLock<Arc<Libraries>>,
     /// Counts the replacements.
     generation: AtomicU64,
-    have_variables: AtomicBool,
 }
 
 impl Registry {
@@ -179,17 +178,9 @@ impl Registry {
 
     /// Replaces all libraries. The caller has all slots locked, or no client is served yet.
     pub fn replace(&self, libraries: Libraries) {
-        let have_variables = libraries.iter().any(|library| library.has_variables);
         let old = std::mem::replace(&mut *self.libraries.write(), Arc::new(libraries));
-        self.have_variables.store(have_variables, Ordering::Release);
         self.generation.fetch_add(1, Ordering::Release);
         drop(old);
-    }
-
-    /// Whether any library has variables.
-    #[inline]
-    pub fn have_variables(&self) -> bool {
-        self.have_variables.load(Ordering::Relaxed)
     }
 
     pub(super) fn generation(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! Scripting: Lua 5.1 as in Redis 7.0, with interpreters for each thread.
+//! Scripting: Lua 5.1 as in Redis and Valkey, with interpreters for each thread.
 //!
 //! ```text
 //!   shebang    flags in a script's first line          source      SHA1 -> script, shared by all threads
@@ -30,6 +30,7 @@ mod source;
 mod state;
 mod variables;
 
+use crate::config::{Config, Manners};
 use std::sync::atomic::AtomicBool;
 
 pub use convert::ReplyErrors;
@@ -38,13 +39,14 @@ pub use engines::{CommonEngine, CommonGuard, Engines, Script};
 pub use error::ScriptError;
 pub use functions::{Function, Libraries, Library, Policy, Registry};
 pub use host::{Host, Refusal};
-pub use running::{Busy, KillError, Present, Run, Running};
+pub use running::{Busy, KillError, Present, Running, SlowScript};
 pub use shebang::ScriptFlags;
 pub use source::{Sha, Source, Sources, sha_text, sha1_hex};
 
 /// The scripting state shared by all threads of a node.
-#[derive(Default)]
 pub struct Shared {
+    /// The node's dialect, which never changes.
+    manners: &'static Manners,
     pub sources: Sources,
     pub functions: Registry,
     pub common: CommonEngine,
@@ -55,7 +57,26 @@ pub struct Shared {
     pub memory: engine::Memory,
 }
 
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared::new(Config::default().manners())
+    }
+}
+
 impl Shared {
+    /// No scripts and no libraries yet.
+    pub fn new(manners: &'static Manners) -> Shared {
+        Shared {
+            manners,
+            sources: Sources::default(),
+            functions: Registry::default(),
+            common: CommonEngine::default(),
+            running: Running::default(),
+            unrestricted: AtomicBool::default(),
+            memory: engine::Memory::default(),
+        }
+    }
+
     /// Replaces all libraries, and frees the variables of those that go. The caller has all slots locked, or no client
     /// is served yet.
     pub fn replace_libraries(&self, libraries: Libraries) {
@@ -64,5 +85,5 @@ impl Shared {
     }
 }
 
-/// The Redis version reported to scripts and by INFO.
+/// The Redis version of the default dialect.
 pub const REDIS_VERSION: &str = crate::config::command_line::REDIS_VERSION;

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 /// A slow script.
-pub struct Run {
+pub struct SlowScript {
     /// True for EVAL and its variants, false for FCALL.
     pub is_eval: bool,
     /// The SHA1 or the function's name.
@@ -32,9 +32,15 @@ enum Fate {
     Killed,
 }
 
-impl Run {
-    pub fn new(is_eval: bool, name: &str, argv: &[&[u8]], started: Instant, wrote: bool) -> Run {
-        Run {
+impl SlowScript {
+    pub fn new(
+        is_eval: bool,
+        name: &str,
+        argv: &[&[u8]],
+        started: Instant,
+        wrote: bool,
+    ) -> SlowScript {
+        SlowScript {
             is_eval,
             name: name.to_owned(),
             command: argv.iter().map(|word| word.to_vec()).collect(),
@@ -98,7 +104,7 @@ pub struct Running {
     origin: OnceLock<Instant>,
     /// The length of `slow`, checked for every command.
     count: AtomicUsize,
-    slow: Mutex<Vec<Arc<Run>>>,
+    slow: Mutex<Vec<Arc<SlowScript>>>,
     /// The server is shutting down, so all scripts must end.
     ending: AtomicBool,
 }
@@ -153,19 +159,19 @@ impl Running {
     }
 
     /// The script that has been slow for longest.
-    pub fn first(&self) -> Option<Arc<Run>> {
+    pub fn first(&self) -> Option<Arc<SlowScript>> {
         self.slow.lock().first().cloned()
     }
 
     /// Adds a script that has become slow.
-    pub fn enter(&self, run: &Arc<Run>) {
+    pub fn enter(&self, run: &Arc<SlowScript>) {
         let mut slow = self.slow.lock();
         slow.push(run.clone());
         self.count.store(slow.len(), Ordering::Relaxed);
     }
 
     /// Removes a slow script that has ended.
-    pub fn leave(&self, run: &Arc<Run>) {
+    pub fn leave(&self, run: &Arc<SlowScript>) {
         let mut slow = self.slow.lock();
         slow.retain(|other| !Arc::ptr_eq(other, run));
         self.count.store(slow.len(), Ordering::Relaxed);
@@ -198,7 +204,7 @@ impl Running {
     }
 }
 
-fn kind(run: &Run) -> Busy {
+fn kind(run: &SlowScript) -> Busy {
     if run.is_eval {
         Busy::Script
     } else {
@@ -214,7 +220,8 @@ mod tests {
     fn only_scripts_of_the_kind_that_wrote_nothing_are_killed() {
         let running = Running::default();
         assert_eq!(running.kill(Busy::Script), Err(KillError::NotBusy));
-        let run = |is_eval, wrote| Arc::new(Run::new(is_eval, "x", &[], Instant::now(), wrote));
+        let run =
+            |is_eval, wrote| Arc::new(SlowScript::new(is_eval, "x", &[], Instant::now(), wrote));
         let function = run(false, false);
         running.enter(&function);
         assert_eq!(running.busy(), Some(Busy::Function));
@@ -248,7 +255,7 @@ mod tests {
     #[test]
     fn a_script_writes_or_is_killed_and_never_both() {
         let running = Running::default();
-        let run = || Arc::new(Run::new(true, "x", &[], Instant::now(), false));
+        let run = || Arc::new(SlowScript::new(true, "x", &[], Instant::now(), false));
         let (killed, writer) = (run(), run());
         running.enter(&killed);
         assert!(running.kill(Busy::Script).is_ok());

@@ -290,8 +290,8 @@ G.math.random, G.math.randomseed = native.random, native.randomseed
 for name, library in pairs(native.libraries) do G[name] = library end
 
 local faces = {}
-for _, name in G.ipairs({ "string", "table", "math", "coroutine", "cjson", "cmsgpack", "struct", "bit", "redis" }) do
-  faces[name] = protect(G[name])
+for _, name in G.ipairs({ "string", "table", "math", "coroutine", "cjson", "cmsgpack", "struct", "bit", "redis", "os" }) do
+  faces[name] = G[name] and protect(G[name])
 end
 for name, face in pairs(faces) do G[name] = face end
 -- Valkey's name for it.

@@ -3,7 +3,7 @@
 use super::engine::Mode;
 use super::library::{self, Arguments};
 use super::raise;
-use super::state::State;
+use super::state::InterpreterState;
 use mlua::{Function, Lua, LuaString, MultiValue, RegistryKey, Table, Value};
 
 const CODE: &str = include_str!("sandbox.lua");
@@ -94,13 +94,13 @@ pub(super) fn make(lua: &Lua, mode: Mode) -> mlua::Result<Sandbox> {
     let number = lua.create_function(|lua, value: Value| Ok(library::as_number(lua, &value)))?;
     native.raw_set("number", number)?;
     let random = lua.create_function(|lua, args: MultiValue| {
-        State::of(lua)
+        InterpreterState::of(lua)
             .random
             .random(lua, &Arguments::new(lua, args))
     })?;
     native.raw_set("random", random)?;
     let randomseed = lua.create_function(|lua, args: MultiValue| {
-        State::of(lua)
+        InterpreterState::of(lua)
             .random
             .randomseed(lua, &Arguments::new(lua, args))
     })?;

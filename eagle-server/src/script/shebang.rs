@@ -1,6 +1,7 @@
 //! The first line of scripts and libraries: `#!lua name=mylib flags=no-writes,allow-stale`.
 
 use super::error::ScriptError;
+use crate::config::Manners;
 use eagle_core::text::plain::unmarked;
 use eagle_core::text::split_args::split_args;
 
@@ -64,8 +65,8 @@ pub(super) fn of_script(body: &[u8]) -> Result<(ScriptFlags, &[u8]), ScriptError
     let Some((engine, options)) = parts.split_first() else {
         return Err(told("ERR Invalid engine in script shebang"));
     };
-    if engine != b"#!lua" {
-        return Err(quoting("ERR Unexpected engine in script shebang: ", engine));
+    if !engine.eq_ignore_ascii_case(b"#!lua") {
+        return Err(quoting(UNEXPECTED_ENGINE, engine));
     }
     let mut flags = ScriptFlags::default();
     for option in options {
@@ -83,6 +84,27 @@ pub(super) fn of_script(body: &[u8]) -> Result<(ScriptFlags, &[u8]), ScriptError
         }
     }
     Ok((flags, code))
+}
+
+const UNEXPECTED_ENGINE: &str = "ERR Unexpected engine in script shebang: ";
+
+/// Refuses a script whose first line names an engine that the dialect does not know.
+pub(super) fn check_engine(body: &[u8], manners: &Manners) -> Result<(), ScriptError> {
+    let body = Some(unmarked(body)).filter(|body| body.starts_with(b"#!"));
+    let parts = body
+        .and_then(first_line)
+        .and_then(|(line, _)| split_args(line).ok());
+    let Some(engine) = parts.as_ref().and_then(|parts| parts.first()) else {
+        return Ok(());
+    };
+    match manners.scripts_name_engines {
+        true if !engine.eq_ignore_ascii_case(b"#!lua") => {
+            let parts: [&[u8]; 3] = [b"ERR Could not find scripting engine '", &engine[2..], b"'"];
+            Err(ScriptError(parts.concat()))
+        }
+        false if engine != b"#!lua" => Err(quoting(UNEXPECTED_ENGINE, engine)),
+        _ => Ok(()),
+    }
 }
 
 /// Splits a library into its name and the code after the first line.

@@ -1,12 +1,15 @@
 //! The node's script cache: SHA1 -> source. Each thread compiles the scripts that it runs.
+//!
+//! A client that writes its values into the text of each EVAL would fill the memory. So a dialect may limit the number
+//! of scripts that only EVAL has brought. What SCRIPT LOAD has brought stays until SCRIPT FLUSH.
 
 use super::error::ScriptError;
 use super::shebang::{self, ScriptFlags};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use sha1::{Digest, Sha1};
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// A SHA1 in lower-case hex digits.
 pub type Sha = [u8; 40];
@@ -23,6 +26,12 @@ pub struct Source {
     /// Where the code begins: after the first line, if that is a shebang.
     code_at: usize,
     pub flags: ScriptFlags,
+    /// The cache may evict it.
+    is_evictable: AtomicBool,
+    /// It has left the cache, so what threads have compiled of it does not count.
+    is_evicted: AtomicBool,
+    /// When it was last used, by the cache's count of uses.
+    used_at: AtomicU64,
 }
 
 impl Source {
@@ -33,6 +42,9 @@ impl Source {
             code_at: body.len() - code.len(),
             body: body.into(),
             flags,
+            is_evictable: AtomicBool::new(false),
+            is_evicted: AtomicBool::new(false),
+            used_at: AtomicU64::new(0),
         })
     }
 
@@ -41,16 +53,29 @@ impl Source {
         &self.body
     }
 
+    pub(super) fn is_evictable(&self) -> bool {
+        self.is_evictable.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_evicted(&self) -> bool {
+        self.is_evicted.load(Ordering::Acquire)
+    }
+
     pub(super) fn code(&self) -> &[u8] {
         &self.body[self.code_at..]
     }
 }
 
-/// All scripts loaded or run since the last SCRIPT FLUSH.
+/// The scripts loaded or run since the last SCRIPT FLUSH.
 #[derive(Default)]
 pub struct Sources {
     by_sha: RwLock<HashMap<Sha, Arc<Source>>>,
     generation: AtomicU64,
+    /// Those that may be evicted. Locked only by who has `by_sha` for writing.
+    evictable: Mutex<Vec<(Sha, Arc<Source>)>>,
+    /// Counts the uses of those.
+    uses: AtomicU64,
+    evicted: AtomicU64,
 }
 
 impl Sources {
@@ -62,9 +87,58 @@ impl Sources {
         lower(sha).is_some_and(|sha| self.by_sha.read().contains_key(&sha))
     }
 
-    /// Adds a script that has been compiled successfully.
+    /// Adds a script that has been compiled successfully, to stay.
     pub fn insert(&self, sha: Sha, source: Arc<Source>) {
-        self.by_sha.write().entry(sha).or_insert(source);
+        self.add(sha, source, None);
+    }
+
+    /// Adds such a script, as one of at most `evictable_max`, or to stay. Returns the one that the cache has now: another
+    /// thread may have been faster.
+    pub(super) fn add(
+        &self,
+        sha: Sha,
+        source: Arc<Source>,
+        evictable_max: Option<usize>,
+    ) -> Arc<Source> {
+        let mut by_sha = self.by_sha.write();
+        let mut evictable = self.evictable.lock();
+        if let Some(known) = by_sha.get(&sha) {
+            if evictable_max.is_none() && known.is_evictable.swap(false, Ordering::Relaxed) {
+                evictable.retain(|(other, _)| *other != sha);
+            }
+            return known.clone();
+        }
+        if let Some(max) = evictable_max {
+            let used_at = |at: &usize| evictable[*at].1.used_at.load(Ordering::Relaxed);
+            if evictable.len() >= max
+                && let Some(oldest) = (0..evictable.len()).min_by_key(used_at)
+            {
+                let (sha, source) = evictable.swap_remove(oldest);
+                source.is_evicted.store(true, Ordering::Release);
+                by_sha.remove(&sha);
+                self.evicted.fetch_add(1, Ordering::Relaxed);
+            }
+            source.is_evictable.store(true, Ordering::Relaxed);
+            self.note_next_use(&source);
+            evictable.push((sha, source.clone()));
+        }
+        by_sha.insert(sha, source.clone());
+        source
+    }
+
+    /// Makes a script the last one to be evicted. Threads that all run the same one write nothing here.
+    #[inline]
+    pub(super) fn note_use(&self, source: &Source) {
+        if source.is_evictable()
+            && source.used_at.load(Ordering::Relaxed) != self.uses.load(Ordering::Relaxed)
+        {
+            self.note_next_use(source);
+        }
+    }
+
+    fn note_next_use(&self, source: &Source) {
+        let now = self.uses.fetch_add(1, Ordering::Relaxed) + 1;
+        source.used_at.store(now, Ordering::Relaxed);
     }
 
     /// SCRIPT FLUSH: removes all scripts. Threads notice the new generation and drop their compiled scripts. The
@@ -74,12 +148,22 @@ impl Sources {
         let mut by_sha = self.by_sha.write();
         self.generation.fetch_add(1, Ordering::Release);
         let old = std::mem::take(&mut *by_sha);
+        self.evictable.lock().clear();
         drop(by_sha);
         drop(old);
     }
 
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
+    }
+
+    /// How many scripts were evicted since the start, or since [`Sources::reset_evicted`].
+    pub fn evicted(&self) -> u64 {
+        self.evicted.load(Ordering::Relaxed)
+    }
+
+    pub fn reset_evicted(&self) {
+        self.evicted.store(0, Ordering::Relaxed);
     }
 
     pub fn len(&self) -> usize {

@@ -7,6 +7,7 @@ use super::functions::Function;
 use super::host;
 use super::library::Random;
 use super::raise::Raised;
+use crate::config::Manners;
 use mlua::{AppDataRef, Error, HookTriggers, Lua, RegistryKey, VmState};
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -16,7 +17,8 @@ use std::time::Instant;
 const STEPS: u32 = 100_000;
 
 /// The state of one interpreter outside of Lua.
-pub(super) struct State {
+pub(super) struct InterpreterState {
+    pub(super) manners: &'static Manners,
     pub(super) random: Random,
     loading: RefCell<Option<Loading>>,
     /// Set if the script must end, whatever errors it catches.
@@ -36,17 +38,18 @@ pub(super) struct Registered {
     pub(super) callback: RegistryKey,
 }
 
-impl State {
+impl InterpreterState {
     /// Gives a new interpreter its state.
-    pub(super) fn install(lua: &Lua) {
-        lua.set_app_data(State {
+    pub(super) fn install(lua: &Lua, manners: &'static Manners) {
+        lua.set_app_data(InterpreterState {
+            manners,
             random: Random::new(),
             loading: RefCell::default(),
             stopping: RefCell::default(),
         });
     }
 
-    pub(super) fn of(lua: &Lua) -> AppDataRef<'_, State> {
+    pub(super) fn of(lua: &Lua) -> AppDataRef<'_, InterpreterState> {
         lua.app_data_ref().expect("it is installed first")
     }
 
@@ -120,5 +123,5 @@ pub(super) fn arm(lua: &Lua) -> mlua::Result<()> {
 
 fn set_hook(lua: &Lua, steps: u32) -> mlua::Result<()> {
     let triggers = HookTriggers::new().every_nth_instruction(steps);
-    lua.set_global_hook(triggers, |lua, _| State::of(lua).interrupt(lua))
+    lua.set_global_hook(triggers, |lua, _| InterpreterState::of(lua).interrupt(lua))
 }

@@ -70,7 +70,7 @@ impl cluster::Listener for ClientsOf {
         }
     }
 
-    fn lead(&self, flush: bool) {
+    fn become_primary(&self, flush: bool) {
         if let Some(node) = self.0.upgrade() {
             node.following.recast(Recast {
                 primary: None,
@@ -82,6 +82,7 @@ impl cluster::Listener for ClientsOf {
 
     fn reshaped(&self, topology: &cluster::Topology) {
         if let Some(node) = self.0.upgrade() {
+            node.cluster.iter().for_each(|cluster| cluster.jobs.wake());
             node.slot_stats.reset(|slot| !topology.is_my_shards(slot));
             node.tell_caches(|tracking, to| {
                 tracking.lose_slots(|slot| !topology.is_my_shards(slot), to);

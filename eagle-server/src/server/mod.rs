@@ -20,6 +20,7 @@ use self::directives::follow_config;
 use self::process::{raise_descriptor_limit, remove_pidfile, write_pidfile};
 use self::serving::serve_until_shutdown;
 use crate::acl::{Acl, Declaration};
+use crate::affinity;
 use crate::clock::unix_ms;
 use crate::cluster;
 use crate::command;
@@ -64,12 +65,14 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
         eprintln!("Can't open the log file: {error}");
         return ExitCode::FAILURE;
     }
+    reconfigure::set_log(&settings);
     for name in inert {
         tracing::warn!("The directive '{name}' has no effect in EagleDB");
     }
     for doubt in doubts {
         tracing::warn!("{doubt}");
     }
+    affinity::start(&settings.process);
     reconfigure::follow(&config);
     if let Some(title) = title {
         reconfigure::show_title(&config, title);
@@ -100,7 +103,7 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
                 .to_owned(),
         );
     }
-    let acl = Acl::new(command::acl_catalogue());
+    let acl = Acl::new(command::acl_catalogue()).showing(settings.manners());
     if !security.requirepass.is_empty() {
         acl.set_default_password(security.requirepass.as_bytes());
     }
@@ -138,7 +141,7 @@ fn serve(
     tracing::warn!(
         "EagleDB version={}, Redis compatibility={}, bits=64, pid={}",
         env!("CARGO_PKG_VERSION"),
-        crate::config::command_line::REDIS_VERSION,
+        settings.manners().redis_version,
         std::process::id()
     );
     if config_file.is_some() {
@@ -204,6 +207,7 @@ fn serve(
     follow_config(&node);
     append_log::watch(&node);
     command::follow::start(&node);
+    command::moves::restore(&node);
     node.follow_ring();
     let serving = serve_until_shutdown(
         &node,

@@ -28,6 +28,7 @@ impl Node {
     ) -> Node {
         let history = History::open(&keyspace);
         let append_log = AppendLog::new(keyspace.clone());
+        let manners = config.load().manners();
         Node {
             config,
             config_file,
@@ -56,10 +57,14 @@ impl Node {
             defrag: Default::default(),
             migrate_sockets_kept: Default::default(),
             slowlog: Default::default(),
+            large_requests: Default::default(),
+            large_replies: Default::default(),
+            key_sizes: Default::default(),
             slot_stats: SlotStats::new(eagle_core::store::SLOTS),
             tap: Default::default(),
+            sources: command::SOURCES,
             latency: Default::default(),
-            scripts: Default::default(),
+            scripts: crate::script::Shared::new(manners),
             rates: Default::default(),
             used_peak: Default::default(),
             shutdown: Default::default(),

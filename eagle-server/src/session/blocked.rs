@@ -162,6 +162,8 @@ pub struct BlockedTable {
     with_deadline: AtomicUsize,
     /// How many clients are blocked on each type, in the order of [`Kind::ALL`].
     of_kind: [AtomicUsize; Kind::ALL.len()],
+    /// Has a clone for each client that waits for a list to become longer.
+    growth: Arc<()>,
     /// Ready keys left for a worker, because the thread that changed them cannot serve clients now.
     posted: Mutex<Vec<ReadyKey>>,
     recheck: AtomicBool,
@@ -176,6 +178,7 @@ impl Default for BlockedTable {
             last_turn: AtomicU64::new(0),
             with_deadline: AtomicUsize::new(0),
             of_kind: Default::default(),
+            growth: Arc::default(),
             posted: Mutex::default(),
             recheck: AtomicBool::new(false),
             post: Notify::new(),
@@ -266,6 +269,17 @@ impl BlockedTable {
     /// Whether a client is blocked on this type, whatever the key.
     pub fn awaits_kind(&self, kind: Kind) -> bool {
         self.of_kind(kind).load(Ordering::Relaxed) > 0
+    }
+
+    /// Makes lists that become longer ready, for as long as the result is kept.
+    pub fn await_growth(&self) -> Arc<()> {
+        self.growth.clone()
+    }
+
+    /// Whether a client waits for a list to become longer, whatever the key.
+    #[inline]
+    pub fn is_growth_awaited(&self) -> bool {
+        Arc::strong_count(&self.growth) > 1
     }
 
     /// Whether a client blocked on `key` must hear when it is deleted.

@@ -156,7 +156,7 @@ impl Registry {
                 "Evicting client: id={} addr={} name={} tot-mem={bytes}",
                 client.id,
                 client.addr,
-                client.name()
+                crate::log::user_data(client.name())
             );
             self.memory.evicted.fetch_add(1, RELAXED);
         }

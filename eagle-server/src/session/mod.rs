@@ -37,13 +37,13 @@ pub use watch_elsewhere::WatchedElsewhere;
 
 use crate::acl::Identity;
 use crate::cluster::Namespace;
+use crate::cluster::moves::Inbound;
 use crate::cluster::proxy::Order;
 use crate::config::Config;
 use crate::pressure::Demand;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
@@ -68,7 +68,7 @@ pub enum Routing {
     Proxy,
 }
 
-/// The state of one client connection. Only the connection's worker uses it; [`ClientInfo`] is the part that other
+/// The state of one client connection. Only the worker that serves the connection uses it; [`ClientInfo`] is the part that other
 /// threads may read.
 pub struct Session {
     pub info: Arc<ClientInfo>,
@@ -85,7 +85,7 @@ pub struct Session {
     pub multi: Option<Multi>,
     pub watched: Watched,
     /// The keys watched at another node (`cluster-routing proxy`).
-    pub watched_elsewhere: Option<Rc<WatchedElsewhere>>,
+    pub watched_elsewhere: Option<Arc<WatchedElsewhere>>,
     /// EXEC is running the commands of a transaction.
     pub in_exec: bool,
     /// In EXEC, the slot that scripts must stay in: that of the transaction's first key.
@@ -98,12 +98,16 @@ pub struct Session {
     pub granted: Option<Demand>,
     /// A script is running commands.
     pub in_script: bool,
+    /// What TIME has told the running script, as the time since the Unix epoch.
+    pub script_time: Option<std::time::Duration>,
     /// CLIENT CACHING was run: it applies to the next command or transaction.
     pub caching_said: bool,
     /// ASKING was run: it applies to the next command.
     pub asking: bool,
     /// READONLY was run: a replica may serve this client's reads.
     pub readonly: bool,
+    /// CLIENT IMPORT-SOURCE ON: in `import-mode`, the client sees expired keys.
+    pub imports: bool,
     pub routing: Option<Routing>,
     /// It runs a part of a client's command: the reply is not the client's.
     pub is_part: bool,
@@ -114,6 +118,8 @@ pub struct Session {
     /// The client stands for an append-only file being loaded. It is treated as the primary, except that no pause
     /// holds it and its changes are not logged again.
     pub is_file: bool,
+    /// The client is the source of slots that move here. Its requests run like those of a primary.
+    pub import: Option<Box<Inbound>>,
     /// What the client announced with REPLCONF.
     pub offer: ReplicaOffer,
     /// A position in the replication stream: everything this client wrote, or was told of, lies before it. Kept only
@@ -122,7 +128,7 @@ pub struct Session {
     /// Messages to send after the reply that is being written.
     pub behind_reply: Vec<Bytes>,
     /// The client's requests that were forwarded to other nodes and are not answered yet.
-    pub order: Rc<Order>,
+    pub order: Arc<Order>,
     /// Close the connection once the replies so far are sent.
     pub closing: bool,
     /// The client asked for SHUTDOWN; its connection ends with the server.
@@ -163,18 +169,21 @@ impl Session {
             demand: None,
             granted: None,
             in_script: false,
+            script_time: None,
             caching_said: false,
             asking: false,
             readonly: false,
+            imports: false,
             routing: None,
             is_part: false,
             knows_cluster: Cell::new(false),
             is_primary: false,
             is_file: false,
+            import: None,
             offer: ReplicaOffer::default(),
             written: 0,
             behind_reply: Vec::new(),
-            order: Rc::default(),
+            order: Arc::default(),
             closing: false,
             awaits_end: false,
             wants_debugger: false,
@@ -184,6 +193,12 @@ impl Session {
             redacted: SmallVec::new(),
             held_secrets: false,
         }
+    }
+
+    /// Whether the client has requests or a connection at another node. These belong to the thread that serves it.
+    #[inline]
+    pub fn is_tied_to_thread(&self) -> bool {
+        self.watched_elsewhere.is_some() || Arc::strong_count(&self.order) > 1
     }
 
     /// Selects database `db`.

@@ -1,5 +1,7 @@
 //! Commands queued between MULTI and EXEC.
 
+use eagle_core::text::integer::parse_i64;
+use std::sync::Arc;
 use zeroize::Zeroize;
 
 /// One queued command. It owns its arguments.
@@ -45,7 +47,8 @@ impl Queued {
 /// An open transaction.
 #[derive(Default)]
 pub struct Multi {
-    queue: Vec<Queued>,
+    /// Shared with the request of EXEC while that runs.
+    queue: Arc<Vec<Queued>>,
     bytes: usize,
     /// A command could not be queued, so EXEC will fail.
     pub aborted: bool,
@@ -53,20 +56,35 @@ pub struct Multi {
     pub slot: Option<u16>,
     /// The address of the node that owned the keys when they were queued, if it is another one.
     pub elsewhere: Option<String>,
+    /// The database that the last queued SELECT names.
+    selected: Option<usize>,
 }
 
 impl Multi {
     pub fn push(&mut self, queued: Queued) {
+        if let [name, index] = &*queued.argv
+            && name.eq_ignore_ascii_case(b"select")
+        {
+            let index = parse_i64(index).and_then(|index| usize::try_from(index).ok());
+            self.selected = index.or(self.selected);
+        }
         self.bytes += queued.bytes();
-        self.queue.push(queued);
+        let queue = Arc::get_mut(&mut self.queue).expect("nothing is queued while EXEC runs");
+        queue.push(queued);
+    }
+
+    /// The database in which the next queued command will run, if the transaction selects one and that exists.
+    pub fn selected(&self) -> Option<usize> {
+        self.selected
     }
 
     pub fn queue(&self) -> &[Queued] {
         &self.queue
     }
 
-    pub fn into_queue(self) -> Vec<Queued> {
-        self.queue
+    /// The queue, for a reader that also changes the session.
+    pub fn shared_queue(&self) -> Arc<Vec<Queued>> {
+        self.queue.clone()
     }
 
     pub fn len(&self) -> usize {

@@ -11,7 +11,7 @@
 //!
 //! Rules:
 //!
-//! 1. Only the connection's task takes messages out or registers a waker.
+//! 1. Only the thread that serves the connection takes messages out or registers a waker.
 //! 2. A message is a whole reply, so it can stand between any two others.
 //! 3. `client-output-buffer-limit` bounds the queue: the thread that appends checks it
 //!    ([`ClientInfo::send`](super::ClientInfo::send)) and closes a client that does not read.
@@ -47,13 +47,13 @@ struct Queue {
 }
 
 impl Queue {
-    fn push(&mut self, message: Bytes) {
+    fn push(&mut self, message: &Bytes) {
         if message.len() >= SHARED_BYTES_MIN {
             self.close_recent();
-            self.earlier.push(message);
+            self.earlier.push(message.clone());
             return;
         }
-        self.recent.extend_from_slice(&message);
+        self.recent.extend_from_slice(message);
         if self.recent.len() > JOINED_BYTES_MAX {
             self.close_recent();
         }
@@ -69,18 +69,18 @@ impl Queue {
 impl Outbox {
     /// Appends a message and returns the bytes now waiting. The caller must wake the connection.
     pub fn push(&self, message: Bytes) -> usize {
-        self.append(message, &mut self.queue.lock())
+        self.append(&message, &mut self.queue.lock())
     }
 
     /// Appends a message. The caller must use the waker, if the connection's task sleeps.
     #[must_use]
-    pub(super) fn push_for_waker(&self, message: Bytes) -> Option<Waker> {
+    pub(super) fn push_for_waker(&self, message: &Bytes) -> Option<Waker> {
         let mut queue = self.queue.lock();
         self.append(message, &mut queue);
         queue.waker.take()
     }
 
-    fn append(&self, message: Bytes, queue: &mut Queue) -> usize {
+    fn append(&self, message: &Bytes, queue: &mut Queue) -> usize {
         // Changes only under the lock.
         let bytes = self.bytes() + message.len();
         queue.push(message);

@@ -7,6 +7,7 @@ use super::outbox::Outbox;
 use super::subscriptions::Subscriptions;
 use crate::acl::Identity;
 use crate::config::special::{OutputLimit, OutputLimits};
+use crate::metrics::Counter;
 use bytes::Bytes;
 use eagle_core::resp::Protocol;
 use parking_lot::{Mutex, RwLock};
@@ -74,6 +75,15 @@ pub struct ClientInfo {
     pub no_evict: AtomicBool,
     pub no_touch: AtomicBool,
     pub readonly: AtomicBool,
+    /// CLIENT CAPA REDIRECT: a replica outside of a cluster may send the client to its primary.
+    pub takes_redirects: AtomicBool,
+    /// CLIENT IMPORT-SOURCE ON.
+    pub imports: AtomicBool,
+    /// Bytes read from the client and written to it.
+    pub bytes_in: Counter,
+    pub bytes_out: Counter,
+    /// Commands that have ended; only counted in a dialect that shows it.
+    pub commands: Counter,
     pub blocked: AtomicBool,
     /// The client's shard channels stay subscribed when their slots move to other nodes (`cluster-routing proxy`).
     pub follows_slots: AtomicBool,
@@ -172,6 +182,11 @@ impl ClientInfo {
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             readonly: AtomicBool::new(false),
+            takes_redirects: AtomicBool::new(false),
+            imports: AtomicBool::new(false),
+            bytes_in: Counter::default(),
+            bytes_out: Counter::default(),
+            commands: Counter::default(),
             blocked: AtomicBool::new(false),
             follows_slots: AtomicBool::new(false),
             killed: AtomicBool::new(false),
@@ -366,7 +381,7 @@ impl ClientInfo {
         self.killed.load(Ordering::Acquire)
     }
 
-    /// Completes when the connection has something to do besides its socket. Only the connection's task may call it.
+    /// Completes when the connection has something to do besides its socket. Only who serves the connection may call it.
     pub fn poll_alert(&self, cx: &mut Context<'_>) -> Poll<Alert> {
         self.outbox.register(cx.waker());
         match self.alert() {
@@ -549,6 +564,11 @@ impl Registry {
 
     /// Sends a message to `client`. Closes the client if more output waits than `limits` allow.
     pub fn send(&self, client: &ClientInfo, message: Bytes, limits: &OutputLimits) {
+        self.send_lent(client, &message, limits);
+    }
+
+    /// The same for a message that others get too.
+    pub fn send_lent(&self, client: &ClientInfo, message: &Bytes, limits: &OutputLimits) {
         if client.is_killed() {
             return;
         }
@@ -587,7 +607,7 @@ impl Registry {
             client.id,
             client.addr,
             client.laddr,
-            client.name()
+            crate::log::user_data(client.name())
         );
     }
 }

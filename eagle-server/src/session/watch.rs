@@ -57,6 +57,11 @@ impl WatchTable {
         }
     }
 
+    /// How many different keys are watched.
+    pub fn keys(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().len()).sum()
+    }
+
     fn register(&self, db: u8, key: &[u8], flag: &WatchFlag) {
         self.shard(key)
             .lock()

@@ -2,65 +2,66 @@
 //! from its first WATCH to EXEC.
 
 use crate::cluster::proxy::Link;
-use std::cell::{Cell, RefCell};
+use crossbeam_utils::atomic::AtomicCell;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 
 /// The keys one client watches at another node.
 #[derive(Debug, Default)]
 pub struct WatchedElsewhere {
-    link: RefCell<Option<Link>>,
+    link: Mutex<Option<Link>>,
     /// Slots of the keys.
-    slots: RefCell<BTreeSet<u16>>,
-    keys: Cell<usize>,
+    slots: Mutex<BTreeSet<u16>>,
+    keys: AtomicCell<usize>,
     /// A watched key's slot has moved since, so the key counts as changed.
-    moved: Cell<bool>,
+    moved: AtomicCell<bool>,
 }
 
 impl WatchedElsewhere {
     /// Whether any key is watched.
     pub fn is_active(&self) -> bool {
-        self.keys.get() > 0
+        self.keys.load() > 0
     }
 
     /// How many keys are watched.
     pub fn keys(&self) -> usize {
-        self.keys.get()
+        self.keys.load()
     }
 
     /// Whether keys of `slot` are watched.
     pub fn covers(&self, slot: u16) -> bool {
-        self.slots.borrow().contains(&slot)
+        self.slots.lock().contains(&slot)
     }
 
     /// Whether the keys are watched at this address.
     pub fn leads_to(&self, host: &str, port: u16) -> bool {
-        let link = self.link.borrow();
+        let link = self.link.lock();
         link.as_ref().is_some_and(|link| link.leads_to(host, port))
     }
 
     /// Whether a watched key counts as changed because its slot has moved.
     pub fn has_moved(&self) -> bool {
-        self.moved.get()
+        self.moved.load()
     }
 
     /// Notes that the slot of a watched key has moved.
     pub fn set_moved(&self) {
-        self.moved.set(true);
+        self.moved.store(true);
     }
 
     /// Notes that `keys` more keys of these slots are watched.
     pub fn add(&self, slots: &[u16], keys: usize) {
-        self.slots.borrow_mut().extend(slots);
-        self.keys.set(self.keys.get() + keys);
+        self.slots.lock().extend(slots);
+        self.keys.store(self.keys.load() + keys);
     }
 
     /// Takes the connection out; give it back with `WatchedElsewhere::put`.
     pub fn take(&self) -> Option<Link> {
-        self.link.borrow_mut().take()
+        self.link.lock().take()
     }
 
     /// Gives the connection back.
     pub fn put(&self, link: Link) {
-        *self.link.borrow_mut() = Some(link);
+        *self.link.lock() = Some(link);
     }
 }

@@ -25,8 +25,6 @@ mod table;
 mod turn_changes;
 
 pub use prefixes::PrefixList;
-#[doc(hidden)]
-pub use turn_changes::TurnChanges as Turn;
 pub use turn_changes::{Maker, TurnChanges};
 
 use crate::session::{CachingFlags, ClientInfo, Registry};
@@ -293,7 +291,9 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     let redirected;
     let mut target = client;
     if redirect != 0 {
-        match to.clients.find(redirect) {
+        // Whoever has the reply to QUIT may ask before that client has left the registry.
+        let found = to.clients.find(redirect);
+        match found.filter(|found| !found.ends_after_reply()) {
             Some(found) => {
                 redirected = found;
                 target = &redirected;

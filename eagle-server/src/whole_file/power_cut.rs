@@ -85,19 +85,19 @@ struct Content {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Entry {
+enum FolderEntry {
     Folder,
     File(u64),
 }
 
 #[derive(Clone, Debug)]
 enum Naming {
-    Give(PathBuf, Entry),
+    Give(PathBuf, FolderEntry),
     Rename(PathBuf, PathBuf),
     Take(PathBuf),
 }
 
-type Names = BTreeMap<PathBuf, Entry>;
+type Names = BTreeMap<PathBuf, FolderEntry>;
 
 /// Goes through a record step by step. Between any two steps, the power may fail.
 pub struct Replay<'r> {
@@ -136,9 +136,11 @@ impl<'r> Replay<'r> {
                 edit(file, Edit::Write(*at as usize, bytes.clone()));
             }
             Step::Length(file, len) => edit(file, Edit::Length(*len as usize)),
-            Step::Folder(path) => self.name(number, Naming::Give(path.clone(), Entry::Folder)),
+            Step::Folder(path) => {
+                self.name(number, Naming::Give(path.clone(), FolderEntry::Folder))
+            }
             Step::Create(path, file) => {
-                self.name(number, Naming::Give(path.clone(), Entry::File(*file)));
+                self.name(number, Naming::Give(path.clone(), FolderEntry::File(*file)));
             }
             Step::Rename(from, to) => self.name(number, Naming::Rename(from.clone(), to.clone())),
             Step::Remove(path) => self.name(number, Naming::Take(path.clone())),
@@ -181,8 +183,8 @@ impl<'r> Replay<'r> {
         let mut image = Image::default();
         for (name, entry) in names {
             match entry {
-                Entry::Folder => image.folders.push(name),
-                Entry::File(file) => {
+                FolderEntry::Folder => image.folders.push(name),
+                FolderEntry::File(file) => {
                     let content = self.contents.get(&file);
                     let bytes = content.map(|content| content.cut(data_kept, dice));
                     image.files.insert(name, bytes.unwrap_or_default());

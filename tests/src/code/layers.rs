@@ -47,7 +47,7 @@ pub const CRATES: [Layers; 2] = [
                 "cluster", "persist", "pubsub", "repl", "script", "session", "socket", "tracking",
             ],
             &["acl"],
-            &["oom_score", "proc_title"],
+            &["affinity", "oom_score", "proc_title"],
             &["metrics"],
             &["tls"],
             &["config"],
@@ -94,6 +94,8 @@ pub struct Floors {
     pub crate_dir: &'static str,
     /// Top first.
     pub floors: &'static [&'static [&'static str]],
+    /// Files in the module that may import from a floor above their own, each with that floor.
+    pub upward: &'static [(&'static str, &'static str)],
 }
 
 /// The modules that have floors.
@@ -111,6 +113,8 @@ pub const FLOORS: &[Floors] = &[
             &["notify"],
             &["request"],
         ],
+        // The table of commands is made of the rows, whose handlers read the table.
+        upward: &[("request/table.rs", "family")],
     },
     Floors {
         module: "store",
@@ -123,7 +127,7 @@ pub const FLOORS: &[Floors] = &[
             // What commands do with keys of any type, and with what is no key.
             &["catalogue", "keys"],
             // The types of values.
-            &["hash", "list", "set", "stream", "string", "zset"],
+            &["array", "hash", "list", "set", "stream", "string", "zset"],
             // A command's view of the keyspace, and one change in it.
             &["view"],
             &["change"],
@@ -138,5 +142,6 @@ pub const FLOORS: &[Floors] = &[
             &["btree", "dash", "encoding", "hashed_key"],
             &["entry", "error", "key_slot", "root"],
         ],
+        upward: &[],
     },
 ];

@@ -35,8 +35,12 @@ pub fn imports_of(src: &Path) -> BTreeMap<String, BTreeMap<String, String>> {
 }
 
 /// The same for the files and folders inside a module: what they import from each other, by absolute or relative
-/// paths.
-pub fn inner_imports_of(dir: &Path, module: &str) -> BTreeMap<String, BTreeMap<String, String>> {
+/// paths. The imports in `except`, each a file in `dir` and a target, are left out.
+pub fn inner_imports_of(
+    dir: &Path,
+    module: &str,
+    except: &[(&str, &str)],
+) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut imports: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for file in rust_files(dir) {
         let relative = file.strip_prefix(dir).expect("found below it");
@@ -52,12 +56,17 @@ pub fn inner_imports_of(dir: &Path, module: &str) -> BTreeMap<String, BTreeMap<S
         };
         let code = code_of(&file);
         let up = "super::".repeat(path.len());
+        let is_excepted = |target: &str| {
+            except
+                .iter()
+                .any(|(from, to)| relative == Path::new(from) && *to == target)
+        };
         let relative = paths_behind(&code, &up).into_iter();
         let absolute = paths_behind(&code, &format!("crate::{module}::"));
         let targets = imports.entry(name.clone()).or_default();
         for target in relative
             .chain(absolute)
-            .filter(|target| *target != name && is_module(dir, target))
+            .filter(|target| *target != name && is_module(dir, target) && !is_excepted(target))
         {
             targets
                 .entry(target)

@@ -4,6 +4,7 @@
 //! (That may differ from the original: in the packed form of a sorted set, a score of -0 becomes 0.)
 
 use super::Compare;
+use super::lag::without;
 use super::pools::KEYS;
 use super::run::{AUDITOR, Heard, Step};
 use super::side::Side;
@@ -53,7 +54,7 @@ pub(super) fn cross_over(
             for (words, options) in VIEWS {
                 let view = [words, &[COPY], options].concat();
                 let [kept, taken] = [&mut *from, &mut *to].map(|client| client.call(&view));
-                if kept == taken {
+                if without(&kept, &["lag"]) == without(&taken, &["lag"]) {
                     continue;
                 }
                 let heard = |reply, restored: &Reply| Heard {

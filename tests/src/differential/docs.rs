@@ -13,6 +13,8 @@ use crate::{Client, Reply};
 pub struct Documented {
     /// `set`, or `client|list`.
     pub name: String,
+    /// `string`, `server` and so on.
+    pub group: String,
     /// Its words as sent.
     pub words: Vec<String>,
     pub arguments: Vec<Argument>,
@@ -70,6 +72,8 @@ pub fn read(client: &mut Client) -> Vec<Documented> {
             found.push(documented(name, &map(&doc), false));
         }
     }
+    // Later servers come with modules, which EagleDB has not.
+    found.retain(|command| command.group != "module");
     found.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<String> = found.iter().map(|command| command.name.clone()).collect();
     let mut words = vec!["COMMAND", "INFO"];
@@ -92,6 +96,7 @@ fn documented(name: String, doc: &BTreeMap<String, Reply>, is_container: bool) -
     Documented {
         words: name.split('|').map(str::to_ascii_uppercase).collect(),
         arguments: doc.get("arguments").map(arguments).unwrap_or_default(),
+        group: doc.get("group").map(Reply::text).unwrap_or_default(),
         compare: Compare::Exact,
         name,
         is_container,

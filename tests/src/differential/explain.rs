@@ -11,6 +11,7 @@ use crate::Reply;
 /// - SORT of 7.0.15 misinterprets an `errno` left by an earlier command, and refuses valid scores.
 /// - If several members are at the same distance, which ones a geo search with COUNT returns depends on an unstable
 ///   sort.
+/// - XREAD of 7.0.15 does not know `+`, the last entry.
 pub(super) fn is_explained(steps: &[Step], ours: &Reply, theirs: &Reply) -> bool {
     let refused = |reply: &Reply| format!("{reply:?}").contains("scores can\\'t be converted");
     let searches = |step: &Step| {
@@ -18,6 +19,13 @@ pub(super) fn is_explained(steps: &[Step], ours: &Reply, theirs: &Reply) -> bool
         // Also in a script.
         words.any(|word| word.starts_with(b"geo")) && words.any(|word| word == b"count")
     };
+    let reads_last = |step: &Step| {
+        let mut words = step.args.iter();
+        words.any(|word| word.eq_ignore_ascii_case(b"xread")) && words.any(|word| word == b"+")
+    };
+    if format!("{theirs:?}").contains("Invalid stream ID") && run_by_last(steps).any(reads_last) {
+        return true;
+    }
     let are_alike = same(Compare::Shape, ours, theirs);
     (refused(theirs) && !refused(ours)) || (are_alike && run_by_last(steps).any(searches))
 }
@@ -34,7 +42,7 @@ pub(super) fn is_order_of_swap(steps: &[Step], ours: &Heard, theirs: &Heard) -> 
 }
 
 /// The last of `steps`; if it is an EXEC, also the commands queued for it.
-fn run_by_last(steps: &[Step]) -> impl Iterator<Item = &Step> + Clone {
+pub(super) fn run_by_last(steps: &[Step]) -> impl Iterator<Item = &Step> + Clone {
     let is_named = |step: &Step, name: &str| step.args[0].eq_ignore_ascii_case(name.as_bytes());
     let last = steps.last();
     let queued = steps.iter().rev().skip(1).filter(move |step| {

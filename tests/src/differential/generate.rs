@@ -16,9 +16,12 @@ use super::docs::{Argument, Documented, Kind};
 use super::payloads::Payloads;
 use super::policy::{Policy, keep_all_found, policy};
 use super::pools::*;
+use super::reference::is_odd_number;
 use super::run::{AUDITOR, BLOCKER, BLOCKERS, CONNECTIONS, SUBSCRIBER, SUBSCRIBER_ID};
 use super::script;
-use super::{BLOCKING, Compare, DEEP, EXPIRING, FINDING, GRAMMAR, LISTENING, Rule, Step};
+use super::{
+    BLOCKING, Compare, DEEP, EXPIRING, FINDING, Families, GRAMMAR, LISTENING, Reference, Rule, Step,
+};
 
 /// Number of keys in a sequence with a theme.
 const THEME_KEYS: usize = 3;
@@ -40,6 +43,9 @@ pub struct Generator {
     keys_named: usize,
     keys_wanted: Option<usize>,
     payloads: Arc<Payloads>,
+    /// The rules for what the reference has and Redis 7.0 has not.
+    later: Vec<&'static Rule>,
+    families: Families,
     /// The rules used for most commands.
     theme: Vec<&'static Rule>,
     /// Some connections have another user than the run.
@@ -57,6 +63,8 @@ impl Generator {
             keys_named: 1,
             keys_wanted: None,
             payloads: Arc::default(),
+            later: Vec::new(),
+            families: Families::default(),
             theme: Vec::new(),
             are_limited: false,
             next: VecDeque::new(),
@@ -69,19 +77,29 @@ impl Generator {
         self
     }
 
+    /// Adds what a later reference has, and limits whole sequences to some families.
+    pub fn aimed_at(mut self, reference: Reference, families: &Families) -> Generator {
+        self.later = reference.rules();
+        self.families = families.clone();
+        self
+    }
+
     /// A complete sequence: settings, about `len` steps, and the final checks.
     pub fn sequence(&mut self, len: usize) -> Vec<Step> {
         let mut steps = self.settings();
         steps.extend(self.clients());
         if self.one_in(2) {
             let (_, starts) = self.pick(THEMES);
-            let all = GRAMMAR.iter().chain(DEEP);
+            let all = GRAMMAR.iter().chain(DEEP).chain(self.later.clone());
             self.theme = all
                 .filter(|rule| starts.iter().any(|start| rule.words.starts_with(start)))
                 .collect();
         }
+        let prepared = steps.len();
         steps.extend((0..len).map(|_| self.step()));
         steps.extend(self.next.drain(..));
+        let generated = steps.split_off(prepared).into_iter();
+        steps.extend(generated.filter(|step| self.families.admit(&self.documented, step)));
         if self.one_in(2) {
             self.join(&mut steps);
         }
@@ -131,14 +149,14 @@ impl Generator {
             if self.one_in(2) {
                 steps.push(Step::new(connection, &["HELLO", "3"], Compare::Shape));
             }
-            if self.one_in(4) {
+            if self.one_in(4) && self.families.has("connection") {
                 let args = self.expand(
                     "CLIENT TRACKING ON REDIRECT:<subscriber>? BCAST|OPTIN|OPTOUT? NOLOOP?",
                 );
                 steps.push(Step::of(connection, args, Compare::Exact));
             }
         }
-        self.are_limited = self.one_in(4);
+        self.are_limited = self.one_in(4) && self.families.has("server");
         if self.are_limited {
             let user = format!("ACL SETUSER u3 reset on nopass {}", self.pick(LIMITS));
             let words: Vec<&str> = user.split(' ').collect();
@@ -179,6 +197,12 @@ impl Generator {
             let args = self.expand(rule.words);
             let step = self.finish(connection, args, rule.compare);
             return self.ask_encoding(step);
+        }
+        if !self.later.is_empty() && self.one_in(8) {
+            let connection = self.connection();
+            let rule = *self.later.choose(&mut self.rng).expect("has rules");
+            let args = self.expand(rule.words);
+            return self.finish(connection, args, rule.compare);
         }
         match self.rng.random_range(0..46) {
             0..=3 => self.scripted(),
@@ -680,7 +704,14 @@ impl Generator {
     /// The first numbers of each pool are valid. Half of the time, only those are used.
     fn number(&mut self, pool: &[&'static str]) -> Vec<u8> {
         let pool = if self.one_in(2) { pool } else { &pool[..2] };
-        self.pick(pool).into()
+        let number = self.pick(pool);
+        // Such a number would end the sequence early.
+        let is_refused = !self.later.is_empty() && is_odd_number(number);
+        if is_refused {
+            pool[0].into()
+        } else {
+            number.into()
+        }
     }
 
     /// Like a number: half of the time one of the first few, which are close to each other.

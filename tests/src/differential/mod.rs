@@ -2,8 +2,11 @@
 //!
 //! ```text
 //!   docs      the reference server's command table, with the syntax of each command
+//!   reference the server to compare with: Redis 7.0, Redis 8.0 or Valkey 9.1
+//!   families  limits a run to some families of commands
 //!   policy    commands that need special treatment, and why
 //!   grammar   hand-written rules, where the documented syntax is not enough
+//!   later     rules for what came after Redis 7.0
 //!   depth     rules for large values, many elements, keys that expire soon
 //!   pools     the values of arguments
 //!   cluster   sequences for cluster nodes that redirect or forward
@@ -26,12 +29,16 @@ mod crossing;
 mod depth;
 pub mod docs;
 mod explain;
+mod families;
 mod generate;
 mod grammar;
+mod lag;
+mod later;
 mod lua;
 pub mod payloads;
 mod policy;
 mod pools;
+mod reference;
 mod run;
 mod script;
 mod side;
@@ -42,9 +49,11 @@ pub use compare::{Compare, same};
 pub use coverage::Coverage;
 pub use depth::{DEEP, EXPIRING, FINDING};
 pub use explain::is_unsound;
+pub use families::Families;
 pub use generate::Generator;
 pub use grammar::{BLOCKING, GRAMMAR, LISTENING, Rule};
 pub use lua::{LuaScript, Scripts};
 pub use policy::{POLICIES, Policy};
+pub use reference::Reference;
 pub use run::{AUDITOR, BLOCKER, Heard, Mismatch, Pair, Party, SUBSCRIBER, Step};
 pub use side::default_settings;

@@ -195,9 +195,36 @@ pub const POLICIES: &[(&str, Policy)] = &[
     ("config|resetstat", As(Exact)),
 ];
 
+const FIELDS: &str = "its number of fields must be right, and its times far from now";
+
+/// The exceptions among the commands that came after Redis 7.0.
+const LATER: &[(&str, Policy)] = &[
+    ("client|import-source", Never("keeps keys from expiring")),
+    ("commandlog|get", As(Refusal)),
+    ("commandlog|len", As(Refusal)),
+    ("hexpire", Rules(FIELDS)),
+    ("hexpireat", Rules(FIELDS)),
+    ("hexpiretime", Rules(FIELDS)),
+    ("hgetex", Rules(FIELDS)),
+    ("hpexpire", Rules(FIELDS)),
+    ("hpexpireat", Rules(FIELDS)),
+    ("hpexpiretime", Rules(FIELDS)),
+    ("hpttl", Rules(FIELDS)),
+    ("hsetex", Rules(FIELDS)),
+    ("httl", Rules(FIELDS)),
+    (
+        "msetex",
+        Rules("its number of keys must be right, and its times far from now"),
+    ),
+    ("waitaof", Never(WAITS)),
+];
+
 /// The exception for a command, if there is one.
 pub fn policy(name: &str) -> Option<Policy> {
-    let known = POLICIES.iter().find(|(other, _)| *other == name);
+    let known = POLICIES
+        .iter()
+        .chain(LATER)
+        .find(|(other, _)| *other == name);
     known.map(|(_, policy)| *policy)
 }
 

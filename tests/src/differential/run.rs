@@ -21,9 +21,12 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::crossing::cross_over;
-use super::explain::{has_met_damage, is_explained, is_of_unsound_payload, is_order_of_swap};
+use super::explain::{
+    has_met_damage, is_explained, is_of_unsound_payload, is_order_of_swap, run_by_last,
+};
+use super::lag::forgiven;
 use super::side::Side;
-use super::{Compare, same};
+use super::{Compare, Families, Reference, same};
 use crate::client::WRITE_BYTES;
 use crate::{Reply, Server};
 
@@ -188,6 +191,9 @@ impl Party {
 pub struct Pair {
     ours: Party,
     theirs: Party,
+    version: Reference,
+    /// After a sequence, each server restores the dumps of the other one.
+    crosses: bool,
 }
 
 impl Pair {
@@ -198,7 +204,21 @@ impl Pair {
 
     /// Both sides, running.
     pub fn of(ours: Party, theirs: Party) -> Pair {
-        Pair { ours, theirs }
+        Pair {
+            ours,
+            theirs,
+            version: Reference::default(),
+            crosses: true,
+        }
+    }
+
+    /// Says which server the reference is, and which families are compared.
+    pub fn aimed_at(self, version: Reference, families: &Families) -> Pair {
+        Pair {
+            version,
+            crosses: families.has("dump"),
+            ..self
+        }
     }
 
     /// Returns both servers.
@@ -231,7 +251,10 @@ impl Pair {
                 has_served = [true; CONNECTIONS];
             }
             let [heard_here, heard_there] = heard.map(Vec::into_iter);
-            for ((step, ours), theirs) in joined.iter().zip(heard_here).zip(heard_there) {
+            for ((step, mut ours), mut theirs) in joined.iter().zip(heard_here).zip(heard_there) {
+                ours.reply = self.version.comparable(ours.reply);
+                theirs.reply = self.version.comparable(theirs.reply);
+                let [ours, theirs] = [ours, theirs].map(|heard| forgiven(&steps[..=at], heard));
                 let served = match has_served.get_mut(step.connection) {
                     Some(served) => std::mem::replace(served, serves),
                     None => serves,
@@ -241,6 +264,11 @@ impl Pair {
                 if !(are_told_same && is_same(step, queue, lag, &ours, &theirs)) {
                     let is_explained = is_order_of_swap(joined, &ours, &theirs)
                         || is_explained(&steps[..=at], &ours.reply, &theirs.reply)
+                        || self.version.explains(
+                            run_by_last(&steps[..=at]),
+                            &ours.reply,
+                            &theirs.reply,
+                        )
                         || is_of_unsound_payload(&steps[..=at], &ours.reply, &mut reference);
                     return (!is_explained).then(|| Mismatch {
                         steps: steps[..=at].to_vec(),
@@ -264,7 +292,7 @@ impl Pair {
                 at += 1;
             }
         }
-        if !self.ours.others.is_empty() {
+        if !self.ours.others.is_empty() || !self.crosses {
             return None;
         }
         cross_over(&mut side, &mut reference).map(|(step, ours, theirs)| Mismatch {

@@ -30,8 +30,7 @@ fn make_as_new(server: &Server) {
     let mut client = server.client();
     let mut reset: Vec<Vec<&str>> = vec![
         vec!["CLIENT", "UNPAUSE"],
-        // First reset what refuses writes. Also make Redis check payloads completely, as EagleDB always does; by
-        // default it trusts them.
+        // First reset what refuses writes.
         vec![
             "CONFIG",
             "SET",
@@ -39,8 +38,6 @@ fn make_as_new(server: &Server) {
             "0",
             "min-replicas-to-write",
             "0",
-            "sanitize-dump-payload",
-            "yes",
         ],
         // Keys must only expire when accessed, so that both servers delete them at the same step.
         vec!["DEBUG", "SET-ACTIVE-EXPIRE", "0"],
@@ -53,6 +50,11 @@ fn make_as_new(server: &Server) {
         script::load_words().to_vec(),
     ];
     reset.push(default_settings(server));
+    // Make Redis check payloads completely, as EagleDB always does; by default it trusts them. Valkey has no such switch.
+    let switch = client.call(&["CONFIG", "GET", "sanitize-dump-payload"]);
+    if !switch.items().is_empty() {
+        reset.push(vec!["CONFIG", "SET", "sanitize-dump-payload", "yes"]);
+    }
     for reply in client.pipeline(&reset) {
         assert_eq!(reply.error(), None, "a server is made as new");
     }

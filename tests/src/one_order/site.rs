@@ -30,7 +30,9 @@ impl Site {
     /// A single server. redis-server has only one thread.
     pub fn alone(kind: Kind, threads: &str) -> Site {
         let launch = match kind {
-            Kind::EagleDb => Launch::eagledb().option("worker-threads", threads),
+            Kind::EagleDb => Launch::eagledb()
+                .option("worker-threads", threads)
+                .on_all_threads(),
             Kind::Redis => Launch::redis(),
         };
         let name = match kind {
@@ -42,7 +44,8 @@ impl Site {
 
     /// Three nodes that forward. Clients connect to all of them in turn.
     pub fn forwarding() -> Site {
-        let cluster = Cluster::forwarding().without_failures();
+        let launch = Launch::eagledb().option("cluster-routing", "proxy");
+        let cluster = Cluster::create(vec![launch.on_all_threads(); 3]).without_failures();
         Site::of("a cluster that forwards".to_owned(), cluster.nodes, OWNER)
     }
 

@@ -1,5 +1,6 @@
 //! Several nodes: topology, failover, moved slots, redirection and forwarding.
 
+mod atomic_moves;
 mod client_networks;
 mod cluster_later;
 mod cluster_replicas;
@@ -17,6 +18,7 @@ mod mixed;
 mod namespace;
 mod one_order_cluster;
 mod order_cluster;
+mod planned_ends;
 mod proxy;
 mod proxy_caching;
 mod proxy_channels;

@@ -1,4 +1,4 @@
-//! Documents and comments name only files that exist.
+//! Documents and comments name only files and modules that exist.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -45,8 +45,10 @@ fn documents_and_comments_name_files_that_exist() {
         let lines = text
             .lines()
             .filter(|line| !is_code || line.trim_start().starts_with("//"));
-        for name in lines.flat_map(named_files) {
-            if !exists(&file, name) {
+        for line in lines {
+            let files = named_files(line).filter(|name| !exists(&file, name));
+            let modules = named_modules(line).filter(|name| is_lost_module(name));
+            for name in files.chain(modules) {
                 faults.insert(format!("{}: {name}", file.display()));
             }
         }
@@ -70,6 +72,33 @@ fn named_files(line: &str) -> impl Iterator<Item = &str> {
             .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
         is_source && is_plain && path.components().count() > 1
     })
+}
+
+/// Paths in backquotes that may be those of modules: `command/service/health`, `pmem/`, `command::run::bulk`.
+fn named_modules(line: &str) -> impl Iterator<Item = &str> {
+    let quoted = line.split('`').skip(1).step_by(2);
+    quoted.filter(|text| {
+        let is_plain = text
+            .chars()
+            .all(|c| c.is_ascii_lowercase() || "/:_".contains(c));
+        is_plain && (text.contains('/') || text.contains("::")) && !text.starts_with('/')
+    })
+}
+
+/// Whether a path begins with a folder of the sources, and leads to no module from there. One with `::` may end with an
+/// item of the module.
+fn is_lost_module(name: &str) -> bool {
+    let path = name
+        .rsplit_once("::")
+        .map_or(name, |(module, _)| module)
+        .replace("::", "/");
+    let first = path.split('/').next().unwrap_or_default();
+    let bases = BASES.iter().filter(|base| base.contains("/src"));
+    let bases = bases.map(|base| workspace().join(base));
+    let bases: Vec<PathBuf> = bases.filter(|base| base.join(first).is_dir()).collect();
+    let is_module = |path: PathBuf| path.is_dir() || path.with_extension("rs").is_file();
+    // Several folders are called `tests`, in the sources and outside.
+    first != "tests" && !bases.is_empty() && !bases.iter().any(|base| is_module(base.join(&path)))
 }
 
 fn exists(file: &Path, name: &str) -> bool {
@@ -113,4 +142,13 @@ fn names_of_files_are_found() {
     let found: Vec<&str> =
         named_files("see `a/b.rs`, `b.rs`, `x/*.rs` and `tests/run.sh`, not a/c.rs").collect();
     assert_eq!(found, ["a/b.rs", "tests/run.sh"]);
+}
+
+#[test]
+fn modules_that_have_moved_are_noticed() {
+    let line = "`command/run`, `pmem/`, `run/gone`, `command::run::bulk`, `command::gone::item`, `and/or`, `a/b.rs`";
+    let lost: Vec<&str> = named_modules(line)
+        .filter(|name| is_lost_module(name))
+        .collect();
+    assert_eq!(lost, ["run/gone", "command::gone::item"]);
 }

@@ -38,6 +38,19 @@ const TOP_LEVEL_IGNORED: [&str; 3] = [".git", "target", "eagledb-cluster"];
 
 const FILE_LINES_MAX: usize = 800;
 
+/// The fuzzers are built seldom. As examples of their crates, they are compiled with every change.
+#[test]
+fn every_fuzz_target_is_an_example() {
+    for crate_dir in ["eagle-core", "eagle-server"].map(|name| workspace().join(name)) {
+        let manifest = std::fs::read_to_string(crate_dir.join("Cargo.toml")).unwrap();
+        for target in std::fs::read_dir(crate_dir.join("fuzz/fuzz_targets")).unwrap() {
+            let name = target.unwrap().file_name();
+            let path = format!("\"fuzz/fuzz_targets/{}\"", name.display());
+            assert!(manifest.contains(&path), "{path} is not in Cargo.toml");
+        }
+    }
+}
+
 #[test]
 fn imports_point_down() {
     let mut faults = Vec::new();
@@ -79,11 +92,12 @@ fn floors_import_those_below() {
         module,
         crate_dir,
         floors,
+        upward,
     } in FLOORS
     {
         let rank = |name: &str| floors.iter().position(|floor| floor.contains(&name));
         let dir = workspace().join(crate_dir).join("src").join(module);
-        let imports = inner_imports_of(&dir, module);
+        let imports = inner_imports_of(&dir, module, upward);
         for (name, targets) in &imports {
             let Some(from) = rank(name) else {
                 faults.push(format!("{module}: {name} has no floor"));

@@ -10,7 +10,10 @@ use eagledb_tests::{Client, Launch, Server, wait_for};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn server() -> Server {
-    Launch::eagledb().option("worker-threads", "2").start()
+    Launch::eagledb()
+        .option("worker-threads", "2")
+        .on_all_threads()
+        .start()
 }
 
 fn wait_blocked(client: &mut Client, count: usize) {

@@ -1,7 +1,9 @@
 //! EagleDB and redis-server 7.0.15 give the same reply to the same command, byte for byte where
 //! the reply is not random or timed.
 //!
-//! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` repeats one sequence.
+//! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` repeats one sequence. `EAGLEDB_DIFF_REFERENCE`
+//! (`redis-8.0`, `valkey-9.1`) compares generated commands with a later server, and `EAGLEDB_DIFF_FAMILIES` (groups of
+//! `COMMAND DOCS`, and `dump`) limits them.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use eagledb_tests::differential::docs::{self, Documented};
-use eagledb_tests::differential::{Coverage, Generator, Mismatch, POLICIES, Pair, payloads};
+use eagledb_tests::differential::{
+    Coverage, Families, Generator, Mismatch, POLICIES, Pair, Reference, payloads,
+};
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Reply, Server, number_from_env};
 
@@ -18,9 +22,14 @@ const STEPS: usize = 400;
 const SHOWN_MAX: usize = 12;
 
 fn servers() -> (Server, Server) {
+    servers_of(Reference::Redis70)
+}
+
+fn servers_of(reference: Reference) -> (Server, Server) {
+    let (ours, theirs) = reference.launches();
     // A low limit, so that many hashes are converted from listpacks to tables.
     let start = |launch: Launch| launch.option("hash-max-listpack-entries", "8").start();
-    (start(Launch::eagledb()), start(Launch::redis()))
+    (start(ours), start(theirs))
 }
 
 /// The most sequences of a short run, so that a faster machine does not send more.
@@ -36,10 +45,12 @@ fn generated_commands_get_the_same_replies() {
     /// Restart both servers after this many sequences: redis-server grows by about two megabytes with each, which it
     /// never releases.
     const SEQUENCES_OF_PAIR: u64 = 500;
-    let (ours, theirs) = servers();
+    let reference = Reference::from_env();
+    let (ours, theirs) = servers_of(reference);
     let table = table(&theirs);
+    let families = Families::from_env(&table);
     let payloads = Arc::new(payloads::read(&mut theirs.client()));
-    let mut pair = Pair::new(ours, theirs);
+    let mut pair = Pair::new(ours, theirs).aimed_at(reference, &families);
     let seconds = number_from_env("EAGLEDB_DIFF_SECONDS");
     let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(20));
     // A short run always sends the same commands; a long one uses a new seed, to find new cases.
@@ -56,6 +67,7 @@ fn generated_commands_get_the_same_replies() {
     {
         let steps = Generator::new(seed, table.clone())
             .with_payloads(payloads.clone())
+            .aimed_at(reference, &families)
             .sequence(STEPS);
         coverage.add(&table, &steps);
         if let Some(mismatch) = pair.run(&steps) {
@@ -74,8 +86,8 @@ fn generated_commands_get_the_same_replies() {
         seed += 1;
         if (seed - first_seed).is_multiple_of(SEQUENCES_OF_PAIR) {
             end(pair);
-            let (ours, theirs) = servers();
-            pair = Pair::new(ours, theirs);
+            let (ours, theirs) = servers_of(reference);
+            pair = Pair::new(ours, theirs).aimed_at(reference, &families);
         }
     }
     println!(
@@ -186,7 +198,25 @@ fn protocol_errors_are_the_same() {
 }
 
 /// Commands that also take arguments of later versions. The server's conformance test lists the differences.
-const EXTENDED: [&str; 3] = ["set", "zrank", "zrevrank"];
+const EXTENDED: &[&str] = &[
+    "bgsave",
+    "geosearch",
+    "geosearchstore",
+    "hscan",
+    "set",
+    "shutdown",
+    "xadd",
+    "xread",
+    "xreadgroup",
+    "xtrim",
+    "zinter",
+    "zinterstore",
+    "zrank",
+    "zrevrank",
+    "zscan",
+    "zunion",
+    "zunionstore",
+];
 
 /// `COMMAND INFO` and `COMMAND DOCS` must say the same as Redis about every command we have.
 #[test]

@@ -108,6 +108,7 @@ fn nothing_is_lost_or_done_twice_in_a_slot_that_all_write_to() {
     let metrics = metrics_port.number();
     let mut server = Launch::eagledb()
         .option("worker-threads", "4")
+        .on_all_threads()
         .option("metrics-port", &metrics.to_string())
         .start();
     let tag = share_a_slot(&server, metrics);

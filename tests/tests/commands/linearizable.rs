@@ -10,20 +10,22 @@
 use std::time::{Duration, Instant};
 
 use eagledb_tests::linearizable::{Plan, Verdict, explain, furthest, record, smallest};
-use eagledb_tests::{Kind, Launch, Server, number_from_env};
+use eagledb_tests::{Launch, Server, number_from_env};
 
 /// More states than a round of this size ever needs. Below this limit, the search is exact.
 const STATES_MAX: usize = 3_000_000;
-const THREADS: [&str; 3] = ["2", "4", "8"];
+/// `worker-threads` and `worker-assignment` of the servers.
+const THREADS: [[&str; 2]; 4] = [
+    ["2", "fixed"],
+    ["4", "fixed"],
+    ["8", "fixed"],
+    ["4", "on-demand"],
+];
 
 /// A server that checks often whether a blocked client has reached its timeout: redis-server does so `hz` times per
 /// second.
-fn start(kind: Kind, threads: &str) -> Server {
-    let launch = Launch::of(kind).option("hz", "500");
-    match kind {
-        Kind::EagleDb => launch.option("worker-threads", threads).start(),
-        Kind::Redis => launch.start(),
-    }
+fn start(launch: Launch) -> Server {
+    launch.option("hz", "500").start()
 }
 
 fn seconds() -> u64 {
@@ -80,7 +82,7 @@ fn try_for(server: &Server, what: &str, time: Duration) {
 /// With one client at a time there is only one order, so the model must predict every reply of redis-server.
 #[test]
 fn the_model_does_what_redis_server_does() {
-    let server = start(Kind::Redis, "");
+    let server = start(Launch::redis());
     for seed in first_seed()..first_seed() + 150 {
         let history = record(&plan(seed), server.port(), true).expect("the server answers");
         for part in history.parts() {
@@ -97,7 +99,7 @@ fn the_model_does_what_redis_server_does() {
 #[test]
 fn redis_server_has_one_order() {
     try_for(
-        &start(Kind::Redis, ""),
+        &start(Launch::redis()),
         "redis-server",
         Duration::from_secs(seconds()) / 5,
     );
@@ -105,11 +107,14 @@ fn redis_server_has_one_order() {
 
 #[test]
 fn eagledb_has_one_order() {
-    for threads in THREADS {
+    for [threads, assignment] in THREADS {
+        let launch = Launch::eagledb()
+            .option("worker-threads", threads)
+            .option("worker-assignment", assignment);
         let time = Duration::from_secs(seconds()) / THREADS.len() as u32;
         try_for(
-            &start(Kind::EagleDb, threads),
-            &format!("EagleDB with {threads} threads"),
+            &start(launch),
+            &format!("EagleDB with {threads} threads, {assignment}"),
             time,
         );
     }

@@ -17,6 +17,7 @@ const WORK: &str = "for i = 1, 50000000 do end";
 /// A server that never replies BUSY because of a script, which may take many seconds on a slow machine.
 fn patient_server(kind: Kind) -> Server {
     Launch::of(kind)
+        .on_all_threads()
         .option("busy-reply-threshold", "60000")
         .start()
 }
@@ -31,7 +32,7 @@ fn start(client: &mut Client, words: &[&str]) {
 #[test]
 fn of_two_transactions_that_watch_each_other_one_is_done() {
     for kind in BOTH {
-        let server = Launch::of(kind).start();
+        let server = Launch::of(kind).on_all_threads().start();
         let (mut first, mut second) = (server.client(), server.client());
         let fill = "for i = 1, 200 do local t = {} for j = 1, 1000 do t[j] = redis.sha1hex(i * j) end \
                     redis.call('RPUSH', '{x}list', unpack(t)) end";
@@ -131,7 +132,7 @@ fn nothing_is_written_for_a_client_once_its_end_is_confirmed() {
 #[test]
 fn messages_come_only_between_confirmations() {
     for kind in BOTH {
-        let server = Launch::of(kind).start();
+        let server = Launch::of(kind).on_all_threads().start();
         let (mut publisher, mut client) = (server.client(), server.client());
         std::thread::scope(|scope| {
             let publishing = scope.spawn(|| {
@@ -155,7 +156,7 @@ fn messages_come_only_between_confirmations() {
 #[test]
 fn who_has_been_killed_gets_no_message() {
     for kind in BOTH {
-        let server = Launch::of(kind).start();
+        let server = Launch::of(kind).on_all_threads().start();
         let mut client = server.client();
         for _ in 0..50 {
             let mut listener = server.client();
@@ -237,7 +238,10 @@ const BRIEF_WORK: &str = "for i = 1, 600000 do end redis.call('SET', KEYS[1], 'd
 fn server_of_many_threads(kind: Kind) -> Server {
     let launch = Launch::of(kind);
     match kind {
-        Kind::EagleDb => launch.option("worker-threads", "8").start(),
+        Kind::EagleDb => launch
+            .option("worker-threads", "8")
+            .on_all_threads()
+            .start(),
         Kind::Redis => launch.start(),
     }
 }

@@ -291,7 +291,10 @@ fn a_key_read_again_before_it_is_changed_is_told_of_once() {
 fn messages_of_one_publisher_keep_their_order_over_all_threads() {
     const PUBLISHERS: usize = 4;
     const MESSAGES: usize = 2000;
-    let server = Launch::eagledb().option("worker-threads", "4").start();
+    let server = Launch::eagledb()
+        .option("worker-threads", "4")
+        .on_all_threads()
+        .start();
     let mut subscribers: Vec<Client> = (0..6).map(|_| server.client()).collect();
     for subscriber in &mut subscribers {
         subscriber.call(&["SUBSCRIBE", "c"]);
@@ -429,7 +432,8 @@ fn shard_channels_live_and_leave_with_their_slots() {
 #[test]
 fn nodes_that_publish_to_each_other_wait_for_nobody() {
     const MESSAGES: usize = 5000;
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
+    // A link that is silent for half the node timeout is made anew, and loses its messages.
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
     let listen = |node: &Server| {
         let mut client = node.client();
         client.call(&["SUBSCRIBE", "channel"]);

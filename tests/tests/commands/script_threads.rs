@@ -13,7 +13,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const THREADS: usize = 4;
 
 fn both() -> [Server; 2] {
-    let eagledb = Launch::eagledb().option("worker-threads", &THREADS.to_string());
+    let eagledb = Launch::eagledb()
+        .option("worker-threads", &THREADS.to_string())
+        .on_all_threads();
     [Launch::redis(), eagledb].map(|launch| launch.option("busy-reply-threshold", "600000").start())
 }
 

@@ -356,7 +356,10 @@ fn debug_is_refused_unless_allowed() {
 
 #[test]
 fn debug_sleep_stops_every_worker() {
-    let server = Launch::eagledb().option("worker-threads", "3").start();
+    let server = Launch::eagledb()
+        .option("worker-threads", "3")
+        .on_all_threads()
+        .start();
     // Connections are assigned to the workers in turn.
     let mut clients: Vec<Client> = (0..3).map(|_| server.client()).collect();
     for client in &mut clients {

@@ -195,6 +195,7 @@ fn those_who_misbehave_are_closed_and_named() {
         socket.write_all(bytes).unwrap();
         socket
     };
+    let mut silent = send(b"");
     let mut endless = send(&[22, 3, 1, 2, 0, 1]);
     let mut client = server.client();
     // A probe of the port is no failure.
@@ -230,6 +231,11 @@ fn those_who_misbehave_are_closed_and_named() {
     assert_eq!(endless.read(&mut [0]).unwrap(), 0);
     wait_logged(&server, "the TLS handshake has not ended within 10 seconds");
     assert_eq!(client.info("tls_failed_handshakes"), "3");
+    // Its time begins with its first byte: here that of a hello without content, which is answered by an alert.
+    silent.write_all(&[22, 3, 1, 0, 4, 1, 0, 0, 0]).unwrap();
+    let mut kind = [0];
+    silent.read_exact(&mut kind).unwrap();
+    assert_eq!(kind, [21]);
     wait_until("all others to be gone", PATIENCE, || {
         client.info("connected_clients") == "1"
     });

@@ -11,12 +11,12 @@ use eagledb_tests::{Client, Launch, Server};
 const LATER_MS: u64 = 4_000_000_000_000;
 
 /// A dump of these records, without a checksum.
-fn dump(head: &str, records: &[&[u8]]) -> Vec<u8> {
+pub fn dump(head: &str, records: &[&[u8]]) -> Vec<u8> {
     [head.as_bytes(), &records.concat(), b"\xff", &[0; 8]].concat()
 }
 
 /// Starts a server that finds this dump in its folder.
-fn start_with(launch: Launch, dump: &[u8]) -> Server {
+pub fn start_with(launch: Launch, dump: &[u8]) -> Server {
     let mut server = launch.start();
     assert!(server.stop().success());
     fs::write(server.dir().join("dump.rdb"), dump).unwrap();
@@ -25,7 +25,7 @@ fn start_with(launch: Launch, dump: &[u8]) -> Server {
 }
 
 /// The error message of a server that refuses to start with this dump.
-fn refusal(dump: &[u8]) -> String {
+pub fn refusal(dump: &[u8]) -> String {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("dump.rdb"), dump).unwrap();
     let port = Port::claim().number().to_string();
@@ -161,9 +161,45 @@ fn there_are_as_many_databases_as_asked_for() {
         eagledb_tests::server::check_pool(&pool);
     }
     assert!(refusal(&dump).contains("more than 16 databases"));
+}
+
+#[test]
+fn any_number_of_databases_starts_and_the_first_that_cannot_be_had_says_so() {
+    let server = Launch::eagledb().option("databases", "10000").start();
+    let mut client = server.client();
+    assert_eq!(get(&mut client, "databases"), "10000");
+    client.call(&["SELECT", "127"]).ok();
+    client.call(&["SET", "a", "1"]).ok();
+    for command in [
+        &["SELECT", "128"][..],
+        &["SELECT", "9999"],
+        &["MOVE", "a", "256"],
+    ] {
+        let text = client.call(command).expect_error();
+        assert!(text.contains("databases 0 to 127"), "{text}");
+    }
+    let text = client.call(&["SELECT", "10000"]).expect_error();
+    assert_eq!(text, "ERR DB index is out of range");
     let dir = tempfile::tempdir().unwrap();
-    let text = run_to_exit(dir.path(), &["--databases", "1000"]).failure();
-    assert!(text.contains("128"), "{text}");
+    let file = dump("REDIS0009", &[b"\xfe\x41\0\0\x01a\x011"]);
+    fs::write(dir.path().join("dump.rdb"), file).unwrap();
+    let port = Port::claim().number().to_string();
+    let arguments = [
+        "--bind",
+        "127.0.0.1",
+        "--port",
+        &port,
+        "--databases",
+        "1025",
+    ];
+    let text = run_to_exit(dir.path(), &arguments).failure();
+    assert!(text.contains("128 databases at most"), "{text}");
+    let dir = tempfile::tempdir().unwrap();
+    let file = "*2\r\n$6\r\nSELECT\r\n$3\r\n256\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n";
+    fs::write(dir.path().join("appendonly.aof"), file).unwrap();
+    let arguments = [&arguments[..], &["--appendonly", "yes"]].concat();
+    let text = run_to_exit(dir.path(), &arguments).failure();
+    assert!(text.contains("128 databases at most"), "{text}");
 }
 
 /// Their keys are kept, and the log mentions them.
@@ -226,7 +262,7 @@ fn text_files_of_all_editors_are_read() {
     let mut client = server.client();
     client.call(&["AUTH", "app", "pw"]).ok();
     client.call(&["ACL", "LOAD"]).ok();
-    // ACL LOAD has disconnected the clients of all users except the default one.
+    assert_eq!(client.call(&["ACL", "WHOAMI"]).text(), "app");
     let mut client = server.client();
 
     let mark = "\u{feff}";
@@ -253,26 +289,24 @@ fn configurations_of_later_versions_and_hardened_ones_start() {
     let server = Launch::eagledb()
         .config_file(
             "rename-command BGREWRITEAOF \"\"\nrename-command failover secret\nrename-command KEYS \"\"\n\
-             locale-collate \"\"\nset-max-listpack-entries 256\nset-max-listpack-value 64\nprimaryauth word\n\
+             locale-collate \"\"\nset-max-listpack-entries 256\nevents-per-io-thread 4\nprimaryauth word\n\
              commandlog-execution-slower-than 77\n",
         )
         .start();
     let mut client = server.client();
+    assert_eq!(get(&mut client, "set-max-listpack-entries"), "256");
     assert_eq!(get(&mut client, "masterauth"), "word");
     assert_eq!(get(&mut client, "slowlog-log-slower-than"), "77");
     client.call(&["KEYS", "*"]).expect_error();
     assert!(
         server
             .log()
-            .contains("'set-max-listpack-entries' has no effect")
+            .contains("'events-per-io-thread' has no effect")
     );
     client.call(&["CONFIG", "REWRITE"]).ok();
     let rewritten = fs::read_to_string(server.config_path()).unwrap();
     assert!(!rewritten.contains("primaryauth"), "{rewritten}");
-    assert!(
-        rewritten.contains("set-max-listpack-value 64"),
-        "{rewritten}"
-    );
+    assert!(rewritten.contains("events-per-io-thread 4"), "{rewritten}");
 }
 
 #[test]

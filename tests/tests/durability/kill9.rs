@@ -26,7 +26,7 @@ fn from_env(name: &str, default: u64) -> u64 {
 
 #[test]
 fn every_acknowledged_write_survives_kill_9() {
-    kill_again_and_again(Launch::eagledb(), ROUNDS);
+    kill_again_and_again(Launch::eagledb().on_all_threads(), ROUNDS);
 }
 
 /// A pool in memory, which also has the log ring.

@@ -35,7 +35,7 @@ fn generated_commands_survive_kill_9() {
         7000
     };
     let first_seed = number_from_env("EAGLEDB_SEED").unwrap_or(default_seed);
-    let mut ours = Launch::eagledb().start();
+    let mut ours = Launch::eagledb().on_all_threads().start();
     let theirs = Launch::redis().start();
     let table: Arc<[Documented]> = docs::read(&mut theirs.client()).into();
     let pool = ours.pool_path();

@@ -176,3 +176,93 @@ fn a_sign_of_life_between_requests_is_no_part_of_the_stream() {
         || replica.request().unwrap().last() == Some(&expected),
     );
 }
+
+/// A replica that has a snapshot from the test.
+fn followed() -> (TcpListener, Server, Replica) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let server = Launch::eagledb()
+        .config_file(&format!("replicaof 127.0.0.1 {port}\n"))
+        .start();
+    let (replica, _) = Replica::accept(&listener);
+    (listener, server, replica)
+}
+
+#[test]
+fn what_is_unknown_here_ends_the_link_by_name_and_nothing_after_it_is_applied() {
+    for (unknown, name) in [
+        (&["JSON.SET", "doc", "$", "1"][..], "the command 'JSON.SET'"),
+        (&["SELECT", "16"], "the database 16"),
+        (
+            &[
+                "XADD", "s", "MAXLEN", "~", "5", "IDMPAUTO", "p", "1-1", "a", "b",
+            ],
+            "XADD with IDMPAUTO",
+        ),
+    ] {
+        let (listener, server, mut replica) = followed();
+        replica.synchronize();
+        let known = [
+            request(&["SELECT", "0"]),
+            // Valkey tells its replicas of slots that move.
+            request(&["CLUSTER", "SYNCSLOTS", "FINISH", "STATE", "failed"]),
+            request(&["XADD", "s", "1-0", "idmp", "is a field"]),
+            request(&["SET", "before", "1"]),
+        ]
+        .concat();
+        let rest = [
+            &["MULTI"][..],
+            &["SET", "half", "1"],
+            unknown,
+            &["EXEC"],
+            &["SET", "after", "1"],
+        ];
+        replica.send((known.clone() + &rest.map(request).concat()).as_bytes());
+        replica.wait_gone();
+        wait_until("the cause to be logged", LONG, || {
+            server.log().contains(name)
+        });
+        let mut client = server.client();
+        assert_eq!(client.call(&["EXISTS", "s", "before"]).int(), 2);
+        assert_eq!(client.call(&["EXISTS", "half", "after"]).int(), 0);
+        assert_eq!(client.info("master_link_status"), "down");
+        assert_eq!(client.info("unexpected_error_replies"), "1");
+        // Only now it comes again, and asks for the transaction.
+        client
+            .call(&["CONFIG", "SET", "replica-skip-unknown-commands", "yes"])
+            .ok();
+        let (mut replica, asked) = Replica::accept(&listener);
+        assert_eq!(asked[1..], [ID, &(known.len() + 1).to_string()]);
+        assert_eq!(server.log().matches(name).count(), 1);
+        replica.send(format!("+CONTINUE\r\n{}", rest.map(request).concat()).as_bytes());
+        wait_for_key(&server, "after");
+    }
+}
+
+#[test]
+fn a_snapshot_with_data_of_a_module_is_named_once() {
+    // A key of the type "vectorset".
+    const FILE: &[u8] = b"REDIS0012\x07\x01v\x81\xbd\xe7-\xa2\xbb\x1e\xb4\0\0\xff\0\0\0\0\0\0\0\0";
+    let (listener, server, mut replica) = followed();
+    for _ in 0..2 {
+        replica.send(format!("+FULLRESYNC {ID} 0\r\n${}\r\n", FILE.len()).as_bytes());
+        replica.send(FILE);
+        replica.wait_gone();
+        (replica, _) = Replica::accept(&listener);
+    }
+    let log = server.log();
+    let name = "'vectorset' (vector sets) at the key 'v'";
+    assert_eq!(log.matches(name).count(), 1, "{log}");
+}
+
+/// A Redis hands on the padding that it has got from an EagleDB.
+#[test]
+fn padding_counts_together_with_the_next_request() {
+    let (_listener, server, mut replica) = followed();
+    replica.synchronize();
+    let stream = "*-999999999999999999\r\n*-9\r\n".to_owned() + &request(&["SET", "a", "1"]);
+    stream.bytes().for_each(|byte| replica.send(&[byte]));
+    wait_for_key(&server, "a");
+    let offset = server.client().info("slave_repl_offset");
+    assert_eq!(offset, stream.len().to_string());
+}

@@ -19,14 +19,17 @@ fn copy_files(from: &Path, to: &Path) {
 }
 
 /// A replica with an append-only file and these settings, which has the primary's data, and will write all that follows
-/// to an incremental file.
+/// to an incremental file. It leaves out commands that it does not know.
 fn replica(kind: Kind, settings: &str, primary: &Server) -> Server {
     let launch = Launch::of(kind)
         .config_file(settings)
         .option("appendonly", "yes");
     let replica = match kind {
         // Its files alone will outlive it.
-        Kind::EagleDb => launch.option("pool-path", "").start(),
+        Kind::EagleDb => launch
+            .option("pool-path", "")
+            .option("replica-skip-unknown-commands", "yes")
+            .start(),
         Kind::Redis => launch.start(),
     };
     follow(&replica, primary);

@@ -23,7 +23,7 @@ const JOINED_MAX: usize = 5;
 
 /// Adjacent registers with the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Run {
+enum RegisterRun {
     /// In one byte.
     Zeros(usize),
     /// In two bytes.
@@ -31,63 +31,65 @@ enum Run {
     Values(u8, usize),
 }
 
-impl Run {
+impl RegisterRun {
     /// Reads the run at the start of these bytes. If the second byte of a pair is missing, it counts as zero.
-    fn read(bytes: &[u8]) -> Option<Run> {
+    fn read(bytes: &[u8]) -> Option<RegisterRun> {
         let first = *bytes.first()?;
         Some(match first >> 6 {
-            0 => Run::Zeros(usize::from(first & 0x3f) + 1),
+            0 => RegisterRun::Zeros(usize::from(first & 0x3f) + 1),
             1 => {
                 let second = bytes.get(1).copied().unwrap_or(0);
-                Run::ManyZeros((usize::from(first & 0x3f) << 8 | usize::from(second)) + 1)
+                RegisterRun::ManyZeros((usize::from(first & 0x3f) << 8 | usize::from(second)) + 1)
             }
-            _ => Run::Values((first >> 2 & 0x1f) + 1, usize::from(first & 3) + 1),
+            _ => RegisterRun::Values((first >> 2 & 0x1f) + 1, usize::from(first & 3) + 1),
         })
     }
 
     /// A run of zeros in its shortest form.
-    fn zeros(len: usize) -> Run {
+    fn zeros(len: usize) -> RegisterRun {
         if len > ZEROS_NARROW_MAX {
-            Run::ManyZeros(len)
+            RegisterRun::ManyZeros(len)
         } else {
-            Run::Zeros(len)
+            RegisterRun::Zeros(len)
         }
     }
 
     fn bytes(self) -> usize {
         match self {
-            Run::ManyZeros(_) => 2,
+            RegisterRun::ManyZeros(_) => 2,
             _ => 1,
         }
     }
 
     fn len(self) -> usize {
         match self {
-            Run::Zeros(len) | Run::ManyZeros(len) | Run::Values(_, len) => len,
+            RegisterRun::Zeros(len) | RegisterRun::ManyZeros(len) | RegisterRun::Values(_, len) => {
+                len
+            }
         }
     }
 
     fn value(self) -> u8 {
         match self {
-            Run::Values(value, _) => value,
+            RegisterRun::Values(value, _) => value,
             _ => 0,
         }
     }
 
-    fn with_len(self, len: usize) -> Run {
+    fn with_len(self, len: usize) -> RegisterRun {
         match self {
-            Run::Values(value, _) => Run::Values(value, len),
-            _ => Run::zeros(len),
+            RegisterRun::Values(value, _) => RegisterRun::Values(value, len),
+            _ => RegisterRun::zeros(len),
         }
     }
 
     fn write(self, out: &mut Vec<u8>) {
         match self {
-            Run::Zeros(len) => out.push((len - 1) as u8),
-            Run::ManyZeros(len) => {
+            RegisterRun::Zeros(len) => out.push((len - 1) as u8),
+            RegisterRun::ManyZeros(len) => {
                 out.extend_from_slice(&(0x4000 | (len - 1) as u16).to_be_bytes())
             }
-            Run::Values(value, len) => out.push(0x80 | (value - 1) << 2 | (len - 1) as u8),
+            RegisterRun::Values(value, len) => out.push(0x80 | (value - 1) << 2 | (len - 1) as u8),
         }
     }
 }
@@ -95,7 +97,7 @@ impl Run {
 /// Calls `visit` for each run that is not zero, with its registers and value. The runs must cover all registers.
 pub(super) fn runs(body: &[u8], mut visit: impl FnMut(Range<usize>, u8)) -> Result<(), Corrupt> {
     let (mut at, mut register) = (0, 0);
-    while let Some(run) = body.get(at..).and_then(Run::read) {
+    while let Some(run) = body.get(at..).and_then(RegisterRun::read) {
         let range = register..register + run.len();
         if range.end > REGISTERS {
             return Err(Corrupt);
@@ -116,11 +118,11 @@ pub(super) fn runs(body: &[u8], mut visit: impl FnMut(Range<usize>, u8)) -> Resu
 /// The runs as text.
 pub(super) fn describe(body: &[u8]) -> String {
     let (mut at, mut words) = (0, Vec::new());
-    while let Some(run) = body.get(at..).and_then(Run::read) {
+    while let Some(run) = body.get(at..).and_then(RegisterRun::read) {
         words.push(match run {
-            Run::Zeros(len) => format!("z:{len}"),
-            Run::ManyZeros(len) => format!("Z:{len}"),
-            Run::Values(value, len) => format!("v:{value},{len}"),
+            RegisterRun::Zeros(len) => format!("z:{len}"),
+            RegisterRun::ManyZeros(len) => format!("Z:{len}"),
+            RegisterRun::Values(value, len) => format!("v:{value},{len}"),
         });
         at += run.bytes();
     }
@@ -150,7 +152,7 @@ pub(super) fn raise(
         return Ok(Raised::DoesNotFit);
     }
     let (at, before, first) = seek(bytes, start, register).ok_or(Corrupt)?;
-    let run = bytes.get(at..).and_then(Run::read).ok_or(Corrupt)?;
+    let run = bytes.get(at..).and_then(RegisterRun::read).ok_or(Corrupt)?;
     if run.value() >= value {
         return Ok(Raised::No);
     }
@@ -158,7 +160,7 @@ pub(super) fn raise(
     if register > first {
         run.with_len(register - first).write(&mut runs);
     }
-    Run::Values(value, 1).write(&mut runs);
+    RegisterRun::Values(value, 1).write(&mut runs);
     let behind = first + run.len() - register - 1;
     if behind > 0 {
         run.with_len(behind).write(&mut runs);
@@ -182,7 +184,7 @@ fn seek(bytes: &[u8], start: usize, register: usize) -> Option<(usize, usize, us
         let byte = *bytes.get(at)?;
         let (len, width) = match byte >> 6 {
             0 => (usize::from(byte) + 1, 1),
-            1 => (Run::read(&bytes[at..])?.len(), 2),
+            1 => (RegisterRun::read(&bytes[at..])?.len(), 2),
             _ => (usize::from(byte & 3) + 1, 1),
         };
         if register < first + len {
@@ -197,17 +199,17 @@ fn seek(bytes: &[u8], start: usize, register: usize) -> Option<(usize, usize, us
 /// Joins neighbouring runs of the same value, starting with the run at `at`.
 fn join(bytes: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOINED_MAX {
-        let Some(run) = bytes.get(at..).and_then(Run::read) else {
+        let Some(run) = bytes.get(at..).and_then(RegisterRun::read) else {
             return;
         };
         let next = at + run.bytes();
-        if let (Run::Values(value, len), Some(Run::Values(other, more))) =
-            (run, bytes.get(next..).and_then(Run::read))
+        if let (RegisterRun::Values(value, len), Some(RegisterRun::Values(other, more))) =
+            (run, bytes.get(next..).and_then(RegisterRun::read))
             && value == other
             && len + more <= VALUES_MAX
         {
             let mut joined = Vec::with_capacity(1);
-            Run::Values(value, len + more).write(&mut joined);
+            RegisterRun::Values(value, len + more).write(&mut joined);
             bytes.splice(at..next + 1, joined);
         } else {
             at = next;

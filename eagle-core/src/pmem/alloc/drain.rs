@@ -12,7 +12,7 @@ use crate::pmem::{
     Offset,
     class::{self, TABLE},
     layout::PageEntry,
-    slab::{ClassLists, State},
+    slab::{ClassLists, SlabState},
 };
 use std::sync::atomic::Ordering;
 
@@ -95,7 +95,8 @@ impl Heap {
         match locate(&self.medium, self.geometry, at) {
             Some((head, block)) if block.bit != 0 => {
                 // SAFETY: the caller's block is allocated, hence its slab is not released.
-                unsafe { self.slabs.at(head) }.is_some_and(|slab| slab.state() == State::Draining)
+                unsafe { self.slabs.at(head) }
+                    .is_some_and(|slab| slab.state() == SlabState::Draining)
             }
             _ => false,
         }
@@ -149,7 +150,7 @@ impl Heap {
             (slab.free() > 0).then_some((page, slab))
         })?;
         lists.draining.remove(&page);
-        lists.set_state(&self.slabs, page, slab, State::Owned);
+        lists.set_state(&self.slabs, page, slab, SlabState::Owned);
         Some(page)
     }
 
@@ -203,7 +204,7 @@ impl Heap {
             lacking == 0
         })?;
         let some = |state| lists.listed(&self.slabs, state).take(LOOKS_MAX);
-        let slabs = some(State::Ready).chain(some(State::Thin));
+        let slabs = some(SlabState::Ready).chain(some(SlabState::Thin));
         slabs.max_by_key(|(_, free)| *free)
     }
 
@@ -213,14 +214,14 @@ impl Heap {
         lists: &'l ClassLists,
     ) -> impl Iterator<Item = (u32, u32)> + 'l {
         let listed = |state| lists.listed(&self.slabs, state);
-        listed(State::Ready).chain(listed(State::Thin))
+        listed(SlabState::Ready).chain(listed(SlabState::Thin))
     }
 
     /// Stops allocation from a slab that is listed, or drained already.
     fn drain(&self, lists: &mut ClassLists, class: u8, page: u32) {
         // SAFETY: such slabs of this class exist while its lock is held.
         let slab = unsafe { self.slabs.at(page) }.expect("a listed slab exists");
-        lists.set_state(&self.slabs, page, slab, State::Draining);
+        lists.set_state(&self.slabs, page, slab, SlabState::Draining);
         lists.draining.insert(page);
         // It may have become empty in the meantime.
         self.settle_slab(lists, class, page);
@@ -234,7 +235,7 @@ impl Heap {
         debug_assert_eq!(self.entry(page), Some(PageEntry::Slab { class }));
         // SAFETY: the class lock is held; a slab that is released leaves the set.
         let slab = unsafe { self.slabs.at(page) }.expect("a drained slab exists");
-        lists.set_state(&self.slabs, page, slab, State::Full);
+        lists.set_state(&self.slabs, page, slab, SlabState::Full);
         self.settle_slab(lists, class, page);
     }
 }

@@ -26,9 +26,9 @@
 //! setting and clearing it are each one store too. Large blobs have room for an expiry from the start: giving one to
 //! a value of megabytes must not copy it.
 
-use super::{Reader, Writer};
+use super::{PoolWriter, Reader};
 use crate::store::dash::layout::Record;
-use crate::store::entry::{Encoding, Entry, Kind};
+use crate::store::entry::{Encoding, KeyInfo, Kind};
 use crate::store::error::StoreError;
 
 /// Key and value lengths up to these fit the first word.
@@ -263,8 +263,8 @@ pub(in crate::store) fn entry_of<'a>(
     reader: &Reader<'a>,
     record: Record,
     blob: &Blob,
-) -> Entry<'a> {
-    Entry {
+) -> KeyInfo<'a> {
+    KeyInfo {
         key: blob.key(reader),
         kind: blob.kind(),
         encoding: match blob.kind() {
@@ -309,7 +309,7 @@ pub(in crate::store) fn is_same(a: &[u8], b: &[u8]) -> bool {
 
 /// Writes the blob of a member without a value, with the smallest header that fits, and makes its record.
 pub(in crate::store) fn write_lean(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     key: &[u8],
 ) -> Result<Record, StoreError> {
     if let Ok(len) = u8::try_from(key.len()) {
@@ -352,7 +352,7 @@ impl Draft<'_> {
     #[inline]
     pub(in crate::store) fn write(
         &self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
     ) -> Result<Record, StoreError> {
         let (zeros, value) = match self.encoding {
             Encoding::Int => {

@@ -55,7 +55,7 @@ impl<'a> WriterState<'a> {
 }
 
 /// Writes the pool inside a transaction.
-pub(in crate::store) struct Writer<'w, 'a> {
+pub(in crate::store) struct PoolWriter<'w, 'a> {
     pub(in crate::store) state: &'w mut WriterState<'a>,
     pub(in crate::store) locks: &'w Locks<'a>,
     pub(in crate::store) pool: &'a Pool,
@@ -63,7 +63,7 @@ pub(in crate::store) struct Writer<'w, 'a> {
     pub(in crate::store) hasher: &'a KeyHasher,
 }
 
-impl<'a> Writer<'_, 'a> {
+impl<'a> PoolWriter<'_, 'a> {
     /// A reader that sees what this writer has stored.
     #[inline]
     pub(in crate::store) fn reader(&self) -> Reader<'a> {
@@ -101,7 +101,7 @@ impl<'a> Writer<'_, 'a> {
         }
     }
 
-    /// A fresh block of at least `bytes` bytes, to be [filled](Writer::fill).
+    /// A fresh block of at least `bytes` bytes, to be [filled](PoolWriter::fill).
     #[cfg_attr(test, track_caller)]
     pub(in crate::store) fn alloc(&mut self, bytes: usize) -> Result<u64, StoreError> {
         debug_assert!(
@@ -154,7 +154,7 @@ impl<'a> Writer<'_, 'a> {
         self.state.tx.write_unused(Offset::from_raw(at), bytes);
     }
 
-    /// Like [`Writer::append`] for one word, atomically.
+    /// Like [`PoolWriter::append`] for one word, atomically.
     #[cfg_attr(test, track_caller)]
     pub(in crate::store) fn append_word(&mut self, at: u64, word: u64) {
         self.require_exclusive();
@@ -203,7 +203,7 @@ impl<'a> Writer<'_, 'a> {
     }
 }
 
-impl Words for Writer<'_, '_> {
+impl Words for PoolWriter<'_, '_> {
     #[inline]
     fn load(&self, at: u64) -> u64 {
         self.reader().load(at)
@@ -223,7 +223,7 @@ impl Words for Writer<'_, '_> {
     }
 }
 
-impl WordsMut for Writer<'_, '_> {
+impl WordsMut for PoolWriter<'_, '_> {
     #[cfg_attr(test, track_caller)]
     fn alloc_words(&mut self, words: &[u64]) -> Result<u64, StoreError> {
         let at = self.alloc(8 * words.len())?;

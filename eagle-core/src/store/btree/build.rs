@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use super::inner::{Child, Inner};
 use super::leaf::{Entries, Leaf};
-use super::{Entry, Order, WordsMut};
+use super::{LeafEntry, Order, WordsMut};
 use crate::store::error::StoreError;
 
 /// A tree under construction.
@@ -29,7 +29,7 @@ impl<O: Order> Build<O> {
     pub(crate) fn push<M: WordsMut>(
         &mut self,
         words: &mut M,
-        entry: Entry,
+        entry: LeafEntry,
     ) -> Result<(), StoreError> {
         if self.entries.len() == O::LEAF_MAX {
             self.end_leaf(words)?;

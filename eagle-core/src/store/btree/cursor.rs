@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::inner::Inner;
 use super::layout::{EntryAt, LEVELS_MAX, partition};
 use super::leaf::{self, Leaf};
-use super::{Entry, Order, Words};
+use super::{LeafEntry, Order, Words};
 
 /// A node on the way from the root, and which of its children (or entries) the way goes on with.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ impl<O: Order> Cursor<O> {
     pub(super) fn seek<W: Words>(
         words: &W,
         root: u64,
-        mut before: impl FnMut(Entry) -> bool,
+        mut before: impl FnMut(LeafEntry) -> bool,
     ) -> Cursor<O> {
         Cursor::seek_by(words, root, |entry| before(entry.entry()))
     }
@@ -147,7 +147,7 @@ impl<O: Order> Cursor<O> {
 
     /// The entry behind the cursor; `None` at the end of the tree.
     #[inline]
-    pub(crate) fn entry<W: Words>(&self, words: &W) -> Option<Entry> {
+    pub(crate) fn entry<W: Words>(&self, words: &W) -> Option<LeafEntry> {
         let step = self.path.last()?;
         if let Some(entry) = leaf::entry(words, step.node, step.index) {
             return Some(entry);
@@ -158,7 +158,7 @@ impl<O: Order> Cursor<O> {
 
     /// Goes over the entry behind the cursor and answers it.
     #[inline]
-    pub(crate) fn take<W: Words>(&mut self, words: &W) -> Option<Entry> {
+    pub(crate) fn take<W: Words>(&mut self, words: &W) -> Option<LeafEntry> {
         loop {
             let step = self.path.last_mut()?;
             if let Some(entry) = leaf::entry(words, step.node, step.index) {

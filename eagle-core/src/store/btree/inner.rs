@@ -6,7 +6,7 @@ use super::layout::{
     EntryAt, Head, INNER_HEAD_WORDS, INNER_MAX, entry_at, inner_capacity, inner_words, partition,
     word,
 };
-use super::{Entry, Order, Words, WordsMut};
+use super::{LeafEntry, Order, Words, WordsMut};
 use crate::store::error::StoreError;
 use std::sync::atomic::Ordering;
 
@@ -16,7 +16,7 @@ pub(super) struct Child {
     pub(super) at: u64,
     pub(super) weight: u64,
     /// The first entry below it; of a node's first child, and in trees that are not keyed, anything.
-    pub(super) first: Entry,
+    pub(super) first: LeafEntry,
 }
 
 /// Children of an inner node.
@@ -142,7 +142,7 @@ impl Inner {
 
     /// The first entry below child `index`, which is not the first child; the tree is keyed.
     #[inline]
-    pub(super) fn first<W: Words>(&self, words: &W, index: usize) -> Entry {
+    pub(super) fn first<W: Words>(&self, words: &W, index: usize) -> LeafEntry {
         entry_at(words, self.first_at(index))
     }
 
@@ -194,7 +194,7 @@ impl Inner {
         &self,
         words: &mut M,
         index: usize,
-        first: Entry,
+        first: LeafEntry,
     ) -> Result<(), StoreError> {
         words.store_words(self.first_at(index), &[first.a, first.b])
     }

@@ -7,7 +7,7 @@
 //!            capacity x { u64 a, u64 b } first entry
 //! ```
 
-use super::Entry;
+use super::LeafEntry;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Most entries in a leaf: 1 KiB.
@@ -112,8 +112,8 @@ impl Head {
 
 /// The entry at byte offset `at`.
 #[inline]
-pub(super) fn entry_at<W: super::Words>(words: &W, at: u64) -> Entry {
-    Entry {
+pub(super) fn entry_at<W: super::Words>(words: &W, at: u64) -> LeafEntry {
+    LeafEntry {
         a: words.load(at),
         b: words.load(at + 8),
     }
@@ -150,8 +150,8 @@ impl<'r> EntryAt<'r> {
     }
 
     #[inline]
-    pub(super) fn entry(self) -> Entry {
-        Entry {
+    pub(super) fn entry(self) -> LeafEntry {
+        LeafEntry {
             a: self.a(),
             b: self.b(),
         }

@@ -5,12 +5,12 @@ use smallvec::SmallVec;
 use super::layout::{
     EntryAt, Head, LEAF_MAX, LINE_WORDS, ORDER_AT, entry_at, leaf_capacity, leaf_words, word,
 };
-use super::{Entry, Order, Words, WordsMut};
+use super::{LeafEntry, Order, Words, WordsMut};
 use crate::store::error::StoreError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Entries of a leaf, in order.
-pub(super) type Entries = SmallVec<[Entry; LEAF_MAX + 1]>;
+pub(super) type Entries = SmallVec<[LeafEntry; LEAF_MAX + 1]>;
 
 /// A leaf, its line read.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ impl Leaf {
     /// A fresh leaf with these entries, on the lowest rung that holds them.
     pub(super) fn alloc<O: Order, M: WordsMut>(
         words: &mut M,
-        entries: &[Entry],
+        entries: &[LeafEntry],
     ) -> Result<u64, StoreError> {
         let capacity = leaf_capacity(entries.len(), O::LEAF_MAX);
         let mut line = [0; 8 * LINE_WORDS];
@@ -76,7 +76,7 @@ impl Leaf {
 
     /// Entry number `index`.
     #[inline]
-    pub(super) fn entry<W: Words>(&self, words: &W, index: usize) -> Entry {
+    pub(super) fn entry<W: Words>(&self, words: &W, index: usize) -> LeafEntry {
         debug_assert!(index < self.len());
         entry_at(words, self.place_at(index))
     }
@@ -116,7 +116,7 @@ impl Leaf {
         &mut self,
         words: &mut M,
         index: usize,
-        entry: Entry,
+        entry: LeafEntry,
     ) -> Result<(), StoreError> {
         let len = self.len();
         debug_assert!(index <= len && len < self.capacity());
@@ -148,7 +148,7 @@ impl Leaf {
         words: &mut M,
         from: usize,
         to: usize,
-        new: Entry,
+        new: LeafEntry,
     ) -> Result<(), StoreError> {
         self.replace(words, from, self.entry(words, from), new)?;
         let old = self.line;
@@ -173,8 +173,8 @@ impl Leaf {
         &self,
         words: &mut M,
         index: usize,
-        old: Entry,
-        new: Entry,
+        old: LeafEntry,
+        new: LeafEntry,
     ) -> Result<(), StoreError> {
         let at = self.place_at(index);
         match (old.a == new.a, old.b == new.b) {
@@ -261,7 +261,7 @@ pub(super) fn look<W: Words, T>(words: &W, at: u64, read: impl FnOnce(Look<'_>) 
 
 /// Entry number `index` of the leaf at `at`, of which there may be fewer; reads only what that takes of its line.
 #[inline]
-pub(super) fn entry<W: Words>(words: &W, at: u64, index: usize) -> Option<Entry> {
+pub(super) fn entry<W: Words>(words: &W, at: u64, index: usize) -> Option<LeafEntry> {
     if index >= len(words, at) {
         return None;
     }

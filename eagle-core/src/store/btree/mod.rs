@@ -94,7 +94,7 @@ pub(crate) use tree::Tree;
 
 /// What a leaf holds: two words.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct LeafEntry {
     pub(crate) a: u64,
     pub(crate) b: u64,
 }

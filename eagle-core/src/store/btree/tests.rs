@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use proptest::prelude::*;
 
 use super::verify::{self, Visitor};
-use super::{Build, Entry, Order, Tree};
+use super::{Build, LeafEntry, Order, Tree};
 use crate::store::dash::testing::{Memory, ROOT_AT};
 use crate::store::dash::{Words, WordsMut};
 
@@ -50,7 +50,7 @@ impl Order for Large {
 struct Reached {
     blocks: Vec<(u64, u64)>,
     met: HashSet<u64>,
-    entries: Vec<Entry>,
+    entries: Vec<LeafEntry>,
     faults: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ impl Visitor for Reached {
         self.met.insert(at)
     }
 
-    fn entry(&mut self, entry: Entry) {
+    fn entry(&mut self, entry: LeafEntry) {
         self.entries.push(entry);
     }
 
@@ -73,7 +73,7 @@ impl Visitor for Reached {
 struct Pair<O> {
     memory: Memory,
     tree: Tree<O>,
-    model: Vec<Entry>,
+    model: Vec<LeafEntry>,
 }
 
 impl<O: Order> Pair<O> {
@@ -130,8 +130,8 @@ impl<O: Order> Pair<O> {
     }
 
     /// Inserts in sorted order.
-    fn insert_sorted(&mut self, entry: Entry) {
-        let key = |e: Entry| (e.a, e.b);
+    fn insert_sorted(&mut self, entry: LeafEntry) {
+        let key = |e: LeafEntry| (e.a, e.b);
         let cursor = self.tree.seek(&self.memory, |e| key(e) < key(entry));
         self.tree.insert(&mut self.memory, &cursor, entry).unwrap();
         let index = self.model.partition_point(|&e| key(e) < key(entry));
@@ -148,10 +148,11 @@ impl<O: Order> Pair<O> {
     }
 
     /// Gives an entry another key.
-    fn relocate(&mut self, index: usize, entry: Entry) {
-        let key = |e: Entry| (e.a, e.b);
-        let find =
-            |memory: &Memory, wanted: Entry| self.tree.seek_key(memory, wanted.a, |b| b < wanted.b);
+    fn relocate(&mut self, index: usize, entry: LeafEntry) {
+        let key = |e: LeafEntry| (e.a, e.b);
+        let find = |memory: &Memory, wanted: LeafEntry| {
+            self.tree.seek_key(memory, wanted.a, |b| b < wanted.b)
+        };
         let mut from = find(&self.memory, self.model[index]);
         let to = find(&self.memory, entry);
         self.tree
@@ -183,7 +184,7 @@ impl<O: Order> Pair<O> {
             }
         }
         assert!(tree.is_empty(&self.memory) && self.memory.allocated().is_empty());
-        let key = |e: &Entry| (e.a, e.b);
+        let key = |e: &LeafEntry| (e.a, e.b);
         dropped.sort_unstable_by_key(key);
         self.model.sort_unstable_by_key(key);
         assert_eq!(dropped, self.model);
@@ -265,22 +266,22 @@ proptest! {
             match step {
                 Step::Append(n) => for _ in 0..*n {
                     high += 2;
-                    pair.insert_sorted(Entry { a: high, b: 7 });
+                    pair.insert_sorted(LeafEntry { a: high, b: 7 });
                 },
                 Step::Prepend(n) => for _ in 0..*n {
                     low -= 2;
-                    pair.insert_sorted(Entry { a: low, b: 7 });
+                    pair.insert_sorted(LeafEntry { a: low, b: 7 });
                 },
                 Step::Scatter(n) => for _ in 0..*n {
                     seed += 1;
                     let a = low + mix(seed) % (high - low);
-                    pair.insert_sorted(Entry { a, b: seed });
+                    pair.insert_sorted(LeafEntry { a, b: seed });
                 },
                 Step::Replace(i) if !pair.model.is_empty() => {
                     // Keeps the place: the next entry with the same `a` has a higher `b`, if there is one at all.
                     let i = usize::from(*i) % pair.model.len();
                     let old = pair.model[i];
-                    let new = Entry { b: old.b | 1 << 50 | (i as u64) << 51, ..old };
+                    let new = LeafEntry { b: old.b | 1 << 50 | (i as u64) << 51, ..old };
                     if pair.model.get(i + 1).is_none_or(|next| (new.a, new.b) < (next.a, next.b)) {
                         let cursor = pair.tree.seek(&pair.memory, |e| (e.a, e.b) < (old.a, old.b));
                         pair.tree.replace(&mut pair.memory, &cursor, new).unwrap();
@@ -295,7 +296,7 @@ proptest! {
                         // A key some entries away, or the same one.
                         _ => pair.model[(i + by as usize / 4) % pair.model.len()].a,
                     };
-                    pair.relocate(i, Entry { a, b: seed | 1 << 52 });
+                    pair.relocate(i, LeafEntry { a, b: seed | 1 << 52 });
                 },
                 step => pair.removals(step),
             }
@@ -310,7 +311,7 @@ proptest! {
         let mut seed = 0;
         let mut entry = || {
             seed += 1;
-            Entry { a: 1 + mix(seed) % 9, b: seed }
+            LeafEntry { a: 1 + mix(seed) % 9, b: seed }
         };
         for step in &steps {
             match step {
@@ -351,14 +352,14 @@ proptest! {
         let mut pair = Pair::<Small>::new();
         let mut build = Build::<Small>::default();
         for i in 0..len {
-            let entry = Entry { a: i, b: 0 };
+            let entry = LeafEntry { a: i, b: 0 };
             build.push(&mut pair.memory, entry).unwrap();
             pair.model.push(entry);
         }
         let root = build.finish(&mut pair.memory).unwrap();
         pair.memory.store(ROOT_AT, root).unwrap();
         pair.check();
-        pair.insert_sorted(Entry { a: len / 2, b: 1 });
+        pair.insert_sorted(LeafEntry { a: len / 2, b: 1 });
         pair.check();
         pair.end();
     }
@@ -369,13 +370,13 @@ fn nodes_of_full_size_are_well_filled() {
     let fill = |pair: &Pair<Large>| 16.0 * pair.model.len() as f64 / pair.bytes() as f64;
     let mut ascending = Pair::<Large>::new();
     for i in 0..20_000 {
-        ascending.insert_sorted(Entry { a: i, b: 0 });
+        ascending.insert_sorted(LeafEntry { a: i, b: 0 });
     }
     ascending.check();
     assert!(fill(&ascending) > 0.89, "ascending: {}", fill(&ascending));
     let mut scattered = Pair::<Large>::new();
     for i in 0..20_000 {
-        scattered.insert_sorted(Entry { a: mix(i), b: 0 });
+        scattered.insert_sorted(LeafEntry { a: mix(i), b: 0 });
     }
     scattered.check();
     assert!(fill(&scattered) > 0.70, "scattered: {}", fill(&scattered));
@@ -395,7 +396,7 @@ fn an_insert_stores_little() {
         let key = mix(i);
         let cursor = pair.tree.seek(&pair.memory, |e| e.a < key);
         pair.tree
-            .insert(&mut pair.memory, &cursor, Entry { a: key, b: 0 })
+            .insert(&mut pair.memory, &cursor, LeafEntry { a: key, b: 0 })
             .unwrap();
         stores += pair.memory.visible_stores;
         pair.memory.settle();
@@ -408,7 +409,7 @@ fn damaged_nodes_are_faults_and_not_panics() {
     for damage in 0..2000u64 {
         let mut pair = Pair::<Small>::new();
         for i in 0..40 {
-            pair.insert_sorted(Entry { a: i, b: 0 });
+            pair.insert_sorted(LeafEntry { a: i, b: 0 });
         }
         let blocks = pair.memory.allocated();
         let (at, bytes) = blocks[(mix(damage) % blocks.len() as u64) as usize];

@@ -8,7 +8,7 @@ use super::cursor::{Cursor, Step};
 use super::inner::{Child, Children, Inner};
 use super::layout::{NODE_WORDS_MAX, node_words};
 use super::leaf::{self, Leaf};
-use super::{Entry, Order, Words, WordsMut};
+use super::{LeafEntry, Order, Words, WordsMut};
 use crate::store::error::StoreError;
 
 /// A tree, known by the byte offset of its root word.
@@ -70,7 +70,11 @@ impl<O: Order> Tree<O> {
 
     /// A cursor at the first entry that is not `before`, which must hold for a front part of the entries only. The
     /// tree is keyed.
-    pub(crate) fn seek<W: Words>(self, words: &W, before: impl FnMut(Entry) -> bool) -> Cursor<O> {
+    pub(crate) fn seek<W: Words>(
+        self,
+        words: &W,
+        before: impl FnMut(LeafEntry) -> bool,
+    ) -> Cursor<O> {
         Cursor::seek(words, self.root(words), before)
     }
 
@@ -96,7 +100,7 @@ impl<O: Order> Tree<O> {
         self,
         words: &mut M,
         cursor: &Cursor<O>,
-        entry: Entry,
+        entry: LeafEntry,
     ) -> Result<(), StoreError> {
         let Some((&Step { node, index }, above)) = cursor.path.split_last() else {
             let root = Leaf::alloc::<O, M>(words, &[entry])?;
@@ -128,7 +132,7 @@ impl<O: Order> Tree<O> {
         above: &[Step],
         leaf: &Leaf,
         index: usize,
-        entry: Entry,
+        entry: LeafEntry,
     ) -> Result<(), StoreError> {
         let mut entries = leaf.entries(words);
         let len = entries.len();
@@ -145,16 +149,17 @@ impl<O: Order> Tree<O> {
             (_, true) => 1,
             _ => len.div_ceil(2),
         };
-        let part = |words: &mut M, entries: &[Entry], keep: bool| -> Result<Child, StoreError> {
-            Ok(Child {
-                at: match keep {
-                    true => leaf.at,
-                    false => Leaf::alloc::<O, M>(words, entries)?,
-                },
-                weight: entries.iter().map(|&entry| O::weight(entry.a)).sum(),
-                first: entries[0],
-            })
-        };
+        let part =
+            |words: &mut M, entries: &[LeafEntry], keep: bool| -> Result<Child, StoreError> {
+                Ok(Child {
+                    at: match keep {
+                        true => leaf.at,
+                        false => Leaf::alloc::<O, M>(words, entries)?,
+                    },
+                    weight: entries.iter().map(|&entry| O::weight(entry.a)).sum(),
+                    first: entries[0],
+                })
+            };
         let left = part(words, &entries[..middle], right_edge)?;
         let right = part(words, &entries[middle..], left_edge)?;
         if !right_edge && !left_edge {
@@ -269,7 +274,7 @@ impl<O: Order> Tree<O> {
         self,
         words: &mut M,
         cursor: &Cursor<O>,
-        entry: Entry,
+        entry: LeafEntry,
     ) -> Result<(), StoreError> {
         let mut cursor = cursor.clone();
         if !cursor.settle(words) {
@@ -298,7 +303,7 @@ impl<O: Order> Tree<O> {
         words: &mut M,
         from: &mut Cursor<O>,
         to: &Cursor<O>,
-        entry: Entry,
+        entry: LeafEntry,
         again: impl FnOnce(&M) -> Cursor<O>,
     ) -> Result<(), StoreError> {
         if !from.settle(words) {
@@ -356,7 +361,7 @@ impl<O: Order> Tree<O> {
         self,
         words: &mut M,
         cursor: &Cursor<O>,
-    ) -> Result<Option<Entry>, StoreError> {
+    ) -> Result<Option<LeafEntry>, StoreError> {
         let mut cursor = cursor.clone();
         if !cursor.settle(words) {
             return Ok(None);
@@ -482,7 +487,7 @@ impl<O: Order> Tree<O> {
     pub(crate) fn dismantle<M: WordsMut>(
         self,
         words: &mut M,
-        drop_entry: &mut impl FnMut(&mut M, Entry) -> Result<(), StoreError>,
+        drop_entry: &mut impl FnMut(&mut M, LeafEntry) -> Result<(), StoreError>,
     ) -> Result<bool, StoreError> {
         let end = self.end(words);
         let Some((last, above)) = end.path.split_last() else {
@@ -520,7 +525,7 @@ fn add_weight<M: WordsMut>(words: &mut M, above: &[Step], weight: u64) -> Result
 fn set_first<O: Order, M: WordsMut>(
     words: &mut M,
     above: &[Step],
-    first: Entry,
+    first: LeafEntry,
 ) -> Result<(), StoreError> {
     match above.iter().rev().find(|step| step.index > 0) {
         Some(step) if O::KEYED => Inner::load(words, step.node).set_first(words, step.index, first),

@@ -3,14 +3,14 @@
 use super::inner::Inner;
 use super::layout::{Head, INNER_MAX, LEAF_MAX, LEVELS_MAX, inner_words, leaf_words};
 use super::leaf::{self, Leaf};
-use super::{Entry, Order, Words};
+use super::{LeafEntry, Order, Words};
 
 /// What [`tree`] reports as it walks.
 pub(crate) trait Visitor {
     /// A node of `bytes` bytes. Answers whether to look into it: a node that was met before ends the walk there.
     fn block(&mut self, at: u64, bytes: u64) -> bool;
     /// An entry, in order.
-    fn entry(&mut self, entry: Entry);
+    fn entry(&mut self, entry: LeafEntry);
     /// Something that must not be.
     fn fault(&mut self, fault: String);
 }
@@ -43,7 +43,7 @@ fn node<O: Order, W: Words>(
     level: usize,
     whole: bool,
     visitor: &mut impl Visitor,
-) -> Option<(u64, Entry)> {
+) -> Option<(u64, LeafEntry)> {
     let head = leaf::head(words, at);
     let (capacity_max, node_words) = match level {
         0 => (LEAF_MAX, leaf_words(head.capacity)),
@@ -69,7 +69,7 @@ fn leaf_of<O: Order, W: Words>(
     words: &W,
     at: u64,
     visitor: &mut impl Visitor,
-) -> Option<(u64, Entry)> {
+) -> Option<(u64, LeafEntry)> {
     let leaf = Leaf::load(words, at);
     let mut order = leaf.order().to_vec();
     order.sort_unstable();
@@ -95,7 +95,7 @@ fn inner<O: Order, W: Words>(
     level: usize,
     whole: bool,
     visitor: &mut impl Visitor,
-) -> Option<(u64, Entry)> {
+) -> Option<(u64, LeafEntry)> {
     let inner = Inner::load(words, at);
     let (mut sum, mut first) = (0u64, None);
     for i in 0..inner.len() {

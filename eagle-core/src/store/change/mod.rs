@@ -12,7 +12,7 @@ use parking_lot::MutexGuard;
 use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::blocks::{Blob, Draft, Writer, entry_of, has_ttl};
+use super::blocks::{Blob, Draft, PoolWriter, entry_of, has_ttl};
 use super::dash::layout::Record;
 use super::dash::table::{self};
 use super::dash::{Words, WordsMut};
@@ -38,7 +38,7 @@ pub(super) enum Contents {
 
 /// A change in progress.
 pub(super) struct Change<'v, 'a> {
-    pub(super) writer: Writer<'v, 'a>,
+    pub(super) writer: PoolWriter<'v, 'a>,
     pub(super) keyspace: &'a Keyspace,
     pub(super) now_ms: u64,
     pub(super) notes: &'v mut Notes,
@@ -268,7 +268,7 @@ impl<'a> Change<'_, 'a> {
     /// Moves what the blob's value refers to into the trash, unless its contents are kept.
     #[inline]
     fn release(&mut self, blob: &Blob, contents: Contents) -> Result<(), StoreError> {
-        match trash::Kind::of(blob) {
+        match trash::TrashKind::of(blob) {
             Some(kind) if contents == Contents::Discard => {
                 let header = blob.value_word(&self.writer.reader());
                 self.discard(kind, header)
@@ -278,7 +278,7 @@ impl<'a> Change<'_, 'a> {
     }
 
     /// Puts a node on this worker's trash list.
-    pub(super) fn discard(&mut self, kind: trash::Kind, node: u64) -> Result<(), StoreError> {
+    pub(super) fn discard(&mut self, kind: trash::TrashKind, node: u64) -> Result<(), StoreError> {
         // This must come before the lock of the list: the thread that has that lock may wait for writers of this
         // shared slot.
         self.writer.require_exclusive();

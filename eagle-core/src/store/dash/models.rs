@@ -33,7 +33,7 @@ struct Medium {
 /// It reads its own copy of the words: being the only writer, it would read the same from the medium, but loom
 /// remembers only the last access to a word, and a load by the writer would hide from it that the store which follows
 /// conflicts with a load by the reader.
-struct Writer {
+struct ModelWriter {
     medium: Arc<Medium>,
     copy: Vec<u64>,
     /// Where fresh memory begins.
@@ -76,7 +76,7 @@ impl Medium {
     }
 }
 
-impl Words for Writer {
+impl Words for ModelWriter {
     fn load(&self, at: u64) -> u64 {
         self.copy[at as usize / 8]
     }
@@ -90,7 +90,7 @@ impl Words for Writer {
     }
 }
 
-impl WordsMut for Writer {
+impl WordsMut for ModelWriter {
     fn alloc_words(&mut self, words: &[u64]) -> Result<u64, StoreError> {
         let at = self.next;
         self.next += 8 * words.len() as u64;
@@ -127,7 +127,7 @@ impl WordsMut for Writer {
     }
 }
 
-impl Writer {
+impl ModelWriter {
     fn form(&self) -> Form {
         NodeRef::from_raw(self.load(ROOT_AT)).form()
     }
@@ -168,8 +168,8 @@ impl Writer {
 /// Explores a writer beside a reader. `prepare` runs first, alone.
 fn check(
     words_len: usize,
-    prepare: impl Fn(&mut Writer) + Sync + Send + 'static,
-    write: impl Fn(&mut Writer) + Copy + Sync + Send + 'static,
+    prepare: impl Fn(&mut ModelWriter) + Sync + Send + 'static,
+    write: impl Fn(&mut ModelWriter) + Copy + Sync + Send + 'static,
     read: impl Fn(&Medium) + Sync + Send + 'static,
 ) {
     let runs = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
@@ -184,7 +184,7 @@ fn check(
             words,
             seq: SlotSeq::new(),
         });
-        let mut writer = Writer {
+        let mut writer = ModelWriter {
             medium: medium.clone(),
             copy: vec![0; words_len],
             next: ROOT_AT + 8,

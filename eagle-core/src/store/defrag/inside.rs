@@ -5,8 +5,9 @@
 //!   hash with expiring fields table of fields, tree of when they expire
 //!   sorted set                table of members, tree of their order
 //!   list                      tree of chunks, chunks at the ends
+//!   array                     tree of chunks
 //!   string                    directory, chunks
-//!   stream                    tree of nodes; table of groups; of each group the tree of its pendings and the table of its
+//!   stream                    tree of nodes; table of groups; of each group the trees of its pendings and the table of its
 //!                             consumers; of each consumer the tree of its pendings
 //! ```
 //!
@@ -15,6 +16,7 @@
 
 use super::Mover;
 use super::moves::{Named, may_move_named};
+use crate::store::array::Sparse;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::btree::{Order, Tree};
 use crate::store::change::FoundEntry;
@@ -24,6 +26,7 @@ use crate::store::field_index::Dues;
 use crate::store::hash::timed_table::TimedTable;
 use crate::store::list::{End, Large as LargeList};
 use crate::store::stream::index::ById;
+use crate::store::stream::order::Deliveries;
 use crate::store::stream::{StreamRef, TABLE_AT, TREE_AT};
 use crate::store::string::large::{Large as LargeString, chunks};
 use crate::store::view::View;
@@ -46,9 +49,13 @@ enum Part {
     ListChunks,
     ListEnds,
     StringChunks,
+    ArrayChunks,
     StreamNodes,
     Groups,
     Pendings {
+        group: Box<[u8]>,
+    },
+    Deliveries {
         group: Box<[u8]>,
     },
     Consumers {
@@ -72,13 +79,16 @@ pub(super) struct Inside {
 
 impl Inside {
     /// Everything inside a large value.
-    pub(super) fn of(key: Box<[u8]>, kind: trash::Kind, is_hit: bool) -> Inside {
+    pub(super) fn of(key: Box<[u8]>, kind: trash::TrashKind, is_hit: bool) -> Inside {
         let parts = match kind {
-            trash::Kind::Sorted => vec![Part::Order, Part::Members],
-            trash::Kind::List => vec![Part::ListEnds, Part::ListChunks],
-            trash::Kind::String => vec![Part::StringChunks],
-            trash::Kind::Stream => vec![Part::Groups, Part::StreamNodes],
-            trash::Kind::Collection | trash::Kind::Array | trash::Kind::Slot => vec![Part::Members],
+            trash::TrashKind::Sorted => vec![Part::Order, Part::Members],
+            trash::TrashKind::List => vec![Part::ListEnds, Part::ListChunks],
+            trash::TrashKind::String => vec![Part::StringChunks],
+            trash::TrashKind::Sparse => vec![Part::ArrayChunks],
+            trash::TrashKind::Stream => vec![Part::Groups, Part::StreamNodes],
+            trash::TrashKind::Collection | trash::TrashKind::Array | trash::TrashKind::Slot => {
+                vec![Part::Members]
+            }
         };
         Inside {
             key: Some(key),
@@ -283,7 +293,7 @@ impl Value {
     fn find(reader: &Reader<'_>, view: &View<'_>, db: u8, slot: u16, key: &[u8]) -> Option<Value> {
         let slot_at = root::slot_at(view.keyspace().array(reader, db)?, slot);
         let here = FoundEntry::find(reader, slot_at, reader.hasher.hash(key), key)?;
-        trash::Kind::of(&here.blob)?;
+        trash::TrashKind::of(&here.blob)?;
         Some(Value {
             kind: here.blob.kind(),
             encoding: here.blob.encoding(),
@@ -328,6 +338,9 @@ impl Value {
             }
             (Part::StringChunks, Kind::String, _) => {
                 string_step(view, mover, LargeString { header }, position)
+            }
+            (Part::ArrayChunks, Kind::Array, _) => {
+                referred_step(view, mover, Sparse { header }.tree(), position)
             }
             (_, Kind::Stream, _) => self.stream_step(view, mover, part, position, parts),
             // Another value has taken its place.
@@ -375,18 +388,26 @@ impl Value {
                     let part = Part::Consumers {
                         group: group.clone(),
                     };
-                    parts.extend([(part, 0), (Part::Pendings { group }, 0)]);
+                    let order = Part::Deliveries {
+                        group: group.clone(),
+                    };
+                    parts.extend([(part, 0), (order, 0), (Part::Pendings { group }, 0)]);
                 }
                 next
             }
             Part::Pendings { group } => {
-                let tree = Tree::<ById>::new(stream.group(group)?.at + TREE_AT);
+                let group = stream.group(group)?.at;
+                let tree = Tree::<ById>::new(group + TREE_AT);
                 let (next, wanted) = referred(view, mover, tree, position);
                 for at in wanted {
-                    let is_moved = view.change(|change| change.move_pending(tree, at)).is_ok();
+                    let is_moved = view.change(|change| change.move_pending(group, at)).is_ok();
                     mover.count(is_moved);
                 }
                 next
+            }
+            Part::Deliveries { group } => {
+                let order = Deliveries::of(&reader, stream.group(group)?.at)?;
+                tree_step(view, mover, order.tree(), position)
             }
             Part::Consumers { group } => {
                 let table = stream.group(group)?.at + TABLE_AT;

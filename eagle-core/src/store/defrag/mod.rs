@@ -37,7 +37,7 @@ use super::view::View;
 use super::{DATABASES_MAX, SLOTS, field_index, root, trash};
 use crate::pmem::{Offset, Pool};
 use inside::Inside;
-use moves::Entry;
+use moves::EntryPlace;
 pub use one_slab::Emptied;
 
 /// Where a defragmentation continues.
@@ -240,8 +240,8 @@ impl Keyspace {
         for record in records {
             let reader = view.reader();
             let blob = Blob::read(&reader, record.blob());
-            let entry = Entry { db, slot, slot_at };
-            let Some(kind) = trash::Kind::of(&blob) else {
+            let entry = EntryPlace { db, slot, slot_at };
+            let Some(kind) = trash::TrashKind::of(&blob) else {
                 let is_moved = mover.look(&mut view, record.blob(), |change| {
                     change.move_entry(&entry, record, false)
                 });

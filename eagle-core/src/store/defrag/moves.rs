@@ -17,6 +17,7 @@ use crate::store::field_index;
 use crate::store::field_index::move_due;
 use crate::store::hash::timed_table::TimedTable;
 use crate::store::stream::index::{ById, Index};
+use crate::store::stream::order::Deliveries;
 use crate::store::stream::{LEN_AT, PENDING_CONSUMER_AT, TREE_AT, id_of_block};
 use crate::store::zset::sorted::{Member, Sorted};
 
@@ -24,7 +25,7 @@ use crate::store::zset::sorted::{Member, Sorted};
 const PENDINGS_MAX: u64 = 1024;
 
 /// Where an entry is.
-pub(super) struct Entry {
+pub(super) struct EntryPlace {
     pub(super) db: u8,
     pub(super) slot: u16,
     /// Byte offset of the slot's words.
@@ -108,7 +109,7 @@ impl<'a> Change<'_, 'a> {
     /// Moves the blob of an entry, and the header of its large value if `with_header`.
     pub(super) fn move_entry(
         &mut self,
-        entry: &Entry,
+        entry: &EntryPlace,
         record: Record,
         with_header: bool,
     ) -> Result<(), StoreError> {
@@ -144,7 +145,7 @@ impl<'a> Change<'_, 'a> {
             let reader = change.writer.reader();
             let (name, score) = Member::read(&reader, record.blob()).scored(&reader);
             let place = set.place(&reader, (name, score));
-            let entry = btree::Entry {
+            let entry = btree::LeafEntry {
                 a: order_key(score),
                 b: at,
             };
@@ -184,7 +185,7 @@ impl<'a> Change<'_, 'a> {
             return Ok(());
         };
         let at = self.copied_block(entry.b)?;
-        let fresh = btree::Entry { b: at, ..entry };
+        let fresh = btree::LeafEntry { b: at, ..entry };
         tree.replace(&mut self.writer, &place, fresh)?;
         self.writer.free(entry.b)
     }
@@ -198,11 +199,8 @@ impl<'a> Change<'_, 'a> {
     }
 
     /// Moves a pending, to which the trees of its group and of its consumer refer.
-    pub(super) fn move_pending(
-        &mut self,
-        group: Tree<ById>,
-        position: u64,
-    ) -> Result<(), StoreError> {
+    pub(super) fn move_pending(&mut self, group_at: u64, position: u64) -> Result<(), StoreError> {
+        let group = Tree::<ById>::new(group_at + TREE_AT);
         let (place, _) = group.seek_weight(&self.writer, position);
         let Some(entry) = place.entry(&self.writer) else {
             return Ok(());
@@ -212,9 +210,12 @@ impl<'a> Change<'_, 'a> {
         let consumer = reader.load(entry.b + PENDING_CONSUMER_AT);
         let consumer = Blob::read(&reader, consumer).value_word(&reader);
         let at = self.copied_block(entry.b)?;
-        let fresh = btree::Entry { b: at, ..entry };
+        let fresh = btree::LeafEntry { b: at, ..entry };
         group.replace(&mut self.writer, &place, fresh)?;
         Index::at(consumer + TREE_AT).replace(&mut self.writer, id, at)?;
+        if let Some(order) = Deliveries::of(&reader, group_at) {
+            order.replace(&mut self.writer, at)?;
+        }
         self.writer.free(entry.b)
     }
 

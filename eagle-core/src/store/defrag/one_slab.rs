@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use super::moves::Entry;
+use super::moves::EntryPlace;
 use crate::pmem::{Offset, SparseSlab, Sparsest};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::FoundEntry;
@@ -121,7 +121,7 @@ impl Keyspace {
             let key = Blob::read(&reader, at).key(&reader);
             let here = FoundEntry::find(&reader, slot_at, reader.hasher.hash(key), key);
             let record = here.map(|here| here.found.record);
-            let entry = Entry { db, slot, slot_at };
+            let entry = EntryPlace { db, slot, slot_at };
             let record = record.filter(|record| record.blob() == at);
             record.map(|record| view.change(|change| change.move_entry(&entry, record, false)))
         };

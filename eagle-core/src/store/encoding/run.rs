@@ -47,16 +47,16 @@ pub(crate) fn push<A: Array<Item = u8>>(out: &mut SmallVec<A>, element: &[u8]) {
 
 /// The elements of a run, from either end.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Run<'a>(&'a [u8]);
+pub(crate) struct ElementRun<'a>(&'a [u8]);
 
-impl<'a> Run<'a> {
+impl<'a> ElementRun<'a> {
     /// The run of these bytes.
-    pub(crate) fn new(bytes: &'a [u8]) -> Run<'a> {
-        Run(bytes)
+    pub(crate) fn new(bytes: &'a [u8]) -> ElementRun<'a> {
+        ElementRun(bytes)
     }
 }
 
-impl<'a> Iterator for Run<'a> {
+impl<'a> Iterator for ElementRun<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
@@ -68,7 +68,7 @@ impl<'a> Iterator for Run<'a> {
     }
 }
 
-impl<'a> DoubleEndedIterator for Run<'a> {
+impl<'a> DoubleEndedIterator for ElementRun<'a> {
     fn next_back(&mut self) -> Option<&'a [u8]> {
         let (len, count) = varint(self.0.iter().rev())?;
         let rest = &self.0[..self.0.len() - count];
@@ -104,7 +104,7 @@ mod tests {
                 push(&mut bytes, element);
                 prop_assert_eq!(bytes.len() - before, element_bytes(element.len()));
             }
-            let mut run = Run::new(&bytes);
+            let mut run = ElementRun::new(&bytes);
             let mut expected = elements.iter();
             let turns = turns.into_iter().chain(std::iter::repeat_n(true, elements.len() + 1));
             for front in turns {
@@ -116,8 +116,8 @@ mod tests {
 
         #[test]
         fn damaged_bytes_never_panic(bytes: Vec<u8>) {
-            prop_assert!(Run::new(&bytes).count() <= bytes.len());
-            prop_assert!(Run::new(&bytes).rev().count() <= bytes.len());
+            prop_assert!(ElementRun::new(&bytes).count() <= bytes.len());
+            prop_assert!(ElementRun::new(&bytes).rev().count() <= bytes.len());
         }
     }
 }

@@ -11,6 +11,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::store::DATABASES_MAX;
+use crate::store::blocks::Reader;
 use crate::store::btree::Tree;
 use crate::store::dash::Words;
 use crate::store::error::StoreError;
@@ -84,6 +85,11 @@ impl Keyspace {
                 break;
             }
             let slot = slot as u16;
+            if self.is_hidden(slot) {
+                // Its fields may be due as soon as it is shown.
+                due = 0;
+                continue;
+            }
             let guard = self.pin();
             let reader = self.reader(&guard);
             // If a writer has the slot, an empty tree proves nothing: the writer may still undo its changes.
@@ -122,6 +128,26 @@ impl Keyspace {
 }
 
 impl View<'_> {
+    /// How many hashes of a database have fields that expire. Without locks, each slot is counted at another instant.
+    pub fn hashes_that_expire(&self, db: u8) -> u64 {
+        let index = |reader: &Reader<'_>| index_of(reader, self.keyspace().array(reader, db)?);
+        let reader = self.reader();
+        let Some(trees) = index(&reader) else {
+            return 0;
+        };
+        let slots = (0..GROUPS * GROUP_SLOTS).map(|slot| slot as u16);
+        let filled = slots.filter(|slot| reader.load(tree_at(trees, *slot)) != 0);
+        let count = |slot| {
+            let (count, _) = self.read(slot, |reader| {
+                index(reader).map_or(0, |trees| {
+                    Tree::<Dues>::new(tree_at(trees, slot)).weight(reader)
+                })
+            });
+            count
+        };
+        filled.map(count).sum()
+    }
+
     /// Removes expired fields of a slot's hashes, at most about `fields_max`; their number.
     fn lapse_slot(&mut self, db: u8, slot: u16, fields_max: usize) -> Result<usize, StoreError> {
         let (mut lapsed, mut hashes) = (0, 0);

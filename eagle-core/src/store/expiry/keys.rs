@@ -40,7 +40,7 @@ impl Keyspace {
                 cursor = cursor.next_multiple_of(SLOTS);
             } else if totals.group_expires(slot) == 0 {
                 cursor = cursor.next_multiple_of(GROUP_SLOTS);
-            } else {
+            } else if !self.is_hidden(slot) {
                 let guard = self.pin();
                 let (seen, due) = self.due(&guard, db, slot, now_ms);
                 visited += seen;

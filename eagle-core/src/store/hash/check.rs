@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::timed_table::{TIMED_HEADER_BYTES, TimedTable};
 use crate::store::SLOTS;
 use crate::store::blocks::{Blob, has_ttl};
-use crate::store::btree::{Entry, verify as tree};
+use crate::store::btree::{LeafEntry, verify as tree};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::{Words, verify};
 use crate::store::encoding::packed_timed::PackedTimed;
@@ -51,7 +51,7 @@ impl Checker<'_> {
                 "hash {header:#x}: {len} fields noted, {members} found"
             ));
         }
-        let named = |entry: &Entry| expiring.get(&entry.b) == Some(&entry.a);
+        let named = |entry: &LeafEntry| expiring.get(&entry.b) == Some(&entry.a);
         if entries.len() != expiring.len() || !entries.iter().all(named) {
             self.fault(format!(
                 "hash {header:#x}: {} fields expire, {} are in order",
@@ -109,7 +109,7 @@ impl Checker<'_> {
     }
 
     /// The entries of a tree of dues.
-    pub(in crate::store) fn dues_below(&mut self, root: u64, whole: bool) -> Vec<Entry> {
+    pub(in crate::store) fn dues_below(&mut self, root: u64, whole: bool) -> Vec<LeafEntry> {
         let reader = self.reader;
         let mut order = TreeWalk {
             checker: self,
@@ -119,9 +119,9 @@ impl Checker<'_> {
         order.entries
     }
 
-    fn in_order(&mut self, entries: &[Entry], at: u64) {
+    fn in_order(&mut self, entries: &[LeafEntry], at: u64) {
         let reader = self.reader;
-        let place = |entry: &Entry| (entry.a, Blob::read(&reader, entry.b).key(&reader));
+        let place = |entry: &LeafEntry| (entry.a, Blob::read(&reader, entry.b).key(&reader));
         if !entries.is_sorted_by(|a, b| place(a) < place(b)) {
             self.fault(format!("the tree of dues of {at:#x} is not in order"));
         }

@@ -13,8 +13,8 @@
 //! Readers without a lock look at the table alone. The tree is changed first, by logged stores that only holders of the
 //! lock see; the store in the table (or of the expiry word) is the publish.
 
-use crate::store::blocks::{Blob, Draft, Reader, Writer, has_ttl};
-use crate::store::btree::{Build, Entry, Tree};
+use crate::store::blocks::{Blob, Draft, PoolWriter, Reader, has_ttl};
+use crate::store::btree::{Build, LeafEntry, Tree};
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::table::{self, Found};
 use crate::store::dash::{Words, WordsMut};
@@ -93,7 +93,7 @@ impl TimedTable {
     /// Stores when the hash is due according to the slot's index.
     pub(in crate::store) fn set_due(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         due: Option<u64>,
     ) -> Result<(), StoreError> {
         writer.store_apart(self.due_at(), due.unwrap_or(0))
@@ -101,7 +101,7 @@ impl TimedTable {
 
     /// A table of these fields, whose names are distinct.
     pub(in crate::store) fn build<'p>(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         fields: impl ExactSizeIterator<Item = HashField<'p>>,
     ) -> Result<TimedTable, StoreError> {
         let len = fields.len() as u64;
@@ -117,7 +117,7 @@ impl TimedTable {
         dues.sort_unstable();
         let mut order = Build::<Dues>::default();
         for &(a, _, b) in &dues {
-            order.push(writer, Entry { a, b })?;
+            order.push(writer, LeafEntry { a, b })?;
         }
         let tree = order.finish(writer)?;
         let root = table::build(writer, records.into_iter())?;
@@ -129,7 +129,7 @@ impl TimedTable {
 
     /// Makes a header for the fields of a table in which none expires. The caller frees the old header.
     pub(in crate::store) fn adopt(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         table: MemberTable,
     ) -> Result<TimedTable, StoreError> {
         let reader = writer.reader();
@@ -142,7 +142,7 @@ impl TimedTable {
     /// A table with the same fields.
     pub(in crate::store) fn duplicate(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
     ) -> Result<TimedTable, StoreError> {
         let reader = writer.reader();
         let records = self.members().records(&reader).into_iter();
@@ -168,7 +168,7 @@ impl TimedTable {
     /// Sets the value of a field, which is added if absent; whether it is new.
     pub(in crate::store) fn set(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         name: &[u8],
         value: &[u8],
         ttl: FieldTtl,
@@ -201,7 +201,7 @@ impl TimedTable {
     /// Sets or clears the expiry of a field that is there.
     pub(in crate::store) fn set_ttl(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         name: &[u8],
         ttl_at: Option<u64>,
     ) -> Result<(), StoreError> {
@@ -240,7 +240,7 @@ impl TimedTable {
     /// Removes a field, unless it is the last one.
     pub(in crate::store) fn remove(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         name: &[u8],
     ) -> Result<Gone, StoreError> {
         let reader = writer.reader();
@@ -259,7 +259,7 @@ impl TimedTable {
 
 /// Writes the blob of a field.
 fn write_field(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     name: &[u8],
     value: &[u8],
     ttl_at: Option<u64>,

@@ -108,6 +108,7 @@ impl Change<'_, '_> {
             }
             Encoding::Quicklist => self.copied_list(blob),
             Encoding::Stream => self.copied_stream(blob),
+            Encoding::Sparse => self.copied_array(blob),
             Encoding::Skiplist => self.copied_zset(blob),
             Encoding::Chunked => {
                 let large = Large::read(&reader, blob);

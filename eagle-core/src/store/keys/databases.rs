@@ -35,7 +35,7 @@ impl View<'_> {
                     });
                 }
             }
-            change.discard(trash::Kind::Array, old)?;
+            change.discard(trash::TrashKind::Array, old)?;
             change
                 .writer
                 .store(root::database_at(change.keyspace.root(), db), array)
@@ -82,7 +82,7 @@ impl View<'_> {
                 .alloc_words(&[reader.load(slot_at), dues, 0, 0]);
             change.writer.state.tx.use_reserve(false);
             let node = node?;
-            change.discard(trash::Kind::Slot, node)?;
+            change.discard(trash::TrashKind::Slot, node)?;
             if let Some(at) = dues_at {
                 change.writer.store_apart(at, 0)?;
             }

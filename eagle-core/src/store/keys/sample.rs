@@ -6,7 +6,7 @@ use crate::store::SLOTS;
 use crate::store::blocks::has_ttl;
 use crate::store::dash::layout::Record;
 use crate::store::dash::walk;
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
 use crate::store::keyspace::counts;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::view::View;
@@ -30,7 +30,7 @@ impl<'a> View<'a> {
     /// A random key of `db` that has not expired, drawn uniformly with `rng`. Expired keys found on the way are
     /// [noted](View::note_met_key). `None` if there is no key; without locks, also if writers kept changing the
     /// tables.
-    pub fn random_key(&self, db: u8, rng: &mut dyn FnMut() -> u64) -> Option<Entry<'a>> {
+    pub fn random_key(&self, db: u8, rng: &mut dyn FnMut() -> u64) -> Option<KeyInfo<'a>> {
         for _ in 0..DRAWS_MAX {
             if self.keyspace().len(db) == 0 {
                 break;
@@ -61,12 +61,15 @@ impl<'a> View<'a> {
 
     /// A random entry of `db`, expired or not: the slot is drawn by the slots' counts, then the entry within the
     /// slot. `None` if there is none, or if writers kept changing the table.
-    pub fn draw(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<Entry<'a>> {
+    pub fn draw(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<KeyInfo<'a>> {
         let total = match among {
             Among::All => self.keyspace().len(db),
             Among::Volatile => self.keyspace().expires(db),
         };
-        let slot = self.slot_of_nth(db, among, rng().checked_rem(total)?)?;
+        let mut slot = self.slot_of_nth(db, among, rng().checked_rem(total)?)?;
+        if self.keyspace().is_hidden(slot) {
+            slot = self.shown_slot(db, among, rng)?;
+        }
         // Each repetition of the read draws again.
         let rng = RefCell::new(rng);
         let record = self.read_if_open(slot, |reader| {
@@ -94,6 +97,22 @@ impl<'a> View<'a> {
         })?;
         let reader = self.reader();
         record.map(|record| self.entry(&reader, record))
+    }
+
+    /// A random slot that has such keys and is not hidden. Not all are equally likely.
+    #[cold]
+    fn shown_slot(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<u16> {
+        let (keyspace, reader) = (self.keyspace(), self.reader());
+        let array = keyspace.array(&reader, db)?;
+        let has_keys = |slot: u16| match among {
+            Among::All => counts(&reader, array, slot).keys > 0,
+            Among::Volatile => counts(&reader, array, slot).expires > 0,
+        };
+        // An odd step visits each slot once, and does not prefer the first slot after a hidden range.
+        let (first, step) = (rng() as usize % SLOTS, (rng() as usize % SLOTS) | 1);
+        (0..SLOTS)
+            .map(|turn| ((first + turn * step) % SLOTS) as u16)
+            .find(|slot| !keyspace.is_hidden(*slot) && has_keys(*slot))
     }
 
     /// The slot of the `n`-th key in the order of slots.

@@ -9,11 +9,13 @@
 //! So the server keeps no state for it, and tables may grow or shrink meanwhile. It fits 31 bits because some clients
 //! read it into a C `int`, `redis-cli --cluster import` among them.
 
+use std::ops::Range;
+
 use crate::store::blocks::{Blob, Reader, entry_of};
 use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::{Words, walk};
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::view::View;
 use crate::store::{SLOTS, root, trash};
@@ -31,7 +33,7 @@ impl<'a> View<'a> {
         let slot = self.slot_of(key);
         self.read(slot, |reader| {
             self.lookup(reader, db, slot, key).is_some_and(|here| {
-                trash::Kind::of(&here.blob).is_some() || here.blob.len() > PACKED_BYTES_MAX
+                trash::TrashKind::of(&here.blob).is_some() || here.blob.len() > PACKED_BYTES_MAX
             })
         })
         .0
@@ -46,15 +48,41 @@ impl<'a> View<'a> {
         db: u8,
         cursor: u64,
         count: usize,
-        visit: &mut dyn FnMut(&Entry<'a>, bool),
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> u64 {
+        self.scan_slots(db, 0..SLOTS as u64, cursor, count, visit)
+    }
+
+    /// Like [`View::scan`], with the same cursors, but leaves out the keys of all slots but one.
+    pub fn scan_only(
+        &self,
+        db: u8,
+        slot: u16,
+        cursor: u64,
+        count: usize,
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
+    ) -> u64 {
+        let slot = u64::from(slot);
+        self.scan_slots(db, slot..slot + 1, cursor, count, visit)
+    }
+
+    fn scan_slots(
+        &self,
+        db: u8,
+        slots: Range<u64>,
+        cursor: u64,
+        count: usize,
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
+    ) -> u64 {
+        let cursor = cursor.max(slots.start << CURSOR_BITS);
         let (mut slot, mut position) = (
             cursor >> CURSOR_BITS,
             (cursor & ((1 << CURSOR_BITS) - 1)) << FINE_BITS,
         );
         let mut visited = 0;
-        while slot < SLOTS as u64 {
-            let Some(filled) = self.next_filled(db, slot as u16) else {
+        while slot < slots.end {
+            let filled = self.next_filled(db, slot as u16);
+            let Some(filled) = filled.filter(|filled| u64::from(*filled) < slots.end) else {
                 return 0;
             };
             if u64::from(filled) != slot {
@@ -71,7 +99,7 @@ impl<'a> View<'a> {
                 break;
             }
         }
-        if slot < SLOTS as u64 {
+        if slot < slots.end {
             slot << CURSOR_BITS | position >> FINE_BITS
         } else {
             0
@@ -86,7 +114,7 @@ impl<'a> View<'a> {
         slot: u16,
         position: u64,
         count: usize,
-        visit: &mut dyn FnMut(&Entry<'a>, bool),
+        visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> Option<u64> {
         let mut position = position & ((1 << POSITION_BITS) - 1);
         let mut visited = 0;
@@ -113,7 +141,13 @@ impl<'a> View<'a> {
     }
 
     /// Visits at most `keys_max` keys of one slot.
-    pub fn slot_keys(&self, db: u8, slot: u16, keys_max: usize, visit: &mut dyn FnMut(&Entry<'a>)) {
+    pub fn slot_keys(
+        &self,
+        db: u8,
+        slot: u16,
+        keys_max: usize,
+        visit: &mut dyn FnMut(&KeyInfo<'a>),
+    ) {
         let (records, _) = self.read(slot, |reader| {
             let mut records = Vec::new();
             walk::for_each(reader, self.table(reader, db, slot), &mut |record| {
@@ -133,7 +167,7 @@ impl<'a> View<'a> {
     }
 
     /// Visits every key of `db` (`KEYS`, snapshots), slot by slot.
-    pub fn for_each(&self, db: u8, visit: &mut dyn FnMut(&Entry<'a>)) {
+    pub fn for_each(&self, db: u8, visit: &mut dyn FnMut(&KeyInfo<'a>)) {
         let mut slot = 0;
         while let Some(filled) = self.next_filled(db, slot) {
             self.slot_keys(db, filled, usize::MAX, visit);
@@ -144,7 +178,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The first slot from `slot` on that holds keys of `db`.
+    /// The first slot from `slot` on that holds keys of `db`, and is not hidden.
     pub fn next_filled(&self, db: u8, slot: u16) -> Option<u16> {
         let reader = self.reader();
         let array = self.keyspace().array(&reader, db)?;
@@ -158,6 +192,10 @@ impl<'a> View<'a> {
                 && self.keyspace().totals(db).group_keys(at) == 0
             {
                 slot += GROUP_SLOTS;
+                continue;
+            }
+            if self.keyspace().is_hidden(at) {
+                slot += 1;
                 continue;
             }
             let is_filled = |reader: &Reader<'a>| reader.load(root::slot_at(array, at)) != 0;
@@ -180,12 +218,12 @@ impl<'a> View<'a> {
     }
 
     /// The entry of a record.
-    pub(in crate::store) fn entry(&self, reader: &Reader<'a>, record: Record) -> Entry<'a> {
+    pub(in crate::store) fn entry(&self, reader: &Reader<'a>, record: Record) -> KeyInfo<'a> {
         entry_of(reader, record, &Blob::read(reader, record.blob()))
     }
 
     /// Whether an entry has expired.
-    pub(in crate::store) fn is_expired(&self, entry: &Entry<'a>) -> bool {
+    pub(in crate::store) fn is_expired(&self, entry: &KeyInfo<'a>) -> bool {
         let is_expired = entry.ttl_at().is_some_and(|at| self.now_ms() > at);
         if is_expired {
             self.note_saw_expired();
@@ -194,7 +232,7 @@ impl<'a> View<'a> {
     }
 
     /// Visits the entries of records, with whether each is alive.
-    fn visit(&self, records: &[Record], visit: &mut dyn FnMut(&Entry<'a>, bool)) {
+    fn visit(&self, records: &[Record], visit: &mut dyn FnMut(&KeyInfo<'a>, bool)) {
         let reader = self.reader();
         for &record in records {
             let entry = self.entry(&reader, record);

@@ -1,7 +1,9 @@
 //! What all threads share of the open pool: slot locks, counts, settings, and the handles of single threads.
 
 mod arrays;
+mod hidden;
 pub(super) mod interest;
+mod layout;
 mod locking;
 pub(super) mod prefetch;
 mod ring;
@@ -26,6 +28,7 @@ use super::{DATABASES_MAX, SLOTS};
 use crate::pmem::{Lane, NOTE_WORDS, Pool};
 pub use crate::sync::Guard;
 pub(super) use arrays::counts;
+use hidden::HiddenSlots;
 use interest::Interest;
 pub(super) use settings::FreshClock;
 pub use settings::Settings;
@@ -71,6 +74,7 @@ pub struct Keyspace {
     settings: Settings,
     watchers: AtomicU64,
     awaited: Interest,
+    hidden: HiddenSlots,
     expired_keys: AtomicU64,
     expired_fields: AtomicU64,
     /// Where the expiry cycle of keys continues: database and slot.
@@ -118,6 +122,7 @@ impl Keyspace {
             settings: Settings::default(),
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),
+            hidden: HiddenSlots::new(),
             expired_keys: AtomicU64::new(0),
             expired_fields: AtomicU64::new(0),
             expire_cursor: AtomicUsize::new(0),
@@ -364,13 +369,21 @@ impl Keyspace {
         &self.uncounted
     }
 
-    pub(super) fn add_expired(&self, keys: usize) {
+    /// Starts the counts of expired keys and fields from zero.
+    pub fn reset_expired(&self) {
+        self.expired_keys.store(0, Relaxed);
+        self.expired_fields.store(0, Relaxed);
+    }
+
+    /// Counts keys as expired.
+    pub fn add_expired(&self, keys: usize) {
         if keys > 0 {
             self.expired_keys.fetch_add(keys as u64, Relaxed);
         }
     }
 
-    pub(super) fn add_expired_fields(&self, fields: usize) {
+    /// Counts fields of hashes as expired.
+    pub fn add_expired_fields(&self, fields: usize) {
         self.expired_fields.fetch_add(fields as u64, Relaxed);
     }
 

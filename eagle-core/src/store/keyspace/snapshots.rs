@@ -14,7 +14,7 @@ use crate::store::blocks::{Blob, Pending, Reader, entry_of};
 use crate::store::dash::hash::{Hash, POSITION_BITS};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, walk};
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
 use crate::store::{DATABASES_MAX, SLOTS, root};
 use crate::sync::Guard;
 
@@ -23,7 +23,7 @@ use crate::sync::Guard;
 /// [`snapshot`](crate::store::snapshot) makes it.
 pub trait TakeKeys: Send + Sync {
     /// Takes keys of one slot as they were at the cut, expired or not.
-    fn take_keys(&self, cut: &SlotAtCut<'_>, db: u8, entries: &[Entry<'_>]);
+    fn take_keys(&self, cut: &SlotAtCut<'_>, db: u8, entries: &[KeyInfo<'_>]);
 }
 
 /// A slot as it was at the cut of a snapshot. The slot is locked as long as this lives.
@@ -116,7 +116,7 @@ impl SnapshotRun {
         slot: u16,
         pending: Pending,
         db: u8,
-        entries: &[Entry<'_>],
+        entries: &[KeyInfo<'_>],
     ) {
         let cut = SlotAtCut {
             keyspace,
@@ -219,7 +219,7 @@ impl Keyspace {
         array: u64,
         key: (&[u8], Hash),
         pending: Pending,
-        entry: Option<&Entry<'_>>,
+        entry: Option<&KeyInfo<'_>>,
     ) {
         let (key, hash) = key;
         for run in &self.runs() {

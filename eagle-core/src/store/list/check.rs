@@ -2,7 +2,7 @@
 
 use super::chunk::Chunk;
 use super::{Chunks, End, Large};
-use crate::store::btree::{self, Entry};
+use crate::store::btree::{self, LeafEntry};
 use crate::store::checker::Checker;
 use crate::store::dash::Words;
 use crate::store::trash::HEADER_BYTES;
@@ -68,7 +68,7 @@ impl Checker<'_> {
 #[derive(Default)]
 struct TreeWalk {
     blocks: Vec<(u64, u64)>,
-    entries: Vec<Entry>,
+    entries: Vec<LeafEntry>,
     faults: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ impl btree::verify::Visitor for TreeWalk {
         fresh
     }
 
-    fn entry(&mut self, entry: Entry) {
+    fn entry(&mut self, entry: LeafEntry) {
         self.entries.push(entry);
     }
 

@@ -10,9 +10,9 @@
 //! off by storing the state. An element too long for a chunk has one of its own, which has no spare space.
 
 use super::End;
-use crate::store::blocks::{Reader, Writer};
+use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::dash::Words;
-use crate::store::encoding::run::Run;
+use crate::store::encoding::run::ElementRun;
 use crate::store::error::StoreError;
 
 /// Bytes before the space.
@@ -30,21 +30,21 @@ const WHOLE: u64 = 1 << 63;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Chunk {
     pub(in crate::store) at: u64,
-    state: State,
+    state: ChunkExtent,
     space: u64,
 }
 
 /// Where in the space the run is.
 #[derive(Clone, Copy, Debug)]
-struct State {
+struct ChunkExtent {
     start: usize,
     end: usize,
     len: usize,
 }
 
-impl State {
-    fn from_raw(raw: u64) -> State {
-        State {
+impl ChunkExtent {
+    fn from_raw(raw: u64) -> ChunkExtent {
+        ChunkExtent {
             start: raw as usize & SPACE_BYTES_MAX,
             end: (raw >> 24) as usize & SPACE_BYTES_MAX,
             len: (raw >> 48) as usize,
@@ -61,14 +61,14 @@ impl Chunk {
     pub(in crate::store) fn load<W: Words>(words: &W, at: u64) -> Chunk {
         Chunk {
             at,
-            state: State::from_raw(words.load(at)),
+            state: ChunkExtent::from_raw(words.load(at)),
             space: words.load(at + 8),
         }
     }
 
     /// Writes a fresh chunk with `capacity` bytes of space; the run stands at the side away from which it may grow.
     pub(in crate::store) fn write(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         run: &[u8],
         len: usize,
         capacity: usize,
@@ -85,13 +85,13 @@ impl Chunk {
             End::Tail => capacity - run.len(),
         };
         let state = if is_whole {
-            State {
+            ChunkExtent {
                 start: 0,
                 end: 0,
                 len,
             }
         } else {
-            State {
+            ChunkExtent {
                 start,
                 end: start + run.len(),
                 len,
@@ -139,9 +139,9 @@ impl Chunk {
     }
 
     /// The elements.
-    pub(in crate::store) fn run<'a>(&self, reader: &Reader<'a>) -> Run<'a> {
+    pub(in crate::store) fn run<'a>(&self, reader: &Reader<'a>) -> ElementRun<'a> {
         let (start, end) = self.bounds();
-        Run::new(reader.bytes(self.at + HEAD_BYTES + start as u64, end - start))
+        ElementRun::new(reader.bytes(self.at + HEAD_BYTES + start as u64, end - start))
     }
 
     /// Spare bytes at one end of the run.
@@ -156,7 +156,7 @@ impl Chunk {
     /// Adds `len` elements at an end, where there is room: the new state, for the caller to store.
     pub(in crate::store) fn extend(
         &self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         run: &[u8],
         len: usize,
         end: End,
@@ -192,7 +192,7 @@ impl Chunk {
 
     /// Whether the state fits the space.
     pub(in crate::store) fn is_sound(&self) -> bool {
-        let State { start, end, len } = self.state;
+        let ChunkExtent { start, end, len } = self.state;
         len > 0
             && if self.is_whole() {
                 len == 1

@@ -5,11 +5,11 @@
 
 use super::read::{ChunkPlace, ElementPlace, ListRef};
 use super::{End, Large, Limits, ListForm, Packer, Piece, Popped};
-use crate::store::blocks::Writer;
-use crate::store::btree::Entry;
+use crate::store::blocks::PoolWriter;
+use crate::store::btree::LeafEntry;
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::dash::WordsMut;
-use crate::store::encoding::run::Run;
+use crate::store::encoding::run::ElementRun;
 use crate::store::entry::Ttl;
 use crate::store::error::StoreError;
 
@@ -25,7 +25,7 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         let form = match place.live() {
             Some(here) => ListForm::read(&reader, &here.blob)?,
-            None => ListForm::Packed(Run::new(b"")),
+            None => ListForm::Packed(ElementRun::new(b"")),
         };
         let len = match form {
             ListForm::Large(large) => {
@@ -333,7 +333,7 @@ impl Large {
     /// Puts these elements, of which there may be none, in the place of a chunk.
     fn replace(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         spot: &ElementPlace,
         elements: &[&[u8]],
         limits: &Limits,
@@ -349,7 +349,7 @@ impl Large {
         }
         let mut entries = Vec::with_capacity(pieces.len());
         for piece in &pieces {
-            entries.push(Entry {
+            entries.push(LeafEntry {
                 a: piece.len as u64,
                 b: piece.write(writer, piece.bytes.len(), End::Head)?,
             });
@@ -378,11 +378,11 @@ impl Large {
     /// Puts chunks in the place of the one at an end: the outermost stays there, the others go into the tree.
     fn replace_end(
         self,
-        writer: &mut Writer<'_, '_>,
-        entries: &[Entry],
+        writer: &mut PoolWriter<'_, '_>,
+        entries: &[LeafEntry],
         end: End,
     ) -> Result<(), StoreError> {
-        let (outermost, inner): (Option<Entry>, Vec<Entry>) = match end {
+        let (outermost, inner): (Option<LeafEntry>, Vec<LeafEntry>) = match end {
             End::Head => (
                 entries.first().copied(),
                 entries.iter().skip(1).rev().copied().collect(),

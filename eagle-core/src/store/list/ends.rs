@@ -2,8 +2,8 @@
 
 use super::chunk::{Chunk, ELEMENTS_MAX};
 use super::{End, Large, Limits, Packer, Piece};
-use crate::store::blocks::Writer;
-use crate::store::btree::Entry;
+use crate::store::blocks::PoolWriter;
+use crate::store::btree::LeafEntry;
 use crate::store::dash::WordsMut;
 use crate::store::encoding::run::element_bytes;
 use crate::store::error::StoreError;
@@ -15,7 +15,7 @@ impl Large {
     /// Adds elements at an end, one after another, the last of them outermost.
     pub(super) fn push(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         elements: &[&[u8]],
         end: End,
         limits: &Limits,
@@ -45,7 +45,7 @@ impl Large {
     /// Adds elements at an end whose chunk has no room for the first of them.
     fn push_chunks(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         elements: &[&[u8]],
         end: End,
         limits: &Limits,
@@ -91,7 +91,7 @@ impl Large {
     /// Replaces the chunk at an end by one with more space and more elements; how many it took.
     fn grow(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         chunk: &Chunk,
         elements: &[&[u8]],
         end: End,
@@ -122,7 +122,7 @@ impl Large {
     /// Moves an end chunk into the tree, at that end of it.
     pub(super) fn shelve(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         at: u64,
         len: usize,
         end: End,
@@ -132,7 +132,7 @@ impl Large {
             End::Head => tree.first(writer),
             End::Tail => tree.end(writer),
         };
-        let entry = Entry {
+        let entry = LeafEntry {
             a: len as u64,
             b: at,
         };
@@ -142,7 +142,7 @@ impl Large {
     /// Removes `count` elements at an end; the list has more.
     pub(super) fn pop(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         count: u64,
         end: End,
     ) -> Result<(), StoreError> {
@@ -170,13 +170,13 @@ impl Large {
     }
 
     /// Whether more than `count` elements are in the chunk at an end, so that taking them off is one store.
-    pub(super) fn end_outlasts(self, writer: &Writer<'_, '_>, count: u64, end: End) -> bool {
+    pub(super) fn end_outlasts(self, writer: &PoolWriter<'_, '_>, count: u64, end: End) -> bool {
         self.end(writer, end)
             .is_some_and(|chunk| chunk.len() as u64 > count)
     }
 
     /// The outermost chunk of the tree at this end.
-    fn unshelve_look(self, writer: &Writer<'_, '_>, end: End) -> Option<Chunk> {
+    fn unshelve_look(self, writer: &PoolWriter<'_, '_>, end: End) -> Option<Chunk> {
         let tree = self.tree();
         let mut cursor = match end {
             End::Head => tree.first(writer),
@@ -193,7 +193,7 @@ impl Large {
     /// Moves the outermost chunk of the tree out of it: it becomes the end chunk.
     fn unshelve(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         chunk: &Chunk,
         end: End,
     ) -> Result<(), StoreError> {
@@ -212,7 +212,7 @@ impl Large {
     /// Removes some of a chunk's elements at one side. This is the last store of the change.
     fn shorten(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         chunk: &Chunk,
         count: usize,
         end: End,

@@ -26,11 +26,11 @@ mod view;
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::blocks::{Blob, Reader, Writer};
-use super::btree::{Build, Entry, Order, Tree};
+use super::blocks::{Blob, PoolWriter, Reader};
+use super::btree::{Build, LeafEntry, Order, Tree};
 use super::change::{Change, Contents, Place};
 use super::dash::{Words, WordsMut};
-use super::encoding::run::{self, Run, element_bytes};
+use super::encoding::run::{self, ElementRun, element_bytes};
 use super::entry::{Encoding, Kind, Ttl};
 use super::error::StoreError;
 use super::trash::HEADER_BYTES;
@@ -109,7 +109,7 @@ impl Order for Chunks {
 /// A list in either form.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) enum ListForm<'a> {
-    Packed(Run<'a>),
+    Packed(ElementRun<'a>),
     Large(Large),
 }
 
@@ -124,7 +124,7 @@ impl<'a> ListForm<'a> {
             Encoding::Quicklist => Ok(ListForm::Large(Large {
                 header: blob.value_word(reader),
             })),
-            _ => Ok(ListForm::Packed(Run::new(blob.value(reader)))),
+            _ => Ok(ListForm::Packed(ElementRun::new(blob.value(reader)))),
         }
     }
 }
@@ -158,7 +158,7 @@ impl Large {
             }
     }
 
-    fn set_end(self, writer: &mut Writer<'_, '_>, end: End, at: u64) -> Result<(), StoreError> {
+    fn set_end(self, writer: &mut PoolWriter<'_, '_>, end: End, at: u64) -> Result<(), StoreError> {
         writer.store_apart(self.end_at(end), at)
     }
 
@@ -184,7 +184,7 @@ impl Large {
 
     /// A list of these elements, of which there is at least one.
     fn of<'e>(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         elements: impl Iterator<Item = &'e [u8]>,
         limits: &Limits,
     ) -> Result<Large, StoreError> {
@@ -194,7 +194,7 @@ impl Large {
         for element in elements {
             if let Some(piece) = packer.push(element) {
                 let at = piece.write(writer, piece.bytes.len(), End::Head)?;
-                let entry = Entry {
+                let entry = LeafEntry {
                     a: piece.len as u64,
                     b: at,
                 };
@@ -236,7 +236,7 @@ impl Piece {
     /// Writes a chunk with room for `capacity` bytes, these at one end of it.
     fn write(
         &self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         capacity: usize,
         side: End,
     ) -> Result<u64, StoreError> {
@@ -332,7 +332,7 @@ impl Change<'_, '_> {
 
 /// Frees some of what a list in the trash holds; whether nothing is left.
 pub(in crate::store) fn discard(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     header: u64,
     freed: &mut usize,
 ) -> Result<bool, StoreError> {
@@ -346,7 +346,7 @@ pub(in crate::store) fn discard(
     }
     large
         .tree()
-        .dismantle(writer, &mut |writer: &mut Writer<'_, '_>, entry| {
+        .dismantle(writer, &mut |writer: &mut PoolWriter<'_, '_>, entry| {
             *freed += 1;
             writer.free(entry.b)
         })

@@ -4,7 +4,7 @@ use super::chunk::Chunk;
 use super::{Chunks, End, Large, ListForm};
 use crate::store::blocks::Reader;
 use crate::store::btree::Cursor;
-use crate::store::encoding::run::Run;
+use crate::store::encoding::run::ElementRun;
 use crate::store::trash::HEADER_BYTES;
 
 /// Which of a large list's chunks.
@@ -138,7 +138,7 @@ impl<'v> ListRef<'v> {
         let nothing = ListIter {
             reader,
             towards,
-            run: Run::new(b""),
+            run: ElementRun::new(b""),
             on: None,
         };
         match self.form {
@@ -207,7 +207,7 @@ impl<'v> ListRef<'v> {
 pub struct ListIter<'v> {
     reader: Reader<'v>,
     towards: End,
-    run: Run<'v>,
+    run: ElementRun<'v>,
     /// The large list, and the chunk that `run` is of.
     on: Option<(Large, ChunkPlace)>,
 }

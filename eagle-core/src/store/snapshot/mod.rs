@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use super::SLOTS;
 use super::blocks::Pending;
-use super::entry::Entry;
+use super::entry::KeyInfo;
 use super::keyspace::Keyspace;
 use super::keyspace::snapshots::{SlotAtCut, SnapshotRun, TakeKeys};
 use super::locks::Access;
@@ -51,7 +51,7 @@ use super::view::View;
 pub trait SnapshotSink: TakeKeys {
     /// Receives a key as it was at the cut, expired or not. `view` reads its value. The key's slot is locked, perhaps
     /// by a writer, and no other slot may be read.
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>);
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>);
 
     /// Whether somebody reads the log ring from the cut on. Then the first record after it states its database again.
     fn is_followed(&self) -> bool {
@@ -63,7 +63,7 @@ pub trait SnapshotSink: TakeKeys {
 }
 
 impl<S: SnapshotSink> TakeKeys for S {
-    fn take_keys(&self, cut: &SlotAtCut<'_>, db: u8, entries: &[Entry<'_>]) {
+    fn take_keys(&self, cut: &SlotAtCut<'_>, db: u8, entries: &[KeyInfo<'_>]) {
         let view = View::at_cut(cut);
         for entry in entries {
             self.key(&view, db, entry);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::SnapshotSink;
-use crate::store::entry::Entry;
+use crate::store::entry::KeyInfo;
+use crate::store::key_slot;
 use crate::store::keyspace::Keyspace;
 use crate::store::view::View;
 
@@ -53,9 +54,11 @@ impl<W: Fn(&[u8]) -> bool + Send + Sync> SnapshotSink for Collector<W> {
         false
     }
 
-    fn key(&self, _: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         let is_live = entry.ttl_at().is_none_or(|at| self.now_ms <= at);
-        if db == self.db && is_live && (self.is_wanted)(entry.key()) {
+        let keyspace = view.keyspace();
+        let is_hidden = keyspace.hides_slots() && keyspace.is_hidden(key_slot(entry.key()));
+        if db == self.db && is_live && !is_hidden && (self.is_wanted)(entry.key()) {
             let mut names = self.names.lock();
             if names.bytes.len() <= self.bytes_max {
                 names.bytes.extend_from_slice(entry.key());

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::index::ById;
 use super::node::Node;
+use super::order::{ByDelivery, Deliveries};
 use super::{
-    LEN_AT, PENDING_BYTES, Part, StreamId, TABLE_AT, TABLE_CURSOR_AT, TABLE_LEN_AT, TREE_AT,
+    DELIVERED_AT, LEN_AT, PENDING_BYTES, Part, StreamId, TABLE_AT, TABLE_CURSOR_AT, TABLE_LEN_AT,
+    TREE_AT, id_of_block,
 };
 use crate::store::blocks::Blob;
-use crate::store::btree::{self, Entry};
+use crate::store::btree::{self, LeafEntry};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, verify};
@@ -56,7 +58,10 @@ impl Checker<'_> {
             Part::Consumer => drop(self.tree(at, false)),
         }
         if part != Part::Consumer {
-            let cursor = self.reader.load(at + TABLE_CURSOR_AT);
+            let cursor = match self.deliveries(at, false) {
+                Some(_) => 0,
+                None => self.reader.load(at + TABLE_CURSOR_AT),
+            };
             for (_, inner) in self.names(at, cursor, false) {
                 match part {
                     Part::Header => drop(self.trashed_stream(inner)),
@@ -76,6 +81,21 @@ impl Checker<'_> {
             return;
         }
         let pendings = self.pendings(group, true);
+        if let Some(order) = self.deliveries(group, true) {
+            let reader = self.reader;
+            let place = |entry: &LeafEntry| (entry.a, id_of_block(&reader, entry.b));
+            let is_right = |entry: &LeafEntry| {
+                pendings.contains_key(&entry.b) && entry.a == reader.load(entry.b + DELIVERED_AT)
+            };
+            if order.len() != pendings.len()
+                || !order.iter().all(is_right)
+                || !order.is_sorted_by(|a, b| place(a) < place(b))
+            {
+                self.fault(format!(
+                    "group {group:#x}: its order of deliveries is wrong"
+                ));
+            }
+        }
         let mut owned: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
         for (&at, &consumer) in &pendings {
             owned.entry(consumer).or_default().push(at);
@@ -155,8 +175,20 @@ impl Checker<'_> {
         all
     }
 
+    /// The entries of a group's order of deliveries, if the block is a group that has one.
+    fn deliveries(&mut self, at: u64, whole: bool) -> Option<Vec<LeafEntry>> {
+        let reader = self.reader;
+        let root = reader.load(Deliveries::of(&reader, at)?.root_at());
+        let mut found = TreeWalk {
+            checker: self,
+            entries: Vec::new(),
+        };
+        btree::verify::tree::<ByDelivery, _>(&reader, root, whole, &mut found);
+        Some(found.entries)
+    }
+
     /// The entries of the tree of a stream, group or consumer.
-    fn tree(&mut self, owner: u64, whole: bool) -> Vec<Entry> {
+    fn tree(&mut self, owner: u64, whole: bool) -> Vec<LeafEntry> {
         let mut found = TreeWalk {
             checker: self,
             entries: Vec::new(),
@@ -167,7 +199,7 @@ impl Checker<'_> {
     }
 
     /// Compares the number of pendings with the number noted, and checks that their ids ascend.
-    fn counted(&mut self, owner: u64, entries: &[Entry]) {
+    fn counted(&mut self, owner: u64, entries: &[LeafEntry]) {
         let len = self.reader.load(owner + LEN_AT);
         if len != entries.len() as u64 {
             self.fault(format!(
@@ -175,7 +207,7 @@ impl Checker<'_> {
                 entries.len()
             ));
         }
-        let id = |entry: &Entry| {
+        let id = |entry: &LeafEntry| {
             let [ms, seq] = [0, 8].map(|word| self.reader.load(entry.b + word));
             StreamId::new(ms, seq)
         };

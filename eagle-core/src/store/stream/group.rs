@@ -3,12 +3,14 @@
 use super::edit::StreamEdit;
 use super::id::StreamId;
 use super::index::Index;
+use super::order::Deliveries;
 use super::read::{ConsumerRef, GroupRef, Pending};
 use super::{
-    LAST_AT, LEN_AT, PENDING_CONSUMER_AT, PENDING_WORDS, Part, READ_AT, SEEN_AT, TABLE_AT,
-    TABLE_LEN_AT, TREE_AT, alloc_part, store_changed, store_id,
+    DELIVERED_AT, DELIVERIES_AT, LAST_AT, LEN_AT, PART_AT, PENDING_CONSUMER_AT, PENDING_WORDS,
+    Part, READ_AT, SEEN_AT, TABLE_AT, TABLE_LEN_AT, TREE_AT, alloc_part, consumer_word,
+    store_changed, store_id,
 };
-use crate::store::blocks::{Blob, Draft, Writer};
+use crate::store::blocks::{Blob, Draft, PoolWriter};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, WordsMut, table};
 use crate::store::entry::{Encoding, Kind};
@@ -29,7 +31,7 @@ pub(super) fn name_draft<'d>(name: &'d [u8], value: &'d [u8]) -> Draft<'d> {
 
 /// A group in fresh memory, which nothing refers to yet: the roots of its pendings and consumers, and their numbers.
 pub(super) fn make_group(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     last: StreamId,
     read: Option<u64>,
     pendings: (u64, u64),
@@ -48,13 +50,18 @@ pub(super) fn make_group(
 }
 
 /// A consumer in fresh memory, which nothing refers to yet.
-pub(super) fn make_consumer(writer: &mut Writer<'_, '_>, seen_ms: u64) -> Result<u64, StoreError> {
-    alloc_part(writer, Part::Consumer, &[(SEEN_AT, seen_ms)])
+pub(super) fn make_consumer(
+    writer: &mut PoolWriter<'_, '_>,
+    seen_ms: u64,
+    active_ms: Option<u64>,
+) -> Result<u64, StoreError> {
+    let words = [(PART_AT, consumer_word(active_ms)), (SEEN_AT, seen_ms)];
+    alloc_part(writer, Part::Consumer, &words)
 }
 
 /// A pending in fresh memory.
 pub(super) fn make_pending(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     id: StreamId,
     delivered_ms: u64,
     deliveries: u64,
@@ -66,7 +73,7 @@ pub(super) fn make_pending(
 
 /// Adds a name to the table of groups or consumers of `owner`, which does not have it.
 fn insert_named(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     owner: u64,
     name: &[u8],
     block: u64,
@@ -81,7 +88,11 @@ fn insert_named(
 }
 
 /// Takes a name out of the table of groups or consumers of `owner`.
-fn remove_named(writer: &mut Writer<'_, '_>, owner: u64, name: &[u8]) -> Result<(), StoreError> {
+fn remove_named(
+    writer: &mut PoolWriter<'_, '_>,
+    owner: u64,
+    name: &[u8],
+) -> Result<(), StoreError> {
     let hash = writer.hasher.hash(name);
     let root = NodeRef::from_raw(writer.load(owner + TABLE_AT));
     let Some(found) = table::find(writer, root, hash, name) else {
@@ -97,7 +108,7 @@ fn remove_named(writer: &mut Writer<'_, '_>, owner: u64, name: &[u8]) -> Result<
 
 /// Adds a pending to the tree of a group or consumer.
 fn link(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     owner: u64,
     id: StreamId,
     pending: u64,
@@ -108,14 +119,26 @@ fn link(
 }
 
 /// Takes a pending out of the tree of a group or consumer.
-fn unlink(writer: &mut Writer<'_, '_>, owner: u64, id: StreamId) -> Result<(), StoreError> {
+fn unlink(writer: &mut PoolWriter<'_, '_>, owner: u64, id: StreamId) -> Result<(), StoreError> {
     let len = writer.load(owner + LEN_AT);
     writer.store_apart(owner + LEN_AT, len.saturating_sub(1))?;
     Index::at(owner + TREE_AT).remove(writer, id)
 }
 
+/// Takes a pending out of the trees of its group.
+fn unlink_from_group(
+    writer: &mut PoolWriter<'_, '_>,
+    group: u64,
+    pending: &Pending<'_>,
+) -> Result<(), StoreError> {
+    if let Some(order) = Deliveries::of(writer, group) {
+        order.remove(writer, pending.at)?;
+    }
+    unlink(writer, group, pending.id)
+}
+
 /// The block of the consumer that a blob names.
-fn consumer_of(writer: &Writer<'_, '_>, blob: u64) -> u64 {
+fn consumer_of(writer: &PoolWriter<'_, '_>, blob: u64) -> u64 {
     let reader = writer.reader();
     Blob::read(&reader, blob).value_word(&reader)
 }
@@ -143,7 +166,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let Some(group) = self.stream().group(name) else {
             return Ok(false);
         };
-        self.change.discard(trash::Kind::Stream, group.at)?;
+        self.change.discard(trash::TrashKind::Stream, group.at)?;
         remove_named(&mut self.change.writer, self.at, name)?;
         self.note(1);
         Ok(true)
@@ -171,20 +194,36 @@ impl<'a> StreamEdit<'_, '_, 'a> {
     ) -> Result<ConsumerRef<'a>, StoreError> {
         self.settle();
         let writer = &mut self.change.writer;
-        let consumer = make_consumer(writer, now_ms)?;
+        let consumer = make_consumer(writer, now_ms, None)?;
         insert_named(writer, group.at, name, consumer)?;
         self.note(1);
         Ok(group.consumer(name).expect("just made"))
     }
 
-    /// Notes when a consumer was last active. Counts no change.
+    /// Notes when a consumer last came. Counts no change.
     pub fn see_consumer(
         &mut self,
         consumer: &ConsumerRef<'_>,
         now_ms: u64,
     ) -> Result<(), StoreError> {
         self.settle();
+        // A consumer that an older program made takes its time of activity from the word that changes now.
+        self.note_active(consumer, consumer.active_ms())?;
         store_changed(&mut self.change.writer, consumer.at + SEEN_AT, now_ms)
+    }
+
+    /// Notes when a consumer was last given an entry. Counts no change.
+    pub fn note_active(
+        &mut self,
+        consumer: &ConsumerRef<'_>,
+        at_ms: Option<u64>,
+    ) -> Result<(), StoreError> {
+        self.settle();
+        store_changed(
+            &mut self.change.writer,
+            consumer.at + PART_AT,
+            consumer_word(at_ms),
+        )
     }
 
     /// Removes a consumer, and what it had not acknowledged from its group.
@@ -197,11 +236,11 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let pendings: Vec<Pending<'a>> = consumer.pending_from(StreamId::MIN).collect();
         for pending in pendings {
             let writer = &mut self.change.writer;
-            unlink(writer, group.at, pending.id)?;
+            unlink_from_group(writer, group.at, &pending)?;
             writer.free(pending.at)?;
         }
         // What is left of the consumer is its tree, whose pendings are gone: the trash does not look at them.
-        self.change.discard(trash::Kind::Stream, consumer.at)?;
+        self.change.discard(trash::TrashKind::Stream, consumer.at)?;
         remove_named(&mut self.change.writer, group.at, consumer.name())?;
         self.note(1);
         Ok(())
@@ -218,13 +257,24 @@ impl<'a> StreamEdit<'_, '_, 'a> {
     ) -> Result<(), StoreError> {
         self.settle();
         let writer = &mut self.change.writer;
+        let order = Deliveries::of(writer, group.at);
         let Some(pending) = group.pending(id) else {
             let pending = make_pending(writer, id, delivered_ms, deliveries, consumer.blob_at)?;
             link(writer, group.at, id, pending)?;
+            if let Some(order) = order {
+                order.insert(writer, pending)?;
+            }
             return link(writer, consumer.at, id, pending);
         };
-        store_changed(writer, pending.at + 16, delivered_ms)?;
-        store_changed(writer, pending.at + 24, deliveries)?;
+        let order = order.filter(|_| pending.delivered_ms != delivered_ms);
+        if let Some(order) = order {
+            order.remove(writer, pending.at)?;
+        }
+        store_changed(writer, pending.at + DELIVERED_AT, delivered_ms)?;
+        store_changed(writer, pending.at + DELIVERIES_AT, deliveries)?;
+        if let Some(order) = order {
+            order.insert(writer, pending.at)?;
+        }
         if pending.consumer_blob != consumer.blob_at {
             let before = consumer_of(writer, pending.consumer_blob);
             unlink(writer, before, id)?;
@@ -243,7 +293,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         self.settle();
         let writer = &mut self.change.writer;
         let consumer = consumer_of(writer, pending.consumer_blob);
-        unlink(writer, group.at, pending.id)?;
+        unlink_from_group(writer, group.at, pending)?;
         unlink(writer, consumer, pending.id)?;
         writer.free(pending.at)
     }

@@ -9,8 +9,8 @@ use super::{
     ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, Part, TABLE_AT, TABLE_LEN_AT, TREE_AT,
     alloc_part,
 };
-use crate::store::blocks::{Blob, Writer};
-use crate::store::btree::{Build, Entry};
+use crate::store::blocks::{Blob, PoolWriter};
+use crate::store::btree::{Build, LeafEntry};
 use crate::store::change::{Change, Place};
 use crate::store::dash::table;
 use crate::store::entry::Ttl;
@@ -78,6 +78,8 @@ pub struct GroupImage {
 pub struct ConsumerImage {
     pub name: Vec<u8>,
     pub seen_ms: u64,
+    /// When it was last given an entry, if ever.
+    pub active_ms: Option<u64>,
 }
 
 /// An entry delivered and not acknowledged.
@@ -117,12 +119,15 @@ impl StreamImage {
     }
 
     /// Writes the stream to fresh memory; its header.
-    pub(in crate::store) fn write(&self, writer: &mut Writer<'_, '_>) -> Result<u64, StoreError> {
+    pub(in crate::store) fn write(
+        &self,
+        writer: &mut PoolWriter<'_, '_>,
+    ) -> Result<u64, StoreError> {
         let mut nodes = Build::<ById>::default();
         for NodeImage(node) in &self.nodes {
             let a = node.first().ms;
             let b = node.clone().write(writer, 0)?;
-            nodes.push(writer, Entry { a, b })?;
+            nodes.push(writer, LeafEntry { a, b })?;
         }
         let root = nodes.finish(writer)?;
         let mut groups = Vec::with_capacity(self.groups.len());
@@ -175,16 +180,17 @@ impl GroupImage {
                 .map(|consumer| ConsumerImage {
                     name: consumer.name().to_vec(),
                     seen_ms: consumer.seen_ms(),
+                    active_ms: consumer.active_ms(),
                 })
                 .collect(),
         }
     }
 
-    fn write(&self, writer: &mut Writer<'_, '_>) -> Result<u64, StoreError> {
+    fn write(&self, writer: &mut PoolWriter<'_, '_>) -> Result<u64, StoreError> {
         let mut consumers = Vec::with_capacity(self.consumers.len());
         let mut records = Vec::with_capacity(self.consumers.len());
         for consumer in &self.consumers {
-            let block = make_consumer(writer, consumer.seen_ms)?;
+            let block = make_consumer(writer, consumer.seen_ms, consumer.active_ms)?;
             let record = name_draft(&consumer.name, &block.to_le_bytes()).write(writer)?;
             consumers.push((block, record.blob(), Build::<ById>::default(), 0));
             records.push((writer.hasher.hash(&consumer.name), record));
@@ -199,7 +205,7 @@ impl GroupImage {
                 pending.deliveries,
                 *blob,
             )?;
-            let entry = Entry {
+            let entry = LeafEntry {
                 a: pending.id.ms,
                 b,
             };

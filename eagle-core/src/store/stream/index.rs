@@ -4,7 +4,7 @@
 //! are the same.
 
 use super::id::StreamId;
-use crate::store::btree::{Cursor, Entry, Order, Tree};
+use crate::store::btree::{Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::error::StoreError;
 
@@ -86,7 +86,7 @@ impl Index {
         block: u64,
     ) -> Result<(), StoreError> {
         let place = self.from(words, id).0;
-        let entry = Entry { a: id.ms, b: block };
+        let entry = LeafEntry { a: id.ms, b: block };
         self.tree().insert(words, &place, entry)
     }
 
@@ -98,7 +98,7 @@ impl Index {
         block: u64,
     ) -> Result<(), StoreError> {
         let place = self.from(words, id).0;
-        let entry = Entry { a: id.ms, b: block };
+        let entry = LeafEntry { a: id.ms, b: block };
         self.tree().replace(words, &place, entry)
     }
 
@@ -124,7 +124,7 @@ impl Index {
 }
 
 /// The id of an entry as far as a comparison with `id` needs it.
-fn id_of<W: Words>(words: &W, entry: Entry, id: StreamId) -> StreamId {
+fn id_of<W: Words>(words: &W, entry: LeafEntry, id: StreamId) -> StreamId {
     let seq = if entry.a == id.ms {
         words.load(entry.b + 8)
     } else {

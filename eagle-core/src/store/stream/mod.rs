@@ -9,7 +9,7 @@
 //!   group        tree of pendings | pendings | trash link | part 1 | table of consumers | consumers | trash cursor
 //!   80 B         last id delivered | entries read, 2^64-1 if not known
 //!
-//!   consumer     tree of pendings | pendings | trash link | part 2 | last seen, Unix ms
+//!   consumer     tree of pendings | pendings | trash link | part 3 and last active, Unix ms | last seen, Unix ms
 //!   40 B
 //!
 //!   pending      id | last delivery, Unix ms | deliveries | blob of the consumer
@@ -19,7 +19,8 @@
 //!   the trees    a: ms of the id, b: byte offset of the node or pending, which begins with the id
 //! ```
 //!
-//! A pending stands in the trees of its group and of its consumer. What is changed in place is changed by logged
+//! A pending stands in the trees of its group and of its consumer, and in the
+//! group's order of deliveries if it has one (`order`). What is changed in place is changed by logged
 //! stores with the slot locked; only the number of entries is read without a lock (`XLEN`), so it is stored last.
 //!
 //! The first four words are those of every large collection; the fourth says what the trash has before it.
@@ -32,11 +33,12 @@ mod id;
 pub(in crate::store) mod image;
 pub(in crate::store) mod index;
 pub(in crate::store) mod node;
+pub(in crate::store) mod order;
 mod read;
 mod trim;
 mod view;
 
-use super::blocks::{Blob, Reader, Writer};
+use super::blocks::{Blob, PoolWriter, Reader};
 use super::dash::{Words, WordsMut};
 use super::entry::Kind;
 use super::error::StoreError;
@@ -44,7 +46,8 @@ pub use edit::StreamEdit;
 pub use id::StreamId;
 pub use image::{ConsumerImage, GroupImage, NodeImage, PendingImage, StreamImage};
 pub use node::{NodeEntry, StreamEntry, StreamFields};
-pub use read::{ConsumerRef, GroupRef, Pending, StreamNode, StreamRef};
+pub use order::DeliveryOrder;
+pub use read::{ConsumerRef, GroupRef, Pending, RELEASED, StreamNode, StreamRef};
 pub use trim::{Trim, TrimTo};
 
 /// Byte offsets in a header. The first four are those of groups and consumers too.
@@ -65,6 +68,10 @@ const HEADER_WORDS: usize = 14;
 const GROUP_WORDS: usize = 10;
 const CONSUMER_WORDS: usize = 5;
 const PENDING_WORDS: usize = 5;
+
+/// In a pending: when it was delivered last, and how often.
+const DELIVERED_AT: u64 = 16;
+const DELIVERIES_AT: u64 = 24;
 
 /// In a pending: the blob of its consumer.
 pub(in crate::store) const PENDING_CONSUMER_AT: u64 = 32;
@@ -91,7 +98,7 @@ impl Part {
 
     /// What the block at `at` is; an unknown number reads as a consumer, which refers to least.
     pub(in crate::store) fn of<W: Words>(words: &W, at: u64) -> Part {
-        match words.load(at + PART_AT) {
+        match words.load(at + PART_AT) as u8 {
             0 => Part::Header,
             1 => Part::Group,
             _ => Part::Consumer,
@@ -105,6 +112,22 @@ impl Part {
             Part::Group => GROUP_WORDS,
             Part::Consumer => CONSUMER_WORDS,
         } as u64
+    }
+}
+
+/// The part word of a consumer that was last given an entry at this time, or never. Older programs, which write the
+/// plain code of a consumer, take any other number for a consumer too.
+fn consumer_word(active_ms: Option<u64>) -> u64 {
+    const CODE: u64 = 3;
+    const TIME_MAX: u64 = (u64::MAX >> 8) - 1;
+    active_ms.map_or(0, |at_ms| at_ms.min(TIME_MAX) + 1) << 8 | CODE
+}
+
+/// When a consumer was last given an entry. If that was never noted, it is when the consumer was last seen.
+fn active_ms<W: Words>(words: &W, consumer: u64) -> Option<u64> {
+    match words.load(consumer + PART_AT) {
+        word if word == Part::Consumer.code() => Some(words.load(consumer + SEEN_AT)),
+        word => (word >> 8).checked_sub(1),
     }
 }
 
@@ -123,7 +146,7 @@ pub(in crate::store) fn len(reader: &Reader<'_>, header: u64) -> u64 {
 
 /// A block for a stream, group or consumer with these words at their offsets; the others are zero.
 fn alloc_part(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     part: Part,
     filled: &[(u64, u64)],
 ) -> Result<u64, StoreError> {
@@ -145,13 +168,13 @@ pub(in crate::store) fn id_of_block<W: Words>(words: &W, block: u64) -> StreamId
 }
 
 /// Stores an id that readers use with the slot locked.
-fn store_id(writer: &mut Writer<'_, '_>, at: u64, id: StreamId) -> Result<(), StoreError> {
+fn store_id(writer: &mut PoolWriter<'_, '_>, at: u64, id: StreamId) -> Result<(), StoreError> {
     store_changed(writer, at, id.ms)?;
     store_changed(writer, at + 8, id.seq)
 }
 
 /// Stores a word if it changes.
-fn store_changed(writer: &mut Writer<'_, '_>, at: u64, value: u64) -> Result<(), StoreError> {
+fn store_changed(writer: &mut PoolWriter<'_, '_>, at: u64, value: u64) -> Result<(), StoreError> {
     if writer.load(at) != value {
         writer.store_apart(at, value)?;
     }

@@ -25,7 +25,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::id::StreamId;
-use crate::store::blocks::{Reader, Writer};
+use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::encoding::varint;
 use crate::store::error::StoreError;
@@ -94,7 +94,7 @@ pub struct NodeEntry<'a> {
 
 /// The words of a node that change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::store) struct State {
+pub(in crate::store) struct NodeWords {
     pub(in crate::store) used: usize,
     pub(in crate::store) listpack_bytes: u64,
     pub(in crate::store) live: u32,
@@ -102,7 +102,7 @@ pub(in crate::store) struct State {
     pub(in crate::store) head: usize,
 }
 
-impl State {
+impl NodeWords {
     fn words(&self) -> [u64; 3] {
         let listpack_bytes = self.listpack_bytes.min(u64::from(u32::MAX));
         [
@@ -118,8 +118,9 @@ impl State {
     }
 
     fn change_counts(&mut self, live: u32, deleted: u32) {
-        let bytes =
-            |state: &State| listpack_int(state.live.into()) + listpack_int(state.deleted.into());
+        let bytes = |state: &NodeWords| {
+            listpack_int(state.live.into()) + listpack_int(state.deleted.into())
+        };
         let before = bytes(self);
         (self.live, self.deleted) = (live, deleted);
         self.listpack_bytes = self.listpack_bytes + bytes(self) - before;
@@ -131,7 +132,7 @@ impl State {
 pub(in crate::store) struct Node<'a> {
     pub(in crate::store) at: u64,
     pub(in crate::store) first: StreamId,
-    pub(in crate::store) state: State,
+    pub(in crate::store) state: NodeWords,
     /// The node from offset 0 to what is used; the words that change are to be taken from `state`.
     bytes: &'a [u8],
     names_len: usize,
@@ -145,7 +146,7 @@ impl<'a> Node<'a> {
     pub(in crate::store) fn read(reader: &Reader<'a>, at: u64) -> Node<'a> {
         let word = |i: u64| reader.load(at + 8 * i);
         let (used, counts) = (word(2), word(3));
-        let state = State {
+        let state = NodeWords {
             used: used as u32 as usize,
             listpack_bytes: used >> 32,
             live: counts as u32,
@@ -160,7 +161,7 @@ impl<'a> Node<'a> {
         )
     }
 
-    fn of(at: u64, first: StreamId, state: State, bytes: &'a [u8]) -> Node<'a> {
+    fn of(at: u64, first: StreamId, state: NodeWords, bytes: &'a [u8]) -> Node<'a> {
         let mut rest = bytes.get(HEADER_BYTES..).unwrap_or_default();
         let names_len = varint::take(&mut rest).unwrap_or(0) as usize;
         let names_start = rest;
@@ -247,7 +248,7 @@ impl<'a> Node<'a> {
         id: StreamId,
         fields: &[&[u8]],
         out: &mut Vec<u8>,
-    ) -> State {
+    ) -> NodeWords {
         let same = fields.len() / 2 == self.names_len
             && self.names().eq(fields.iter().step_by(2).copied());
         let begin = out.len();
@@ -259,7 +260,7 @@ impl<'a> Node<'a> {
     }
 
     /// The node's bytes with other words in front.
-    pub(in crate::store) fn with_state(&self, state: State) -> Vec<u8> {
+    pub(in crate::store) fn with_state(&self, state: NodeWords) -> Vec<u8> {
         let mut bytes = self.bytes.to_vec();
         for (i, word) in state.words().into_iter().enumerate() {
             bytes[16 + 8 * i..24 + 8 * i].copy_from_slice(&word.to_le_bytes());
@@ -424,7 +425,7 @@ fn encode(
 pub(in crate::store) struct NodeDraft {
     bytes: Vec<u8>,
     first: StreamId,
-    state: State,
+    state: NodeWords,
 }
 
 impl NodeDraft {
@@ -446,7 +447,7 @@ impl NodeDraft {
             varint::push_bytes(&mut bytes, name);
             listpack_bytes += listpack_string(name);
         }
-        let state = State {
+        let state = NodeWords {
             used: bytes.len(),
             listpack_bytes,
             live: 0,
@@ -497,7 +498,7 @@ impl NodeDraft {
     /// Writes the node to a fresh block with room for `capacity` bytes at least.
     pub(in crate::store) fn write(
         mut self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         capacity: usize,
     ) -> Result<u64, StoreError> {
         for (i, word) in self.state.words().into_iter().enumerate() {
@@ -509,7 +510,7 @@ impl NodeDraft {
 
 /// Writes bytes one after another to a fresh block.
 pub(in crate::store) fn write_block(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     parts: &[&[u8]],
     capacity: usize,
 ) -> Result<u64, StoreError> {
@@ -528,10 +529,10 @@ pub(in crate::store) fn write_block(
 
 /// Stores the words of a node that change.
 pub(in crate::store) fn store_state(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     at: u64,
-    old: &State,
-    new: &State,
+    old: &NodeWords,
+    new: &NodeWords,
 ) -> Result<(), StoreError> {
     for (i, (old, new)) in old.words().into_iter().zip(new.words()).enumerate() {
         if old != new {
@@ -648,7 +649,7 @@ mod tests {
             if let Some(entry) = node.live().last() {
                 let bytes = node.without(&entry);
                 let word = |i: usize| u64::from_le_bytes(bytes[8 * i..8 * i + 8].try_into().unwrap());
-                let state = State { listpack_bytes: word(2) >> 32, live: word(3) as u32, deleted: (word(3) >> 32) as u32, ..node.state };
+                let state = NodeWords { listpack_bytes: word(2) >> 32, live: word(3) as u32, deleted: (word(3) >> 32) as u32, ..node.state };
                 let copy = Node::of(0, first, state, &bytes);
                 prop_assert!(copy.find(entry.id).is_none());
                 prop_assert_eq!(copy.live().count() + 1, node.live().count());
@@ -662,7 +663,7 @@ mod tests {
 
         #[test]
         fn damaged_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), head: u32) {
-            let state = State { used: bytes.len(), listpack_bytes: 0, live: 1, deleted: 0, head: head as usize };
+            let state = NodeWords { used: bytes.len(), listpack_bytes: 0, live: 1, deleted: 0, head: head as usize };
             let node = Node::of(0, StreamId::MIN, state, &bytes);
             prop_assert!(node.entries().count() <= bytes.len());
             node.live().for_each(|entry| entry.fields.for_each(drop));

@@ -4,8 +4,8 @@ use super::id::StreamId;
 use super::index::{Index, Walk};
 use super::node::{Live, Node, NodeEntry, StreamEntry};
 use super::{
-    ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, PENDING_CONSUMER_AT, READ_AT, SEEN_AT,
-    TABLE_AT, TABLE_LEN_AT, TREE_AT, load_id,
+    ADDED_AT, DELIVERED_AT, DELIVERIES_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT,
+    PENDING_CONSUMER_AT, READ_AT, SEEN_AT, TABLE_AT, TABLE_LEN_AT, TREE_AT, active_ms, load_id,
 };
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::layout::NodeRef;
@@ -180,10 +180,7 @@ impl<'a> StreamRef<'a> {
     /// Whether an entry was deleted by XDEL, as far as the stream knows, at `from` or later and before the end.
     pub fn has_tombstones_from(&self, from: StreamId) -> bool {
         let max_deleted = self.max_deleted_id();
-        !self.is_empty()
-            && !max_deleted.is_zero()
-            && self.first_id() <= max_deleted
-            && from <= max_deleted
+        !self.is_empty() && !max_deleted.is_zero() && from <= max_deleted
     }
 
     /// How many entries were ever added up to and including `id`, if that can be told.
@@ -192,14 +189,16 @@ impl<'a> StreamRef<'a> {
         if added == 0 {
             return Some(0);
         }
-        let last = self.last_id();
-        if len == 0 && id <= last || id == last {
+        let (last, max_deleted) = (self.last_id(), self.max_deleted_id());
+        if len == 0 && id <= last {
             return Some(added);
         }
-        if id > last {
+        if id > last || !id.is_zero() && id < max_deleted {
             return None;
         }
-        let max_deleted = self.max_deleted_id();
+        if id == last {
+            return Some(added);
+        }
         if max_deleted.is_zero() || max_deleted < first {
             if id < first {
                 return Some(added.wrapping_sub(len));
@@ -278,8 +277,17 @@ impl<'a> GroupRef<'a> {
         Some(self.reader.load(self.at + READ_AT)).filter(|&read| read != u64::MAX)
     }
 
-    /// How many entries the group has not read yet, if that can be told.
+    /// How many entries of the stream the group has not read yet, if that can be told.
     pub fn lag(&self, stream: &StreamRef<'_>) -> Option<i64> {
+        let first = stream.first_id();
+        if stream.is_empty() || self.last_id().max(stream.max_deleted_id()) < first {
+            return Some(stream.len() as i64);
+        }
+        self.lag_with_trimmed(stream)
+    }
+
+    /// The same, but entries that were trimmed before the group read them may be counted too.
+    pub fn lag_with_trimmed(&self, stream: &StreamRef<'_>) -> Option<i64> {
         let added = stream.entries_added();
         if added == 0 {
             return Some(0);
@@ -367,6 +375,11 @@ impl<'a> ConsumerRef<'a> {
         self.reader.load(self.at + SEEN_AT)
     }
 
+    /// When it was last given an entry to acknowledge, Unix milliseconds; `None` if never.
+    pub fn active_ms(&self) -> Option<u64> {
+        active_ms(&self.reader, self.at)
+    }
+
     /// Number of entries delivered to it and not acknowledged.
     pub fn pending_len(&self) -> u64 {
         self.reader.load(self.at + LEN_AT)
@@ -392,13 +405,22 @@ pub struct Pending<'a> {
     pub(super) consumer_blob: u64,
 }
 
+/// The consumer that holds what others have given back. Clients are not shown it; to snapshots and replicas it is a
+/// consumer like any other. The time of delivery of its pendings is their place in the queue.
+pub const RELEASED: &[u8] = b"__eagledb_released__";
+
 impl<'a> Pending<'a> {
-    fn read(reader: &Reader<'a>, at: u64) -> Pending<'a> {
+    /// Whether its consumer has given it back, so that it waits for another one.
+    pub fn is_released(&self) -> bool {
+        self.consumer == RELEASED
+    }
+
+    pub(super) fn read(reader: &Reader<'a>, at: u64) -> Pending<'a> {
         let consumer_blob = reader.load(at + PENDING_CONSUMER_AT);
         Pending {
             id: load_id(reader, at),
-            delivered_ms: reader.load(at + 16),
-            deliveries: reader.load(at + 24),
+            delivered_ms: reader.load(at + DELIVERED_AT),
+            deliveries: reader.load(at + DELIVERIES_AT),
             consumer: Blob::read(reader, consumer_blob).key(reader),
             at,
             consumer_blob,

@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use super::large::{CHUNK_BYTES, LARGE_STRING_BYTES_MIN, Large, chunks};
 use super::{StringForm, StringShape};
-use crate::store::blocks::Writer;
+use crate::store::blocks::PoolWriter;
 use crate::store::change::{Change, Place};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::entry::{Encoding, Kind, Ttl};
@@ -75,7 +75,7 @@ fn within(range: &Range<u64>, number: u64) -> Range<u64> {
 
 /// Writes a large string of `len` bytes: `old`, zeros, and over them `bytes` at a position.
 fn split(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     old: &[u8],
     len: u64,
     at: u64,
@@ -120,7 +120,7 @@ fn overlay(content: &mut [u8], patched: Range<u64>, first: u64, at: u64, bytes: 
 }
 
 fn fresh_chunk(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     content: &[u8],
     capacity: u64,
 ) -> Result<u64, StoreError> {
@@ -152,7 +152,7 @@ struct Patch<'b> {
 }
 
 impl<'b> Patch<'b> {
-    fn new(large: Large, writer: &Writer<'_, '_>, at: u64, bytes: &'b [u8]) -> Patch<'b> {
+    fn new(large: Large, writer: &PoolWriter<'_, '_>, at: u64, bytes: &'b [u8]) -> Patch<'b> {
         let len = large.len(writer);
         let range = at..at + bytes.len() as u64;
         Patch {
@@ -168,7 +168,7 @@ impl<'b> Patch<'b> {
     }
 
     /// Makes the change; the length after it.
-    fn write(mut self, writer: &mut Writer<'_, '_>) -> Result<u64, StoreError> {
+    fn write(mut self, writer: &mut PoolWriter<'_, '_>) -> Result<u64, StoreError> {
         let (count, new_count) = (chunks(self.len), chunks(self.new_len));
         if new_count > count {
             self.extend_directory(writer, count, new_count)?;
@@ -198,7 +198,7 @@ impl<'b> Patch<'b> {
     /// Makes room for `new_count` words in the directory; those behind the first `count` are zero then.
     fn extend_directory(
         &mut self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         count: u64,
         new_count: u64,
     ) -> Result<(), StoreError> {
@@ -221,7 +221,7 @@ impl<'b> Patch<'b> {
     }
 
     /// Makes the change within one chunk.
-    fn chunk(&mut self, writer: &mut Writer<'_, '_>, number: u64) -> Result<(), StoreError> {
+    fn chunk(&mut self, writer: &mut PoolWriter<'_, '_>, number: u64) -> Result<(), StoreError> {
         let first = number * CHUNK_BYTES;
         let used = within(&(0..self.len), number).end;
         let new_used = CHUNK_BYTES.min(self.new_len - first);
@@ -287,7 +287,7 @@ impl<'b> Patch<'b> {
     /// stores.
     fn set_chunk(
         &mut self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         number: u64,
         chunk: u64,
         in_use: bool,
@@ -304,7 +304,7 @@ impl<'b> Patch<'b> {
     }
 
     /// Carries out the visible stores: one word is published, more are logged.
-    fn show(&self, writer: &mut Writer<'_, '_>) -> Result<(), StoreError> {
+    fn show(&self, writer: &mut PoolWriter<'_, '_>) -> Result<(), StoreError> {
         let Some((last, before)) = self.visible.split_last() else {
             return Ok(());
         };
@@ -334,7 +334,7 @@ impl<'b> Patch<'b> {
 
 /// Writes bytes that are not in use yet. A word that they share with bytes in use is stored as a whole, as it may be
 /// read meanwhile.
-fn write_hidden(writer: &mut Writer<'_, '_>, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
+fn write_hidden(writer: &mut PoolWriter<'_, '_>, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
     let skip = (at & 7) as usize;
     let (shared, rest) = bytes.split_at(match skip {
         0 => 0,

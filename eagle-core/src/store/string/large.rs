@@ -24,7 +24,7 @@
 
 use std::ops::Range;
 
-use crate::store::blocks::{Blob, Reader, Writer};
+use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::error::StoreError;
 use crate::store::trash::HEADER_BYTES;
@@ -164,7 +164,7 @@ impl Large {
     /// A string with the same bytes.
     pub(in crate::store) fn duplicate(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
     ) -> Result<Large, StoreError> {
         let reader = writer.reader();
         let len = self.len(&reader);
@@ -191,7 +191,7 @@ impl Large {
 
     /// Writes the header and the directory of fresh chunks.
     pub(super) fn write(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         len: u64,
         directory: &[u64],
     ) -> Result<Large, StoreError> {
@@ -203,7 +203,7 @@ impl Large {
 
 /// Frees some of a string that is trash; whether all of it but the header is gone.
 pub(in crate::store) fn discard(
-    writer: &mut Writer<'_, '_>,
+    writer: &mut PoolWriter<'_, '_>,
     header: u64,
     freed: &mut usize,
 ) -> Result<bool, StoreError> {

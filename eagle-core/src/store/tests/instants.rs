@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-use super::super::{Access, Keyspace, Seen, StringForm, Text, Ttl, View, Worker};
+use super::super::{Access, Keyspace, ReadSet, StringForm, Text, Ttl, View, Worker};
 
 const KEYS: [&[u8]; 2] = [b"a", b"b"];
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ fn set(keyspace: &Keyspace, worker: &mut Worker, key: &[u8], value: i64) {
 }
 
 /// The values of both keys without a lock, if they are of one instant.
-fn read(keyspace: &Keyspace, worker: &mut Worker, seen: &Seen) -> Option<[i64; 2]> {
+fn read(keyspace: &Keyspace, worker: &mut Worker, seen: &ReadSet) -> Option<[i64; 2]> {
     let guard = keyspace.pin();
     let mut view = keyspace.view(worker, &guard, Access::LockFree, 1);
     view.note_seen(seen);
@@ -57,7 +57,7 @@ fn keys_that_are_written_one_after_the_other_are_seen_so() {
                 }
                 ends.store(true, Relaxed);
             });
-            let seen = Seen::default();
+            let seen = ReadSet::default();
             while !ends.load(Relaxed) {
                 if let Some([a, b]) = read(&keyspace, &mut reader, &seen) {
                     assert!(a == b || a == b + 1, "{a} {b}");
@@ -83,7 +83,7 @@ fn a_change_in_a_shared_slot_is_noticed_when_the_sharing_has_ended() {
     }
     let slot = keyspace.know(b"a").slot();
     keyspace.slots().share(slot);
-    let (seen, guard) = (Seen::default(), keyspace.pin());
+    let (seen, guard) = (ReadSet::default(), keyspace.pin());
     let mut view = keyspace.view(&mut reader, &guard, Access::LockFree, 1);
     view.note_seen(&seen);
     let is = |view: &View<'_>, key: &[u8], wanted: i64| matches!(view.number_text(0, key).unwrap(), Some(Text::Int(value)) if value == wanted);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::super::{
-    Access, DATABASES_MAX, Entry, Keyspace, Kind, RingRecord, StoreError, StringForm, Text, Ttl,
+    Access, DATABASES_MAX, KeyInfo, Keyspace, Kind, RingRecord, StoreError, StringForm, Text, Ttl,
     View, Worker, key_slot,
 };
 use super::field_ops::{self, FieldOp, Fields, field_name, loaded};
@@ -30,7 +30,7 @@ pub(super) enum Value {
 
 impl Value {
     /// What a view finds at a key.
-    pub(super) fn of(view: &View<'_>, db: u8, entry: &Entry<'_>) -> Value {
+    pub(super) fn of(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Value {
         match entry.kind() {
             Kind::Hash => {
                 let hash = view.hash(db, entry.key()).unwrap().unwrap();

@@ -11,7 +11,7 @@ use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 
 use super::super::{
-    Access, Entry, Keyspace, RingRecord, SNAPSHOTS_MAX, SnapshotSink, StringForm, Ttl, View,
+    Access, KeyInfo, Keyspace, RingRecord, SNAPSHOTS_MAX, SnapshotSink, StringForm, Ttl, View,
     Worker, key_slot,
 };
 use super::model::{Model, Op, Value, exec, exec_logged, key_name, op};
@@ -26,7 +26,7 @@ pub(super) type Keys = BTreeMap<(u8, Vec<u8>), (Value, Option<u64>)>;
 pub(super) struct Collector(pub(super) Mutex<Keys>);
 
 impl SnapshotSink for Collector {
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         let value = (Value::of(view, db, entry), entry.ttl_at());
         let twice = self.0.lock().insert((db, entry.key().to_vec()), value);
         assert!(

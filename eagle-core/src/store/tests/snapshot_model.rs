@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 
-use super::super::{Entry, SNAPSHOTS_MAX, Snapshot, SnapshotSink, Ttl, View, key_slot};
+use super::super::{KeyInfo, SNAPSHOTS_MAX, Snapshot, SnapshotSink, Ttl, View, key_slot};
 use super::commit;
 use super::model::{Model, Op, exec, key_name, op, open};
 use super::snapshot::{Collector, Keys};
@@ -19,14 +19,14 @@ use crate::pmem::Sim;
 struct Tee(Collector, Mutex<Vec<(u8, Vec<u8>)>>);
 
 impl SnapshotSink for Tee {
-    fn key(&self, view: &View<'_>, db: u8, entry: &Entry<'_>) {
+    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         self.0.key(view, db, entry);
         self.1.lock().push((db, entry.key().to_vec()));
     }
 }
 
 /// A snapshot under way, and what it must become.
-struct Run<'k> {
+struct ModelledSnapshot<'k> {
     snapshot: Snapshot<'k>,
     sink: Arc<Tee>,
     at_cut: Model,
@@ -35,7 +35,7 @@ struct Run<'k> {
     touched: usize,
 }
 
-impl Run<'_> {
+impl ModelledSnapshot<'_> {
     /// Walks on; whether there is more.
     fn step(&mut self, buckets: usize) -> bool {
         self.snapshot.step(buckets)
@@ -121,7 +121,7 @@ proptest! {
         keyspace.settings().snapshot_names_bytes_max.store(names_bytes_max, Relaxed);
         let mut model = Model::default();
         let mut now_ms = 1000;
-        let mut runs: Vec<Run<'_>> = Vec::new();
+        let mut runs: Vec<ModelledSnapshot<'_>> = Vec::new();
         for step in steps {
             let mut ops = Vec::new();
             match step {
@@ -153,7 +153,7 @@ proptest! {
                     };
                     prop_assert_eq!(begun.is_some(), runs.len() < SNAPSHOTS_MAX);
                     let is_whole = keys.is_none();
-                    runs.extend(begun.map(|snapshot| Run { snapshot, sink, at_cut, is_whole, touched: 0 }));
+                    runs.extend(begun.map(|snapshot| ModelledSnapshot { snapshot, sink, at_cut, is_whole, touched: 0 }));
                 }
                 Step::Walk(number, buckets) => {
                     let number = number % runs.len().max(1);

@@ -14,10 +14,10 @@ use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use super::blocks::{Pending, Reader, Writer, WriterState, entry_of};
+use super::blocks::{Pending, PoolWriter, Reader, WriterState, entry_of};
 use super::change::notes::{Notes, NotesMark};
 use super::change::{Change, Contents, FoundEntry, Place};
-use super::entry::Entry;
+use super::entry::KeyInfo;
 use super::error::StoreError;
 use super::hashed_key::HashedKey;
 use super::keyspace::snapshots::SlotAtCut;
@@ -281,7 +281,7 @@ impl<'a> View<'a> {
     }
 
     /// Describes `key`, unless it is missing or has expired.
-    pub fn find(&self, db: u8, key: &[u8]) -> Option<Entry<'a>> {
+    pub fn find(&self, db: u8, key: &[u8]) -> Option<KeyInfo<'a>> {
         let slot = self.slot_of(key);
         self.read(slot, |reader| {
             self.lookup(reader, db, slot, key)
@@ -292,7 +292,7 @@ impl<'a> View<'a> {
 
     /// Like [`View::find`], but does not report an expired key ([`View::met_expired`]), so the key stays until a
     /// command reads it.
-    pub fn peek(&self, db: u8, key: &[u8]) -> Option<Entry<'a>> {
+    pub fn peek(&self, db: u8, key: &[u8]) -> Option<KeyInfo<'a>> {
         let met = self.met_expired.get();
         let found = self.find(db, key);
         self.met_expired.set(met);
@@ -361,7 +361,7 @@ impl<'a> View<'a> {
         };
         let state = self.state.as_mut().expect("the transaction has begun");
         let result = change(&mut Change {
-            writer: Writer {
+            writer: PoolWriter {
                 state,
                 locks: &self.locks,
                 pool: self.keyspace.pool(),
@@ -395,7 +395,7 @@ impl<'a> View<'a> {
     #[inline(never)]
     fn settle(&mut self) -> pmem::Savepoint {
         let state = self.state.as_mut().expect("the transaction has begun");
-        let mut writer = Writer {
+        let mut writer = PoolWriter {
             state,
             locks: &self.locks,
             pool: self.keyspace.pool(),
@@ -446,12 +446,14 @@ impl<'a> View<'a> {
     /// every visible key is counted; `None` if there was no such moment for long.
     pub fn exact_len(&self, db: u8) -> Option<u64> {
         match self.locks.any() {
-            true => Some(self.len(db)),
+            true => Some(self.len(db).saturating_sub(self.keyspace.hidden_len(db))),
+            // To count the keys of hidden slots takes too long for such a moment.
+            false if self.keyspace.hides_slots() => None,
             false => self.keyspace.counted(|| self.len(db)),
         }
     }
 
-    /// Like [`View::exact_len`], but commits in progress may or may not be counted.
+    /// Like [`View::exact_len`], but with hidden keys, and commits in progress may or may not be counted.
     pub fn len(&self, db: u8) -> u64 {
         self.keyspace
             .len(db)

@@ -61,8 +61,16 @@ impl View<'_> {
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
+        self.uncounted(|view| view.untold(work))
+    }
+
+    /// Does `work` without counting its changes: it is one half of what counts as one change.
+    pub fn uncounted<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
         let dirty = self.notes.dirty;
-        let done = self.untold(work)?;
+        let done = work(self)?;
         self.notes.dirty = dirty;
         Ok(done)
     }

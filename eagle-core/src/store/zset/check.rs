@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::sorted::{Member, Ranks, Sorted, ZSET_HEADER_BYTES};
-use crate::store::btree::{Entry, verify as tree};
+use crate::store::btree::{LeafEntry, verify as tree};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::{Words, verify};
 use crate::store::encoding::score::order_key;
@@ -50,11 +50,11 @@ impl Checker<'_> {
                 "sorted set {header:#x}: {len} members noted, {found} found"
             ));
         }
-        let place = |entry: &Entry| {
+        let place = |entry: &LeafEntry| {
             let member = Member::read(&reader, entry.b);
             (entry.a, member.name(&reader))
         };
-        let score = |entry: &Entry| Member::read(&reader, entry.b).score(&reader);
+        let score = |entry: &LeafEntry| Member::read(&reader, entry.b).score(&reader);
         if !entries.is_sorted_by(|a, b| place(a) < place(b))
             || entries
                 .iter()

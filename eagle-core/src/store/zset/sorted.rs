@@ -1,7 +1,7 @@
 //! The large form of a sorted set: a table of its members, and a tree of their order. [`edit`](super::edit) has the layout.
 
-use crate::store::blocks::{Blob, Draft, Reader, Writer};
-use crate::store::btree::{Build, Cursor, Entry, Order, Tree};
+use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
+use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::table::{self, Found};
@@ -57,7 +57,7 @@ impl Member {
 
     /// Writes a fresh one; its byte offset.
     pub(super) fn write(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         (name, score): Scored<'_>,
     ) -> Result<u64, StoreError> {
         let draft = Draft {
@@ -126,7 +126,7 @@ impl Sorted {
 
     /// A sorted set of these members, which are distinct and in order.
     pub(super) fn of(
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         members: &[Scored<'_>],
     ) -> Result<Sorted, StoreError> {
         let mut records = Vec::with_capacity(members.len());
@@ -134,7 +134,7 @@ impl Sorted {
         for &(name, score) in members {
             let at = Member::write(writer, (name, score))?;
             records.push((writer.hasher.hash(name), Record::new(at, 0)));
-            let entry = Entry {
+            let entry = LeafEntry {
                 a: order_key(score),
                 b: at,
             };
@@ -151,14 +151,14 @@ impl Sorted {
     /// Adds a member that is not there.
     pub(super) fn insert(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         (name, score): Scored<'_>,
         hash: Hash,
     ) -> Result<(), StoreError> {
         let at = Member::write(writer, (name, score))?;
         let reader = writer.reader();
         let place = self.place(&reader, (name, score));
-        let entry = Entry {
+        let entry = LeafEntry {
             a: order_key(score),
             b: at,
         };
@@ -170,13 +170,13 @@ impl Sorted {
     /// Gives a member another score.
     pub(super) fn update(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         (found, member): (Found, Member),
         score: f64,
     ) -> Result<(), StoreError> {
         let reader = writer.reader();
         let (name, old) = member.scored(&reader);
-        let entry = Entry {
+        let entry = LeafEntry {
             a: order_key(score),
             b: found.record.blob(),
         };
@@ -195,7 +195,7 @@ impl Sorted {
     /// Removes a member, which must not be the last one.
     pub(super) fn remove(
         self,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut PoolWriter<'_, '_>,
         (found, member): (Found, Member),
         here: &Cursor<Ranks>,
     ) -> Result<(), StoreError> {

@@ -19,12 +19,12 @@ const HEAD: &str = "EagleDB backup, format 1";
 pub struct Manifest {
     /// When the backup was begun.
     pub taken: String,
-    pub files: Vec<Entry>,
+    pub files: Vec<ShardSnapshot>,
 }
 
 /// The snapshot of one shard.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct ShardSnapshot {
     pub name: String,
     pub bytes: u64,
     pub keys: u64,
@@ -53,7 +53,7 @@ impl Manifest {
                 ["taken", time] => time.clone_into(&mut manifest.taken),
                 ["file", ref words @ ..] => manifest
                     .files
-                    .push(Entry::parse(words).ok_or_else(damaged)?),
+                    .push(ShardSnapshot::parse(words).ok_or_else(damaged)?),
                 ["files", count] if count.parse() == Ok(manifest.files.len()) => {
                     return Ok(manifest);
                 }
@@ -65,8 +65,8 @@ impl Manifest {
     }
 }
 
-impl Entry {
-    fn parse(words: &[&str]) -> Option<Entry> {
+impl ShardSnapshot {
+    fn parse(words: &[&str]) -> Option<ShardSnapshot> {
         let [
             name,
             "bytes",
@@ -92,7 +92,7 @@ impl Entry {
             }
             slots.insert_range(first, last);
         }
-        Some(Entry {
+        Some(ShardSnapshot {
             // The files of a backup are in its folder.
             name: Some(name).filter(|name| !name.contains('/'))?.to_owned(),
             bytes: bytes.parse().ok()?,

@@ -1,7 +1,7 @@
 //! A backup on the disk, read through and found whole.
 
 use super::folder::PARTIAL;
-use super::manifest::{self, Entry, Manifest};
+use super::manifest::{self, Manifest, ShardSnapshot};
 use crate::admin::outcome::{Failure, counted, fail, percent};
 use crate::admin::snapshot::{self, Contents, Tally};
 use crate::admin::waiting;
@@ -96,7 +96,7 @@ fn read_manifest(folder: &Path) -> Result<Manifest, String> {
         .map_err(|why| format!("{}: {why}", path.display()))
 }
 
-fn check_file(folder: &Path, entry: &Entry) -> Result<StoredFile, Failure> {
+fn check_file(folder: &Path, entry: &ShardSnapshot) -> Result<StoredFile, Failure> {
     let path = folder.join(&entry.name);
     let differs = |how: String| {
         fail(format!(

@@ -1,7 +1,7 @@
 //! `eagledb backup`: a snapshot of each shard, all fetched at once.
 
 use super::folder::{Folder, file_name};
-use super::manifest::{Entry, Manifest};
+use super::manifest::{Manifest, ShardSnapshot};
 use super::stored::Stored;
 use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
@@ -124,7 +124,11 @@ impl Backup {
         Ok(manifest)
     }
 
-    fn fetch_all(&self, shards: &[Shard], drafts: &mut [Draft]) -> Result<Vec<Entry>, Failure> {
+    fn fetch_all(
+        &self,
+        shards: &[Shard],
+        drafts: &mut [Draft],
+    ) -> Result<Vec<ShardSnapshot>, Failure> {
         let keys_expected = self.count_keys(shards)?;
         let tally = Tally::default();
         let first_failure = Mutex::new(None);
@@ -143,7 +147,7 @@ impl Backup {
                 let entries = threads
                     .into_iter()
                     .map(|thread| thread.join().ok().flatten());
-                entries.collect::<Option<Vec<Entry>>>()
+                entries.collect::<Option<Vec<ShardSnapshot>>>()
             })
         };
         let files = waiting::showing(|| tally.line(keys_expected), fetch_each);
@@ -163,10 +167,15 @@ impl Backup {
         shards.iter().map(count).sum()
     }
 
-    fn fetch(&self, shard: &Shard, draft: &mut Draft, tally: &Tally) -> Result<Entry, Failure> {
+    fn fetch(
+        &self,
+        shard: &Shard,
+        draft: &mut Draft,
+        tally: &Tally,
+    ) -> Result<ShardSnapshot, Failure> {
         let mut peer = Peer::new(&shard.address, &self.access);
         let contents = snapshot::fetch(&mut peer, &shard.slots, draft, tally)?;
-        Ok(Entry {
+        Ok(ShardSnapshot {
             name: shard.file_name.clone(),
             bytes: contents.bytes,
             keys: contents.keys,

@@ -23,7 +23,7 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The least time between two starts of a node.
 const START_INTERVAL: Duration = Duration::from_secs(1);
 
-enum State {
+enum ProcessState {
     Running(Node),
     Due { at: Instant, attempt: u32 },
     Stopped,
@@ -42,7 +42,7 @@ pub struct Supervisor<'a> {
     /// The folder as the user has named it.
     dir: &'a Path,
     has_replicas: bool,
-    nodes: BTreeMap<u16, State>,
+    nodes: BTreeMap<u16, ProcessState>,
 }
 
 impl<'a> Supervisor<'a> {
@@ -60,7 +60,7 @@ impl<'a> Supervisor<'a> {
         };
         for port in manifest.ports() {
             let node = Node::start(settings, port)?;
-            supervisor.nodes.insert(port, State::Running(node));
+            supervisor.nodes.insert(port, ProcessState::Running(node));
         }
         Ok(supervisor)
     }
@@ -69,7 +69,7 @@ impl<'a> Supervisor<'a> {
     pub fn wait_until_ready(&mut self) -> Result<(Vec<u16>, Vec<Death>), Failure> {
         let (mut ports, mut deaths) = (Vec::new(), Vec::new());
         for (port, state) in &mut self.nodes {
-            let State::Running(node) = state else {
+            let ProcessState::Running(node) = state else {
                 continue;
             };
             match node.wait_until_ready(self.settings) {
@@ -83,7 +83,7 @@ impl<'a> Supervisor<'a> {
                 Err(death) => {
                     let (port, reason) = (*port, death.to_string());
                     deaths.push(Death { port, reason });
-                    *state = State::Down;
+                    *state = ProcessState::Down;
                 }
             }
         }
@@ -123,7 +123,7 @@ impl<'a> Supervisor<'a> {
         let ports: Vec<u16> = self.nodes.keys().copied().collect();
         for port in ports {
             match self.nodes.get_mut(&port) {
-                Some(State::Running(node)) => {
+                Some(ProcessState::Running(node)) => {
                     if let Some(status) = node.ended() {
                         let (death, started_at) = (node.death(status), node.started_at);
                         let state = match status.success() {
@@ -133,7 +133,7 @@ impl<'a> Supervisor<'a> {
                         self.nodes.insert(port, state);
                     }
                 }
-                Some(&mut State::Due { at, attempt }) if at <= Instant::now() => {
+                Some(&mut ProcessState::Due { at, attempt }) if at <= Instant::now() => {
                     self.attempt(port, attempt)?
                 }
                 _ => {}
@@ -142,22 +142,22 @@ impl<'a> Supervisor<'a> {
         match self
             .nodes
             .values()
-            .all(|state| matches!(state, State::Down))
+            .all(|state| matches!(state, ProcessState::Down))
         {
             true => fail("all nodes have ended"),
             false => Ok(()),
         }
     }
 
-    fn after_shutdown(&self, port: u16) -> State {
+    fn after_shutdown(&self, port: u16) -> ProcessState {
         let back = brings_it_back(port, self.dir);
         say(&format!(
             "Node 127.0.0.1:{port} was shut down. The others go on; {back}"
         ));
-        State::Down
+        ProcessState::Down
     }
 
-    fn after_crash(&self, death: &str, started_at: Instant) -> State {
+    fn after_crash(&self, death: &str, started_at: Instant) -> ProcessState {
         // A primary that comes back empty, before a replica has its place, would empty its replicas too.
         let (at, when) = match self.settings.is_volatile && self.has_replicas {
             true => {
@@ -174,7 +174,7 @@ impl<'a> Supervisor<'a> {
         say(&format!(
             "The {death}\n  The others go on. It is started again{when}."
         ));
-        State::Due { at, attempt: 1 }
+        ProcessState::Due { at, attempt: 1 }
     }
 
     fn attempt(&mut self, port: u16, attempt: u32) -> Result<(), Failure> {
@@ -183,14 +183,14 @@ impl<'a> Supervisor<'a> {
             Err(failure) if failure.is_interrupted() => return Err(failure),
             Err(_) if attempt < ATTEMPTS_MAX => {
                 let (at, attempt) = (Instant::now() + START_INTERVAL, attempt + 1);
-                self.nodes.insert(port, State::Due { at, attempt });
+                self.nodes.insert(port, ProcessState::Due { at, attempt });
             }
             Err(failure) => {
                 let back = brings_it_back(port, self.dir);
                 say(&format!(
                     "{ATTEMPTS_MAX} starts have failed: {failure}\n  It is left down; {back}"
                 ));
-                self.nodes.insert(port, State::Down);
+                self.nodes.insert(port, ProcessState::Down);
             }
         }
         Ok(())
@@ -200,7 +200,7 @@ impl<'a> Supervisor<'a> {
         let mut node = Node::start(self.settings, port)?;
         node.wait_until_ready(self.settings)?;
         let text = format!("Node 127.0.0.1:{port} is up again (pid {})", node.id());
-        self.nodes.insert(port, State::Running(node));
+        self.nodes.insert(port, ProcessState::Running(node));
         Ok(text)
     }
 
@@ -212,7 +212,7 @@ impl<'a> Supervisor<'a> {
                 ports.join(", ")
             ));
         };
-        if let State::Running(mut node) = std::mem::replace(state, State::Stopped) {
+        if let ProcessState::Running(mut node) = std::mem::replace(state, ProcessState::Stopped) {
             node.ask_to_end(signal);
         }
         let back = brings_it_back(port, self.dir);
@@ -226,7 +226,7 @@ impl Drop for Supervisor<'_> {
     /// All nodes end at the same time, and then each is waited for.
     fn drop(&mut self) {
         for state in self.nodes.values_mut() {
-            if let State::Running(node) = state {
+            if let ProcessState::Running(node) = state {
                 node.ask_to_end(Signal::TERM);
             }
         }

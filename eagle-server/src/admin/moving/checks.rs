@@ -116,7 +116,7 @@ impl Findings {
         Ok(())
     }
 
-    /// A replica leaves out a write that it does not know, so such commands must not be in use.
+    /// A replica stops at a write that it does not know, so such commands must not be in use.
     fn check_commands(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
         let (mut writes, mut others) = (Vec::new(), Vec::new());
         for (field, value) in old.section("commandstats")?.fields() {

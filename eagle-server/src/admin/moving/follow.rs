@@ -74,6 +74,7 @@ pub fn wait_until_linked(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), F
         if replica.is_linked() && replica.text("master_replid") == primary.text("master_replid") {
             return Ok(());
         }
+        check_nothing_refused(new)?;
         if replica.is_primary() {
             return fail(format!(
                 "{} follows no more: it was restarted, or told so",
@@ -154,6 +155,10 @@ pub fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), 
     const MOMENT: Duration = Duration::from_secs(1);
     const LIMIT: Duration = Duration::from_secs(300);
     wait_for(&format!("{} to catch up", new.address), LIMIT, || {
+        // A replica that has met an unknown command has stopped there.
+        if refused_count(new)? > 0 {
+            return Ok(());
+        }
         let offset = old.section("replication")?.number("master_repl_offset");
         wait_for_offset(new, offset, MOMENT)?;
         match new.section("replication")?.is_linked() {
@@ -187,8 +192,12 @@ pub fn wait_for_offset(
     }
 }
 
+fn refused_count(new: &mut Peer<'_>) -> Result<u64, Failure> {
+    Ok(new.section("stats")?.number("unexpected_error_replies"))
+}
+
 pub fn check_nothing_refused(new: &mut Peer<'_>) -> Result<(), Failure> {
-    match new.section("stats")?.number("unexpected_error_replies") {
+    match refused_count(new)? {
         0 => Ok(()),
         count => fail(format!(
             "{} has refused {count} of the old server's writes, so its data differ; its log names them. When clients \

@@ -33,6 +33,7 @@
 mod slots;
 mod socket;
 mod transfer;
+mod version;
 
 pub use slots::{SlotClaim, SlotsInTransfer};
 pub use socket::{SocketCache, Target};

@@ -58,6 +58,14 @@ impl SlotsInTransfer {
         }
     }
 
+    /// The same for a caller that only wants writers to wait, and never asks whether keys have changed.
+    pub fn hold(self: &Arc<Self>, slots: &[u16]) -> SlotClaim {
+        let held = self.begin(slots);
+        let mut claims = self.claims.lock();
+        claims.retain(|claim| !Arc::ptr_eq(claim, &held.claim));
+        held
+    }
+
     /// Marks the claims on slots for which `covers` is true, as keys in them have changed. The caller holds their
     /// locks.
     pub fn note_change(&self, covers: impl Fn(u16) -> bool) {

@@ -40,6 +40,8 @@ pub struct Socket {
     stream: BufReader<Stream>,
     /// The database selected there, if known.
     pub db: Option<i64>,
+    /// The versions of payloads that the other server has refused.
+    pub refused_versions: Vec<u16>,
 }
 
 impl Socket {
@@ -56,6 +58,7 @@ impl Socket {
         Ok(Socket {
             stream: BufReader::new(stream),
             db: None,
+            refused_versions: Vec::new(),
         })
     }
 

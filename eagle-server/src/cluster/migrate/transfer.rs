@@ -9,6 +9,7 @@ use eagle_core::resp::{Protocol, Writer};
 use zeroize::Zeroizing;
 
 use super::socket::{Socket, SocketCache, Target};
+use super::version::{fitting, is_about_version, later_version};
 use crate::tls::Connector;
 
 /// Send the collected commands once they are this long.
@@ -58,6 +59,8 @@ pub enum TransferError {
     Read,
     /// The other node replied with this error.
     Refused(String),
+    /// The other node has no form for a value: its key as it is shown, and what that node lacks.
+    Lacks(String, &'static str),
 }
 
 impl TransferError {
@@ -69,6 +72,9 @@ impl TransferError {
             TransferError::Read => "IOERR error or timeout reading from target instance".into(),
             TransferError::Refused(text) => {
                 format!("ERR Target instance replied with error: {text}")
+            }
+            TransferError::Lacks(key, lack) => {
+                format!("ERR Target instance cannot take the key '{key}': it does not have {lack}")
             }
         }
     }
@@ -214,18 +220,33 @@ impl Exchange<'_> {
     /// Sends everything, then reads all replies. Fails if the connection does.
     async fn run(&mut self, now_ms: &impl Fn() -> u64) -> Result<(), Failure> {
         let prologue = self.send_prologue().await?;
-        let sent = self.send_items(now_ms).await?;
+        let all = (0..self.transfer.items.len()).collect();
+        let mut sent = self.send_items(all, now_ms).await?;
         // If AUTH or SELECT failed, the keys were not stored, or in the wrong place. So none counts as accepted.
         let mut prepared = true;
         for _ in 0..prologue {
-            prepared &= self.read_answer().await?;
+            let error = self.read_error().await?;
+            prepared &= self.note(error);
         }
-        for item in sent {
-            let taken = self.read_answer().await?;
-            self.answered += 1;
-            if prepared && taken {
-                self.accepted.push(item);
+        // Each round but the last finds a version that is refused, and there are only a few.
+        while !sent.is_empty() {
+            let mut again = Vec::new();
+            for (item, version) in sent {
+                let error = self.read_error().await?;
+                self.answered += 1;
+                if let Some(version) = version
+                    && prepared
+                    && error.as_deref().is_some_and(is_about_version)
+                {
+                    if !self.socket.refused_versions.contains(&version) {
+                        self.socket.refused_versions.push(version);
+                    }
+                    again.push(item);
+                } else if self.note(error) && prepared {
+                    self.accepted.push(item);
+                }
             }
+            sent = self.send_items(again, now_ms).await?;
         }
         Ok(())
     }
@@ -252,8 +273,15 @@ impl Exchange<'_> {
         Ok(commands)
     }
 
-    /// Sends a RESTORE for each item that has not expired. Returns which ones were sent.
-    async fn send_items(&mut self, now_ms: &impl Fn() -> u64) -> Result<Vec<usize>, Failure> {
+    /// Sends a RESTORE for each of the `chosen` items that has not expired. Returns which ones were sent, each with the
+    /// version of its payload if that may be refused.
+    async fn send_items(
+        &mut self,
+        chosen: Vec<usize>,
+        now_ms: &impl Fn() -> u64,
+    ) -> Result<Vec<(usize, Option<u16>)>, Failure> {
+        /// An error shows at most this many bytes of a key.
+        const SHOWN_BYTES_MAX: usize = 128;
         let Transfer {
             items,
             asking,
@@ -261,8 +289,18 @@ impl Exchange<'_> {
             ..
         } = self.transfer;
         let mut out = Writer::new(Protocol::Resp2);
-        let mut sent = Vec::with_capacity(items.len());
-        for (index, item) in items.iter().enumerate() {
+        let mut sent = Vec::with_capacity(chosen.len());
+        for index in chosen {
+            let item = &items[index];
+            let payload = match fitting(&item.payload, &self.socket.refused_versions).await {
+                Ok(payload) => payload,
+                Err(lack) => {
+                    let key = item.key[..item.key.len().min(SHOWN_BYTES_MAX)].escape_ascii();
+                    self.refused
+                        .get_or_insert(TransferError::Lacks(key.to_string(), lack.name()));
+                    continue;
+                }
+            };
             // RESTORE takes the remaining time; zero would mean no expiry.
             let ttl_ms = match item.expires_at_ms {
                 None => 0,
@@ -275,21 +313,21 @@ impl Exchange<'_> {
             out.bulk(if *asking { "RESTORE-ASKING" } else { "RESTORE" });
             out.bulk(&item.key);
             out.bulk_display(ttl_ms);
-            if item.payload.len() < OUTPUT_BYTES_HIGH {
-                out.bulk(&item.payload);
+            if payload.len() < OUTPUT_BYTES_HIGH {
+                out.bulk(&payload[..]);
             } else {
                 // A long payload is sent without copying it.
-                let head = format!("${}\r\n", item.payload.len());
+                let head = format!("${}\r\n", payload.len());
                 out.raw(head.as_bytes());
                 self.write(out.as_bytes()).await?;
                 out.clear();
-                self.write(&item.payload).await?;
+                self.write(&payload).await?;
                 out.raw(b"\r\n");
             }
             if *replace {
                 out.bulk("REPLACE");
             }
-            sent.push(index);
+            sent.push((index, later_version(&payload)));
             if out.len() >= OUTPUT_BYTES_HIGH {
                 self.write(out.as_bytes()).await?;
                 out.clear();
@@ -304,16 +342,21 @@ impl Exchange<'_> {
         written.map_err(|cause| (TransferError::Write, cause))
     }
 
-    /// Reads one reply; returns whether it is a success. Keeps the first error.
-    async fn read_answer(&mut self) -> Result<bool, Failure> {
+    /// Reads one reply; returns its text if it is an error.
+    async fn read_error(&mut self) -> Result<Option<String>, Failure> {
         let line = self.socket.read_line(self.transfer.step_time_max).await;
         let line = line.map_err(|cause| (TransferError::Read, cause))?;
-        let Some(text) = line.strip_prefix(b"-") else {
-            return Ok(true);
+        let text = line.strip_prefix(b"-");
+        Ok(text.map(|text| String::from_utf8_lossy(text).into_owned()))
+    }
+
+    /// Keeps the first error. Returns whether the reply was a success.
+    fn note(&mut self, error: Option<String>) -> bool {
+        let Some(text) = error else {
+            return true;
         };
-        let text = String::from_utf8_lossy(text).into_owned();
         self.refused.get_or_insert(TransferError::Refused(text));
-        Ok(false)
+        false
     }
 }
 

@@ -74,13 +74,13 @@ impl Fences {
 pub(super) struct Fence {
     address: SocketAddr,
     is_up: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<FenceState>,
     /// A request waits.
     wanted: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FenceState {
     /// How often the fence was raised.
     raised: u64,
     /// Broken connections that the node has not ended yet.

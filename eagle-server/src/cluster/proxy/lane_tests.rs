@@ -129,7 +129,7 @@ async fn read_length(stream: &mut BufReader<TcpStream>) -> Option<usize> {
 /// A client whose requests are forwarded.
 pub(super) struct Client {
     pub(super) pool: Rc<Pool>,
-    order: Rc<Order>,
+    order: Arc<Order>,
     dialect: Dialect,
 }
 
@@ -142,7 +142,7 @@ impl Client {
     pub(super) fn of(shared: Arc<ProxyShared>) -> Client {
         Client {
             pool: Pool::new(Login::default, shared),
-            order: Rc::default(),
+            order: Arc::default(),
             dialect: Dialect::default(),
         }
     }

@@ -64,8 +64,6 @@ mod relay_tests;
 pub use connect::Login;
 pub(super) use connect::{ask, error_text};
 pub use dialect::Dialect;
-#[doc(hidden)]
-pub use forwarded_request::ForwardedRequest as Request;
 pub use forwarded_request::{
     Answered, EXEC_ABORTED, Fate, ForwardedRequest, NamedScript, encode, encode_transaction,
     failure, is_outage,

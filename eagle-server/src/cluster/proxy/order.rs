@@ -1,93 +1,95 @@
 //! Keeping the forwarded requests of one client in order; see the head of the parent module.
 
 use super::{Dialect, Peer};
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use crossbeam_utils::atomic::AtomicCell;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The state needed to keep one client's forwarded requests in order.
+/// The state needed to keep one client's forwarded requests in order. One thread uses it at a time, but not always the same:
+/// a client may change threads while nothing is under way.
 #[derive(Debug, Default)]
 pub struct Order {
-    under_way: Cell<usize>,
+    under_way: AtomicCell<usize>,
     /// The number of the latest command.
-    latest: Cell<u64>,
+    latest: AtomicCell<u64>,
     /// The number of the latest command that may write.
-    latest_write: Cell<u64>,
+    latest_write: AtomicCell<u64>,
     /// Set while a command is sent in parts: whether one of them has been sent.
-    parts: Cell<Option<bool>>,
+    parts: AtomicCell<Option<bool>>,
     /// A pending request was redirected or is being repeated.
-    disturbed: Cell<bool>,
+    disturbed: AtomicCell<bool>,
     /// The topology version and connection settings by which the pending requests were routed.
-    routed_by: Cell<(u64, Dialect)>,
+    routed_by: AtomicCell<(u64, Dialect)>,
     /// Until when the next command is repeated, while only some of its keys have moved.
-    retried_until: Cell<Option<Instant>>,
+    retried_until: AtomicCell<Option<Instant>>,
     /// After this time, no command is repeated for that reason.
-    moves_awaited_until: Cell<Option<Instant>>,
+    moves_awaited_until: AtomicCell<Option<Instant>>,
     /// Nodes that got writes from this client: host and port.
-    wrote_at: RefCell<Vec<(String, u16)>>,
+    wrote_at: Mutex<Vec<(String, u16)>>,
     /// This node got writes from it, too.
-    wrote_here: Cell<bool>,
+    wrote_here: AtomicCell<bool>,
 }
 
 impl Order {
     /// How many requests have been sent and not answered.
     pub fn under_way(&self) -> usize {
-        self.under_way.get()
+        self.under_way.load()
     }
 
     /// Whether the next command, routed by this topology version, could overtake an earlier one and so must wait.
     pub fn must_wait(&self, topology_version: u64, dialect: Dialect) -> bool {
-        self.under_way.get() > 0
-            && (self.disturbed.get() || self.routed_by.get() != (topology_version, dialect))
+        self.under_way.load() > 0
+            && (self.disturbed.load() || self.routed_by.load() != (topology_version, dialect))
     }
 
     /// Whether to repeat the next command, because only some of its keys have moved. That is done for `time_max` at
     /// most.
     pub fn may_retry(&self, time_max: Duration) -> bool {
         let now = Instant::now();
-        let until = self.retried_until.get().unwrap_or(now + time_max);
+        let until = self.retried_until.load().unwrap_or(now + time_max);
         let may = now < until && self.awaits_moves();
-        self.retried_until.set(may.then_some(until));
+        self.retried_until.store(may.then_some(until));
         may
     }
 
     /// Ends the repeating.
     #[inline]
     pub fn stop_retrying(&self) {
-        if self.retried_until.get().is_some() {
-            self.retried_until.set(None);
+        if self.retried_until.load().is_some() {
+            self.retried_until.store(None);
         }
     }
 
     /// Limits the repeating of all further commands: it ends at `until`.
     pub fn await_moves_until(&self, until: Instant) {
-        self.moves_awaited_until.set(Some(until));
+        self.moves_awaited_until.store(Some(until));
     }
 
     /// Whether [`Order::await_moves_until`] was called.
     pub fn is_hurried(&self) -> bool {
-        self.moves_awaited_until.get().is_some()
+        self.moves_awaited_until.load().is_some()
     }
 
     fn awaits_moves(&self) -> bool {
-        let until = self.moves_awaited_until.get();
+        let until = self.moves_awaited_until.load();
         until.is_none_or(|until| Instant::now() < until)
     }
 
     /// Starts a command. All parts of a split command share one number.
     pub fn begin_command(&self, is_read: bool) {
-        if self.parts.get() != Some(true) {
-            self.latest.set(self.latest.get() + 1);
+        if self.parts.load() != Some(true) {
+            self.latest.store(self.latest.load() + 1);
         }
         if !is_read {
-            self.latest_write.set(self.latest.get());
+            self.latest_write.store(self.latest.load());
         }
-        self.parts.set(self.parts.get().map(|_| true));
+        self.parts.store(self.parts.load().map(|_| true));
     }
 
     /// Records that a write was sent to another node.
     pub fn note_write_at(&self, peer: Peer<'_>) {
-        let mut nodes = self.wrote_at.borrow_mut();
+        let mut nodes = self.wrote_at.lock();
         let is_known = |(host, port): &(String, u16)| *port == peer.port && host == peer.host;
         if !nodes.iter().any(is_known) {
             nodes.push((peer.host.to_owned(), peer.port));
@@ -96,41 +98,41 @@ impl Order {
 
     /// The nodes that got writes from this client.
     pub fn wrote_at(&self) -> Vec<(String, u16)> {
-        self.wrote_at.borrow().clone()
+        self.wrote_at.lock().clone()
     }
 
     /// Forgets the writes sent to a node, as it can no longer report on them.
     pub fn forget_writes_at(&self, node: &(String, u16)) {
-        self.wrote_at.borrow_mut().retain(|known| known != node);
+        self.wrote_at.lock().retain(|known| known != node);
     }
 
     /// Records a write on this node.
     #[inline]
     pub fn note_write_here(&self) {
-        self.wrote_here.set(true);
+        self.wrote_here.store(true);
     }
 
     pub fn wrote_here(&self) -> bool {
-        self.wrote_here.get()
+        self.wrote_here.load()
     }
 
     /// Starts or ends a command that is sent in parts.
     pub fn split(&self, is_split: bool) {
-        self.parts.set(is_split.then_some(false));
+        self.parts.store(is_split.then_some(false));
     }
 
     /// Whether a command is being sent in parts.
     pub fn is_split(&self) -> bool {
-        self.parts.get().is_some()
+        self.parts.load().is_some()
     }
 
     /// Counts a request of the present command as pending until the ticket is dropped.
-    pub fn ticket(self: &Rc<Order>, topology_version: u64, dialect: Dialect) -> Ticket {
-        self.routed_by.set((topology_version, dialect));
-        self.under_way.set(self.under_way.get() + 1);
+    pub fn ticket(self: &Arc<Order>, topology_version: u64, dialect: Dialect) -> Ticket {
+        self.routed_by.store((topology_version, dialect));
+        self.under_way.store(self.under_way.load() + 1);
         Ticket {
             order: self.clone(),
-            number: self.latest.get(),
+            number: self.latest.load(),
         }
     }
 }
@@ -138,24 +140,24 @@ impl Order {
 /// The place of a request in its client's order.
 #[derive(Debug)]
 pub struct Ticket {
-    order: Rc<Order>,
+    order: Arc<Order>,
     number: u64,
 }
 
 impl Ticket {
     /// Makes the client's later commands wait until everything under way is answered.
     pub fn disturb(&self) {
-        self.order.disturbed.set(true);
+        self.order.disturbed.store(true);
     }
 
     /// Identifies the client for as long as one of its tickets exists.
     pub(super) fn client(&self) -> *const Order {
-        Rc::as_ptr(&self.order)
+        Arc::as_ptr(&self.order)
     }
 
     /// Whether no later command of this client has been sent.
     pub fn is_latest(&self) -> bool {
-        self.number == self.order.latest.get()
+        self.number == self.order.latest.load()
     }
 
     /// Whether the request may still be repeated because only some of its keys have moved.
@@ -165,16 +167,16 @@ impl Ticket {
 
     /// Whether a read may still be run: the client has sent no later write, whose effect it would see.
     pub fn may_read_on(&self) -> bool {
-        self.number > self.order.latest_write.get()
+        self.number > self.order.latest_write.load()
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let left = self.order.under_way.get() - 1;
-        self.order.under_way.set(left);
+        let left = self.order.under_way.load() - 1;
+        self.order.under_way.store(left);
         if left == 0 {
-            self.order.disturbed.set(false);
+            self.order.disturbed.store(false);
         }
     }
 }
@@ -186,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_client_waits_after_a_change_until_all_is_answered() {
-        let order = Rc::new(Order::default());
+        let order = Arc::new(Order::default());
         let dialect = |protocol| Dialect {
             protocol,
             ..Dialect::default()
@@ -217,7 +219,7 @@ mod tests {
     /// If only some keys have moved, every part of a split command may be repeated, not only the last one.
     #[test]
     fn all_parts_of_a_command_are_the_latest() {
-        let order = Rc::new(Order::default());
+        let order = Arc::new(Order::default());
         let dialect = Dialect::default();
         let send = || {
             order.begin_command(true);
@@ -235,7 +237,7 @@ mod tests {
 
     #[test]
     fn moves_are_awaited_for_as_long_as_was_said() {
-        let order = Rc::new(Order::default());
+        let order = Arc::new(Order::default());
         let long = Duration::from_secs(600);
         assert!(order.may_retry(long) && !order.is_hurried());
         order.await_moves_until(Instant::now() + long);
@@ -248,7 +250,7 @@ mod tests {
 
     #[test]
     fn reads_are_run_again_until_something_was_written() {
-        let order = Rc::new(Order::default());
+        let order = Arc::new(Order::default());
         let dialect = Dialect::default();
         let send = |is_read| {
             order.begin_command(is_read);

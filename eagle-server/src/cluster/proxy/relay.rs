@@ -117,7 +117,7 @@ pub trait Host {
 type Settled = oneshot::Sender<Result<(), String>>;
 
 #[derive(Debug)]
-pub(super) enum State {
+pub(super) enum SubjectState {
     /// The owner must be found.
     Open,
     /// SSUBSCRIBE was sent to this owner.
@@ -127,8 +127,8 @@ pub(super) enum State {
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) state: State,
+pub(super) struct RelayedSubject {
+    pub(super) state: SubjectState,
     /// When it is lost, if it is not settled by then.
     until: Option<Instant>,
     /// The last problem.
@@ -141,7 +141,7 @@ pub(super) struct Entry {
 /// The channels of one node, shared by all threads.
 #[derive(Debug, Default)]
 pub struct Relay {
-    pub(super) channels: Mutex<BTreeMap<Subject, Entry>>,
+    pub(super) channels: Mutex<BTreeMap<Subject, RelayedSubject>>,
     pub(super) changed: Notify,
     /// Wakes the feeds.
     pub(super) assigned: Notify,
@@ -167,9 +167,9 @@ impl Relay {
         {
             let mut channels = self.channels.lock();
             for subject in subjects {
-                let entry = channels.entry(subject).or_insert_with(Entry::new);
+                let entry = channels.entry(subject).or_insert_with(RelayedSubject::new);
                 entries.push(entry.holders.clone());
-                if !matches!(entry.state, State::Settled(_)) {
+                if !matches!(entry.state, SubjectState::Settled(_)) {
                     let (sender, receiver) = oneshot::channel();
                     entry.waiting.push(sender);
                     settled.push(receiver);
@@ -190,7 +190,7 @@ impl Relay {
         let mut channels = self.channels.lock();
         for name in names {
             let subject = Subject::Shard(name);
-            channels.entry(subject).or_insert_with(Entry::new);
+            channels.entry(subject).or_insert_with(RelayedSubject::new);
         }
         self.changed.notify_one();
     }
@@ -199,7 +199,7 @@ impl Relay {
     pub fn is_settled(&self, subject: &Subject) -> bool {
         let channels = self.channels.lock();
         let entry = channels.get(subject);
-        entry.is_some_and(|entry| matches!(entry.state, State::Settled(_)))
+        entry.is_some_and(|entry| matches!(entry.state, SubjectState::Settled(_)))
     }
 
     /// Makes the relay soon check for channels without subscribers.
@@ -219,7 +219,9 @@ impl Relay {
         let events = host.events().unwrap_or_default();
         let mut channels = self.channels.lock();
         for subject in &events {
-            channels.entry(subject.clone()).or_insert_with(Entry::new);
+            channels
+                .entry(subject.clone())
+                .or_insert_with(RelayedSubject::new);
         }
         channels.retain(|subject, entry| {
             let is_wanted = match subject {
@@ -242,16 +244,17 @@ impl Relay {
                     return false;
                 }
                 Owner::At(ip, port) => match &entry.state {
-                    State::Asked(at) | State::Settled(at) if (&at.0, at.1) == (&ip, port) => {}
-                    _ => entry.state = State::Asked((ip, port)),
+                    SubjectState::Asked(at) | SubjectState::Settled(at)
+                        if (&at.0, at.1) == (&ip, port) => {}
+                    _ => entry.state = SubjectState::Asked((ip, port)),
                 },
                 Owner::Nobody => {
                     "the owner of the channel's slot is not known, or has failed"
                         .clone_into(&mut entry.trouble);
-                    entry.state = State::Open;
+                    entry.state = SubjectState::Open;
                 }
             }
-            if matches!(entry.state, State::Settled(_)) {
+            if matches!(entry.state, SubjectState::Settled(_)) {
                 return true;
             }
             let until = *entry.until.get_or_insert(now + host.time_max());
@@ -272,24 +275,24 @@ impl Relay {
 
     pub(super) fn addresses(&self) -> BTreeSet<Address> {
         let channels = self.channels.lock();
-        let of = |entry: &Entry| match &entry.state {
-            State::Open => None,
-            State::Asked(at) | State::Settled(at) => Some(at.clone()),
+        let of = |entry: &RelayedSubject| match &entry.state {
+            SubjectState::Open => None,
+            SubjectState::Asked(at) | SubjectState::Settled(at) => Some(at.clone()),
         };
         channels.values().filter_map(of).collect()
     }
 
     /// The channels assigned to this owner.
     pub(super) fn of(&self, address: &Address) -> BTreeSet<Subject> {
-        self.names(|state| matches!(state, State::Asked(at) | State::Settled(at) if at == address))
+        self.names(|state| matches!(state, SubjectState::Asked(at) | SubjectState::Settled(at) if at == address))
     }
 
     /// Those that it has not confirmed yet.
     pub(super) fn unconfirmed(&self, address: &Address) -> BTreeSet<Subject> {
-        self.names(|state| matches!(state, State::Asked(at) if at == address))
+        self.names(|state| matches!(state, SubjectState::Asked(at) if at == address))
     }
 
-    fn names(&self, are_in: impl Fn(&State) -> bool) -> BTreeSet<Subject> {
+    fn names(&self, are_in: impl Fn(&SubjectState) -> bool) -> BTreeSet<Subject> {
         let channels = self.channels.lock();
         let names = channels.iter().filter(|(_, entry)| are_in(&entry.state));
         names.map(|(name, _)| name.clone()).collect()
@@ -297,9 +300,9 @@ impl Relay {
 
     pub(super) fn confirm(&self, subject: &Subject, address: &Address) {
         if let Some(entry) = self.channels.lock().get_mut(subject)
-            && matches!(&entry.state, State::Asked(at) if at == address)
+            && matches!(&entry.state, SubjectState::Asked(at) if at == address)
         {
-            entry.state = State::Settled(address.clone());
+            entry.state = SubjectState::Settled(address.clone());
             entry.settle();
         }
     }
@@ -307,18 +310,18 @@ impl Relay {
     /// Looks for the channel's owner again, as this address does not serve it (any more).
     pub(super) fn reopen(&self, subject: &Subject, address: &Address, trouble: &str) {
         if let Some(entry) = self.channels.lock().get_mut(subject)
-            && matches!(&entry.state, State::Asked(at) | State::Settled(at) if at == address)
+            && matches!(&entry.state, SubjectState::Asked(at) | SubjectState::Settled(at) if at == address)
         {
-            entry.state = State::Open;
+            entry.state = SubjectState::Open;
             trouble.clone_into(&mut entry.trouble);
         }
     }
 }
 
-impl Entry {
-    fn new() -> Entry {
-        Entry {
-            state: State::Open,
+impl RelayedSubject {
+    fn new() -> RelayedSubject {
+        RelayedSubject {
+            state: SubjectState::Open,
             until: None,
             trouble: "no answer in time".to_owned(),
             waiting: Vec::new(),

@@ -188,7 +188,7 @@ fn a_channel_given_up_and_wanted_again_between_two_looks_is_confirmed_again() {
         assert_eq!(feed.pending, [(Subject::Shard(channel.clone()), true)]);
         let words = [&b"ssubscribe"[..], b"c"].map(|word| Reply::Bulk(word.to_vec()));
         feed.hear(Reply::Array(words.into())).expect("it was asked");
-        let is_settled = |entry: &Entry| matches!(entry.state, State::Settled(_));
+        let is_settled = |entry: &RelayedSubject| matches!(entry.state, SubjectState::Settled(_));
         assert!(relay.channels.lock().values().all(is_settled));
         host.listeners.set(0);
         relay.look_at_all(&*host);

@@ -8,6 +8,7 @@ use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::cluster::address::IpText;
 use crate::cluster::config_file::BUS_PORT_OFFSET;
+use crate::cluster::moves::Stage;
 use crate::cluster::{NodeFlags, NodeId, SLOT_COUNT, SlotSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -213,10 +214,11 @@ impl ClusterState {
 
     fn change_slots(&mut self, slots: Vec<u16>, add: bool, now_ms: u64) -> Result<(), AdminError> {
         self.now_ms = now_ms;
-        let mut seen = SlotSet::new();
+        let (mut seen, imported) = (SlotSet::new(), self.moves.slots_in(Stage::Import));
         for &slot in &slots {
             match self.slots.owner(slot) {
                 Some(_) if add => return Err(AdminError::SlotBusy(slot)),
+                None if add && imported.contains(slot) => return Err(AdminError::SlotBusy(slot)),
                 None if !add => return Err(AdminError::SlotUnassigned(slot)),
                 _ if !seen.insert(slot) => return Err(AdminError::SlotRepeated(slot)),
                 _ => {}
@@ -254,7 +256,7 @@ impl ClusterState {
         &mut self,
         slot: &[u8],
         args: &[&[u8]],
-        keys_in_slot: impl FnOnce(u16) -> u64,
+        keys_in_slot: impl Fn(u16) -> u64,
         now_ms: u64,
     ) -> Result<(), AdminError> {
         self.now_ms = now_ms;
@@ -262,6 +264,7 @@ impl ClusterState {
             return Err(AdminError::Refused("Please use SETSLOT only with masters."));
         }
         let slot = parse_slot(slot)?;
+        self.may_set_slot(slot, || keys_in_slot(slot) > 0)?;
         let is_mine = self.slots.owner(slot) == Some(self.myself);
         match SetSlot::parse(args)? {
             SetSlot::Migrating(_) if !is_mine => return Err(AdminError::NotOwner(slot)),
@@ -290,6 +293,7 @@ impl ClusterState {
                 self.give_slot(slot, node, has_keys);
             }
         }
+        self.note_set_slot(slot);
         self.slots_changed();
         // After a power cut, the other nodes tell their slots again, and an interrupted resharding is started again.
         // So only claims of this node need an fsync.
@@ -409,6 +413,26 @@ impl ClusterState {
         Ok(())
     }
 
+    /// `CLUSTER REPLICATE NO ONE`: a replica becomes a primary without slots and keys, and stays in the cluster.
+    pub fn replicate_no_one(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+        if self.me().is_replica() {
+            self.leave_shard();
+            self.election.abandon();
+            self.end_manual();
+            self.save(true);
+            self.broadcast_pong();
+        }
+    }
+
+    /// Makes this replica an empty primary, in a shard of its own.
+    fn leave_shard(&mut self) {
+        self.become_primary(self.myself);
+        let shard_id = NodeId::random(&mut self.rng);
+        self.me_mut().shard_id = Some(shard_id);
+        self.effect(Effect::BecomePrimary { flush: true });
+    }
+
     /// `CLUSTER RESET [HARD | SOFT]`.
     pub fn reset(
         &mut self,
@@ -423,10 +447,7 @@ impl ClusterState {
             ));
         }
         if self.me().is_replica() {
-            self.become_primary(self.myself);
-            let shard_id = NodeId::random(&mut self.rng);
-            self.me_mut().shard_id = Some(shard_id);
-            self.effect(Effect::BecomePrimary { flush: true });
+            self.leave_shard();
         }
         self.election.abandon();
         self.slots.migrating_to.clear();

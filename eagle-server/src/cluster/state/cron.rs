@@ -34,6 +34,7 @@ impl ClusterState {
             self.watch(key);
         }
         self.tick_manual();
+        self.tick_moves();
         self.tick_election();
         self.tick_orphans();
         self.pending.health |= !self.health.ok;

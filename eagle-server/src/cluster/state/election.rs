@@ -179,12 +179,12 @@ impl ClusterState {
         }
         self.election.voters.insert(voter);
         if self.election.voters.len() >= self.quorum() {
-            self.take_over(primary, epoch);
+            self.become_primary_in_place_of(primary, epoch);
         }
     }
 
     /// Becomes the primary, and takes the slots of the failed one.
-    pub(super) fn take_over(&mut self, primary: NodeKey, epoch: u64) {
+    pub(super) fn become_primary_in_place_of(&mut self, primary: NodeKey, epoch: u64) {
         self.log(
             LogLevel::Warning,
             format!("Failover election won: I'm the new master. The epoch is {epoch}."),

@@ -81,6 +81,12 @@ impl ClusterState {
         self.broadcast(MessageFlags::default(), &Body::Fail(id));
     }
 
+    /// Tells all nodes that this one is about to end, so that they need not wait for its silence.
+    pub fn announce_own_end(&mut self) {
+        let id = self.me().id;
+        self.broadcast(MessageFlags::default(), &Body::Fail(id));
+    }
+
     fn set_failed(&mut self, key: NodeKey) {
         let now_ms = self.now_ms;
         let node = self.node_mut(key);

@@ -14,6 +14,7 @@ use super::effect::{Effect, LogLevel};
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::cluster::bus::{Body, Header, MessageFlags};
+use crate::cluster::moves::Stage;
 
 /// How long each side waits for the other.
 const TIMEOUT_MS: u64 = 5000;
@@ -66,7 +67,7 @@ impl ClusterState {
                 self.log(LogLevel::Warning, "Taking over the master (user request).");
                 self.bump_epoch();
                 let epoch = self.me().config_epoch;
-                self.take_over(primary, epoch);
+                self.become_primary_in_place_of(primary, epoch);
             }
             (Takeover::Forced, _) => {
                 self.log(LogLevel::Warning, "Forced failover user request accepted.");
@@ -93,6 +94,11 @@ impl ClusterState {
     pub(super) fn on_manual_start(&mut self, replica: NodeKey) {
         if self.node(replica).primary != Some(self.myself) {
             return;
+        }
+        if !self.moves.slots_in(Stage::Granted).is_empty() {
+            // The replica would serve slots that another node may take at any moment.
+            let text = "Manual failover refused: slots of a migration are being handed over.";
+            return self.log(LogLevel::Warning, text);
         }
         let id = self.node(replica).id;
         self.log(

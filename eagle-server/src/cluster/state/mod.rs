@@ -42,6 +42,7 @@ mod handshake;
 mod health;
 mod links;
 mod manual;
+mod moves;
 mod networks;
 mod node;
 mod open;
@@ -59,6 +60,7 @@ pub use admin::{AdminError, SetSlot};
 pub use effect::{Effect, LinkId, LogLevel};
 pub use links::Direction;
 pub use manual::Takeover;
+pub use moves::{Handover, NOT_NOW};
 pub use open::{ClusterState, Config, ReplicationView};
 pub use report::{
     Health, LinkReport, NodeEndpoint, ShardNode, ShardReport, SlotRange, SlotsReport,

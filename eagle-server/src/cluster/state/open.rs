@@ -5,6 +5,7 @@ use super::election::Election;
 use super::health::HealthClock;
 use super::links::Link;
 use super::manual::Manual;
+use super::moves::Moves;
 use super::node::{Node, NodeKey};
 use super::slots::SlotTable;
 use crate::cluster::address::{HostName, HumanName, IpText};
@@ -114,6 +115,7 @@ pub struct ClusterState {
     pub(super) health: HealthClock,
     pub(super) election: Election,
     pub(super) manual: Manual,
+    pub(super) moves: Moves,
     /// Primaries without a working replica, and since when.
     pub(super) orphans: BTreeMap<NodeKey, u64>,
     /// Forgotten nodes, and until when they cannot be added again.
@@ -174,6 +176,7 @@ impl ClusterState {
             health: HealthClock::default(),
             election: Election::default(),
             manual: Manual::default(),
+            moves: Moves::load(&saved.moves),
             orphans: BTreeMap::new(),
             blacklist: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -320,6 +323,7 @@ impl ClusterState {
             match self.slots.owner(slot) {
                 Some(owner) if owner == self.myself => {}
                 _ if self.slots.importing_from.contains_key(&slot) => {}
+                _ if self.copies().contains(slot) => {}
                 Some(owner) => {
                     self.log(
                         LogLevel::Warning,

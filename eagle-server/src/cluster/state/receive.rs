@@ -77,13 +77,13 @@ impl ClusterState {
         }
         match (body, sender) {
             (Body::Ping(heartbeat), sender) => {
-                self.on_heartbeat(link, header, sender, &heartbeat, Kind::Ping)
+                self.on_heartbeat(link, header, sender, &heartbeat, HeartbeatKind::Ping)
             }
             (Body::Pong(heartbeat), sender) => {
-                self.on_heartbeat(link, header, sender, &heartbeat, Kind::Pong)
+                self.on_heartbeat(link, header, sender, &heartbeat, HeartbeatKind::Pong)
             }
             (Body::Meet(heartbeat), sender) => {
-                self.on_heartbeat(link, header, sender, &heartbeat, Kind::Meet)
+                self.on_heartbeat(link, header, sender, &heartbeat, HeartbeatKind::Meet)
             }
             (Body::Fail(_), Sender::Stranger) => {
                 self.log(
@@ -141,7 +141,7 @@ impl ClusterState {
         header: &Header,
         sender: Sender,
         heartbeat: &Heartbeat,
-        kind: Kind,
+        kind: HeartbeatKind,
     ) {
         let entry = &self.links[&link];
         let peer = entry
@@ -152,7 +152,7 @@ impl ClusterState {
             (_, Some(key)) if self.node(key).in_handshake() => {
                 self.complete_handshake(key, link, header);
                 // This heartbeat also answers the first ping, unless the node in handshake was dropped.
-                if kind == Kind::Pong && self.nodes.contains_key(&key) {
+                if kind == HeartbeatKind::Pong && self.nodes.contains_key(&key) {
                     self.note_pong(key);
                     self.digest_networks(key, header, &heartbeat.extensions);
                 }
@@ -167,10 +167,10 @@ impl ClusterState {
                 {
                     self.pending.topology = true;
                 }
-                if kind == Kind::Ping {
+                if kind == HeartbeatKind::Ping {
                     self.update_address(key, link, header);
                 }
-                if kind == Kind::Pong && peer.is_some() {
+                if kind == HeartbeatKind::Pong && peer.is_some() {
                     self.note_pong(key);
                 }
                 self.learn_role(key, header);
@@ -249,7 +249,7 @@ impl ClusterState {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum HeartbeatKind {
     Ping,
     Pong,
     Meet,

@@ -4,7 +4,7 @@ use super::effect::{Effect, LogLevel};
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::cluster::bus::Header;
-use crate::cluster::{NodeFlags, NodeId};
+use crate::cluster::{NodeFlags, NodeId, SlotSet};
 
 impl ClusterState {
     /// Updates a known node's role from its message.
@@ -90,6 +90,9 @@ impl ClusterState {
             me.flags |= NodeFlags::REPLICA;
             self.slots.migrating_to.clear();
             self.slots.importing_from.clear();
+        }
+        if !has_my_data {
+            self.set_copies(SlotSet::new());
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();

@@ -97,6 +97,8 @@ pub struct ShardNode {
 /// One entry of `CLUSTER SHARDS`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardReport {
+    /// `id`.
+    pub id: NodeId,
     /// `slots`: first and last of each range.
     pub ranges: Vec<(u16, u16)>,
     /// `nodes`: the primary, then its replicas.
@@ -201,6 +203,7 @@ impl ClusterState {
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             shard_id: self.me().shard_id,
+            moves: self.moves.saved.clone(),
         }
         .to_string()
     }
@@ -310,6 +313,19 @@ impl ClusterState {
         text
     }
 
+    /// The lines of `CLUSTER INFO` that count suspected and failed nodes: all of them, and the voters.
+    pub fn failed_nodes_text(&self) -> String {
+        let mut text = String::new();
+        for (nodes, all) in [("nodes", true), ("voting_nodes", false)] {
+            for (state, flag) in [("pfail", NodeFlags::PFAIL), ("fail", NodeFlags::FAIL)] {
+                let counts = |node: &&Node| node.flags.contains(flag) && (all || node.is_voter());
+                let count = self.nodes.values().filter(counts).count();
+                let _ = write!(text, "cluster_{nodes}_{state}:{count}\r\n");
+            }
+        }
+        text
+    }
+
     /// `CLUSTER SLOTS`.
     pub fn slots_report(&self, client: impl Into<Entrance>) -> SlotsReport {
         let audience = self.audience(client.into());
@@ -383,6 +399,7 @@ impl ClusterState {
                 let primary = self.node(*key);
                 let nodes = std::iter::once(key).chain(&primary.replicas);
                 ShardReport {
+                    id: self.shard_of(*key),
                     ranges: primary.slots.ranges().collect(),
                     nodes: nodes
                         .map(|key| self.shard_node(self.node(*key), audience))
@@ -472,6 +489,7 @@ impl ClusterState {
             place(&self.slots.migrating_to),
             place(&self.slots.importing_from),
         );
+        builder.hidden(self.hidden_slots());
         builder.networks(self.config.networks.clone());
         builder.finish(
             self.topology_version,

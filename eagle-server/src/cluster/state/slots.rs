@@ -87,6 +87,7 @@ impl ClusterState {
         let mut lost = SlotSet::new();
         let mut taken_from_us = 0;
         let mut moved = false;
+        let (defended, mut is_contested) = (self.weigh_claim(claimant, claimed), false);
         for slot in claimed.iter() {
             let owner = self.slots.owner(slot);
             if owner == Some(claimant) {
@@ -100,6 +101,11 @@ impl ClusterState {
             if !outdone && !self.slots.is_unclaimed(slot) {
                 continue;
             }
+            if owner == Some(self.myself) && defended.as_ref().is_some_and(|set| set.contains(slot))
+            {
+                is_contested = true;
+                continue;
+            }
             if owner == Some(my_primary) {
                 taken_from_us += 1;
             }
@@ -109,6 +115,9 @@ impl ClusterState {
             }
             self.assign_slot(slot, claimant);
             moved = true;
+        }
+        if is_contested {
+            self.defend();
         }
         let mut unclaimed = self.node(claimant).slots.clone();
         unclaimed.subtract(claimed);
@@ -139,6 +148,7 @@ impl ClusterState {
             );
             self.become_replica_of(primary, false);
         } else if !lost.is_empty() {
+            self.note_lost(&lost);
             self.effect(Effect::SlotsLost(lost));
         }
     }

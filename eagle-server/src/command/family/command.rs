@@ -44,7 +44,7 @@ const COMMAND: Command = row(
 fn all(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.out.array(table().top_level().count());
     for entry in table().top_level() {
-        write_info(cx.out, table(), entry);
+        write_info(cx.out, table(), entry, cx.config.manners());
     }
     Ok(Flow::Done)
 }
@@ -87,7 +87,7 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.out.array(args.len());
     for name in args.rest() {
         match table().by_full_name(name) {
-            Some(entry) => write_info(cx.out, table(), entry),
+            Some(entry) => write_info(cx.out, table(), entry, cx.config.manners()),
             None => cx.out.null(),
         }
     }
@@ -188,7 +188,7 @@ const GETKEYS: Command = row(
 
 fn key_names(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let request = args.rest();
-    let keys = keys_of(request)?;
+    let keys = keys_of(cx, request)?;
     cx.out.array(keys.len());
     for key in keys {
         cx.out.bulk(request[key.position]);
@@ -211,7 +211,7 @@ const GETKEYSANDFLAGS: Command = row(
 
 fn keys_with_flags(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let request = args.rest();
-    let keys = keys_of(request)?;
+    let keys = keys_of(cx, request)?;
     cx.out.array(keys.len());
     for key in keys {
         cx.out.array(2);
@@ -221,7 +221,7 @@ fn keys_with_flags(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-fn keys_of(request: &[&[u8]]) -> Result<KeyRefs, CommandError> {
+fn keys_of(cx: &Context<'_>, request: &[&[u8]]) -> Result<KeyRefs, CommandError> {
     let Lookup::Found(entry) = table().lookup(request) else {
         return Err(CommandError::new("ERR Invalid command specified"));
     };
@@ -239,7 +239,11 @@ fn keys_of(request: &[&[u8]]) -> Result<KeyRefs, CommandError> {
             "ERR Invalid number of arguments specified for command",
         ));
     }
-    let keys = keys::find_declared(entry, request);
+    let is_geo = entry.command.family.has(Categories::GEO);
+    let keys = match is_geo && cx.config.manners().getkeys_names_last_destination {
+        true => keys::find(entry, request),
+        false => keys::find_declared(entry, request),
+    };
     if keys.is_empty() && !entry.has(Flags::NO_MANDATORY_KEYS) {
         return Err(CommandError::new(
             "ERR Invalid arguments specified for command",

@@ -3,12 +3,13 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
 use crate::config::directive::{self, Flags as DirectiveFlags};
 use crate::config::live::matching;
 use crate::config::special::os_error_text;
 use crate::config::{Caller, Permission, SetError};
 use std::io;
+use std::sync::atomic::Ordering;
 
 pub const FAMILY: Family = Family {
     name: "config",
@@ -27,7 +28,8 @@ const CONFIG: Command = Command::new(
     )
     .complexity("Depends on subcommand."),
 )
-.subcommands(&[&GET, &HELP, &RESETSTAT, &REWRITE, &SET]);
+.subcommands(&[&GET, &HELP, &RESETSTAT, &REWRITE, &SET])
+.is(Traits::OF_SERVER);
 
 const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
     Command::new(name, arity, handler, docs).flags(&[
@@ -83,7 +85,7 @@ const GET: Command = admin(
 );
 
 fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let found = matching(args.rest());
+    let found = matching(args.rest(), cx.config.manners());
     // This must include a CONFIG SET earlier in the same pipeline.
     let config = cx.node.config.snapshot();
     cx.out.map(found.len());
@@ -187,10 +189,17 @@ const RESETSTAT: Command = admin(
 fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.node.stats.reset();
     cx.node.errors.reset();
+    cx.node.acl.log.reset_counts();
+    cx.node
+        .clients
+        .output_limit_disconnections
+        .store(0, Ordering::Relaxed);
     cx.node.health.replicas.lock().forget();
     cx.node.defrag.reset();
+    cx.node.keyspace.reset_expired();
     cx.node.rates.reset();
     cx.node.lazyfreed.reset();
+    cx.node.scripts.sources.reset_evicted();
     cx.node.slot_stats.reset(|_| true);
     cx.node.used_peak.reset();
     cx.node.replicas.reset_counts();

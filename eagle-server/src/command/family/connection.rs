@@ -1,4 +1,4 @@
-//! Connection commands: PING, ECHO, SELECT, QUIT, AUTH, HELLO, RESET. CLIENT has a file of its own.
+//! Connection commands: PING, ECHO, SELECT, QUIT, AUTH, HELLO, RESET. CLIENT has a folder of its own.
 
 use super::client::check_name;
 use super::info::data::with_primary;
@@ -7,7 +7,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission;
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
+use crate::command::service::moves;
 use crate::session::ReplyMode;
 use eagle_core::resp::Protocol;
 use std::sync::atomic::Ordering;
@@ -39,7 +40,12 @@ const PING: Command = Command::new(
 .flags(&[Flags::FAST])
 .family(Categories::CONNECTION)
 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-.forwarded(Forwarding::Anywhere);
+.forwarded(Forwarding::Anywhere)
+.is(Traits::AMONG_MESSAGES)
+.is(Traits::PROBES_DISK)
+.is(Traits::REPEATABLE)
+.is(Traits::FRAMES_STREAM)
+.is(Traits::FRAMES_MOVE);
 
 fn ping(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 {
@@ -52,7 +58,10 @@ fn ping(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_bulk(args.word().unwrap_or_default());
     }
     match args.word() {
-        Ok(message) => cx.reply_bulk(message),
+        Ok(message) => {
+            moves::hear_ping(cx.node, cx.session, message);
+            cx.reply_bulk(message)
+        }
         Err(_) => {
             cx.out.simple("PONG");
             Ok(Flow::Done)
@@ -71,7 +80,8 @@ const ECHO: Command = Command::new(
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
 .family(Categories::CONNECTION)
-.forwarded(Forwarding::Anywhere);
+.forwarded(Forwarding::Anywhere)
+.is(Traits::REPEATABLE);
 
 fn echo(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.reply_bulk(args.word()?)
@@ -91,7 +101,10 @@ const SELECT: Command = Command::new(
     .syntax("index"),
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::REPEATABLE)
+.is(Traits::FRAMES_STREAM)
+.is(Traits::FRAMES_MOVE);
 
 fn select(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let index = args.db_number()?;
@@ -118,10 +131,14 @@ const QUIT: Command = Command::new(
     Docs::new("connection", "1.0.0", "Close the connection").complexity("O(1)"),
 )
 .flags(OPEN)
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::AMONG_MESSAGES)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::ENDS_QUEUE);
 
 fn quit(cx: &mut Context<'_>, _args: Args<'_>) -> Outcome {
     cx.session.closing = true;
+    cx.session.info.end_after_reply();
     cx.reply_ok()
 }
 
@@ -205,22 +222,17 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let len = args.argv().len();
         (len - args.len()..len).for_each(|position| cx.session.redact(position));
     })?;
-    if !cx.session.authenticated {
-        return Err(CommandError::new(
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> \
-             <pass> option can be used to authenticate the client and select the RESP protocol version at the \
-             same time",
-        ));
-    }
     if let Some(protocol) = protocol {
         cx.out.set_protocol(protocol);
         cx.session.info.set_protocol(protocol);
     }
-    cx.out.map(7);
+    let product = cx.config.product();
+    let has_zone = !cx.config.process.availability_zone.is_empty();
+    cx.out.map(7 + usize::from(has_zone));
     cx.out.bulk("server");
-    cx.out.bulk("redis");
+    cx.out.bulk(product.name);
     cx.out.bulk("version");
-    cx.out.bulk(crate::config::command_line::REDIS_VERSION);
+    cx.out.bulk(product.version);
     cx.out.bulk("proto");
     cx.out.integer(cx.session.info.resp().into());
     cx.out.bulk("id");
@@ -236,30 +248,34 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.out.bulk(if is_replica { "replica" } else { "master" });
     cx.out.bulk("modules");
     cx.out.array(0);
+    if has_zone {
+        cx.out.bulk("availability_zone");
+        cx.out.bulk(&cx.config.process.availability_zone);
+    }
     Ok(Flow::Done)
 }
 
-/// Does what the options of HELLO ask for, up to the first that is wrong. The protocol, if one is chosen.
+/// Does what the options of HELLO ask for: each at once, or the last of each kind when all were read. The protocol, if
+/// one is chosen.
 fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protocol>, CommandError> {
-    let mut protocol = None;
-    if !args.is_empty() {
-        let version = args.integer().map_err(|_| {
-            CommandError::new("ERR Protocol version is not an integer or out of range")
-        })?;
-        protocol = Some(match version {
-            2 => Protocol::Resp2,
-            3 => Protocol::Resp3,
-            _ => return Err(CommandError::new("NOPROTO unsupported protocol version")),
-        });
-    }
+    let protocol = args.peek().map(|_| read_protocol(args)).transpose()?;
+    let is_deferred = cx.config.manners().hello_is_all_or_nothing;
+    let (mut login, mut name) = (None, None);
     while let Some(option) = args.peek() {
         if args.len() > 2 && args.accept("AUTH") {
-            let position = args.argv().len() - args.len();
-            cx.session.redact(position);
-            cx.session.redact(position + 1);
-            authenticate(cx, args.argv()[0], args.word()?, args.word()?)?;
+            cx.session.redact(args.position());
+            cx.session.redact(args.position() + 1);
+            let (user, password) = (args.word()?, args.word()?);
+            match is_deferred {
+                true => login = Some((user, password)),
+                false => authenticate(cx, args.argv()[0], user, password)?,
+            }
         } else if args.len() > 1 && args.accept("SETNAME") {
-            cx.session.info.set_name(check_name(args.word()?)?);
+            let checked = check_name(args.word()?)?;
+            match is_deferred {
+                true => name = Some(checked),
+                false => cx.session.info.set_name(checked),
+            }
         } else {
             return Err(CommandError::quoting(&[
                 b"ERR Syntax error in HELLO option '",
@@ -268,7 +284,36 @@ fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protoc
             ]));
         }
     }
+    if let Some((user, password)) = login {
+        authenticate(cx, args.argv()[0], user, password)?;
+    }
+    if !cx.session.authenticated {
+        let form = if is_deferred {
+            "HELLO <proto>"
+        } else {
+            "HELLO"
+        };
+        return Err(CommandError::owned(format!(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the {form} AUTH <user> \
+             <pass> option can be used to authenticate the client and select the RESP protocol version at the \
+             same time"
+        )));
+    }
+    if let Some(name) = name {
+        cx.session.info.set_name(name);
+    }
     Ok(protocol)
+}
+
+fn read_protocol(args: &mut Args<'_>) -> Result<Protocol, CommandError> {
+    match args.integer() {
+        Ok(2) => Ok(Protocol::Resp2),
+        Ok(3) => Ok(Protocol::Resp3),
+        Ok(_) => Err(CommandError::new("NOPROTO unsupported protocol version")),
+        Err(_) => Err(CommandError::new(
+            "ERR Protocol version is not an integer or out of range",
+        )),
+    }
 }
 
 /// RESET -- makes the connection as good as new.
@@ -279,7 +324,10 @@ const RESET: Command = Command::new(
     Docs::new("connection", "6.2.0", "Reset the connection").complexity("O(1)"),
 )
 .flags(OPEN)
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::AMONG_MESSAGES)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::ENDS_QUEUE);
 
 fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if cx.session.info.is_replica.load(Ordering::Relaxed) {
@@ -297,6 +345,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     session.reply = ReplyMode::On;
     session.asking = false;
     session.readonly = false;
+    session.imports = false;
     session.knows_cluster.set(false);
     session.routing = None;
     session.log_out(cx.node.acl.default_user());
@@ -307,6 +356,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         &session.info.no_evict,
         &session.info.no_touch,
         &session.info.readonly,
+        &session.info.imports,
     ] {
         flag.store(false, Ordering::Relaxed);
     }

@@ -10,14 +10,16 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope,
 };
 use crate::command::run::bulk::{self, Author, Changed};
+use crate::command::service::saving;
+use crate::config::Config;
 use crate::config::special::EventClasses;
 use crate::node::{Node, unix_ms};
 use crate::persist::rdb::dump::{self, DumpError};
-use crate::persist::rdb::{Compression, DecodeError, Value, keyspace};
+use crate::persist::rdb::{Compression, DecodeError, Format, VERSION, Value, convert, keyspace};
 use crate::propagation::Stream;
 use bytes::Bytes;
 use eagle_core::resp::Writer;
-use eagle_core::store::{Access, Entry, Ttl, View, Worker, key_slot};
+use eagle_core::store::{Access, KeyInfo, Ttl, View, Worker, key_slot};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
@@ -60,7 +62,8 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.may_block && cx.view.is_bulky(cx.db(), key) {
         return Ok(dump_later(cx, key.to_vec()));
     }
-    let payload = payload(&cx.view, cx.db(), &entry, cx.compression())?;
+    let format = saving::format(&cx.config);
+    let payload = payload_for(&cx.view, cx.db(), &entry, format, cx.compression())?;
     cx.out.bulk_owned(payload);
     Ok(Flow::Done)
 }
@@ -68,14 +71,14 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 /// DUMP of a large value.
 fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
     let (node, db, compression) = (cx.thread.node.clone(), cx.db(), cx.compression());
-    let protocol = cx.out.protocol();
+    let (protocol, format) = (cx.out.protocol(), saving::format(&cx.config));
     Flow::Later(Box::pin(async move {
         let dumped = bulk::run(&node, move |node, worker| {
             let (guard, slot) = (node.keyspace.pin(), [key_slot(&key)]);
             let access = Access::Slots(&slot);
             let view = node.keyspace.view(worker, &guard, access, unix_ms());
             let dumped = view.find(db, &key);
-            let dumped = dumped.map(|entry| payload(&view, db, &entry, compression));
+            let dumped = dumped.map(|entry| payload_for(&view, db, &entry, format, compression));
             drop(view);
             let mut out = Writer::new(protocol);
             match dumped.transpose() {
@@ -92,10 +95,33 @@ fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
 }
 
 /// The value of `entry`, serialized for DUMP. `entry` is a key of `db` whose slot is locked.
+fn payload_for(
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
+    format: Format,
+    compression: Compression,
+) -> Result<Vec<u8>, CommandError> {
+    let mut bytes = Vec::new();
+    keyspace::write_value_for(&mut bytes, view, db, entry, format, compression)?;
+    Ok(dump::seal_for(bytes, format))
+}
+
+/// The same in the version of Redis 7.0, as far as that has the type.
 pub(super) fn payload(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
+    compression: Compression,
+) -> Result<Vec<u8>, CommandError> {
+    payload_for(view, db, entry, Format::whole(VERSION), compression)
+}
+
+/// The same for another server, in the oldest version that holds all of the value.
+pub(super) fn portable(
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<Vec<u8>, CommandError> {
     let mut bytes = Vec::new();
@@ -182,7 +208,8 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         // The new value would have expired already, so only the existing one is deleted.
         if cx.view.remove(db, key)? {
             cx.notify(EventClasses::GENERIC, "del", key);
-            cx.effects.removal_instead(db, key, false);
+            cx.effects
+                .removal_instead(db, key, deletes_lazily(&cx.config));
         }
         return cx.reply_ok();
     }
@@ -194,10 +221,11 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.notify(EventClasses::NEW_KEY, "new", key);
     }
     cx.notify(EventClasses::GENERIC, "restore", key);
-    if let (Ttl::At(at_ms), false) = (expiry, options.absolute) {
-        let mut digits = itoa::Buffer::new();
-        let words = absolute_words(args.argv(), digits.format(at_ms));
-        cx.effects.instead(db, &words);
+    if cx.effects.are_wanted() {
+        let effect = Effect::of(cx.node, payload, &value, expiry, &options);
+        if effect.differs() {
+            cx.effects.instead(db, &effect.words(args.argv()));
+        }
     }
     if let Some(clock) = options.clock(cx) {
         cx.view.touch(db, key, clock);
@@ -212,7 +240,7 @@ fn read<'p>(node: &Node, payload: &'p [u8]) -> Result<Value<'p>, CommandError> {
     let value = if node.forged_payloads.load(Ordering::Relaxed) {
         dump::read_unchecked(payload)
     } else {
-        dump::read(payload)
+        dump::read_of(saving::versions(&node.config.load()), payload)
     };
     value.map_err(|error| match error {
         DumpError::VersionOrChecksum => {
@@ -222,6 +250,9 @@ fn read<'p>(node: &Node, payload: &'p [u8]) -> Result<Value<'p>, CommandError> {
             let form = dump::form_name(payload);
             match error {
                 DecodeError::Corrupt(_) => tracing::warn!("RESTORE: {form} {error}"),
+                DecodeError::Module(_) => {
+                    tracing::warn!("RESTORE: {error}, and EagleDB has no modules")
+                }
                 _ => tracing::warn!("RESTORE: {form} integrity check failed: {error}"),
             }
             CommandError::new("ERR Bad data format")
@@ -229,12 +260,53 @@ fn read<'p>(node: &Node, payload: &'p [u8]) -> Result<Value<'p>, CommandError> {
     })
 }
 
-/// The command with its TTL as a Unix time, for those that run it later.
-fn absolute_words<'w>(argv: &[&'w [u8]], at_ms: &'w str) -> SmallVec<[&'w [u8]; 8]> {
-    let mut words: SmallVec<[&[u8]; 8]> = SmallVec::from_slice(argv);
-    words[2] = at_ms.as_bytes();
-    words.push(b"ABSTTL");
-    words
+fn deletes_lazily(config: &Config) -> bool {
+    config.manners().restore_deletes_lazily && config.memory.lazyfree_lazy_server_del
+}
+
+/// How the RESTORE in the replication stream differs from that of the client.
+struct Effect {
+    /// The TTL as a Unix time, for those that run it later.
+    at_ms: Option<String>,
+    /// The payload, with room for the form that a replica of another version needs.
+    payload: Option<Vec<u8>>,
+}
+
+impl Effect {
+    fn of(
+        node: &Node,
+        payload: &[u8],
+        value: &Value<'_>,
+        expiry: Ttl,
+        options: &RestoreOptions,
+    ) -> Effect {
+        let has_replicas = node.replicas.follow();
+        Effect {
+            at_ms: match expiry {
+                Ttl::At(at_ms) if !options.absolute => Some(at_ms.to_string()),
+                _ => None,
+            },
+            payload: has_replicas
+                .then(|| convert::with_room(payload, value))
+                .flatten(),
+        }
+    }
+
+    fn differs(&self) -> bool {
+        self.at_ms.is_some() || self.payload.is_some()
+    }
+
+    fn words<'w>(&'w self, argv: &[&'w [u8]]) -> SmallVec<[&'w [u8]; 8]> {
+        let mut words: SmallVec<[&[u8]; 8]> = SmallVec::from_slice(argv);
+        if let Some(at_ms) = &self.at_ms {
+            words[2] = at_ms.as_bytes();
+            words.push(b"ABSTTL");
+        }
+        if let Some(payload) = &self.payload {
+            words[3] = payload;
+        }
+        words
+    }
 }
 
 /// RESTORE of a large value, which is decoded and built on another thread.
@@ -333,7 +405,7 @@ impl Restoration {
             stream.push_expired(view, config.memory.lazyfree_lazy_expire);
             if removed {
                 notify(EventClasses::GENERIC, "del");
-                stream.push_removal(db, key, false);
+                stream.push_removal(db, key, deletes_lazily(&config));
             }
             return Ok(());
         }
@@ -349,13 +421,8 @@ impl Restoration {
         notify(EventClasses::NEW_KEY, "new");
         notify(EventClasses::GENERIC, "restore");
         let argv: SmallVec<[&[u8]; 8]> = self.words.iter().map(AsRef::as_ref).collect();
-        match expiry {
-            Ttl::At(at_ms) if !self.options.absolute => {
-                let mut digits = itoa::Buffer::new();
-                stream.push(db, &absolute_words(&argv, digits.format(at_ms)));
-            }
-            _ => stream.push(db, &argv),
-        }
+        let effect = Effect::of(node, argv[3], value, expiry, &self.options);
+        stream.push(db, &effect.words(&argv));
         if let Some(clock) = self.clock {
             view.touch(db, key, clock);
         }

@@ -5,7 +5,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::deadline::Unit;
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec,
+    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Traits,
 };
 use crate::config::special::EventClasses;
 use smallvec::SmallVec;
@@ -42,6 +42,7 @@ const fn asking(name: &'static str, handler: Handler, docs: Docs) -> Command {
         .flags(&[Flags::READONLY, Flags::FAST])
         .family(Categories::KEYSPACE)
         .keys(const { &[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])] })
+        .is(Traits::ONLY_LOOKS)
 }
 
 /// The same for the rows that report the remaining time.
@@ -144,12 +145,7 @@ fn expire_at(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
                 return Ok(Flow::Done);
             }
             // The time is in the past: delete the key now.
-            _ => {
-                cx.view.remove(db, key)?;
-                cx.notify(EventClasses::GENERIC, "del", key);
-                let is_lazy = cx.config.memory.lazyfree_lazy_expire;
-                cx.effects.removal_instead(db, key, is_lazy);
-            }
+            _ => cx.remove_past(key)?,
         };
     }
     cx.reply_bool(allowed)
@@ -157,19 +153,19 @@ fn expire_at(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
 
 /// Conditions on the present expiry for the new one to be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Condition {
+pub(super) struct Condition {
     /// There must be no expiry.
-    nx: bool,
+    pub(super) nx: bool,
     /// There must be an expiry.
-    xx: bool,
+    pub(super) xx: bool,
     /// The new one must be later; no expiry counts as the latest.
-    gt: bool,
+    pub(super) gt: bool,
     /// The new one must be earlier.
-    lt: bool,
+    pub(super) lt: bool,
 }
 
 impl Condition {
-    fn parse(words: &[&[u8]]) -> Result<Condition, CommandError> {
+    pub(super) fn parse(words: &[&[u8]]) -> Result<Condition, CommandError> {
         const NX_WITH_OTHERS: CommandError = CommandError::new(
             "ERR NX and XX, GT or LT options at the same time are not compatible",
         );

@@ -1,5 +1,6 @@
 //! Commands on keys of any type: DEL, EXISTS, TYPE, RENAME, COPY, MOVE, TOUCH, OBJECT and kin.
 
+use super::encoding;
 use super::long_value::{self, RelocationKind};
 use super::within;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_decayed, lru_clock};
@@ -7,10 +8,12 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
+};
 use crate::config::EvictionPolicy;
 use crate::config::special::EventClasses;
-use eagle_core::store::{Entry, Text};
+use eagle_core::store::{KeyInfo, Text};
 
 pub const FAMILY: Family = Family {
     name: "generic",
@@ -130,7 +133,8 @@ const TOUCH: Command = Command::new(
 .forwarded(Forwarding::Split {
     words: 1,
     merge: Merge::Sum,
-});
+})
+.is(Traits::TOUCHES);
 
 fn touch(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let mut found = 0;
@@ -385,6 +389,16 @@ fn randomkey(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             cx.again = Some(Again::WithAll);
             Ok(Flow::Done)
         }
+        None if cx.config.manners().randomkey_names_kept_key
+            && cx.node.keeps_expired(cx.now_ms) =>
+        {
+            // All keys have expired and may not be deleted now. DBSIZE counts them, so one of them is named.
+            let now_ms = cx.view.set_now_ms(0);
+            let kept = cx.view.random_key(cx.db(), &mut rand::random::<u64>);
+            cx.view.set_now_ms(now_ms);
+            cx.out.bulk_or_null(kept.map(|entry| entry.key()));
+            Ok(Flow::Done)
+        }
         None => cx.reply_null(),
     }
 }
@@ -463,10 +477,11 @@ const OBJECT_ENCODING: Command = object(
         "2.2.3",
         "Inspect the internal encoding of a Redis object",
     ),
-);
+)
+.scope(Scope::Keys);
 
 /// The key that is asked about. Its look-up counts, but that it is missing is no event.
-fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<Entry<'a>> {
+fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<KeyInfo<'a>> {
     let entry = cx.view.find(cx.db(), key);
     let stats = &cx.thread.stats;
     match entry {
@@ -478,7 +493,7 @@ fn examined<'a>(cx: &Context<'a>, key: &[u8]) -> Option<Entry<'a>> {
 
 fn object_encoding(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     match examined(cx, args.word()?) {
-        Some(entry) => cx.reply_bulk(entry.encoding().name().as_bytes()),
+        Some(entry) => cx.reply_bulk(encoding::name(cx, &entry).as_bytes()),
         None => cx.reply_null(),
     }
 }
@@ -518,6 +533,7 @@ pub(super) fn refcount(cx: &Context<'_>, key: &[u8]) -> Option<i64> {
         Ok(Some(Text::Int(value))) => !needs_clock && (0..SHARED_INTEGERS).contains(&value),
         _ => false,
     };
+    let shared = shared && cx.config.manners().shares_small_integers;
     Some(if shared { SHARED } else { 1 })
 }
 

@@ -5,12 +5,12 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
-use crate::command::request::scan::{ScanOptions, parse_cursor};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope};
+use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_pattern};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::saving;
 use crate::node::Thread;
 use crate::session::OUTPUT_BYTES_FREE;
-use eagle_core::store::{DATABASES_MAX, TrashLeft};
+use eagle_core::store::{DATABASES_MAX, KeyInfo, TrashLeft};
 use eagle_core::text::{glob, integer};
 use std::rc::Rc;
 use std::time::Duration;
@@ -88,7 +88,7 @@ fn list_keys(cx: &mut Context<'_>, pattern: &[u8]) {
     let (out, mut count) = (&mut *cx.out, 0);
     // What begins with a length that is known last has no part in the fixed buffer of Redis's clients.
     let bytes_max = out.bytes_max().saturating_sub(OUTPUT_BYTES_FREE);
-    cx.view.for_each(cx.session.db, &mut |entry| {
+    let visit = &mut |entry: &KeyInfo<'_>| {
         if out.has_overflowed() {
             return;
         }
@@ -99,7 +99,11 @@ fn list_keys(cx: &mut Context<'_>, pattern: &[u8]) {
                 out.overflow();
             }
         }
-    });
+    };
+    match slot_of_pattern(pattern) {
+        Some(slot) => cx.view.slot_keys(cx.session.db, slot, usize::MAX, visit),
+        None => cx.view.for_each(cx.session.db, visit),
+    }
     cx.out.finish_array(header, count);
 }
 
@@ -125,15 +129,16 @@ fn scan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if let Some(namespace) = cx.session.namespace() {
         return within::scan(cx, namespace, args);
     }
-    let cursor = parse_cursor(args.word()?)?;
-    let options = ScanOptions::parse(args, true)?;
+    let cursor = read_cursor(args.word()?, cx.config.manners())?;
+    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.manners())?;
     let db = cx.db();
     let mut found: Vec<&[u8]> = Vec::new();
-    let next = cx
-        .view
-        .scan(db, cursor, options.count, &mut |entry, is_live| {
-            options.take((&cx.view, db), entry, is_live, &mut found);
-        });
+    let view = &cx.view;
+    let visit = &mut |entry: &_, is_live| options.take((view, db), entry, is_live, &mut found);
+    let next = match options.pattern.and_then(slot_of_pattern) {
+        Some(slot) => view.scan_only(db, slot, cursor, options.count, visit),
+        None => view.scan(db, cursor, options.count, visit),
+    };
     cx.out.array(2);
     cx.out.bulk_display(next);
     cx.out.array(found.len());
@@ -209,7 +214,7 @@ fn flushdb(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let keys = cx.view.len(db);
     cx.view.flush_db(db)?;
     cx.node.keyspace.note_flushed(keys);
-    if is_lazy {
+    if counts_as_lazy(cx, is_lazy) {
         cx.note_lazyfreed(keys);
     }
     cx.signal_database(db);
@@ -246,7 +251,7 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     cx.view.flush_all()?;
     cx.node.keyspace.note_flushed(keys);
-    if is_lazy {
+    if counts_as_lazy(cx, is_lazy) {
         cx.note_lazyfreed(keys);
     }
     for db in 0..DATABASES_MAX as u8 {
@@ -258,6 +263,10 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.node.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
     after_flush(cx, is_lazy, saves)
+}
+
+fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {
+    is_lazy || cx.may_block && cx.config.manners().awaited_flush_is_lazy
 }
 
 /// The reply. The tables are dropped already; unless they are to be freed lazily it comes once they are. If it `saves`,
@@ -349,7 +358,8 @@ const SWAPDB: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .scope(Scope::All)
-.family(Categories::KEYSPACE.with(Categories::DANGEROUS));
+.family(Categories::KEYSPACE.with(Categories::DANGEROUS))
+.is(Traits::LEAVES_NAMESPACE);
 
 fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.is_clustered() {

@@ -11,7 +11,7 @@ use crate::config::special::EventClasses;
 use crate::node::Node;
 use crate::propagation::Stream;
 use bytes::Bytes;
-use eagle_core::store::{Entry, Kind, View, Worker, key_slot};
+use eagle_core::store::{KeyInfo, Kind, View, Worker, key_slot};
 use smallvec::SmallVec;
 
 /// A value of at least this many bytes that must be copied is worth another thread.
@@ -36,12 +36,12 @@ pub(super) enum RelocationKind {
 pub(super) type FromTo<'w> = [(u8, &'w [u8]); 2];
 
 /// Whether moving `entry` to another key takes long.
-pub(super) fn is_long_to_rename(entry: &Entry<'_>) -> bool {
+pub(super) fn is_long_to_rename(entry: &KeyInfo<'_>) -> bool {
     entry.bytes() > BYTES_MIN
 }
 
 /// Whether copying `entry`, at `key` in the client's database, takes long.
-pub(super) fn is_long_to_copy(cx: &Context<'_>, key: &[u8], entry: &Entry<'_>) -> bool {
+pub(super) fn is_long_to_copy(cx: &Context<'_>, key: &[u8], entry: &KeyInfo<'_>) -> bool {
     if entry.kind() == Kind::String {
         let len = cx.view.string_len(cx.db(), key);
         return len.is_ok_and(|len| len.is_some_and(|len| len > BYTES_MIN));

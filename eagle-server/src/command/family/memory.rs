@@ -8,9 +8,11 @@ use super::info::process::{client_bytes, percent, ratio};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
-use crate::command::request::spec::{Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope};
+use crate::command::request::spec::{
+    Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
+};
 use crate::metrics::process;
-use eagle_core::store::{Entry, Kind, Overhead, StreamRef, Usage, View};
+use eagle_core::store::{KeyInfo, Kind, Overhead, StreamRef, Usage, View};
 use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
@@ -30,7 +32,8 @@ const MEMORY: Command = Command::new(
     )
     .complexity("Depends on subcommand."),
 )
-.subcommands(&[&DOCTOR, &HELP, &MALLOC_STATS, &PURGE, &STATS, &USAGE]);
+.subcommands(&[&DOCTOR, &HELP, &MALLOC_STATS, &PURGE, &STATS, &USAGE])
+.is(Traits::OF_SERVER);
 
 const REPORT_TIPS: &[&str] = &[
     "nondeterministic_output",
@@ -81,7 +84,7 @@ fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 fn value_bytes(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     samples: usize,
 ) -> Result<u64, errors::CommandError> {
     /// Bytes of an entry in a tree, whose leaves are not all full.
@@ -94,6 +97,7 @@ fn value_bytes(
         Kind::Stream => view
             .stream(db, key)?
             .map_or(0, |stream| stream_bytes(&stream, samples)),
+        Kind::Array => view.array(db, key)?.map_or(0, |array| array.bytes(samples)),
         // It is packed into its entry.
         _ if members == 0 => 0,
         Kind::Set => members,
@@ -129,7 +133,7 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
 }
 
 /// About how many bytes a key and its value take. Its slot must be locked.
-pub fn key_bytes(view: &View<'_>, db: u8, entry: &Entry<'_>) -> Option<u64> {
+pub fn key_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Option<u64> {
     const SAMPLES: usize = 32;
     /// The exact size of a list takes a look at each of its chunks.
     const LONG_LIST: u64 = 100_000;

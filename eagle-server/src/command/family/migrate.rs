@@ -2,7 +2,7 @@
 //! and deletes here the keys that the other server has accepted. The head of that module explains why no write is
 //! lost.
 
-use super::dump::payload;
+use super::dump::portable;
 use crate::cluster::migrate::{Credentials, Item, SlotClaim, Target, Transfer, TransferError};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome, reply_error};
@@ -10,7 +10,9 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::keys::{KeyRef, KeyRefs};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Traits,
+};
 use crate::command::run::apply;
 use crate::command::run::bulk;
 use crate::command::run::redirect::entrance;
@@ -19,7 +21,7 @@ use crate::node::{Node, Thread, unix_ms};
 use crate::persist::rdb::Compression;
 use crate::propagation::Stream;
 use eagle_core::resp::{Protocol, Writer};
-use eagle_core::store::{Access, Entry, View, Worker, key_slot};
+use eagle_core::store::{Access, KeyInfo, View, Worker, key_slot};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,7 +76,9 @@ const MIGRATE: Command = Command::new(
 ])
 .find_keys(find_keys)
 .forwarded(Forwarding::Errand)
-.tips(&["nondeterministic_output"]);
+.tips(&["nondeterministic_output"])
+.is(Traits::SENDS_KEYS)
+.is(Traits::LEAVES_NAMESPACE);
 
 /// Position of the key, or of the empty string that stands for it when KEYS is given.
 const KEY_AT: usize = 3;
@@ -261,13 +265,13 @@ struct Chosen {
 fn item(
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<Item, CommandError> {
     Ok(Item {
         key: entry.key().to_vec(),
         expires_at_ms: entry.ttl_at(),
-        payload: payload(view, db, entry, compression)?,
+        payload: portable(view, db, entry, compression)?,
     })
 }
 
@@ -486,7 +490,7 @@ impl Removal {
             };
             let unchanged = entry.ttl_at() == item.expires_at_ms
                 && (!is_disturbed
-                    || payload(view, self.db, &entry, self.compression)? == item.payload);
+                    || portable(view, self.db, &entry, self.compression)? == item.payload);
             if unchanged {
                 view.remove(self.db, &item.key)?;
                 if wanted.publish(EventClasses::GENERIC) {

@@ -4,14 +4,17 @@
 use crate::command::request::spec::Family;
 
 mod acl;
+mod array;
 pub(super) mod bitmap;
 pub mod client;
 mod cluster;
 mod command;
+mod commandlog;
 mod config;
 mod connection;
 mod debug;
 mod dump;
+mod encoding;
 mod expire;
 mod generic;
 mod geo;
@@ -54,6 +57,7 @@ pub const FAMILIES: &[&Family] = &[
     &hyperloglog::FAMILY,
     &hash::FAMILY,
     &stream::FAMILY,
+    &array::FAMILY,
     &list::FAMILY,
     &set::FAMILY,
     &sort::FAMILY,
@@ -74,6 +78,7 @@ pub const FAMILIES: &[&Family] = &[
     &info::FAMILY,
     &latency::FAMILY,
     &slowlog::FAMILY,
+    &commandlog::FAMILY,
     &memory::FAMILY,
     &module::FAMILY,
     &wait::FAMILY,

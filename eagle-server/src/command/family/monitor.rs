@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Traits};
 use std::sync::atomic::Ordering;
 
 pub const FAMILY: Family = Family {
@@ -22,7 +22,8 @@ const MONITOR: Command = Command::new(
         "Listen for all requests received by the server in real time",
     ),
 )
-.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
+.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::LOADING, Flags::STALE])
+.is(Traits::LEAVES_NAMESPACE);
 
 fn monitor(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if cx.session.in_exec {

@@ -8,10 +8,10 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope,
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
 };
-use crate::command::run::invoke::run_transaction;
 use crate::command::run::routing::watched_elsewhere;
+use crate::command::run::transaction::run_transaction;
 use crate::session::Multi;
 
 pub const FAMILY: Family = Family {
@@ -39,7 +39,9 @@ const MULTI: Command = Command::new(
     Flags::ALLOW_BUSY,
 ])
 .family(Categories::TRANSACTION)
-.forwarded(Forwarding::Transaction);
+.forwarded(Forwarding::Transaction)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::FRAMES_STREAM);
 
 fn multi(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if cx.session.in_multi() {
@@ -70,7 +72,11 @@ const EXEC: Command = Command::new(
 ])
 .family(Categories::TRANSACTION)
 .forwarded(Forwarding::Transaction)
-.replies_first();
+.replies_first()
+.is(Traits::RUNS_QUEUE)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::ENDS_QUEUE)
+.is(Traits::FRAMES_STREAM);
 
 fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let Some(multi) = cx.session.multi.take() else {
@@ -111,7 +117,9 @@ const DISCARD: Command = Command::new(
     Flags::ALLOW_BUSY,
 ])
 .family(Categories::TRANSACTION)
-.forwarded(Forwarding::Transaction);
+.forwarded(Forwarding::Transaction)
+.is(Traits::NEVER_QUEUED)
+.is(Traits::ENDS_QUEUE);
 
 fn discard(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if !cx.session.in_multi() {
@@ -145,7 +153,8 @@ const WATCH: Command = Command::new(
 .keys(&[KeySpec::range(1, -1, 1, &[KeyFlags::RO])])
 .scope(Scope::Keys)
 .family(Categories::TRANSACTION)
-.forwarded(Forwarding::Transaction);
+.forwarded(Forwarding::Transaction)
+.is(Traits::NEVER_QUEUED);
 
 fn watch(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if cx.session.in_multi() {

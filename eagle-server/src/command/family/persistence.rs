@@ -3,9 +3,10 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::command::service::append_log;
 use crate::command::service::saving::{self, SaveError};
+use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
     name: "persistence",
@@ -27,7 +28,8 @@ const SAVE: Command = Command::new(
     Flags::NOSCRIPT,
     Flags::NO_ASYNC_LOADING,
     Flags::NO_MULTI,
-]);
+])
+.is(Traits::OF_SERVER);
 
 fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if cx.node.saving.in_background() {
@@ -43,19 +45,26 @@ fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     })))
 }
 
-/// BGSAVE [SCHEDULE] -- writes a snapshot in the background.
+/// BGSAVE [SCHEDULE | CANCEL] -- writes a snapshot in the background, or gives that up.
 const BGSAVE: Command = Command::new(
     "bgsave",
     -1,
     bgsave,
     Docs::new("server", "1.0.0", "Asynchronously save the dataset to disk")
         .complexity("O(1)")
-        .syntax("[SCHEDULE]{3.2.2}")
-        .history(&[("3.2.2", "Added the `SCHEDULE` option.")]),
+        .syntax("operation=[SCHEDULE{3.2.2} | CANCEL{8.1.0}]")
+        .history(&[
+            ("3.2.2", "Added the `SCHEDULE` option."),
+            ("8.1.0", "Added the `CANCEL` option."),
+        ]),
 )
-.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING]);
+.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+.is(Traits::OF_SERVER);
 
 fn bgsave(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if args.len() == 1 && args.accept("CANCEL") {
+        return cancel(cx);
+    }
     if args.len() > 1 || (!args.is_empty() && !args.accept("SCHEDULE")) {
         return Err(errors::SYNTAX);
     }
@@ -80,6 +89,18 @@ fn bgsave(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
 }
 
+fn cancel(cx: &mut Context<'_>) -> Outcome {
+    let Some((progress, _)) = cx.node.saving.current() else {
+        return Err(CommandError::new(
+            "ERR Background saving is currently not in progress or scheduled",
+        ));
+    };
+    tracing::info!("Background saving will be aborted due to user request");
+    progress.is_cancelled.store(true, Relaxed);
+    cx.out.simple("Background saving cancelled");
+    Ok(Flow::Done)
+}
+
 /// BGREWRITEAOF -- rewrites the append-only files in the background.
 const BGREWRITEAOF: Command = Command::new(
     "bgrewriteaof",
@@ -92,7 +113,8 @@ const BGREWRITEAOF: Command = Command::new(
     )
     .complexity("O(1)"),
 )
-.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING]);
+.flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
+.is(Traits::OF_SERVER);
 
 fn bgrewriteaof(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let node = &cx.thread.node;
@@ -135,7 +157,8 @@ const LASTSAVE: Command = Command::new(
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
 .family(Categories::ADMIN.with(Categories::DANGEROUS))
-.tips(&["nondeterministic_output"]);
+.tips(&["nondeterministic_output"])
+.is(Traits::OF_SERVER);
 
 fn lastsave(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_integer(cx.node.saving.past().saved_at_s as i64)

@@ -6,12 +6,12 @@ use crate::command::request::client_line::describe;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Command, Docs, Family, Flags, Scope};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::replication;
 use crate::config::special::PrimaryAddress;
-use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
+use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer, limit_of};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_core::store::Access;
 use eagle_core::text::split_args::split_args;
@@ -74,7 +74,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             "Failover request received for replid {}.",
             id.escape_ascii()
         );
-        take_over(cx, id)?;
+        become_primary_in_place_of(cx, id)?;
     }
     // In a cluster, a replica may connect before this node has acted on its own promotion to primary. Do that first.
     follow::follow_cluster(&cx.thread.node);
@@ -88,7 +88,11 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             "ERR SYNC and PSYNC are invalid with pending output",
         ));
     }
-    let offer = cx.session.offer.clone();
+    let mut offer = cx.session.offer.clone();
+    // Tools that keep a snapshot or show the stream use SYNC, and get everything.
+    if from.is_some() && !offer.snapshot_only {
+        offer.limit = limit_of(&offer, cx.config.replication.repl_oldest_redis);
+    }
     if offer.is_filtered && !offer.takes_marks {
         return Err(CommandError::new(
             "ERR Filtered replica requires EOF capability",
@@ -105,7 +109,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     })?;
     tracing::info!("Replica {} asks for synchronization", offer.name(&info));
     if let Some((id, offset)) = offset {
-        if let Some(start) = partial(cx, id, offset) {
+        if let Some(start) = partial(cx, id, offset, offer.limit.is_some()) {
             replicas.partial.fetch_add(1, Relaxed);
             let feed = Feed::new(join(), start);
             tracing::info!(
@@ -134,7 +138,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
 }
 
 /// PSYNC FAILOVER: makes this node the primary in place of the client, whose replication ID is `id`.
-fn take_over(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
+fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
     let node = cx.node;
     let _locks = node.keyspace.lock(Access::All);
     if !node.following.is_replica() {
@@ -162,8 +166,13 @@ fn take_over(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
 /// Returns the client as CLIENT LIST shows it.
 fn client_of(cx: &Context<'_>) -> String {
     let mut client = String::new();
-    describe(cx.now_ms, &cx.session.info, &mut client);
-    client.trim_end().to_owned()
+    describe(
+        cx.now_ms,
+        &cx.session.info,
+        cx.config.manners(),
+        &mut client,
+    );
+    crate::log::user_data(client.trim_end())
 }
 
 fn become_replica(cx: &mut Context<'_>, feed: Feed) -> Flow {
@@ -173,7 +182,7 @@ fn become_replica(cx: &mut Context<'_>, feed: Feed) -> Flow {
 }
 
 /// Returns how to continue at `offset`, if the stream with this replication ID is still available from there on.
-fn partial(cx: &Context<'_>, id: &[u8], offset: i64) -> Option<Start> {
+fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option<Start> {
     let identity = cx.node.history.tell();
     let mut names = identity.names();
     let is_known = names.any(|(name, end)| {
@@ -193,6 +202,15 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64) -> Option<Start> {
     // The first byte of the stream has offset 1.
     let position = u64::try_from(offset).ok()?.checked_sub(1)?;
     let keyspace = &cx.node.keyspace;
+    if is_recoded
+        && cx
+            .node
+            .replicas
+            .barrier
+            .is_between(position, keyspace.ring_head())
+    {
+        return None;
+    }
     // The log ring may hold more than is configured, as it shrinks only some time after a configuration change. Do not
     // rely on that part.
     let is_kept = keyspace.ring_head().saturating_sub(position) <= cx.config.kept_log_bytes();
@@ -235,14 +253,15 @@ const REPLCONF: Command = Command::new(
     Flags::STALE,
     Flags::ALLOW_BUSY,
 ])
-.forwarded(Forwarding::Here);
+.forwarded(Forwarding::Here)
+.is(Traits::FRAMES_STREAM);
 
 fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let words = args.rest();
     if !words.len().is_multiple_of(2) {
         return Err(errors::SYNTAX);
     }
-    for pair in words.chunks_exact(2) {
+    for (at, pair) in words.chunks_exact(2).enumerate() {
         let (option, value) = (pair[0], pair[1]);
         let offer = &mut cx.session.offer;
         match option.to_ascii_lowercase().as_slice() {
@@ -261,9 +280,14 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             b"capa" => {
                 offer.takes_marks |= value.eq_ignore_ascii_case(b"eof");
                 offer.takes_new_ids |= value.eq_ignore_ascii_case(b"psync2");
+                offer.is_eagledb |= value.eq_ignore_ascii_case(b"eagledb");
+                offer.is_redis_8 |= value.eq_ignore_ascii_case(b"rdb-channel-repl");
             }
+            b"version" => offer.valkey_major = Some(major_of(value)?),
+            // By this Valkey finds the replica that takes over when it ends.
+            b"set-cluster-node-id" if cx.config.cluster.cluster_enabled => {}
             b"ack" => {
-                acknowledge(cx, value);
+                acknowledge(cx, value, &words[2 * at + 2..]);
                 return Ok(Flow::Done);
             }
             // Only replicas reply to this.
@@ -291,16 +315,37 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-/// REPLCONF ACK: records the offset that the replica has reached.
-fn acknowledge(cx: &mut Context<'_>, value: &[u8]) {
+/// The first of the three numbers of a version.
+fn major_of(version: &[u8]) -> Result<u32, CommandError> {
+    let number = |part| u8::try_from(parse_integer(part).ok()?).ok();
+    let numbers: Vec<_> = version
+        .splitn(3, |byte| *byte == b'.')
+        .map(number)
+        .collect();
+    match numbers[..] {
+        [Some(major), Some(_), Some(_)] => Ok(major.into()),
+        _ => Err(CommandError::quoting(&[
+            b"ERR Unrecognized version format: ",
+            version,
+        ])),
+    }
+}
+
+/// REPLCONF ACK offset \[FACK offset\]: records what the replica has applied, and what it has on its disk.
+fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
     let replicas = &cx.node.replicas;
     let info = &cx.session.info;
-    let position = parse_integer(value)
-        .ok()
-        .and_then(|value| u64::try_from(value).ok());
+    let position = |word| u64::try_from(parse_integer(word).ok()?).ok();
+    let synced = match rest {
+        [option, value, ..] if option.eq_ignore_ascii_case(b"fack") => position(*value),
+        _ => None,
+    };
     if info.is_replica.load(Relaxed)
-        && let (Some(replica), Some(position)) = (replicas.find(info.id), position)
+        && let (Some(replica), Some(position)) = (replicas.find(info.id), position(value))
     {
+        if let Some(synced) = synced {
+            replica.note_synced(synced);
+        }
         replica.acknowledge(position, cx.now_ms / 1000);
         replicas.acknowledged.notify_waiters();
     }
@@ -408,7 +453,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if node
         .following
         .link()
-        .is_some_and(|link| link.primary == primary)
+        .is_some_and(|link| link.primary == primary && link.obstacle().is_none())
     {
         tracing::info!(
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation \

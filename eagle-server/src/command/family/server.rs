@@ -6,10 +6,9 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
-use crate::command::service::append_log;
 use crate::command::service::ending;
 use crate::command::service::replication;
-use crate::config::command_line::REDIS_VERSION;
+use crate::config::Product;
 use crate::node::Node;
 use crate::repl::Phase;
 use crate::shutdown::ShutdownRequest;
@@ -33,9 +32,12 @@ const TIME: Command = Command::new(
 
 /// The only handler that reads the clock itself, as the time that a batch of commands shares has no microseconds.
 fn time(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let now = SystemTime::now()
+    let mut now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
+    if cx.session.in_script && cx.config.manners().time_stands_in_scripts {
+        now = *cx.session.script_time.get_or_insert(now);
+    }
     cx.out.array(2);
     cx.out.bulk_display(now.as_secs());
     cx.out.bulk_display(now.subsec_micros());
@@ -127,17 +129,18 @@ fn lolwut(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 && args.accept("VERSION") {
         args.integer()?;
     }
+    let Product { title, version, .. } = cx.config.product();
     cx.out.verbatim(
         b"txt",
         format!(
-            "{EAGLE}\nEagleDB {}. Redis ver. {REDIS_VERSION}\n",
+            "{EAGLE}\nEagleDB {}. {title} ver. {version}\n",
             env!("CARGO_PKG_VERSION")
         ),
     );
     Ok(Flow::Done)
 }
 
-/// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT] -- stops the server. There is no reply on success.
+/// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT] -- stops the server. There is no reply on success.
 const SHUTDOWN: Command = Command::new(
     "shutdown",
     -1,
@@ -150,11 +153,11 @@ const SHUTDOWN: Command = Command::new(
     .complexity(
         "O(N) when saving, where N is the total number of keys in all databases when saving data, otherwise O(1)",
     )
-    .syntax("[NOSAVE | SAVE] [NOW]{7.0.0} [FORCE]{7.0.0} [ABORT]{7.0.0}")
+    .syntax("[NOSAVE | SAVE] [NOW]{7.0.0} [FORCE]{7.0.0} [SAFE]{9.0.0} [FAILOVER]{9.0.0} [ABORT]{7.0.0}")
     .history(&[(
         "7.0.0",
         "Added the `NOW`, `FORCE` and `ABORT` modifiers.",
-    )]),
+    ), ("9.0.0", "Added the `SAFE` and `FAILOVER` modifiers.")]),
 )
 .flags(&[
     Flags::ADMIN,
@@ -188,6 +191,14 @@ impl ShutdownOptions {
                     request.force = true;
                     None
                 }
+                () if args.accept("SAFE") => {
+                    request.safe = true;
+                    None
+                }
+                () if args.accept("FAILOVER") => {
+                    request.failover = true;
+                    None
+                }
                 () if args.accept("ABORT") => {
                     options.abort = true;
                     None
@@ -210,13 +221,18 @@ impl ShutdownOptions {
 
 fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let options = ShutdownOptions::parse(args)?;
+    if options.request.failover && !cx.is_clustered() {
+        return Err(CommandError::new(
+            "ERR SHUTDOWN FAILOVER is only supported in cluster mode.",
+        ));
+    }
     if options.abort {
         return match call_off(cx.node) {
             true => cx.reply_ok(),
             false => Err(CommandError::new("ERR No shutdown in progress.")),
         };
     }
-    if append_log::keeps_from_ending(cx.node, options.request) {
+    if ending::is_refused(cx.node, options.request) {
         return Err(CommandError::new(
             "ERR Errors trying to SHUTDOWN. Check logs.",
         ));

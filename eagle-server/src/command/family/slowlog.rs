@@ -3,7 +3,8 @@
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Traits};
+use crate::metrics::Slowlog;
 
 pub const FAMILY: Family = Family {
     name: "slowlog",
@@ -20,7 +21,8 @@ const SLOWLOG: Command = Command::new(
     Docs::new("server", "2.2.12", "A container for slow log commands")
         .complexity("Depends on subcommand."),
 )
-.subcommands(&[&GET, &HELP, &LEN, &RESET]);
+.subcommands(&[&GET, &HELP, &LEN, &RESET])
+.is(Traits::OF_SERVER);
 
 /// SLOWLOG GET [count] -- returns the newest entries: 10 by default, all for -1.
 const GET: Command = Command::new(
@@ -42,12 +44,7 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     const COUNT_DEFAULT: usize = 10;
     let count = match args.rest() {
         [] => COUNT_DEFAULT,
-        [word] => parse_integer(word)
-            .ok()
-            .and_then(count_of)
-            .ok_or(CommandError::new(
-                "ERR count should be greater than or equal to -1",
-            ))?,
+        [word] => parse_count(word)?,
         _ => {
             return Err(CommandError::owned(format!(
                 "ERR unknown subcommand or wrong number of arguments for '{}'. Try SLOWLOG HELP.",
@@ -55,7 +52,12 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             )));
         }
     };
-    let entries = cx.node.slowlog.newest(count);
+    reply_entries(cx, &cx.node.slowlog, count)
+}
+
+/// Replies the newest `count` entries of `log`.
+pub(super) fn reply_entries(cx: &mut Context<'_>, log: &Slowlog, count: usize) -> Outcome {
+    let entries = log.newest(count);
     cx.out.array(entries.len());
     for entry in entries {
         cx.out.array(6);
@@ -72,7 +74,15 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// Parses the count of SLOWLOG GET. `None` if it is invalid.
+/// Parses how many entries are asked for.
+pub(super) fn parse_count(word: &[u8]) -> Result<usize, CommandError> {
+    let count = parse_integer(word).ok().and_then(count_of);
+    count.ok_or(CommandError::new(
+        "ERR count should be greater than or equal to -1",
+    ))
+}
+
+/// The count of SLOWLOG GET. `None` if it is invalid.
 fn count_of(number: i64) -> Option<usize> {
     match number {
         -1 => Some(usize::MAX),

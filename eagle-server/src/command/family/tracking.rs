@@ -6,6 +6,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Command;
+use crate::command::request::spec::Traits;
 use crate::session::CachingFlags;
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ pub(super) const TRACKING: Command = {
             "status=<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] \
              [NOLOOP]",
         );
-    row
+    row.is(Traits::LOCKS_ALL_IF_QUEUED)
 };
 
 /// The parsed options of CLIENT TRACKING.

@@ -8,7 +8,7 @@ use super::keyspace::{flush_mode, matches};
 use crate::cluster::Namespace;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::scan::{ScanOptions, parse_cursor};
+use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use crate::metrics::info::Report;
 use eagle_core::store::DATABASES_MAX;
 use rand::RngExt;
@@ -37,8 +37,8 @@ pub(super) fn keys(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 pub(super) fn scan(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_>) -> Outcome {
-    let cursor = parse_cursor(args.word()?)?;
-    let options = ScanOptions::parse(args, true)?;
+    let cursor = read_cursor(args.word()?, cx.config.manners())?;
+    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.manners())?;
     let everything = ScanOptions {
         pattern: None,
         ..options

@@ -1,12 +1,15 @@
 //! Under `maxmemory`, a write first does its share of keeping [pages of the pool free](crate::command::service::headroom).
 
+use crate::command::request::Request;
 use crate::command::request::context::Flow;
-use crate::command::request::spec::Flags;
+use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::full_pool::{WAIT_FOR_ROOM, request_bytes};
 use crate::command::service::evict::Evictor;
 use crate::command::service::headroom::{self, Headway};
+use crate::config::Config;
+use crate::node::Node;
 use crate::session::Session;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -15,17 +18,20 @@ use std::time::{Duration, Instant};
 const REQUEST_TIME: Duration = Duration::from_micros(250);
 const BATCH_TIME: Duration = Duration::from_millis(2);
 
+/// Whether the data is within `maxmemory` and the pool has free pages, so that no room must be made before the next
+/// command.
+#[inline]
+pub(super) fn has_room(node: &Node, config: &Config) -> bool {
+    let bytes_max = config.memory.maxmemory;
+    bytes_max == 0 || node.bounded_bytes() <= bytes_max && !node.keyspace.headroom().is_short()
+}
+
 /// Works for free pages if there are few. Returns a pause if there are very few, and more are to come.
 #[inline(never)]
-pub(super) fn before(
-    batch: &Batch<'_>,
-    session: &Session,
-    entry: &Entry,
-    argv: &[&[u8]],
-) -> Option<Flow> {
+pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Option<Flow> {
     let (thread, node) = (batch.thread, &batch.thread.node);
     let target = headroom::target(node);
-    if node.keyspace.headroom().free >= target || !may_allocate(session, entry) {
+    if node.keyspace.headroom().free >= target || !may_allocate(session, request.entry) {
         return None;
     }
     // A section has its slot locked. A request that has failed already works for itself.
@@ -35,15 +41,15 @@ pub(super) fn before(
     if node.pressure.is_idle() {
         return None;
     }
+    let mut evictor = Evictor {
+        node,
+        worker: &mut *thread.worker.try_borrow_mut().ok()?,
+        candidates: &mut thread.candidates.borrow_mut(),
+        turn: Some(&thread.turn),
+    };
     let spent = batch.made_room_for.get();
     if spent < BATCH_TIME {
         let started = Instant::now();
-        let mut evictor = Evictor {
-            node,
-            worker: &mut *thread.worker.try_borrow_mut().ok()?,
-            candidates: &mut thread.candidates.borrow_mut(),
-            turn: Some(&thread.turn),
-        };
         if evictor.make_headroom(&batch.config, target, REQUEST_TIME) == Headway::Exhausted {
             node.pressure.note_idle();
             return None;
@@ -53,15 +59,18 @@ pub(super) fn before(
     // Waiting now is cheaper than failing later, and some transactions cannot be run again.
     let room = node.keyspace.headroom();
     let kept = (room.margin() / 4).max(node.pressure.walk.kept_bytes.load(Relaxed));
-    let needed = kept + request_bytes(session, argv).min(room.margin() / 2);
-    (room.free < needed.min(target)).then_some(WAIT_FOR_ROOM)
+    let needed = kept + request_bytes(session, request.argv).min(room.margin() / 2);
+    let lacking = needed.min(target).saturating_sub(room.free);
+    if lacking == 0 {
+        return None;
+    }
+    evictor.get_ahead(&batch.config, lacking);
+    Some(WAIT_FOR_ROOM)
 }
 
 fn may_allocate(session: &Session, entry: &Entry) -> bool {
     match session.in_multi() {
-        true => entry.command.name == "exec",
-        false => {
-            entry.has(Flags::DENYOOM) || entry.command.runs_script() && !entry.has(Flags::READONLY)
-        }
+        true => entry.is(Traits::RUNS_QUEUE),
+        false => entry.has(Flags::DENYOOM) || entry.runs_script() && !entry.has(Flags::READONLY),
     }
 }

@@ -1,10 +1,15 @@
-//! The checks before a request runs: whether it may run now, and for this client.
+//! The entrance: a request is read, and checked whether it may run now, and for this client.
 
-pub(in crate::command) mod admit;
-pub(in crate::command) mod headroom;
+mod admit;
+mod ahead;
+mod checks;
+mod headroom;
+mod importing;
+mod multi;
 mod perform;
-pub(in crate::command) mod slot_usage;
+mod slot_usage;
 mod young_script;
 
+pub use ahead::{changes_keys, named_at, only_reads};
 pub use perform::run;
-pub use slot_usage::{Counted, counted, follow_slot_stats};
+pub use slot_usage::follow_slot_stats;

@@ -1,10 +1,13 @@
-//! Recording slow commands, for the slow log and the latency monitor.
+//! Recording slow and large commands, for SLOWLOG, COMMANDLOG and the latency monitor.
 
 use crate::clock::Moment;
+use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::config::topic::Monitoring;
+use crate::metrics::Slowlog;
+use eagle_core::resp::Mark;
 use smallvec::SmallVec;
 
 /// Accounts for the work done for a blocked client. Its time is added to that of the call, which was counted when the
@@ -21,7 +24,8 @@ pub(in crate::command) fn account_served(
     let counters = &cx.thread.stats.commands[entry.id];
     counters.nanos.add(nanos);
     counters.failed.add(u64::from(failed));
-    account_slow(cx, entry, argv, nanos, false);
+    // The reply is all that its writer holds.
+    account_slow(cx, entry, argv, nanos, Some(Mark::default()));
     cx.node.latency.record(
         "command-unblocking",
         cx.now_ms / 1000,
@@ -30,71 +34,83 @@ pub(in crate::command) fn account_served(
     );
 }
 
-/// Whether a call of `us` microseconds belongs in the slow log or the latency monitor.
-#[inline]
-fn may_be_slow(config: &Monitoring, us: u64) -> bool {
-    // Negative: the slow log is off.
-    let is_slow = u64::try_from(config.slowlog_log_slower_than).is_ok_and(|least| us >= least);
-    let threshold_ms = config.latency_monitor_threshold;
-    is_slow || (threshold_ms != 0 && us / 1000 >= threshold_ms)
-}
-
+/// Accounts for a command that has taken `nanos`. Its reply starts at `reply_at`; `None` if its client is blocked, and
+/// the command has not ended.
 #[inline]
 pub(in crate::command) fn account_slow(
     cx: &Context<'_>,
     entry: &'static Entry,
     argv: &[&[u8]],
     nanos: u64,
-    is_blocked: bool,
+    reply_at: Option<Mark>,
 ) {
-    if entry.has(Flags::ADMIN) || may_be_slow(&cx.config.monitoring, nanos / 1000) {
-        note_slow(cx, entry, argv, nanos, is_blocked);
+    if entry.has(Flags::ADMIN) || nanos / 1000 >= cx.config.noted_from_us {
+        note(cx, entry, argv, nanos / 1000, reply_at);
     }
 }
 
 #[inline(never)]
-fn note_slow(
-    cx: &Context<'_>,
-    entry: &'static Entry,
-    argv: &[&[u8]],
-    nanos: u64,
-    is_blocked: bool,
-) {
-    let us = nanos / 1000;
+fn note(cx: &Context<'_>, entry: &'static Entry, argv: &[&[u8]], us: u64, reply_at: Option<Mark>) {
     // CONFIG SET may just have changed the limits.
     let changed = entry.has(Flags::ADMIN).then(|| cx.node.config.snapshot());
-    let config = changed.as_deref().unwrap_or(&cx.config);
-    if !entry.has(Flags::SKIP_SLOWLOG)
-        && !is_blocked
-        && config.monitoring.slowlog_log_slower_than >= 0
-        && us >= config.monitoring.slowlog_log_slower_than as u64
-    {
-        let len_max = config.monitoring.slowlog_max_len as usize;
-        let mut shown: SmallVec<[&[u8]; 16]> = argv.into();
-        for position in cx.session.redacted() {
-            if let Some(word) = shown.get_mut(*position) {
-                *word = b"(redacted)";
-            }
+    let limits = &changed.as_deref().unwrap_or(&cx.config).monitoring;
+    if let Some(reply_at) = reply_at {
+        cx.session.info.commands.add(1);
+        if !entry.has(Flags::SKIP_SLOWLOG) {
+            log_command(cx, limits, argv, us, cx.out.since(reply_at).len());
         }
-        let info = &cx.session.info;
-        cx.node.slowlog.push(
-            &info.addr,
-            info.name(),
-            &shown,
-            cx.now_ms / 1000,
-            us,
+    }
+    if limits.latency_monitor_threshold != 0 {
+        let event = if entry.has(Flags::FAST) {
+            "fast-command"
+        } else {
+            "command"
+        };
+        let threshold_ms = limits.latency_monitor_threshold;
+        cx.node
+            .latency
+            .record(event, cx.now_ms / 1000, us / 1000, threshold_ms);
+    }
+}
+
+/// Adds the command to each log whose threshold it reaches. A negative threshold turns a log off.
+fn log_command(cx: &Context<'_>, limits: &Monitoring, argv: &[&[u8]], us: u64, reply_bytes: usize) {
+    let reaches = |figure: u64, least: i64| u64::try_from(least).is_ok_and(|least| figure >= least);
+    if reaches(us, limits.slowlog_log_slower_than) {
+        push(cx, &cx.node.slowlog, argv, us, limits.slowlog_max_len);
+    }
+    let request_bytes = Args::new(argv, 0).request_bytes() as u64;
+    if reaches(request_bytes, limits.commandlog_request_larger_than) {
+        let len_max = limits.commandlog_large_request_max_len;
+        push(cx, &cx.node.large_requests, argv, request_bytes, len_max);
+    }
+    if reaches(reply_bytes as u64, limits.commandlog_reply_larger_than) {
+        let len_max = limits.commandlog_large_reply_max_len;
+        push(
+            cx,
+            &cx.node.large_replies,
+            argv,
+            reply_bytes as u64,
             len_max,
         );
     }
-    let event = if entry.has(Flags::FAST) {
-        "fast-command"
-    } else {
-        "command"
-    };
-    cx.node.latency.record(
-        event,
+}
+
+#[cold]
+fn push(cx: &Context<'_>, log: &Slowlog, argv: &[&[u8]], figure: u64, len_max: u64) {
+    let mut shown: SmallVec<[&[u8]; 16]> = argv.into();
+    for position in cx.session.redacted() {
+        if let Some(word) = shown.get_mut(*position) {
+            *word = b"(redacted)";
+        }
+    }
+    let info = &cx.session.info;
+    log.push(
+        &info.addr,
+        info.name(),
+        &shown,
         cx.now_ms / 1000,
-        us / 1000,
-        config.monitoring.latency_monitor_threshold,
+        figure,
+        len_max as usize,
     );
 }

@@ -5,11 +5,10 @@
 //!   broadcast mode   told when the turn of the connection ends, once for all its changes
 //! ```
 
+use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::event::{CacheNote, Events};
-use crate::command::request::keys;
 use crate::command::request::spec::Flags;
-use crate::command::request::table::Entry;
 use crate::node::{Node, OwnInvalidations, Thread};
 use crate::session::{CachingFlags, ClientInfo, Session};
 use crate::tracking::{Author, Maker, PrefixList, TurnChanges};
@@ -19,6 +18,9 @@ use std::cell::RefCell;
 impl Context<'_> {
     /// Has the clients that cache keys told, once this request is committed, that all keys are gone.
     pub fn flushed(&mut self) {
+        if let Some(cluster) = &self.node.cluster {
+            cluster.jobs.note_flush();
+        }
         if self.node.tracking.any() {
             let before = self.view.touched().len();
             self.events.caches.push(CacheNote::Flushed(before));
@@ -38,16 +40,28 @@ impl Context<'_> {
     }
 
     /// Remembers the keys that a command is about to read, for a client that caches keys.
-    pub(in crate::command) fn remember_reads(&mut self, entry: &Entry, argv: &[&[u8]]) {
+    pub(in crate::command) fn remember_reads(&mut self, request: &Request<'_>) {
         // Keys read by a script are remembered when it reads them.
-        let is_script = entry.command.runs_script();
-        if entry.has(Flags::READONLY) && !is_script && !self.session.in_script {
-            self.remember_keys(entry, argv);
+        let entry = request.entry;
+        if entry.has(Flags::READONLY) && !entry.runs_script() && !self.session.in_script {
+            self.remember_keys(request);
+        }
+    }
+
+    /// Remembers keys for a command that reads in a script: the script's or the command's, as the dialect has it.
+    pub(in crate::command) fn remember_script_read(
+        &mut self,
+        script: &Request<'_>,
+        call: &Request<'_>,
+    ) {
+        match self.config.manners().scripts_track_declared_keys {
+            true => self.remember_keys(script),
+            false => self.remember_keys(call),
         }
     }
 
     /// Remembers the keys of a command, if its client caches keys and wants these tracked.
-    pub(in crate::command) fn remember_keys(&mut self, entry: &Entry, argv: &[&[u8]]) {
+    pub(in crate::command) fn remember_keys(&mut self, request: &Request<'_>) {
         let info = &self.session.info;
         let flags = info.caching.flags();
         if !flags.has(CachingFlags::ON) {
@@ -61,8 +75,7 @@ impl Context<'_> {
         if !wanted || flags.has(CachingFlags::BCAST) {
             return;
         }
-        for key in keys::find(entry, argv) {
-            let key = argv[key.position];
+        for key in request.keys().map(|key| key.name) {
             if self.view.may_write() {
                 let before = self.view.touched().len();
                 self.events.caches.push(CacheNote::Read(before, key.into()));

@@ -3,12 +3,11 @@
 //! A key's clock is 24 bits of its blob. Writes always set it. Reads store it only if `maxmemory-policy` needs it,
 //! since that dirties pages of the pool. A clock that counts seconds is stored at most once a second.
 
+use crate::command::request::Request;
 use crate::command::request::context::Context;
-use crate::command::request::keys;
-use crate::command::request::spec::{Categories, Command, Flags, KeyFlags};
-use crate::command::request::table::Entry as TableEntry;
+use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, Traits};
 use crate::config::EvictionPolicy;
-use eagle_core::store::Entry;
+use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Bits of the access clock of a key.
@@ -42,13 +41,14 @@ fn counts_uses(policy: EvictionPolicy) -> bool {
 }
 
 /// Categories of commands that use the values of keys.
-const TYPES: [Categories; 9] = [
+const TYPES: [Categories; 10] = [
     Categories::STRING,
     Categories::HASH,
     Categories::LIST,
     Categories::SET,
     Categories::SORTEDSET,
     Categories::STREAM,
+    Categories::ARRAY,
     Categories::BITMAP,
     Categories::HYPERLOGLOG,
     Categories::GEO,
@@ -56,6 +56,9 @@ const TYPES: [Categories; 9] = [
 
 /// Whether the command counts as an access to its keys. Reading only a key's metadata does not.
 fn is_use(command: &Command) -> bool {
+    if command.traits.any(Traits::ONLY_LOOKS) {
+        return false;
+    }
     let accesses = command
         .keys
         .iter()
@@ -68,21 +71,20 @@ impl Context<'_> {
     /// Updates the clocks of the keys that the command is about to use, if the eviction policy needs them. With CLIENT
     /// NO-TOUCH, only the command TOUCH does.
     #[inline]
-    pub(in crate::command) fn count_uses(&mut self, entry: &'static TableEntry, argv: &[&[u8]]) {
+    pub(in crate::command) fn count_uses(&mut self, request: &Request<'_>) {
         if counts_uses(self.config.memory.maxmemory_policy) {
-            self.move_clocks(entry, argv);
+            self.move_clocks(request);
         }
     }
 
     #[inline(never)]
-    fn move_clocks(&mut self, entry: &'static TableEntry, argv: &[&[u8]]) {
-        if !is_use(entry.command)
-            || (self.session.info.no_touch.load(Relaxed) && entry.command.name != "touch")
+    fn move_clocks(&mut self, request: &Request<'_>) {
+        if !is_use(request.entry.command)
+            || (self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES))
         {
             return;
         }
-        for key in keys::find(entry, argv) {
-            let key = argv[key.position];
+        for key in request.keys().map(|key| key.name) {
             if let Some(entry) = self.view.find(self.db(), key) {
                 self.view
                     .touch(self.db(), key, self.clock_after_use(&entry));
@@ -91,7 +93,7 @@ impl Context<'_> {
     }
 
     /// The new clock of a key that is accessed now, under the present policy.
-    pub fn clock_after_use(&self, entry: &Entry<'_>) -> u32 {
+    pub fn clock_after_use(&self, entry: &KeyInfo<'_>) -> u32 {
         /// New keys start with this, so that they are not evicted at once.
         const INITIAL: u8 = 5;
         let memory = &self.config.memory;

@@ -2,11 +2,11 @@
 
 use super::caches::tell_caches;
 use crate::cluster::proxy::Channel;
+use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::event::{Event, EventsMark, Notice};
 use crate::command::request::keys;
-use crate::command::request::spec::KeyFlags;
-use crate::command::request::table::Entry;
+use crate::command::request::spec::{KeyFlags, Traits};
 use crate::config::special::EventClasses;
 use crate::node::Node;
 use crate::pubsub::{EventChannel, KeyEvent, PublishGuard};
@@ -14,7 +14,7 @@ use crate::session::{ClientInfo, ReplyMode, Session};
 use crate::tracking;
 use bytes::Bytes;
 use eagle_core::resp::{Mark, Writer};
-use eagle_core::store::{Committed, Lapsed, MetField, key_slot};
+use eagle_core::store::{Committed, ExpiredField, Lapsed, key_slot};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -93,9 +93,7 @@ impl Context<'_> {
                 self.node,
                 guard,
                 (channel, payload, sharded),
-                &mut |client, message| {
-                    self.node.clients.send(client, message, limits);
-                },
+                |client, message| self.node.clients.send_lent(client, message, limits),
             );
         }
         let receivers = receivers();
@@ -151,31 +149,26 @@ impl Context<'_> {
 
     /// Completes the events of the command begun at `mark`.
     #[inline]
-    pub(in crate::command) fn end_events(
-        &mut self,
-        mark: &EventsMark,
-        entry: &Entry,
-        argv: &[&[u8]],
-    ) {
+    pub(in crate::command) fn end_events(&mut self, mark: &EventsMark, request: &Request<'_>) {
         let wanted = self.config.monitoring.notify_keyspace_events;
         if self.view.has_met() || !wanted.is_empty() {
-            self.raise_ended(mark, entry, argv);
+            self.raise_ended(mark, request);
         }
         // The events of EXEC were placed by the commands that it ran.
-        let places = entry.command.name != "exec";
+        let places = !request.is(Traits::RUNS_QUEUE);
         self.events.end(mark, self.out.mark(), places);
     }
 
     /// Raises the events that are known only at the end of a command.
     #[inline(never)]
-    fn raise_ended(&mut self, mark: &EventsMark, entry: &Entry, argv: &[&[u8]]) {
+    fn raise_ended(&mut self, mark: &EventsMark, request: &Request<'_>) {
         let is_wanted = !self.config.monitoring.notify_keyspace_events.is_empty();
         if is_wanted && self.events.missed(mark) {
             self.raise_noted();
-            self.raise_misses(mark, entry, argv);
+            self.raise_misses(mark, request);
         }
         // These go before the `keymiss` events: the key was gone before it was missed.
-        self.remove_met(mark, entry, argv);
+        self.remove_met(mark, request);
         if is_wanted {
             self.raise_noted();
         }
@@ -191,7 +184,7 @@ impl Context<'_> {
     }
 
     /// Removes the expired fields that the command came across, if their slots are locked.
-    fn remove_met_fields(&mut self, mark: &EventsMark, met: &[MetField]) {
+    fn remove_met_fields(&mut self, mark: &EventsMark, met: &[ExpiredField]) {
         self.raise_noted();
         let before = self.view.lapsed().len();
         for (db, key, fields) in by_hash(met) {
@@ -212,7 +205,7 @@ impl Context<'_> {
     }
 
     /// Removes the expired fields and keys that the command came across, if their slots are locked.
-    fn remove_met(&mut self, mark: &EventsMark, entry: &Entry, argv: &[&[u8]]) {
+    fn remove_met(&mut self, mark: &EventsMark, request: &Request<'_>) {
         if !self.view.has_met() || !self.view.may_write() {
             return;
         }
@@ -220,13 +213,12 @@ impl Context<'_> {
         if self.node.keeps_expired(self.now_ms) {
             return;
         }
-        if !met.fields.is_empty() {
+        if !met.fields.is_empty() && !self.config.manners().leaves_expired_fields {
             self.remove_met_fields(mark, &met.fields);
         }
         if self.view.met_expired() {
             let db = self.db();
-            let keys = keys::find(entry, argv);
-            let keys = keys.iter().map(|key| (db, argv[key.position]));
+            let keys = request.keys().map(|key| (db, key.name));
             self.remove_met_keys(mark, keys);
         }
         if !met.keys.is_empty() {
@@ -269,13 +261,14 @@ impl Context<'_> {
     }
 
     /// Raises `keymiss` for the keys that the command looked up and did not find.
-    fn raise_misses(&mut self, mark: &EventsMark, entry: &Entry, argv: &[&[u8]]) {
+    fn raise_misses(&mut self, mark: &EventsMark, request: &Request<'_>) {
         let wanted = self.config.monitoring.notify_keyspace_events;
         if !wanted.publish(EventClasses::KEY_MISS) {
             return;
         }
         let (db, name) = (self.db(), "keymiss");
-        let keys = keys::find(entry, argv);
+        let argv = request.argv;
+        let keys = keys::find(request.entry, argv);
         let missing = |key: &[u8]| self.view.find(db, key).is_none();
         let notice = |key: &[u8]| Notice::Key {
             db,
@@ -313,14 +306,19 @@ pub(in crate::command) fn deliver(
     // Loaded once, not for each message, which may have many receivers.
     let config = node.config.load();
     let limits = &config.clients.client_output_buffer_limit;
+    let behind_reply = config
+        .manners()
+        .own_messages_follow_reply
+        .then(|| out.mark());
     for event in &events {
+        let at = behind_reply.unwrap_or(event.at);
         send(node, &guard, &event.notice, &mut |client, message| {
             // A client that has turned replies off still gets messages, but not through the reply buffer.
             if client.id == session.info.id && session.reply == ReplyMode::On {
                 // Messages that others have sent to it before come first, as for any other client.
                 let earlier = client.outbox.take_any();
-                own.extend(earlier.into_iter().map(|message| (event.at, message)));
-                own.push((event.at, message));
+                own.extend(earlier.into_iter().map(|message| (at, message)));
+                own.push((at, message));
             } else {
                 node.clients.send(client, message, limits);
             }
@@ -374,12 +372,9 @@ fn send_message(
     node: &Node,
     guard: &PublishGuard<'_>,
     (channel, payload, is_sharded): (&[u8], &[u8], bool),
-    to: &mut dyn FnMut(&Arc<ClientInfo>, Bytes),
+    to: impl FnMut(&Arc<ClientInfo>, &Bytes),
 ) -> usize {
-    let count = match is_sharded {
-        true => guard.publish_sharded(channel, payload, to),
-        false => guard.publish(channel, payload, to),
-    };
+    let count = guard.publish_lent(channel, payload, is_sharded, to);
     if let Some(cluster) = &node.cluster {
         cluster.publish(channel, payload, is_sharded);
     }
@@ -422,6 +417,7 @@ fn send(
             payload,
             sharded,
         } => {
+            let to = |client: &Arc<ClientInfo>, message: &Bytes| to(client, message.clone());
             send_message(node, guard, (channel, payload, *sharded), to);
         }
     }
@@ -451,8 +447,8 @@ fn lapsed_notices(lapsed: &Lapsed, wanted: EventClasses) -> impl Iterator<Item =
 type HashFields<'m> = (u8, &'m [u8], Vec<&'m [u8]>);
 
 /// Groups fields by their hashes.
-pub(in crate::command) fn by_hash(met: &[MetField]) -> Vec<HashFields<'_>> {
-    let mut met: Vec<&MetField> = met.iter().collect();
+pub(in crate::command) fn by_hash(met: &[ExpiredField]) -> Vec<HashFields<'_>> {
+    let mut met: Vec<&ExpiredField> = met.iter().collect();
     met.sort_by(|a, b| (a.db, &a.key).cmp(&(b.db, &b.key)));
     met.chunk_by(|a, b| (a.db, &a.key) == (b.db, &b.key))
         .map(|fields| {

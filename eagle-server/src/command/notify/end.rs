@@ -10,13 +10,13 @@ use crate::node::{Node, OwnInvalidations};
 use crate::propagation::Stream;
 use crate::session::ReplyMode;
 use eagle_core::resp::Mark;
-use eagle_core::store::{Committed, Met, View};
+use eagle_core::store::{Committed, FoundExpired, View};
 use hashbrown::HashSet;
 
 /// What is left to do after a request that had nothing locked and came across expired keys or fields.
 pub(in crate::command) struct DeferredEvents {
     pub(in crate::command) events: Vec<Event>,
-    pub(in crate::command) met: Met,
+    pub(in crate::command) met: FoundExpired,
 }
 
 /// Commits a request and sends its events while the slots are still locked, so that the events of one key are sent in
@@ -59,7 +59,7 @@ fn tell(
     cx: &mut Context<'_>,
     reply_at: Mark,
     committed: Committed<'_>,
-    met: Option<Met>,
+    met: Option<FoundExpired>,
 ) -> Option<Box<DeferredEvents>> {
     let raised = std::mem::take(cx.events);
     if let Some(met) = met {
@@ -91,7 +91,8 @@ fn tell_itself(cx: &mut Context<'_>, reply_at: Mark, own: OwnInvalidations) {
         }
         return;
     }
-    let is_before = !cx.entry.has(Flags::REPLIES_FIRST);
+    let is_before =
+        !cx.entry.has(Flags::REPLIES_FIRST) && !cx.config.manners().own_messages_follow_reply;
     let mut behind = own.behind;
     if is_before || cx.replies_later {
         let amid = own.amid.into_iter().map(|message| (reply_at, message));

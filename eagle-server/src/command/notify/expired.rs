@@ -5,14 +5,14 @@ use super::end::commit;
 use crate::command::request::blocking::post_ready;
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::node::{Thread, unix_ms};
-use eagle_core::store::{Access, Guard, Locks, Met, Worker, key_slot};
+use eagle_core::store::{Access, FoundExpired, Guard, Locks, Worker, key_slot};
 
 /// Deletes the expired keys and fields that a command without key arguments (SCAN) came across. It could not do so
 /// itself, as it had no slots locked.
 ///
 /// WATCH needs no notice: if a key was alive at WATCH, its expiry counts as a change; otherwise it was missing
 /// already.
-pub(in crate::command) fn remove_expired(thread: &Thread, met: &Met) {
+pub(in crate::command) fn remove_expired(thread: &Thread, met: &FoundExpired) {
     let node = &*thread.node;
     let guard = node.keyspace.pin();
     let mut worker = thread.worker.borrow_mut();
@@ -22,6 +22,9 @@ pub(in crate::command) fn remove_expired(thread: &Thread, met: &Met) {
         if let Some(locks) = node.keyspace.try_lock(Access::Slots(&slot), SLOTS_WAIT_MAX) {
             remove_if_expired(thread, &mut worker, &guard, locks, met.db, &met.key);
         }
+    }
+    if node.config.load().manners().leaves_expired_fields {
+        return;
     }
     for (db, key, fields) in by_hash(&met.fields) {
         remove_lapsed(thread, &mut worker, &guard, (db, key), &fields);

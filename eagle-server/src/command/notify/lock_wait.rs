@@ -9,9 +9,9 @@ use eagle_core::sync::waiting::waited_ns;
 
 /// Call it after each attempt to run a request. Reads no clock unless the request has waited.
 #[inline]
-pub(in crate::command) fn account(thread: &Thread, session: &mut Session, flow: &Option<Flow>) {
+pub(in crate::command) fn account(thread: &Thread, session: &mut Session, flow: &Flow) {
     if waited_ns() != thread.waited_ns_counted.get() || session.lock_wait.is_on() {
-        note(thread, session, matches!(flow, Some(Flow::Paused(_))));
+        note(thread, session, matches!(flow, Flow::Paused(_)));
     }
 }
 

@@ -25,6 +25,16 @@ impl<'a> Args<'a> {
         self.argv
     }
 
+    /// The length of the whole request as an array of the protocol.
+    pub fn request_bytes(&self) -> usize {
+        let head = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + "*0\r\n".len();
+        let words = self
+            .argv
+            .iter()
+            .map(|word| head(word.len()) + word.len() + "\r\n".len());
+        head(self.argv.len()) + words.sum::<usize>()
+    }
+
     /// Words not read yet.
     pub fn rest(&self) -> &'a [&'a [u8]] {
         &self.argv[self.next..]

@@ -4,6 +4,7 @@
 use super::describe::{arguments_of, write_docs, write_info};
 use super::syntax::{self, Argument, ArgumentKind};
 use super::table::{Entry, table};
+use crate::config::Dialect;
 use crate::reference::Reference;
 use eagle_core::resp::{Protocol, Writer};
 use eagledb_tests::Reply;
@@ -77,7 +78,7 @@ fn info_is_that_of_7_0_15() {
         let Reply::Array(theirs) = &reply.items()[0] else {
             continue;
         };
-        let ours = written(|out| write_info(out, table(), entry));
+        let ours = written(|out| write_info(out, table(), entry, Dialect::Redis70.manners()));
         for ((field, ours), theirs) in INFO_FIELDS.iter().zip(ours.items()).zip(theirs) {
             let differs = normal(ours) != normal(theirs);
             assert!(
@@ -250,11 +251,43 @@ const OWN: &[&str] = &["client|namespace", "client|routing"];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "arcount",
+    "ardel",
+    "ardelrange",
+    "arget",
+    "argetrange",
+    "argrep",
+    "arinfo",
+    "arinsert",
+    "arlastitems",
+    "arlen",
+    "armget",
+    "armset",
+    "arnext",
+    "arop",
+    "arring",
+    "arscan",
+    "arseek",
+    "arset",
+    "blmovem",
+    "client|capa",
+    "client|import-source",
     "client|no-touch",
     "client|setinfo",
     "clusterscan",
+    "cluster|cancelslotmigrations",
+    "cluster|flushslot",
+    "cluster|getslotmigrations",
+    "cluster|migrateslots",
+    "cluster|migration",
     "cluster|myshardid",
     "cluster|slot-stats",
+    "cluster|syncslots",
+    "commandlog",
+    "commandlog|get",
+    "commandlog|help",
+    "commandlog|len",
+    "commandlog|reset",
     "delex",
     "delifeq",
     "digest",
@@ -270,14 +303,38 @@ const LATER: &[&str] = &[
     "hpttl",
     "hsetex",
     "httl",
+    "increx",
+    "lmovem",
     "msetex",
+    "script|show",
+    "waitaof",
+    "sdiffcard",
+    "sunioncard",
+    "xackdel",
+    "xdelex",
+    "xnack",
 ];
 
 /// Commands of 7.0.15 that also take arguments of later versions, and the fields of their rows that differ.
 const EXTENDED: &[(&str, &[&str])] = &[
+    ("bgsave", &["history", "syntax"]),
+    ("geosearch", &["syntax"]),
+    ("geosearchstore", &["syntax"]),
+    ("hscan", &["syntax"]),
+    ("cluster|replicate", &["arity"]),
     ("set", &["history", "syntax"]),
+    ("xadd", &["history", "syntax"]),
+    ("xread", &["syntax"]),
+    ("xreadgroup", &["syntax"]),
+    ("xtrim", &["history", "syntax"]),
+    ("shutdown", &["history", "syntax"]),
+    ("zinter", &["syntax"]),
+    ("zinterstore", &["syntax"]),
     ("zrank", &["arity", "history", "syntax"]),
     ("zrevrank", &["arity", "history", "syntax"]),
+    ("zscan", &["syntax"]),
+    ("zunion", &["syntax"]),
+    ("zunionstore", &["syntax"]),
 ];
 
 fn is_extended(name: &str, field: &str) -> bool {

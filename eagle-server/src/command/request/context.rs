@@ -4,6 +4,7 @@ use super::blocking::Blocked;
 use super::effect::Effects;
 use super::errors::{self, CommandError};
 use super::event::Events;
+use super::facts::Request;
 use super::table::Entry;
 use crate::clock::Moment;
 use crate::config::Snapshot;
@@ -54,6 +55,8 @@ pub type Outcome = Result<Flow, CommandError>;
 /// What a command that has to run again needs locked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Again {
+    /// The slot that it shared with other writers, for itself alone.
+    Alone,
     /// The slots of its keys.
     WithKeys,
     /// All slots.
@@ -76,6 +79,8 @@ pub struct Context<'a> {
     pub view: View<'a>,
     /// The command being run.
     pub entry: &'static Entry,
+    /// The commands of the transaction that EXEC is about to run.
+    pub(in crate::command) queue: &'a [Request<'a>],
     /// Unix time in milliseconds, the same for everything this command does.
     pub now_ms: u64,
     /// When the previous command ended.
@@ -115,8 +120,9 @@ impl Context<'_> {
     }
 
     /// Whether what ends at this time has no time left. What comes from a primary always has: it says itself when it goes.
+    /// The same holds in `import-mode`.
     pub fn is_past(&self, at_ms: u64) -> bool {
-        at_ms <= self.now_ms && !self.session.is_primary
+        at_ms <= self.now_ms && !self.session.is_primary && !self.config.memory.import_mode
     }
 
     /// The database the client has selected.
@@ -176,7 +182,11 @@ impl Context<'_> {
         let db = u8::try_from(index)
             .ok()
             .filter(|db| usize::from(*db) < databases);
-        db.ok_or(errors::DB_OUT_OF_RANGE)
+        let is_configured = (0..i64::from(self.config.process.databases)).contains(&index.into());
+        db.ok_or(match is_configured && !self.is_clustered() {
+            true => errors::DB_BEYOND_POOL,
+            false => errors::DB_OUT_OF_RANGE,
+        })
     }
 
     /// Whether this node is part of a cluster.
@@ -206,7 +216,7 @@ impl Context<'_> {
             self.out.simple(line);
         }
         self.out.simple("HELP");
-        self.out.simple("    Prints this help.");
+        self.out.simple(self.config.manners().help_on_help);
         Ok(Flow::Done)
     }
 }
@@ -215,5 +225,8 @@ impl Context<'_> {
 pub(in crate::command) fn reply_error(thread: &Thread, out: &mut Writer, error: &CommandError) {
     thread.stats.error_replies.add(1);
     thread.node.errors.record(error.code());
-    out.error(error.as_bytes());
+    match error.in_name_of(|| thread.node.config.load().product().title) {
+        Some(text) => out.error(text),
+        None => out.error(error.as_bytes()),
+    }
 }

@@ -4,7 +4,9 @@
 //! time in the past deletes the key.
 
 use super::args::{Args, parse_integer};
+use super::context::Context;
 use super::errors::{self, CommandError};
+use crate::config::special::EventClasses;
 
 /// The unit of an expiry argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +76,26 @@ impl Unit {
         } else {
             ms.checked_add_unsigned(now_ms)
         }
+    }
+}
+
+impl Context<'_> {
+    /// Removes a key, if it exists, because it was given a time in the past.
+    pub fn remove_past(&mut self, key: &[u8]) -> Result<(), CommandError> {
+        let db = self.db();
+        if !self.view.remove(db, key)? {
+            self.effects.none();
+            return Ok(());
+        }
+        if self.config.manners().past_time_expires {
+            self.node.keyspace.add_expired(1);
+            self.notify(EventClasses::EXPIRED, "expired", key);
+        } else {
+            self.notify(EventClasses::GENERIC, "del", key);
+        }
+        let is_lazy = self.config.memory.lazyfree_lazy_expire;
+        self.effects.removal_instead(db, key, is_lazy);
+        Ok(())
     }
 }
 

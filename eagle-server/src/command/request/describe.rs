@@ -3,10 +3,11 @@
 use super::spec::{BeginSearch, Command, FindKeys, KeyFlags, KeySpec};
 use super::syntax::{self, Argument};
 use super::table::{Entry, Table};
+use crate::config::Manners;
 use eagle_core::resp::Writer;
 
 /// Writes the entry of COMMAND INFO: ten elements, the last being the subcommands' entries.
-pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry) {
+pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry, manners: &Manners) {
     let command = entry.command;
     out.array(10);
     out.bulk(&entry.full_name);
@@ -29,13 +30,12 @@ pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry) {
         .keys
         .iter()
         .for_each(|spec| write_key_spec(out, spec));
-    // In Redis, an empty list of subcommands is a set.
     match entry.subcommands.len() {
-        0 => out.set(0),
+        0 if manners.no_subcommands_are_a_set => out.set(0),
         count => out.array(count),
     }
     for id in &entry.subcommands {
-        write_info(out, table, &table.entries()[*id]);
+        write_info(out, table, &table.entries()[*id], manners);
     }
 }
 

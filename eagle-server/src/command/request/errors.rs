@@ -1,5 +1,6 @@
 //! Errors that more than one command replies.
 
+use crate::config::Manners;
 use crate::script::ScriptError;
 use eagle_core::store::StoreError;
 use eagle_core::text::c_string::c_string;
@@ -36,6 +37,16 @@ impl CommandError {
     /// The line as text, for logs.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.0)
+    }
+
+    /// The line with `title` in the place of Redis, if it is one of those in which the server names itself.
+    pub fn in_name_of(&self, title: impl FnOnce() -> &'static str) -> Option<String> {
+        const STARTS: [&str; 3] = ["LOADING Redis is ", "BUSY Redis is ", "MISCONF Redis is "];
+        let names_itself = STARTS
+            .iter()
+            .any(|start| self.0.starts_with(start.as_bytes()));
+        let title = names_itself.then(title).filter(|title| *title != "Redis")?;
+        Some(self.text().replace("Redis", title))
     }
 
     /// The error code: the text up to the first space or line break. It is `ERR` if there is none within the length
@@ -99,6 +110,9 @@ pub const INDEX_OUT_OF_RANGE: CommandError = CommandError::new("ERR index out of
 pub const OUT_OF_INT_RANGE: CommandError =
     CommandError::new("ERR value is out of range, value must between -2147483648 and 2147483647");
 pub const DB_OUT_OF_RANGE: CommandError = CommandError::new("ERR DB index is out of range");
+pub const DB_BEYOND_POOL: CommandError = CommandError::new(
+    "ERR DB index is out of range: EagleDB has the databases 0 to 127, whatever 'databases' says",
+);
 pub const STRING_TOO_LONG: CommandError =
     CommandError::new("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 pub const INCREMENT_OVERFLOWS: CommandError =
@@ -152,8 +166,27 @@ pub fn unknown_command(argv: &[&[u8]]) -> CommandError {
     ])
 }
 
+/// The error for a command between MULTI and EXEC, if it may not be there. `is_flagged`: its row has `no_multi`.
+pub fn refused_in_multi(
+    full_name: &str,
+    is_flagged: bool,
+    manners: &Manners,
+) -> Option<CommandError> {
+    let is_refused = is_flagged || manners.also_refused_in_multi.contains(&full_name);
+    is_refused.then(|| match manners.names_command_refused_in_multi {
+        true => CommandError::owned(format!(
+            "ERR Command '{full_name}' not allowed inside a transaction"
+        )),
+        false => CommandError::new("ERR Command not allowed inside a transaction"),
+    })
+}
+
 /// The error when EXEC itself is refused, which also discards the transaction.
 pub fn exec_aborted(error: &CommandError) -> CommandError {
+    if error.code() == b"REDIRECT" {
+        // The client is to repeat the transaction at the primary.
+        return error.clone();
+    }
     let reason = error.as_bytes();
     let reason = reason.strip_prefix(b"ERR ").unwrap_or(reason);
     CommandError::quoting(&[b"EXECABORT Transaction discarded because of: ", reason])

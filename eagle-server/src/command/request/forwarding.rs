@@ -47,6 +47,8 @@ pub enum Timeout {
     Last,
     /// The first argument after the name, in seconds.
     First,
+    /// The argument at this position, in seconds.
+    At(u8),
     /// The argument after the first BLOCK, in milliseconds. Without BLOCK the command does not wait.
     Block,
 }
@@ -56,6 +58,11 @@ pub enum Timeout {
 pub enum Forwarding {
     /// It has no keys, and always runs on this node.
     Here,
+    /// As `Here`. If it subscribes to keyspace events, this node also listens at the others.
+    Events { are_patterns: bool },
+    /// As `Here`. It changes scripts or functions: for a client in a namespace, which may move to any node, it does
+    /// so at all nodes.
+    Library,
     /// It is about the whole keyspace: all nodes are asked.
     Whole(Gather),
     /// It tells of keys or clients, wherever they are: all nodes are asked. In transactions and scripts it is as `Here`.
@@ -194,7 +201,7 @@ mod tests {
 
     fn word(forwarding: Forwarding) -> &'static str {
         match forwarding {
-            Forwarding::Here => "here",
+            Forwarding::Here | Forwarding::Events { .. } | Forwarding::Library => "here",
             Forwarding::Whole(_) => "whole",
             Forwarding::Tally(_) => "tally",
             Forwarding::Confirm => "confirm",
@@ -264,6 +271,8 @@ mod tests {
             let is_keyless = matches!(
                 kind,
                 Forwarding::Here
+                    | Forwarding::Events { .. }
+                    | Forwarding::Library
                     | Forwarding::Whole(_)
                     | Forwarding::Tally(_)
                     | Forwarding::Confirm

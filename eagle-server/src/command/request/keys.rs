@@ -101,12 +101,6 @@ pub fn find_routed(entry: &Entry, argv: &[&[u8]]) -> KeyRefs {
     found
 }
 
-/// The slot of the first argument by which the command is routed.
-pub fn routed_slot(entry: &Entry, argv: &[&[u8]]) -> Option<u16> {
-    let found = find_routed(entry, argv);
-    found.first().map(|key| key_slot(argv[key.position]))
-}
-
 /// How strictly arguments are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reading {
@@ -226,15 +220,7 @@ fn begin(begin: BeginSearch, argv: &[&[u8]]) -> Option<usize> {
 
 /// The slots to lock for `keys`.
 pub fn slots(keys: &[KeyRef], argv: &[&[u8]]) -> Slots {
-    ascending(keys.iter().map(|key| argv[key.position]))
-}
-
-/// The slots to lock for all keys of `argv`.
-pub fn slots_of(entry: &Entry, argv: &[&[u8]]) -> Slots {
-    match row(entry, argv) {
-        Some(keys) => ascending(keys),
-        None => slots(&find(entry, argv), argv),
-    }
+    distinct(keys.iter().map(|key| key_slot(argv[key.position])))
 }
 
 /// The keys of a command whose keys follow each other up to the last argument, as in most commands with several keys.
@@ -260,18 +246,20 @@ pub fn row<'a, 'k>(
     None
 }
 
-/// The key of such a command, if it has only one.
-#[inline]
-pub fn only_of_row<'a, 'k>(entry: &Entry, argv: &'a [&'k [u8]]) -> Option<&'a &'k [u8]> {
-    // The command's name, and then the first argument that can be a key.
-    let [_, key] = argv else {
-        return None;
-    };
-    row(entry, argv).filter(|row| row.len() == 1).map(|_| key)
-}
+/// Where the keys of a script begin: behind the script and their number.
+pub const FIRST_OF_SCRIPT: usize = 3;
 
-fn ascending<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Slots {
-    distinct(keys.map(key_slot))
+/// The key of a request, if it takes no search to see that there is exactly one.
+#[inline]
+pub fn only<'k>(entry: &Entry, argv: &[&'k [u8]]) -> Option<&'k [u8]> {
+    if let Some(position) = entry.only_key {
+        return argv.get(position).copied();
+    }
+    match *argv {
+        [_, key] => row(entry, argv).filter(|row| row.len() == 1).map(|_| key),
+        [_, _, b"1", key, ..] if entry.runs_script() => Some(key),
+        _ => None,
+    }
 }
 
 /// These slots without duplicates, in the order in which they are locked.
@@ -283,26 +271,4 @@ pub fn distinct(all: impl Iterator<Item = u16>) -> Slots {
     slots.sort_unstable();
     slots.dedup();
     slots
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::command::request::table::table;
-
-    #[test]
-    fn slots_are_those_of_the_keys_whichever_way_they_are_found() {
-        let words: [&[u8]; 7] = [b"name", b"a", b"2", b"c", b"d", b"e", b"f"];
-        let mut rows = 0;
-        for entry in table().entries() {
-            let fits = |count: &usize| entry.command.accepts(*count);
-            for count in (1..=words.len()).filter(fits) {
-                let argv = &words[..count];
-                let found = slots(&find(entry, argv), argv);
-                assert_eq!(slots_of(entry, argv), found, "{} {count}", entry.full_name);
-                rows += usize::from(found.len() > 1);
-            }
-        }
-        assert!(rows > 10, "commands of several keys are among them");
-    }
 }

@@ -47,6 +47,9 @@ impl Context<'_> {
             Encoding::Quicklist => view
                 .list(db, key)
                 .map(|list| list.map(|list| list.len() / LIST_NODE)),
+            Encoding::Sparse => view
+                .array(db, key)
+                .map(|array| array.map(|array| array.count())),
             Encoding::Stream => {
                 let per_node = self.config.encoding.stream_node_max_entries.max(1);
                 view.stream(db, key)

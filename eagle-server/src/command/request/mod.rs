@@ -1,16 +1,20 @@
-//! What a command is: its row in the table, its arguments, and what its handler works with.
+//! What a command is: its row in the table, a request for it, its arguments, and what its handler works with.
 
 pub(in crate::command) mod args;
 pub mod blocking;
 mod channels;
 pub(in crate::command) mod client_line;
 pub(in crate::command) mod context;
+mod databases;
 pub(in crate::command) mod deadline;
 pub(in crate::command) mod describe;
+mod docs;
 pub(in crate::command) mod effect;
 pub mod errors;
 pub(in crate::command) mod event;
+mod facts;
 pub mod forwarding;
+mod key_spec;
 pub(in crate::command) mod keys;
 pub(in crate::command) mod lazyfree;
 pub(in crate::command) mod lookup;
@@ -22,8 +26,10 @@ pub(in crate::command) mod scan;
 pub mod spec;
 pub(in crate::command) mod syntax;
 pub(in crate::command) mod table;
+mod traits;
 
 #[cfg(test)]
 mod conformance;
 
+pub(in crate::command) use facts::{Request, RoutedWord};
 pub(in crate::command) use table::table;

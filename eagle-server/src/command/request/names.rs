@@ -6,22 +6,19 @@
 /// Longer names are not in the table.
 const BYTES_MAX: usize = 16;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The bit in which the two cases of an ASCII letter differ, in each of eight bytes.
+const CASE: u64 = u64::from_le_bytes([0x20; 8]);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Name {
     first: u64,
     last: u64,
+    /// 0 in an empty place.
     len: usize,
 }
 
 impl Name {
-    /// Marks an empty place: no name has length 0.
-    const NONE: Name = Name {
-        first: 0,
-        last: 0,
-        len: 0,
-    };
-
-    /// `word` in lower case; `None` if it is too long or empty.
+    /// `None` if `word` is too long or empty.
     #[inline]
     fn of(word: &[u8]) -> Option<Name> {
         let len = word.len();
@@ -38,54 +35,65 @@ impl Name {
                     (*last).into(),
                 )
             };
-        (len <= BYTES_MAX).then_some(Name {
-            first: lower(first),
-            last: lower(last),
-            len,
-        })
+        (len <= BYTES_MAX).then_some(Name { first, last, len })
     }
 
+    /// The same for all ways to write the name in upper and lower case.
     #[inline]
     fn hash(self) -> usize {
-        const A: u64 = 0x9e37_79b9_7f4a_7c15;
-        const B: u64 = 0xd1b5_4a32_d192_ed03;
-        let mixed = self.first.wrapping_mul(A) ^ self.last.wrapping_mul(B) ^ self.len as u64;
-        (mixed ^ mixed >> 32).wrapping_mul(A) as usize >> 32
+        const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+        let mixed = (self.first | CASE).wrapping_mul(ODD) ^ (self.last | CASE);
+        (mixed.wrapping_mul(ODD) >> 32) as usize
     }
 }
 
-/// Converts the ASCII letters among eight bytes to lower case.
-#[inline]
-fn lower(bytes: u64) -> u64 {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    const HIGH: u64 = 0x80 * ONES;
-    let low = bytes & !HIGH;
-    // The high bit of each byte is the result. No sum carries into the next byte.
-    let above_z = low + (0x7f - u64::from(b'Z')) * ONES;
-    let from_a = low + (0x80 - u64::from(b'A')) * ONES;
-    bytes | (from_a & !above_z & !bytes & HIGH) >> 2
+/// The case bit of each of the eight bytes that is a letter.
+fn case_bits(bytes: u64) -> u64 {
+    let bit = |byte: u8| u8::from(byte.is_ascii_lowercase()) << 5;
+    u64::from_le_bytes(bytes.to_le_bytes().map(bit))
+}
+
+/// A name in lower case, and its value.
+#[derive(Clone, Copy, Debug, Default)]
+struct Place {
+    name: Name,
+    /// The bits of `name.first` and `name.last` that a word need not have: the case bits of letters.
+    free: [u64; 2],
+    id: usize,
+}
+
+impl Place {
+    #[inline]
+    fn holds(&self, word: Name) -> bool {
+        word.first | self.free[0] == self.name.first
+            && word.last | self.free[1] == self.name.last
+            && word.len == self.name.len
+    }
 }
 
 #[derive(Debug, Default)]
 pub(in crate::command) struct Names {
     /// Their number is a power of two.
-    places: Box<[(Name, usize)]>,
+    places: Box<[Place]>,
 }
 
 impl Names {
-    /// A table of these names, which must be in lower case. Names that are too long are left out.
+    /// A table of these names, which must be in lower case. Names that are too long are left out. Of two names that
+    /// want the same place, the shorter gets it: the commands that are used most have short names.
     pub(in crate::command) fn of<'n>(names: impl Iterator<Item = (&'n [u8], usize)>) -> Names {
-        let names: Vec<(Name, usize)> = names
+        let mut names: Vec<(Name, usize)> = names
             .filter_map(|(word, id)| Some((Name::of(word)?, id)))
             .collect();
+        names.sort_unstable_by_key(|(name, id)| (name.len, *id));
         let size = (4 * names.len()).next_power_of_two();
-        let mut places = vec![(Name::NONE, 0); size].into_boxed_slice();
+        let mut places = vec![Place::default(); size].into_boxed_slice();
         for (name, id) in names {
             let mut at = name.hash() % size;
-            while places[at].0 != Name::NONE {
+            while places[at].name.len != 0 {
                 at = (at + 1) % size;
             }
-            places[at] = (name, id);
+            let free = [name.first, name.last].map(case_bits);
+            places[at] = Place { name, free, id };
         }
         Names { places }
     }
@@ -102,11 +110,11 @@ impl Names {
         let mask = self.places.len().wrapping_sub(1);
         let mut at = name.hash() & mask;
         loop {
-            let (other, id) = self.places.get(at)?;
-            if *other == name {
-                return Some(*id);
+            let place = self.places.get(at)?;
+            if place.holds(name) {
+                return Some(place.id);
             }
-            if *other == Name::NONE {
+            if place.name.len == 0 {
                 return None;
             }
             at = (at + 1) & mask;
@@ -119,14 +127,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_lowered_as_the_standard_library_does() {
-        for byte in 0..=u8::MAX {
-            let bytes = [byte, b'A', byte, b'z', 0, byte, 0xff, b'Z'];
-            let lowered = bytes.map(|byte| byte.to_ascii_lowercase());
-            assert_eq!(
-                lower(u64::from_le_bytes(bytes)),
-                u64::from_le_bytes(lowered)
-            );
+    fn only_letters_have_two_cases() {
+        for stored in (0..=u8::MAX).filter(|byte| !byte.is_ascii_uppercase()) {
+            let names = Names::of([(&[b'x', stored][..], 7)].into_iter());
+            for asked in 0..=u8::MAX {
+                let due = (asked.to_ascii_lowercase() == stored).then_some(7);
+                assert_eq!(names.find(&[b'X', asked]), due, "{stored} {asked}");
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use super::context::Context;
 use super::errors::CommandError;
 use super::forwarding::Forwarding;
 use super::keys;
-use super::spec::Scope;
+use super::spec::{Scope, Traits};
 use super::table::Entry;
 use crate::cluster::Namespace;
 use memchr::memmem;
@@ -19,18 +19,9 @@ use std::borrow::Cow;
 /// The words of a request.
 pub(in crate::command) type Words<'w> = SmallVec<[Cow<'w, [u8]>; 8]>;
 
-/// Commands that name keys of others, or by names that are not translated.
-const OUTSIDE: &[&str] = &[
-    "cluster|getkeysinslot",
-    "clusterscan",
-    "migrate",
-    "monitor",
-    "swapdb",
-];
-
 /// Why a client in a namespace may not run a command, if so.
 pub(in crate::command) fn refusal(entry: &Entry) -> Option<CommandError> {
-    OUTSIDE.contains(&&*entry.full_name).then(|| {
+    entry.is(Traits::LEAVES_NAMESPACE).then(|| {
         CommandError::owned(format!(
             "ERR '{}' is not allowed in a namespace (user-namespaces)",
             entry.full_name
@@ -49,10 +40,10 @@ fn named(entry: &Entry, argv: &[&[u8]]) -> SmallVec<[usize; 8]> {
     );
     // Which of its words are keys depends on the first one, and its row has none.
     let is_object = |word: &&[u8]| word.eq_ignore_ascii_case(b"object");
-    if entry.command.name == "debug" && argv.len() > 2 && argv.get(1).is_some_and(is_object) {
+    if entry.is(Traits::DEBUGS) && argv.len() > 2 && argv.get(1).is_some_and(is_object) {
         positions.push(2);
     }
-    if matches!(entry.command.name, "sort" | "sort_ro") {
+    if entry.command.scope == Scope::Patterns {
         let mut at = 2;
         while let Some(word) = argv.get(at) {
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
@@ -98,42 +89,11 @@ pub(in crate::command) fn said<'w>(
     words
 }
 
-/// Commands that tell of the server, or set it up. To a client in a namespace that is the node that has its keys.
-const OF_SERVER: &[&str] = &[
-    "bgrewriteaof",
-    "bgsave",
-    "config",
-    "debug",
-    "info",
-    "lastsave",
-    "latency",
-    "memory",
-    "save",
-    "slowlog",
-];
-
-/// Commands that change scripts and functions.
-const FOR_ALL_NODES: &[&str] = &[
-    "function|delete",
-    "function|flush",
-    "function|load",
-    "function|restore",
-    "script|flush",
-    "script|load",
-];
-
-/// Whether a command is done at every node, if its client lives in a namespace: that may move to any of them, and needs its
-/// scripts and functions there.
-pub(in crate::command) fn is_for_all_nodes(entry: &Entry) -> bool {
-    FOR_ALL_NODES.contains(&&*entry.full_name)
-}
-
 /// The slot to which a command without keys belongs: in a namespace, what is about all keys is about those in there, a script
 /// may make up their names, and the server is the node that has them.
 pub(in crate::command) fn home(namespace: Option<Namespace>, entry: &Entry) -> Option<u16> {
     let namespace = namespace?;
-    let name = entry.full_name.split('|').next().unwrap_or_default();
-    let is_at_home = needs_all_keys(entry) || OF_SERVER.contains(&name);
+    let is_at_home = needs_all_keys(entry) || entry.is(Traits::OF_SERVER);
     is_at_home.then(|| namespace.slot())
 }
 

@@ -5,15 +5,17 @@
 
 use super::channels;
 use super::client_line;
-use super::errors::CommandError;
+use super::context::Context;
+use super::databases;
+use super::errors::{self, CommandError};
 use super::keys;
 use super::spec::{Categories, Flags, KeyFlags};
-use super::table::Entry;
+use super::table::{self, Entry};
 use crate::acl::{
     AccessRequest, Catalogue, ChannelUse, CommandRow, Denial, DenialContext, Identity, KeyUse,
     LogEntry, Reason,
 };
-use crate::command::FAMILIES;
+use crate::config::Config;
 use crate::node::Node;
 use crate::session::{ClientInfo, Session};
 use smallvec::SmallVec;
@@ -24,7 +26,7 @@ pub fn catalogue() -> &'static Catalogue {
     static CATALOGUE: OnceLock<Catalogue> = OnceLock::new();
     CATALOGUE.get_or_init(|| {
         let mut rows = Vec::new();
-        for command in FAMILIES.iter().flat_map(|family| family.commands) {
+        for command in table::rows() {
             let container = rows.len();
             rows.push(CommandRow {
                 name: command.name,
@@ -46,12 +48,36 @@ pub fn catalogue() -> &'static Catalogue {
     })
 }
 
-/// The request `argv`, which names `entry`, in the form that the ACL code checks.
-pub fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
+/// A client's request `argv`, which names `entry`, in the form that the ACL code checks.
+pub fn request_of<'a>(
+    session: &Session,
+    config: &Config,
+    entry: &Entry,
+    argv: &'a [&'a [u8]],
+) -> AccessRequest<'a> {
+    let queued_in = session.multi.as_ref().and_then(|multi| multi.selected());
+    let count = config.databases();
+    let selected = queued_in
+        .filter(|db| *db < count)
+        .unwrap_or(session.db.into());
+    AccessRequest {
+        databases: databases::find(entry, argv, selected, count),
+        ..request(entry, argv)
+    }
+}
+
+/// The same without its databases.
+fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
     let mut keys = keys::find_declared(entry, argv);
     if keys.is_empty() {
         // PFMERGE with a destination only: by its specs it has no keys, so Redis lets anybody run it.
         keys = keys::find(entry, argv);
+    } else if entry.command.find_keys.is_some() {
+        // GEORADIUS with STORE twice: its specs find the first destination, and it writes to the last one.
+        let used = keys::find(entry, argv);
+        if used != keys {
+            keys.extend(used);
+        }
     }
     let writes = |flags: KeyFlags| {
         [KeyFlags::INSERT, KeyFlags::DELETE, KeyFlags::UPDATE]
@@ -79,28 +105,83 @@ pub fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
             })
             .collect(),
         channels,
+        databases: SmallVec::new(),
     }
 }
 
-/// Whether `user` may run `argv`, which names `entry`. Callers record a denial with [`note_denial`].
-pub fn check(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> Result<(), Denial> {
+/// Whether the client may run `argv`, which names `entry`. Callers record a denial with [`note_denial`].
+pub fn check(
+    session: &Session,
+    config: &Config,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> Result<(), Denial> {
+    check_request(&session.user, || request_of(session, config, entry, argv))
+}
+
+/// Whether `user` may run `argv` in some database.
+pub fn check_user(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> Result<(), Denial> {
+    check_request(user, || request(entry, argv))
+}
+
+fn check_request<'a>(
+    user: &Identity,
+    request: impl FnOnce() -> AccessRequest<'a>,
+) -> Result<(), Denial> {
     if user.is_unrestricted() {
         return Ok(());
     }
     if user.is_gone() {
         return Err(Denial::Command);
     }
-    user.user().check(catalogue(), &request(entry, argv))
+    user.user().check(catalogue(), &request())
 }
 
-/// Whether `user` may run `argv` and also read any key. Patterns of key names among the arguments (BY and GET of SORT)
-/// need that.
+/// Like [`check`], but records a denial and returns the client's error.
+pub(in crate::command) fn require(
+    cx: &Context<'_>,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> Result<(), CommandError> {
+    check(cx.session, &cx.config, entry, argv).map_err(|denial| {
+        let context = denial_context(cx.session);
+        note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
+        refusal(denial, cx.session, &cx.config, entry)
+    })
+}
+
+/// What a client is told of why its request is refused. `entry` is the command, if there is one of that name.
+pub(in crate::command) fn told<'e>(
+    node: &Node,
+    session: &Session,
+    config: &Config,
+    entry: Option<&Entry>,
+    error: &'e CommandError,
+) -> &'e CommandError {
+    static NO_AUTH: CommandError = errors::NO_AUTH;
+    let must_log_in = config.manners().login_comes_first
+        && !session.authenticated
+        && !node.acl.default_user().is_open()
+        && !entry.is_some_and(|entry| entry.has(Flags::NO_AUTH));
+    if must_log_in { &NO_AUTH } else { error }
+}
+
+/// Whether the client may run its command `argv` and also read any key. Patterns of key names among the arguments (BY
+/// and GET of SORT) need that.
+pub(in crate::command) fn may_follow_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> bool {
+    allows_any_key(&cx.session.user, || {
+        request_of(cx.session, &cx.config, cx.entry, argv)
+    })
+}
+
+/// Whether `user` may run `argv` and also read any key, in some database.
 pub fn may_read_any_key(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> bool {
+    allows_any_key(user, || request(entry, argv))
+}
+
+fn allows_any_key<'a>(user: &Identity, request: impl FnOnce() -> AccessRequest<'a>) -> bool {
     user.is_unrestricted()
-        || (!user.is_gone()
-            && user
-                .user()
-                .check_reading_any_key(catalogue(), &request(entry, argv)))
+        || (!user.is_gone() && user.user().check_reading_any_key(catalogue(), &request()))
 }
 
 /// Whether `user` may subscribe to or publish to `channel`. A pattern must be allowed literally.
@@ -109,8 +190,14 @@ pub fn may_access_channel(user: &Identity, channel: &[u8], is_pattern: bool) -> 
 }
 
 /// The error for a client's command.
-pub fn refusal(denial: Denial, entry: &Entry) -> CommandError {
+pub fn refusal(denial: Denial, session: &Session, config: &Config, entry: &Entry) -> CommandError {
     match denial {
+        _ if config.manners().denials_name_user => {
+            CommandError::owned(format!("NOPERM {}", reason(denial, session, entry)))
+        }
+        Denial::Database(_) => {
+            CommandError::new("NOPERM this user has no permissions to access the database")
+        }
         Denial::Command => CommandError::owned(format!(
             "NOPERM this user has no permissions to run the '{}' command",
             entry.full_name
@@ -124,12 +211,40 @@ pub fn refusal(denial: Denial, entry: &Entry) -> CommandError {
     }
 }
 
+/// A denial in the words of Redis 7.2.
+fn reason(denial: Denial, session: &Session, entry: &Entry) -> String {
+    match denial {
+        Denial::Command => format!(
+            "User {} has no permissions to run the '{}' command",
+            String::from_utf8_lossy(session.user.name()),
+            entry.full_name
+        ),
+        Denial::Key(_) => "No permissions to access a key".to_owned(),
+        Denial::Channel(_) => "No permissions to access a channel".to_owned(),
+        Denial::Database(_) => "No permissions to access database".to_owned(),
+    }
+}
+
+/// The error for a command of a script, without its code.
+pub(in crate::command) fn refusal_in_script(
+    denial: Denial,
+    session: &Session,
+    config: &Config,
+    entry: &Entry,
+) -> String {
+    match config.manners().denials_name_user {
+        true => format!("ACL failure in script: {}", reason(denial, session, entry)),
+        false => format!("The user executing the script {}", script_reason(denial)),
+    }
+}
+
 /// The error for a command that was allowed when it was queued, but is not at EXEC.
 pub fn refusal_in_exec(denial: Denial) -> CommandError {
     let reason = match denial {
         Denial::Command => "no permission to execute the command or subcommand",
         Denial::Key(_) => "no permission to touch the specified keys",
         Denial::Channel(_) => "no permission to access one of the channels used as arguments",
+        Denial::Database(_) => "no permission",
     };
     CommandError::owned(format!(
         "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command \
@@ -145,6 +260,7 @@ pub fn script_reason(denial: Denial) -> &'static str {
             "can't access at least one of the keys mentioned in the command arguments"
         }
         Denial::Channel(_) => "can't publish to the channel mentioned in the command",
+        Denial::Database(_) => "can't access the database",
     }
 }
 
@@ -158,8 +274,14 @@ pub fn note_denial(
     context: DenialContext,
     now_ms: u64,
 ) {
+    if context == DenialContext::TopLevel || session.in_multi() {
+        // The client's line in the log has the denied command as its last one.
+        session.info.set_active(Some(entry.id), now_ms);
+    }
     let (reason, object) = match denial {
         Denial::Command => (Reason::Command, entry.full_name.as_bytes()),
+        Denial::Database(0) => (Reason::Database, entry.full_name.as_bytes()),
+        Denial::Database(position) => (Reason::Database, argv[position]),
         Denial::Key(position) => (Reason::Key, argv[position]),
         Denial::Channel(position) => (Reason::Channel, argv[position]),
     };
@@ -223,7 +345,7 @@ fn note(
     now_ms: u64,
 ) {
     let mut line = String::new();
-    client_line::describe(now_ms, client, &mut line);
+    client_line::describe(now_ms, client, node.config.load().manners(), &mut line);
     let entry = LogEntry {
         count: 1,
         reason,

@@ -2,8 +2,10 @@
 
 use super::args::Args;
 use super::errors::{self, CommandError};
-use eagle_core::store::{Entry, View};
+use crate::config::Manners;
+use eagle_core::store::{KeyInfo, Kind, View, key_slot};
 use eagle_core::text::glob::{self, Case};
+use eagle_core::text::integer;
 
 /// Reads a cursor like C's `strtoul`: a sign is allowed, a negative number wraps around, and an empty word is 0. White
 /// space is not allowed.
@@ -30,6 +32,46 @@ pub fn parse_cursor(word: &[u8]) -> Result<u64, CommandError> {
     })
 }
 
+/// Reads a cursor as the dialect does.
+pub fn read_cursor(word: &[u8], manners: &Manners) -> Result<u64, CommandError> {
+    if manners.takes_any_cursor {
+        return parse_cursor(word);
+    }
+    let digits = word.trim_ascii_start();
+    if digits.is_empty() || integer::parse_i64(word).is_some_and(|cursor| cursor < 0) {
+        return Err(errors::INVALID_CURSOR);
+    }
+    parse_cursor(digits)
+}
+
+/// The slot of all keys that match `pattern`, if there is only one: the pattern has a hash tag before any wildcard, or
+/// no wildcard.
+pub fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
+    let is_special = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');
+    let Some(special) = pattern.iter().position(is_special) else {
+        return Some(key_slot(pattern));
+    };
+    let literal = &pattern[..special];
+    let open = literal.iter().position(|byte| *byte == b'{')?;
+    let close = literal[open..].iter().position(|byte| *byte == b'}')?;
+    (close > 1).then(|| key_slot(literal))
+}
+
+/// What a scan goes through.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scanned {
+    Keys,
+    Hash,
+    Set,
+    SortedSet,
+}
+
+/// The options that leave out what belongs to a name, each with the scan that has it, and its command.
+const NAMES_ONLY: [(&str, Scanned, &str); 2] = [
+    ("NOVALUES", Scanned::Hash, "HSCAN"),
+    ("NOSCORES", Scanned::SortedSet, "ZSCAN"),
+];
+
 /// The options of a scan: which elements to return, and how many to visit in one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScanOptions<'a> {
@@ -39,16 +81,26 @@ pub struct ScanOptions<'a> {
     pub count: usize,
     /// Only return keys of the type with this name.
     pub kind: Option<&'a [u8]>,
+    /// Expired keys of other types are not removed.
+    pub spares_other_kinds: bool,
+    /// Return fields without their values, or members without their scores.
+    pub names_only: bool,
 }
 
 impl<'a> ScanOptions<'a> {
-    /// Reads `[MATCH pattern] [COUNT count]`, and `[TYPE type]` where `with_type`; the last of each
-    /// counts.
-    pub fn parse(mut args: Args<'a>, with_type: bool) -> Result<ScanOptions<'a>, CommandError> {
+    /// Reads `[MATCH pattern] [COUNT count]`, and `[TYPE type]`, `[NOVALUES]` or `[NOSCORES]` where they belong. The
+    /// last of each counts.
+    pub fn parse(
+        mut args: Args<'a>,
+        scanned: Scanned,
+        manners: &Manners,
+    ) -> Result<ScanOptions<'a>, CommandError> {
         let mut options = ScanOptions {
             pattern: None,
             count: 10,
             kind: None,
+            spares_other_kinds: manners.scan_checks_type_first,
+            names_only: false,
         };
         while !args.is_empty() {
             if args.accept("COUNT") {
@@ -57,8 +109,24 @@ impl<'a> ScanOptions<'a> {
             } else if args.accept("MATCH") {
                 // Every name matches `*`, so it need not be checked.
                 options.pattern = Some(args.word()?).filter(|pattern| *pattern != b"*");
-            } else if with_type && args.accept("TYPE") {
-                options.kind = Some(args.word()?);
+            } else if scanned == Scanned::Keys && args.accept("TYPE") {
+                let kind = args.word()?;
+                if manners.scan_checks_type_first {
+                    check_kind(kind)?;
+                }
+                options.kind = Some(kind);
+            } else if let Some((name, owner, command)) =
+                NAMES_ONLY.into_iter().find(|(name, ..)| args.accept(name))
+            {
+                if owner != scanned {
+                    return Err(match manners.misplaced_scan_options.contains(&name) {
+                        true => CommandError::owned(format!(
+                            "ERR {name} option can only be used in {command}"
+                        )),
+                        false => errors::SYNTAX,
+                    });
+                }
+                options.names_only = true;
             } else {
                 return Err(errors::SYNTAX);
             }
@@ -71,23 +139,21 @@ impl<'a> ScanOptions<'a> {
     pub fn take<'e>(
         &self,
         (view, db): (&View<'e>, u8),
-        entry: &Entry<'e>,
+        entry: &KeyInfo<'e>,
         is_live: bool,
         found: &mut Vec<&'e [u8]>,
     ) {
         if !self.matches(entry.key()) {
             return;
         }
-        if !is_live {
-            view.note_met_key(db, entry.key());
-            return;
-        }
         let kind = entry.kind().name().as_bytes();
-        if self
+        let is_wanted = self
             .kind
-            .is_none_or(|wanted| kind.eq_ignore_ascii_case(wanted))
-        {
+            .is_none_or(|wanted| kind.eq_ignore_ascii_case(wanted));
+        if is_live && is_wanted {
             found.push(entry.key());
+        } else if !is_live && (is_wanted || !self.spares_other_kinds) {
+            view.note_met_key(db, entry.key());
         }
     }
 
@@ -96,6 +162,21 @@ impl<'a> ScanOptions<'a> {
         self.pattern
             .is_none_or(|pattern| glob::matches(pattern, name, Case::Sensitive))
     }
+}
+
+/// Refuses a name that is not that of a type.
+pub fn check_kind(kind: &[u8]) -> Result<(), CommandError> {
+    if Kind::ALL
+        .iter()
+        .any(|known| kind.eq_ignore_ascii_case(known.name().as_bytes()))
+    {
+        return Ok(());
+    }
+    Err(CommandError::quoting(&[
+        b"ERR unknown type name '",
+        kind,
+        b"'",
+    ]))
 }
 
 #[cfg(test)]
@@ -130,7 +211,8 @@ mod tests {
     #[test]
     fn options_are_read_in_any_order() {
         let parse = |words: &[&[u8]]| {
-            let options = ScanOptions::parse(Args::new(words, 0), false);
+            let manners = crate::config::Dialect::Redis70.manners();
+            let options = ScanOptions::parse(Args::new(words, 0), Scanned::Set, manners);
             options.map(|options| (options.pattern.map(<[u8]>::to_vec), options.count))
         };
         assert_eq!(parse(&[]), Ok((None, 10)));

@@ -9,6 +9,11 @@ use super::context::{Context, Outcome};
 use super::forwarding::Forwarding;
 use super::keys::KeyRefs;
 
+pub use super::channels::ChannelWords;
+pub use super::docs::Docs;
+pub use super::key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
+pub use super::traits::Traits;
+
 /// Runs one command: parses its arguments, reads or changes the keyspace, writes one reply.
 ///
 /// The handler touches no socket, thread or clock. If it returns an error, what it wrote is removed and the error is
@@ -68,6 +73,11 @@ impl Flags {
     /// These bits without those of `other`.
     pub const fn without(self, other: Flags) -> Flags {
         Flags(self.0 & !other.0)
+    }
+
+    /// The bits that both sets have.
+    pub const fn among(self, other: Flags) -> Flags {
+        Flags(self.0 & other.0)
     }
 
     /// Whether every bit of `other` is set.
@@ -133,6 +143,7 @@ impl Categories {
     pub const CONNECTION: Categories = Categories(1 << 18);
     pub const TRANSACTION: Categories = Categories(1 << 19);
     pub const SCRIPTING: Categories = Categories(1 << 20);
+    pub const ARRAY: Categories = Categories(1 << 21);
 
     /// Names by bit position, in the order Redis lists categories.
     pub const NAMES: &'static [&'static str] = &[
@@ -157,6 +168,7 @@ impl Categories {
         "connection",
         "transaction",
         "scripting",
+        "array",
     ];
 
     pub const fn with(self, other: Categories) -> Categories {
@@ -177,171 +189,6 @@ impl Categories {
     }
 }
 
-/// What a command does with the keys of one spec; the names `COMMAND INFO` prints.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct KeyFlags(pub u32);
-
-impl KeyFlags {
-    pub const RO: KeyFlags = KeyFlags(1 << 0);
-    pub const RW: KeyFlags = KeyFlags(1 << 1);
-    pub const OW: KeyFlags = KeyFlags(1 << 2);
-    pub const RM: KeyFlags = KeyFlags(1 << 3);
-    pub const ACCESS: KeyFlags = KeyFlags(1 << 4);
-    pub const UPDATE: KeyFlags = KeyFlags(1 << 5);
-    pub const INSERT: KeyFlags = KeyFlags(1 << 6);
-    pub const DELETE: KeyFlags = KeyFlags(1 << 7);
-    pub const NOT_KEY: KeyFlags = KeyFlags(1 << 8);
-    pub const INCOMPLETE: KeyFlags = KeyFlags(1 << 9);
-    pub const VARIABLE_FLAGS: KeyFlags = KeyFlags(1 << 10);
-
-    pub const NAMES: &'static [&'static str] = &[
-        "RO",
-        "RW",
-        "OW",
-        "RM",
-        "access",
-        "update",
-        "insert",
-        "delete",
-        "not_key",
-        "incomplete",
-        "variable_flags",
-    ];
-
-    /// All of `flags`.
-    pub const fn all(flags: &[KeyFlags]) -> KeyFlags {
-        let mut all = KeyFlags(0);
-        let mut index = 0;
-        while index < flags.len() {
-            all.0 |= flags[index].0;
-            index += 1;
-        }
-        all
-    }
-
-    pub const fn has(self, other: KeyFlags) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    pub fn names(self) -> impl Iterator<Item = &'static str> {
-        Self::NAMES
-            .iter()
-            .enumerate()
-            .filter(move |(bit, _)| self.0 & (1 << bit) != 0)
-            .map(|(_, name)| *name)
-    }
-}
-
-/// Where the search for keys starts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BeginSearch {
-    /// At a fixed argument position; 0 is the command name.
-    Index(u16),
-    /// After a keyword, searched from `start` (negative: backwards from the end).
-    Keyword {
-        keyword: &'static str,
-        start: i16,
-    },
-    Unknown,
-}
-
-/// How keys are found from there.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FindKeys {
-    /// Every `step`th argument up to `last`, which is relative to the first; negative: from the end. If it is negative
-    /// and `limit` > 1, only the first 1/`limit` of the remaining arguments.
-    Range {
-        last: i16,
-        step: u16,
-        limit: u16,
-    },
-    /// The number of keys is itself an argument.
-    KeyNum {
-        index: u16,
-        first: u16,
-        step: u16,
-    },
-    Unknown,
-}
-
-/// One key specification, as of Redis 7.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct KeySpec {
-    pub begin: BeginSearch,
-    pub find: FindKeys,
-    pub flags: KeyFlags,
-    pub notes: &'static str,
-}
-
-impl KeySpec {
-    /// The single key at argument position `position`.
-    pub const fn index(position: u16, flags: &[KeyFlags]) -> KeySpec {
-        KeySpec {
-            begin: BeginSearch::Index(position),
-            find: FindKeys::Range {
-                last: 0,
-                step: 1,
-                limit: 0,
-            },
-            flags: KeyFlags::all(flags),
-            notes: "",
-        }
-    }
-
-    /// Every `step`th argument from `position` up to `last` (relative to `position`; negative: from the end).
-    pub const fn range(position: u16, last: i16, step: u16, flags: &[KeyFlags]) -> KeySpec {
-        KeySpec {
-            begin: BeginSearch::Index(position),
-            find: FindKeys::Range {
-                last,
-                step,
-                limit: 0,
-            },
-            flags: KeyFlags::all(flags),
-            notes: "",
-        }
-    }
-
-    /// `numkeys` at `position`, keys right after it.
-    pub const fn key_num(position: u16, flags: &[KeyFlags]) -> KeySpec {
-        KeySpec {
-            begin: BeginSearch::Index(position),
-            find: FindKeys::KeyNum {
-                index: 0,
-                first: 1,
-                step: 1,
-            },
-            flags: KeyFlags::all(flags),
-            notes: "",
-        }
-    }
-
-    /// Keys after the word `keyword`, looked for from argument `start` on (backwards if negative),
-    /// up to argument `last` (from the end if negative).
-    pub const fn keyword(
-        keyword: &'static str,
-        start: i16,
-        last: i16,
-        flags: &[KeyFlags],
-    ) -> KeySpec {
-        KeySpec {
-            begin: BeginSearch::Keyword { keyword, start },
-            find: FindKeys::Range {
-                last,
-                step: 1,
-                limit: 0,
-            },
-            flags: KeyFlags::all(flags),
-            notes: "",
-        }
-    }
-
-    pub const fn notes(mut self, notes: &'static str) -> KeySpec {
-        self.notes = notes;
-        self
-    }
-}
-
 /// How a command accesses the keyspace. This decides what is locked while its handler runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
@@ -356,64 +203,6 @@ pub enum Scope {
     All,
 }
 
-/// Documentation of a command, as `COMMAND DOCS` replies it.
-#[derive(Clone, Copy, Debug)]
-pub struct Docs {
-    pub summary: &'static str,
-    pub since: &'static str,
-    pub group: &'static str,
-    pub complexity: &'static str,
-    /// Human syntax of the arguments, for example `key value [NX | XX] [EX seconds | KEEPTTL]`.
-    pub syntax: &'static str,
-    /// Pairs (version, what changed).
-    pub history: &'static [(&'static str, &'static str)],
-    /// Version that deprecated the command, and what replaces it; empty when it is not deprecated.
-    pub deprecated: (&'static str, &'static str),
-    /// Used between servers, not by applications.
-    pub is_internal: bool,
-}
-
-impl Docs {
-    pub const fn new(group: &'static str, since: &'static str, summary: &'static str) -> Docs {
-        Docs {
-            summary,
-            since,
-            group,
-            complexity: "",
-            syntax: "",
-            history: &[],
-            deprecated: ("", ""),
-            is_internal: false,
-        }
-    }
-
-    /// Marks a command that only servers use.
-    pub const fn internal(mut self) -> Docs {
-        self.is_internal = true;
-        self
-    }
-
-    pub const fn complexity(mut self, complexity: &'static str) -> Docs {
-        self.complexity = complexity;
-        self
-    }
-
-    pub const fn syntax(mut self, syntax: &'static str) -> Docs {
-        self.syntax = syntax;
-        self
-    }
-
-    pub const fn history(mut self, history: &'static [(&'static str, &'static str)]) -> Docs {
-        self.history = history;
-        self
-    }
-
-    pub const fn deprecated(mut self, since: &'static str, replaced_by: &'static str) -> Docs {
-        self.deprecated = (since, replaced_by);
-        self
-    }
-}
-
 /// One command or subcommand.
 #[derive(Debug)]
 pub struct Command {
@@ -423,6 +212,9 @@ pub struct Command {
     /// Number of arguments including the command's name (and the container's); negative: at least.
     pub arity: i16,
     pub flags: Flags,
+    pub traits: Traits,
+    /// Where it names channels, if it does.
+    pub channels: Option<ChannelWords>,
     /// Categories that do not follow from the flags.
     pub family: Categories,
     pub keys: &'static [KeySpec],
@@ -444,6 +236,8 @@ impl Command {
             handler,
             arity,
             flags: Flags::NONE,
+            traits: Traits::NONE,
+            channels: None,
             family: Categories::NONE,
             keys: &[],
             find_keys: None,
@@ -465,6 +259,17 @@ impl Command {
         if self.flags.has(Flags::WRITE) {
             self.scope = Scope::Keys;
         }
+        self
+    }
+
+    /// Adds a trait.
+    pub const fn is(mut self, traits: Traits) -> Command {
+        self.traits = self.traits.with(traits);
+        self
+    }
+
+    pub const fn channels(mut self, channels: ChannelWords) -> Command {
+        self.channels = Some(channels);
         self
     }
 

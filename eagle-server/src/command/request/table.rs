@@ -1,8 +1,11 @@
 //! The table of all commands: the rows of every family, found by name without allocating.
+//!
+//! This is the only file of `command` that imports from a floor above its own. The table is made of the rows, and the
+//! handlers in the rows read the table: scripts call commands, and COMMAND describes them.
 
 use super::names::Names;
-use super::spec::{BeginSearch, Command, FindKeys, Flags, KeyFlags, KeySpec};
-use crate::command::FAMILIES;
+use super::spec::{BeginSearch, Command, FindKeys, Flags, KeyFlags, KeySpec, Traits};
+use crate::command::family::FAMILIES;
 use crate::session::Queued;
 use hashbrown::HashMap;
 use std::sync::OnceLock;
@@ -21,6 +24,8 @@ pub struct Entry {
     pub subcommands: Vec<usize>,
     /// The position of the key, if the command always has exactly one key, and always there.
     pub only_key: Option<usize>,
+    /// The traits of its row and of its container, and those that follow from its flags.
+    pub traits: Traits,
 }
 
 /// See [`Entry::only_key`].
@@ -48,6 +53,17 @@ fn only_key(command: &Command) -> Option<usize> {
     }
 }
 
+/// The traits that follow from the rest of a row.
+fn implied_traits(command: &Command) -> Traits {
+    let has = |flag| command.flags.has(flag);
+    // PFCOUNT keeps what it has counted in the key.
+    let keeps = has(Flags::MAY_REPLICATE) && !has(Flags::PUBSUB);
+    match keeps || has(Flags::WRITE) || command.runs_script() {
+        true => Traits::MAY_WRITE,
+        false => Traits::NONE,
+    }
+}
+
 impl Entry {
     /// Words that name the command: 1, or 2 for a subcommand.
     pub fn name_words(&self) -> usize {
@@ -56,6 +72,20 @@ impl Entry {
 
     pub fn has(&self, flag: Flags) -> bool {
         self.command.flags.has(flag)
+    }
+
+    /// Whether the command has any of these traits.
+    #[inline]
+    pub fn is(&self, traits: Traits) -> bool {
+        self.traits.any(traits)
+    }
+
+    /// Whether the command runs a script, which its first argument names.
+    #[inline]
+    pub fn runs_script(&self) -> bool {
+        self.is(Traits::SCRIPT_BY_BODY
+            .with(Traits::SCRIPT_BY_SHA)
+            .with(Traits::SCRIPT_BY_NAME))
     }
 }
 
@@ -91,14 +121,19 @@ pub fn queued_entry(queued: &Queued) -> &'static Entry {
 }
 
 /// The table of this server.
+#[inline]
 pub fn table() -> &'static Table {
     TABLE.get_or_init(|| Table::build(&[]))
 }
 
 /// Whether a command is declared as `name` (in lower case), even if it has been renamed.
 pub fn is_declared(name: &[u8]) -> bool {
-    let mut commands = FAMILIES.iter().flat_map(|family| family.commands);
-    commands.any(|command| command.name.as_bytes() == name)
+    rows().any(|command| command.name.as_bytes() == name)
+}
+
+/// The rows of all commands but subcommands, in the order of the table.
+pub(super) fn rows() -> impl Iterator<Item = &'static Command> {
+    FAMILIES.iter().flat_map(|family| family.commands).copied()
 }
 
 /// Renames commands (`rename-command`). Each pair has the old name and the new one; an empty new name disables the
@@ -117,15 +152,12 @@ impl Table {
             names: Names::default(),
             longest_name: 0,
         };
-        for family in FAMILIES {
-            for command in family.commands {
-                let id = table.push(command, command.name.to_owned(), None);
-                table.by_name.insert(command.name.as_bytes().into(), id);
-                for sub in command.subcommands {
-                    let sub_id =
-                        table.push(sub, format!("{}|{}", command.name, sub.name), Some(id));
-                    table.entries[id].subcommands.push(sub_id);
-                }
+        for command in rows() {
+            let id = table.push(command, command.name.to_owned(), None);
+            table.by_name.insert(command.name.as_bytes().into(), id);
+            for sub in command.subcommands {
+                let sub_id = table.push(sub, format!("{}|{}", command.name, sub.name), Some(id));
+                table.entries[id].subcommands.push(sub_id);
             }
         }
         if !renames.is_empty() {
@@ -155,6 +187,7 @@ impl Table {
         parent: Option<usize>,
     ) -> usize {
         let id = self.entries.len();
+        let inherited = parent.map_or(Traits::NONE, |id| self.entries[id].command.traits);
         self.entries.push(Entry {
             id,
             command,
@@ -162,6 +195,7 @@ impl Table {
             parent,
             subcommands: Vec::new(),
             only_key: only_key(command),
+            traits: command.traits.with(inherited).with(implied_traits(command)),
         });
         id
     }
@@ -211,6 +245,7 @@ impl Table {
     }
 
     /// Finds the command that `argv` names.
+    #[inline]
     pub fn lookup(&'static self, argv: &[&[u8]]) -> Lookup {
         let entry = argv.first().and_then(|name| self.command(name));
         entry.map_or(Lookup::Unknown, |entry| self.lookup_in(entry, argv))
@@ -228,6 +263,7 @@ impl Table {
     }
 
     /// The command that `argv` names, of which `entry` is the first word.
+    #[inline]
     fn lookup_in(&'static self, entry: &'static Entry, argv: &[&[u8]]) -> Lookup {
         if entry.subcommands.is_empty() || argv.len() < 2 {
             return Lookup::Found(entry);
@@ -268,6 +304,11 @@ mod tests {
             assert!(
                 !entry.has(Flags::DENYOOM) || entry.has(Flags::WRITE),
                 "{name} denies OOM but does not write"
+            );
+            assert_eq!(entry.runs_script(), command.runs_script(), "{name}");
+            assert!(
+                !entry.runs_script() || !command.accepts(1),
+                "{name} may name no script"
             );
             assert!(command.arity != 0, "{name} has no arity");
             assert!(!command.docs.summary.is_empty(), "{name} has no summary");

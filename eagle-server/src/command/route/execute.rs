@@ -1,41 +1,131 @@
-//! Running a command that has passed the gates: here or, in a cluster, where its keys are.
+//! The loop of a request that has passed the gates.
+//!
+//! ```text
+//!         +------------- it needs other locks ---------------+
+//!         v                                                  |
+//!   plan --> lock --> decide under the lock --- here ---> run --> reply
+//!              |               |
+//!              v               +--- elsewhere: forward, or redirect
+//!           put off
+//! ```
+//!
+//! A slot changes its owner only under its lock, so the decision holds as long as the command runs. Nobody sees anything
+//! of an attempt that is made again.
 
-use super::in_cluster;
+use super::in_cluster::{self, Place, UnlockedRead};
+use super::proxy;
 use crate::command::notify::lock_wait;
-use crate::command::request::context::Flow;
-use crate::command::request::table::Entry;
-use crate::command::run::batch::Batch;
-use crate::command::run::execute::execute_as;
-use crate::command::run::plan::plan_known;
+use crate::command::request::Request;
+use crate::command::request::context::{Again, Flow};
+use crate::command::run::batch::{Batch, refuse};
+use crate::command::run::execute::execute_locked;
+use crate::command::run::full_pool::{self, WAIT_FOR_ROOM};
+use crate::command::run::lock::{NotLocked, PUT_OFF, Plan, lock};
+use crate::command::run::routing::{self, WAIT};
+use crate::command::run::script::BUSY_SCRIPT;
 use crate::session::Session;
 use eagle_core::resp::Writer;
 
-/// Runs one command that has passed the gates, here or at another node, and serves the clients blocked on what it
-/// changed.
+/// Runs one command, here or at other nodes, and serves the clients blocked on what it changed.
 #[inline]
 pub(in crate::command) fn execute(
     batch: &mut Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
 ) -> Flow {
     let thread = batch.thread;
     let flow = match &thread.node.cluster {
-        None => {
-            let (plan, known) = plan_known(batch, entry, session, argv);
-            execute_as(batch, session, out, entry, argv, &plan, &known)
+        Some(cluster) if routing::is_on(&batch.config, session) => {
+            proxy::execute(cluster, batch, session, out, request)
         }
-        Some(cluster) => in_cluster::execute_in(cluster, batch, session, out, entry, argv),
+        _ => run_or_send(batch, session, out, request),
     };
     lock_wait::account(thread, session, &flow);
     if !batch.ready.is_empty() {
         // No client was known to wait when the request got its locks.
         thread.node.blocked.post(batch.ready.drain(..));
     }
-    // Not `unwrap_or`, which would create a flow each time only to drop it.
-    match flow {
-        Some(flow) => flow,
-        None => Flow::Done,
+    flow
+}
+
+/// Runs a request if its keys are here. If not, forwards it to their node, or replies a redirection.
+#[inline(never)]
+pub(super) fn run_or_send(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    let node = &*batch.thread.node;
+    let mut plan = Plan::of(node, session, request);
+    let has_waited = session.demand.is_some();
+    if has_waited && !full_pool::resume(batch, session, &plan) {
+        return WAIT_FOR_ROOM;
     }
+    let mut is_again = false;
+    let flow = loop {
+        let again = match attempt(batch, session, out, request, &plan, is_again) {
+            Ok(flow) => break flow,
+            Err(again) => again,
+        };
+        is_again |= again != Again::Alone;
+        plan = match again {
+            Again::Alone | Again::WithKeys => Plan::Slots(request.slots()),
+            Again::WithAll => Plan::All,
+            Again::WithRoom => break full_pool::wait(node, session, request.argv),
+            Again::AtOwnerOf(slot) => {
+                break in_cluster::send_to_owner(batch, session, out, request, slot);
+            }
+        };
+    };
+    if has_waited {
+        full_pool::end_resumed(session, &flow);
+    }
+    flow
+}
+
+/// One round of the loop. `is_again`: the handler has run before, and was counted and shown then.
+#[inline(always)]
+fn attempt(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+    plan: &Plan,
+    is_again: bool,
+) -> Result<Flow, Again> {
+    let thread = batch.thread;
+    let cluster = thread.node.cluster.as_deref();
+    let unlocked = match cluster {
+        Some(cluster) if plan.is_lock_free() => {
+            Some(UnlockedRead::begin(thread, cluster, out, request)?)
+        }
+        _ => None,
+    };
+    let mut locked = match lock(batch, session, request, plan) {
+        Ok(locked) => locked,
+        Err(NotLocked::Held) => return Ok(PUT_OFF),
+        Err(NotLocked::Busy) => {
+            refuse(batch, session, out, Some(request.entry), &BUSY_SCRIPT);
+            return Ok(Flow::Done);
+        }
+    };
+    if let Some(cluster) = cluster {
+        let topology = thread.topology(cluster);
+        if in_cluster::would_overtake(&topology, session, out) {
+            return Ok(WAIT);
+        }
+        if !in_cluster::is_settled(&topology, session, request) {
+            locked = match in_cluster::place(&topology, batch, session, out, request, locked)? {
+                Place::Here(locked) => locked,
+                Place::Elsewhere(flow) => return Ok(flow),
+            };
+        }
+    }
+    let flow = execute_locked(batch, session, out, request, plan, locked, is_again)?;
+    if let Some(unlocked) = unlocked {
+        unlocked.end(out, request, &flow)?;
+    }
+    Ok(flow)
 }

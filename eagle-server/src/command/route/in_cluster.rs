@@ -1,240 +1,212 @@
-//! Running a command on a node of a cluster: here, on another node, or nowhere.
+//! Which node of a cluster runs a request. This is decided while the request has its slots locked.
+//!
+//! Nearly all requests have all keys in one slot that this node owns and that is not being moved. These need no further
+//! check ([`is_settled`]). All others are [placed](place).
 
-use super::forward;
-use crate::cluster::route::{CROSS_NODE, Route};
+use super::forward::{self, ExecOutcome};
+use crate::cluster::route::{self, CROSS_NODE, Route};
 use crate::cluster::{Cluster, Topology};
-use crate::command::request::context::Flow;
-use crate::command::request::context::reply_error;
+use crate::command::request::Request;
+use crate::command::request::context::{Again, Flow, reply_error};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::Flags;
-use crate::command::request::table::Entry;
+use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::{Batch, refuse};
-use crate::command::run::execute::execute_as;
-use crate::command::run::placement::{Elsewhere, Placement, Words};
-use crate::command::run::plan::{Known, Plan, plan_known};
+use crate::command::run::lock::Locked;
 use crate::command::run::redirect;
-use crate::command::run::routing::{self, WAIT};
-use crate::node::Node;
+use crate::command::run::routing::{self, WAIT, dialect};
+use crate::node::Thread;
 use crate::session::Session;
-use eagle_core::resp::Writer;
-use eagle_core::store::Locks;
-use std::time::Duration;
+use eagle_core::resp::{Mark, Writer};
 
-/// Runs one command, here or elsewhere, but does not serve the clients blocked on what it changes. `None` means that
-/// it is done.
-#[inline(never)]
-pub(in crate::command) fn execute_in(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
-) -> Option<Flow> {
-    if !routing::is_on(&batch.config, session) {
-        return run_here(cluster, batch, session, out, entry, argv);
+/// Whether a request that runs now could overtake an earlier one of the client, which was forwarded.
+#[inline]
+pub(super) fn would_overtake(topology: &Topology, session: &Session, out: &Writer) -> bool {
+    let order = &session.order;
+    order.under_way() > 0 && order.must_wait(topology.version(), dialect(session, out.protocol()))
+}
+
+/// Whether a request certainly runs here.
+#[inline]
+pub(super) fn is_settled(topology: &Topology, session: &Session, request: &Request<'_>) -> bool {
+    let slot = request.only_slot();
+    let is_settled = slot.is_some_and(|slot| topology.is_settled(slot));
+    if is_settled {
+        session.order.stop_retrying();
     }
-    match forward::track(batch, session, entry, argv) {
-        Err(flow) => Some(flow),
-        Ok(None) => match forward::pass_on(cluster, batch, session, out.protocol(), entry, argv) {
-            Some(flow) => Some(flow),
-            None => execute_anywhere(cluster, batch, session, out, entry, argv),
-        },
-        Ok(Some(tracked)) => {
-            let flow = execute_anywhere(cluster, batch, session, out, entry, argv);
-            flow.map(|flow| tracked.behind(flow))
+    is_settled
+}
+
+/// Whether a key of the request is in a slot that is being moved. Such a key may leave between the check whether it is
+/// here and the command, unless the request has the slot for itself alone.
+#[inline]
+fn is_moving(topology: &Topology, request: &Request<'_>) -> bool {
+    match request.only_key() {
+        Some(key) => topology.is_open(key.slot()),
+        None => request.keys().any(|key| topology.is_open(key.slot)),
+    }
+}
+
+/// A request without locks, under which slots may move. If they have, its reply may be wrong about a key that has
+/// left, and it runs again with locks.
+pub(super) struct UnlockedRead<'c> {
+    cluster: &'c Cluster,
+    /// The version of the topology before the request.
+    version: u64,
+    reply: Mark,
+}
+
+impl<'c> UnlockedRead<'c> {
+    #[inline]
+    pub(super) fn begin(
+        thread: &Thread,
+        cluster: &'c Cluster,
+        out: &Writer,
+        request: &Request<'_>,
+    ) -> Result<UnlockedRead<'c>, Again> {
+        let version = cluster.shared_topology().version();
+        if is_moving(&thread.topology(cluster), request) {
+            return Err(Again::Alone);
         }
+        Ok(UnlockedRead {
+            cluster,
+            version,
+            reply: out.mark(),
+        })
+    }
+
+    #[inline]
+    pub(super) fn end(
+        self,
+        out: &mut Writer,
+        request: &Request<'_>,
+        flow: &Flow,
+    ) -> Result<(), Again> {
+        let holds = self.cluster.shared_topology().version() == self.version
+            || matches!(flow, Flow::Paused(_))
+            || !request.entry.has(Flags::READONLY)
+            || !request.has_keys();
+        if holds {
+            return Ok(());
+        }
+        out.truncate(self.reply);
+        Err(Again::Alone)
     }
 }
 
-/// Runs one command of a client whose commands for other nodes are forwarded.
-fn execute_anywhere(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
+/// What has been decided about a request.
+pub(super) enum Place<'b> {
+    /// It runs here, and still has its locks.
+    Here(Locked<'b>),
+    /// It has been forwarded, redirected or refused, or it must wait.
+    Elsewhere(Flow),
+}
+
+/// Decides where a request runs that is not settled. If that is not here, it is unlocked and sent away.
+#[inline(never)]
+pub(super) fn place<'b>(
+    topology: &Topology,
+    batch: &Batch<'b>,
     session: &mut Session,
     out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
-) -> Option<Flow> {
-    if let Some(ended) = forward::listen(batch, session, out.protocol(), entry, argv) {
-        return begun(batch, session, out, entry, ended);
+    request: &Request<'_>,
+    locked: Locked<'b>,
+) -> Result<Place<'b>, Again> {
+    if !locked.is_exclusive() && is_moving(topology, request) {
+        return Err(Again::Alone);
     }
-    if let Some(flow) = forward::subscribe_to_events(batch, session, out.protocol(), entry, argv) {
-        return Some(flow);
+    let (locked, decision) = locked.look(batch, |view| {
+        redirect::decide(topology, &batch.config, session, request, view)
+    });
+    if let Some(flow) = forward::tries_again(batch, session, decision) {
+        return Ok(Place::Elsewhere(flow));
     }
-    if let Some(flow) = forward::split(batch, session, out, entry, argv) {
-        return Some(flow);
+    let forwards = routing::is_on(&batch.config, session);
+    let is_here = match request.entry.command.forwarding() {
+        _ if !forwards => decision == Route::Here,
+        // All its slots were here a moment ago, or it would have been split.
+        Forwarding::Split { .. } if decision == Route::Refused(CROSS_NODE) => {
+            return Ok(Place::Elsewhere(WAIT));
+        }
+        Forwarding::Transaction if request.is(Traits::RUNS_QUEUE) => {
+            let outcome =
+                forward::exec(batch, session, out.protocol(), request, topology, decision);
+            let flow = sent_transaction(batch.thread, session, out, outcome);
+            return Ok(flow.map_or(Place::Here(locked), Place::Elsewhere));
+        }
+        // WATCH is told here that it cannot be part of a transaction.
+        Forwarding::Transaction if session.in_multi() => true,
+        Forwarding::Unlisten => true,
+        _ => decision == Route::Here,
+    };
+    if is_here {
+        return Ok(Place::Here(locked));
     }
-    if let Some(flow) = forward::run_in_motion(batch, session, out.protocol(), entry, argv) {
-        return Some(flow);
-    }
-    if let Some(flow) = forward::confirm(batch, session, out.protocol(), entry, argv) {
-        return Some(flow);
-    }
-    if let Some(flow) = forward::kill(batch, session, out.protocol(), entry, argv) {
-        return Some(flow);
-    }
-    if let Some(ended) = forward::whole(cluster, batch, session, out, entry, argv) {
-        return begun(batch, session, out, entry, ended);
-    }
-    // Clients that get the message must find everything the publisher wrote before. Its earlier writes may still
-    // be under way to other nodes.
-    let publishes = entry.has(Flags::PUBSUB) && entry.has(Flags::MAY_REPLICATE);
-    if publishes && session.order.under_way() > 0 {
-        return Some(WAIT);
-    }
-    run_here(cluster, batch, session, out, entry, argv)
+    drop(locked);
+    let flow = send_away(topology, decision, batch, session, out, request);
+    Ok(Place::Elsewhere(flow))
 }
 
-/// What becomes of a command that other nodes were to do: an error is the reply.
-fn begun(
+/// The flow of an EXEC in proxy mode; `None` if it runs here.
+fn sent_transaction(
+    thread: &Thread,
+    session: &mut Session,
+    out: &mut Writer,
+    outcome: ExecOutcome,
+) -> Option<Flow> {
+    match outcome {
+        ExecOutcome::Here => return None,
+        ExecOutcome::Elsewhere(flow) => return Some(flow),
+        ExecOutcome::Wait => return Some(WAIT),
+        ExecOutcome::Changed => out.null_array(),
+        ExecOutcome::Refused(error) => reply_error(thread, out, &error),
+    }
+    session.discard(&thread.node.watch, thread.node.keyspace.watchers());
+    Some(Flow::Done)
+}
+
+/// Sends a script that declares no keys to the node that has `slot`, for which it has called.
+#[cold]
+pub(super) fn send_to_owner(
     batch: &Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
-    entry: &'static Entry,
-    ended: Result<Flow, CommandError>,
-) -> Option<Flow> {
-    match ended {
-        Ok(flow) => Some(flow),
-        Err(error) => {
-            refuse(batch, session, out, Some(entry), &error);
-            None
-        }
+    request: &Request<'_>,
+    slot: u16,
+) -> Flow {
+    let Some(cluster) = &batch.thread.node.cluster else {
+        return Flow::Done;
+    };
+    let topology = batch.thread.topology(cluster);
+    match route::towards(&topology, slot) {
+        // It has come here meanwhile.
+        Route::Here => WAIT,
+        there => send_away(&topology, there, batch, session, out, request),
     }
 }
 
-/// Runs one command if its keys are here, or sends it to their node. `None` means that it is done.
-pub(in crate::command) fn run_here(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
+/// Forwards a request to its node, or replies a redirection, or why it runs nowhere.
+fn send_away(
+    topology: &Topology,
+    decision: Route,
+    batch: &Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
-) -> Option<Flow> {
-    let before = cluster.shared_topology().version();
-    let (mut plan, known) = plan_known(batch, entry, session, argv);
-    if matches!(plan, Plan::LockFree) {
-        let slots = || known.slots(entry, argv);
-        let topology = batch.thread.topology(cluster);
-        let is_open = match known.only_slot() {
-            Some(slot) => topology.is_open(slot),
-            None => slots().iter().any(|slot| topology.is_open(*slot)),
-        };
-        // In a slot that is being moved, a key may leave between the check whether it is here and the read.
-        if is_open {
-            plan = Plan::Slots(slots());
-        } else {
-            let mark = out.mark();
-            let flow = execute_as(batch, session, out, entry, argv, &Plan::LockFree, &known);
-            // Nothing was locked: if slots have moved meanwhile, the reply may be wrong about a key that has left.
-            if cluster.shared_topology().version() == before
-                || matches!(flow, Some(Flow::Forwarded(_) | Flow::Paused { .. }))
-                || !entry.has(Flags::READONLY)
-                || slots().is_empty()
-            {
-                return flow;
-            }
-            out.truncate(mark);
-            plan = Plan::Slots(slots());
-        }
-    }
-    match execute_as(batch, session, out, entry, argv, &plan, &known) {
-        Some(Flow::Blocked(blocked)) if routing::is_on(&batch.config, session) => {
-            let protocol = out.protocol();
-            let followed = forward::follow(batch, session, protocol, entry, argv, *blocked);
-            Some(Flow::Blocked(Box::new(followed)))
-        }
-        flow => flow,
-    }
-}
-
-/// Decides, for the layer below, which node runs a request.
-pub(in crate::command) struct Nodes;
-
-impl Placement for Nodes {
-    #[inline(never)]
-    fn place<'a, 'b: 'a>(
-        &self,
-        topology: &Topology,
-        batch: &Batch<'b>,
-        session: &mut Session,
-        out: &mut Writer,
-        (entry, argv): Words<'_>,
-        known: &Known<'a>,
-        (locks, wait_max): (Locks<'a>, Duration),
-    ) -> Result<Locks<'a>, Elsewhere> {
-        let (thread, guard) = (batch.thread, batch.guard);
-        let node: &'b Node = &thread.node;
-        let mut view = node
-            .keyspace
-            .look_with(locks, guard, batch.now_ms, wait_max);
-        if let Some(key) = known.one() {
-            view.know(*key);
-        }
-        let decision = redirect::decide(topology, batch, session, entry, argv, &view);
-        if let Some(flow) = forward::tries_again(batch, session, decision) {
-            return Err(Elsewhere::Ended(Some(flow)));
-        }
-        let forwards = routing::is_on(&batch.config, session);
-        let may_be_split = matches!(entry.command.forwarding(), Forwarding::Split { .. });
-        if forwards && may_be_split && decision == Route::Refused(CROSS_NODE) {
-            // All its slots were here a moment ago, or it would have been split.
-            return Err(Elsewhere::Ended(Some(WAIT)));
-        }
-        if forwards && entry.command.name == "exec" {
-            use forward::ExecOutcome;
-            let ended = match forward::exec(batch, session, out.protocol(), (topology, decision)) {
-                ExecOutcome::Here => return Ok(view.into_locks()),
-                ExecOutcome::Elsewhere(flow) => Some(flow),
-                ExecOutcome::Wait => Some(WAIT),
-                ExecOutcome::Changed => {
-                    session.discard(&node.watch, node.keyspace.watchers());
-                    out.null_array();
-                    None
-                }
-                ExecOutcome::Refused(error) => {
-                    session.discard(&node.watch, node.keyspace.watchers());
-                    reply_error(thread, out, &error);
-                    None
-                }
-            };
-            return Err(Elsewhere::Ended(ended));
-        }
-        if decision == Route::Here || forwards && forward::answers_here(session, entry) {
-            Ok(view.into_locks())
-        } else {
-            Err(Elsewhere::Belongs(decision))
-        }
-    }
-
-    #[inline(never)]
-    fn send_away(
-        &self,
-        (topology, decision): (&Topology, Route),
-        batch: &Batch<'_>,
-        session: &mut Session,
-        out: &mut Writer,
-        (entry, argv): Words<'_>,
-    ) -> Option<Flow> {
-        let thread = batch.thread;
-        let error = if routing::is_on(&batch.config, session) {
-            let to = (topology, decision);
-            match forward::forward(batch, session, out.protocol(), entry, argv, to) {
-                Ok(flow) => return Some(flow),
-                Err(error) => error,
-            }
-        } else {
-            redirect::refusal(thread, &session.info, topology, decision)
-        };
-        if entry.command.name == "exec" {
-            let node = &thread.node;
+    request: &Request<'_>,
+) -> Flow {
+    let (thread, node) = (batch.thread, &batch.thread.node);
+    let sent: Result<Flow, CommandError> = match routing::is_on(&batch.config, session) {
+        true => forward::forward(batch, session, out.protocol(), request, topology, decision),
+        false => Err(redirect::refusal(thread, &session.info, topology, decision)),
+    };
+    sent.unwrap_or_else(|error| {
+        if request.is(Traits::RUNS_QUEUE) {
+            // Clients follow a redirection of EXEC only if it is not wrapped in EXECABORT.
             session.discard(&node.watch, node.keyspace.watchers());
             reply_error(thread, out, &error);
         } else {
-            refuse(batch, session, out, Some(entry), &error);
+            refuse(batch, session, out, Some(request.entry), &error);
         }
-        None
-    }
+        Flow::Done
+    })
 }

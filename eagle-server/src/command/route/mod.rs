@@ -2,4 +2,5 @@
 
 pub(in crate::command) mod execute;
 pub(in crate::command) mod forward;
-pub(in crate::command) mod in_cluster;
+mod in_cluster;
+mod proxy;

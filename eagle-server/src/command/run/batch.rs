@@ -5,13 +5,15 @@ use crate::command::request::context::reply_error;
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Events;
+use crate::command::request::permission;
+use crate::command::request::spec::Traits;
 use crate::command::request::table::Entry;
 use crate::config::Snapshot;
 use crate::node::{Thread, unix_ms};
 use crate::propagation::Stream;
 use crate::session::{ReadyKey, Session};
 use eagle_core::resp::Writer;
-use eagle_core::store::{Guard, KnownKeys, Section};
+use eagle_core::store::{Guard, HashedKeys, Section};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,11 +26,13 @@ pub struct Batch<'a> {
     pub thread: &'a Rc<Thread>,
     pub guard: &'a Guard,
     pub config: Snapshot,
+    /// The version of the configuration, read before `config` was.
+    config_version: u64,
     pub now_ms: u64,
     /// When the previous command ended.
     pub clock: Moment,
     /// The prefetched keys of the requests.
-    pub known: KnownKeys,
+    pub known: HashedKeys,
     /// Keys from which blocked clients may be served once the command has ended.
     pub(in crate::command) ready: Vec<ReadyKey>,
     /// The section of the last request. It is kept as the next request uses the same slot.
@@ -39,8 +43,8 @@ pub struct Batch<'a> {
     passed_on: Option<Box<Section<'a>>>,
     /// When a section was first passed on, of those that are still the same one.
     passed_since: Option<Moment>,
-    /// The present request is run again, as its first run did not count.
-    pub(super) is_again: bool,
+    /// Set if the request that has just run counts for a slot. Its connection takes it.
+    pub counted: Option<Counted>,
     /// How long the requests have worked for free pages of the pool.
     pub(in crate::command) made_room_for: Cell<Duration>,
     /// What a request has to tell others. Emptied for each request, and kept here to reuse the memory.
@@ -49,22 +53,33 @@ pub struct Batch<'a> {
     pub(super) events: Events,
 }
 
+/// A request that is being counted for CLUSTER SLOT-STATS.
+#[derive(Clone, Copy, Debug)]
+pub struct Counted {
+    pub slot: u16,
+    /// When the command before it ended.
+    pub since: Moment,
+    /// The length of the output at that time.
+    pub out_bytes: usize,
+}
+
 impl<'a> Batch<'a> {
     pub fn new(thread: &'a Rc<Thread>, guard: &'a Guard) -> Batch<'a> {
         thread.forget_asked();
         Batch {
             thread,
             guard,
+            config_version: thread.node.config.shared().version(),
             config: thread.config(),
             now_ms: unix_ms(),
             clock: Moment::now(),
-            known: KnownKeys::default(),
+            known: HashedKeys::default(),
             ready: Vec::new(),
             section: None,
             has_several: false,
             passed_on: None,
             passed_since: None,
-            is_again: false,
+            counted: None,
             made_room_for: Cell::default(),
             effects: Effects::default(),
             stream: Stream::default(),
@@ -76,9 +91,15 @@ impl<'a> Batch<'a> {
     /// pipelines too.
     #[inline]
     pub fn follow_config(&mut self) {
-        if !self.thread.is_in_force(&self.config) {
-            self.config = self.thread.config();
+        let version = self.thread.node.config.shared().version();
+        if version != self.config_version {
+            self.take_config(version);
         }
+    }
+
+    #[cold]
+    fn take_config(&mut self, version: u64) {
+        (self.config_version, self.config) = (version, self.thread.config());
     }
 
     /// Ends the section, so that others can use the slot before the next request.
@@ -145,7 +166,7 @@ impl<'a> Batch<'a> {
     #[inline]
     pub fn renew(&mut self) {
         self.thread.forget_asked();
-        self.config = self.thread.config();
+        self.follow_config();
         self.now_ms = unix_ms();
         self.clock = Moment::now();
     }
@@ -160,9 +181,10 @@ pub(in crate::command) fn refuse(
     error: &CommandError,
 ) {
     let node = &batch.thread.node;
+    let error = permission::told(node, session, &batch.config, entry, error);
     if let Some(entry) = entry {
         batch.thread.stats.commands[entry.id].rejected.add(1);
-        if entry.command.name == "exec" {
+        if entry.is(Traits::RUNS_QUEUE) {
             session.discard(&node.watch, node.keyspace.watchers());
             reply_error(batch.thread, out, &errors::exec_aborted(error));
             return;

@@ -6,19 +6,17 @@
 //! - it is refused only when no more room can be made, or if it is part of a transaction that cannot run twice.
 
 use super::batch::Batch;
-use super::execute::execute_as;
-use super::plan::{Known, Plan};
-use crate::command::request::args::Args;
-use crate::command::request::context::{Again, Context, Flow, Hold, Outcome};
+use super::lock::Plan;
+use crate::command::request::Request;
+use crate::command::request::context::{Again, Context, Flow, Hold};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::Flags;
-use crate::command::request::table::{Entry, queued_entry};
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::request::table::Entry;
 use crate::command::service::evict::Evictor;
 use crate::command::service::headroom;
 use crate::node::Node;
 use crate::pressure::{self, Demand};
 use crate::session::{Multi, Session};
-use eagle_core::resp::Writer;
 
 /// The request is run again soon. Meanwhile its thread must leave the epoch, or nothing that is freed can be used.
 pub(in crate::command) const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
@@ -29,14 +27,6 @@ pub(in crate::command) const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
 /// Whether a command may use the reserve: it is one that Redis allows above `maxmemory`.
 pub(super) fn frees_room(entry: &Entry) -> bool {
     entry.has(Flags::WRITE) && !entry.has(Flags::DENYOOM) && may_run_twice(entry)
-}
-
-/// Runs the handler of such a command with the reserve.
-pub(super) fn with_reserve(cx: &mut Context<'_>, entry: &'static Entry, argv: &[&[u8]]) -> Outcome {
-    cx.view.use_reserve(true);
-    let outcome = (entry.command.handler)(cx, Args::new(argv, entry.name_words()));
-    cx.view.use_reserve(false);
-    outcome
 }
 
 /// Has the request wait for room and run again, unless that is impossible or of no use.
@@ -52,39 +42,38 @@ pub(super) fn put_off(cx: &mut Context<'_>, entry: &Entry) {
 }
 
 /// Notes what a request that was [put off](put_off) waits for.
-pub(super) fn wait(node: &Node, session: &mut Session, argv: &[&[u8]]) -> Flow {
+pub(in crate::command) fn wait(node: &Node, session: &mut Session, argv: &[&[u8]]) -> Flow {
     let bytes = request_bytes(session, argv);
     session.demand = Some(headroom::demand(node, bytes, session.granted));
     WAIT_FOR_ROOM
 }
 
-/// Runs a request that waits for room, if there is some by now.
+/// Before a request that has waited for room: whether there is some by now. If so, call [`end_resumed`] after it.
 #[cold]
-pub(super) fn resume(
+pub(in crate::command) fn resume(
     batch: &mut Batch<'_>,
     session: &mut Session,
-    out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
     plan: &Plan,
-    known: &Known<'_>,
-) -> Option<Flow> {
-    let mut demand = session.demand.take();
+) -> bool {
     // The request that waited may have been refused since, and this is another.
-    demand.take_if(|_| matches!(plan, Plan::LockFree));
+    let mut demand = session.demand.take().filter(|_| !plan.is_lock_free());
     if let Some(demand) = demand.as_mut()
         && !is_met(batch, demand)
     {
         session.demand = Some(*demand);
-        return Some(WAIT_FOR_ROOM);
+        return false;
     }
     session.granted = demand;
-    let flow = execute_as(batch, session, out, entry, argv, plan, known);
+    true
+}
+
+/// After such a request: if it has been put off, it keeps its claim to the room.
+#[cold]
+pub(in crate::command) fn end_resumed(session: &mut Session, flow: &Flow) {
     let granted = session.granted.take();
-    if matches!(flow, Some(Flow::Paused(_))) {
+    if matches!(flow, Flow::Paused(_)) {
         session.demand = session.demand.or(granted);
     }
-    flow
 }
 
 fn is_met(batch: &mut Batch<'_>, demand: &mut Demand) -> bool {
@@ -126,18 +115,17 @@ pub(in crate::command) fn request_bytes(session: &Session, argv: &[&[u8]]) -> u6
 }
 
 /// Whether a transaction leaves no trace if it is undone: its commands concern keys, and nothing else.
-pub(super) fn may_repeat(multi: &Multi) -> bool {
-    multi.queue().iter().map(queued_entry).all(|entry| {
+pub(super) fn may_repeat(queue: &[Request<'_>]) -> bool {
+    queue.iter().map(|request| request.entry).all(|entry| {
         let command = entry.command;
         let is_about_keys =
             !command.keys.is_empty() && (entry.has(Flags::WRITE) || entry.has(Flags::READONLY));
-        let is_harmless =
-            command.runs_script() || ["select", "ping", "echo"].contains(&command.name);
+        let is_harmless = entry.runs_script() || entry.is(Traits::REPEATABLE);
         is_about_keys && may_run_twice(entry) || is_harmless
     })
 }
 
 /// MIGRATE has sent its keys by the time that it changes anything, and DEBUG RELOAD has dropped the data.
 fn may_run_twice(entry: &Entry) -> bool {
-    entry.command.name != "migrate" && !entry.has(Flags::ADMIN)
+    !entry.is(Traits::SENDS_KEYS) && !entry.has(Flags::ADMIN)
 }

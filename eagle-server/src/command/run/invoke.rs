@@ -1,118 +1,209 @@
 //! Calling the handler of a command, with its statistics, MONITOR, its effects, and undoing it if it fails. All
 //! commands come here, including those of transactions and scripts.
 
-use super::{full_pool, section};
-use crate::acl::DenialContext;
+use super::full_pool;
 use crate::clock::Moment;
 use crate::command::notify::account::account_slow;
 use crate::command::notify::monitor::{Shown, shown};
+use crate::command::request::Request;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::keys;
-use crate::command::request::permission;
+use crate::command::request::event::{Events, EventsMark};
 use crate::command::request::spec::Flags;
-use crate::command::request::table::{Entry, queued_entry};
+use crate::command::request::table::Entry;
 use crate::command::service::follow;
-use crate::session::{CachingFlags, Multi, Queued};
+use crate::metrics::Counter;
+use crate::session::CachingFlags;
+use eagle_core::resp::Mark;
+use eagle_core::store::{Savepoint, SlotHeld, SlotShared};
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// Runs the handler of `entry`, replies its error if it fails, and updates the statistics. The changes are kept only
-/// if it succeeds.
-pub(in crate::command) fn invoke(
+/// Why the store has unwound out of a command.
+pub(super) enum Unwound {
+    /// It has nothing locked, and met a slot that another thread holds for long.
+    SlotHeld,
+    /// It shares its slot with other writers, but needs it alone.
+    SlotShared,
+}
+
+/// Runs the first command of a view. If it has no slot for itself alone, it `may_unwind`: then all its changes, events
+/// and effects are undone.
+#[inline(always)]
+pub(super) fn invoke_first(
     cx: &mut Context<'_>,
-    entry: &'static Entry,
-    argv: &[&[u8]],
-) -> Flow {
+    request: &Request<'_>,
+    may_unwind: bool,
+) -> Result<Flow, Unwound> {
+    if !may_unwind {
+        return Ok(invoke(cx, request, None));
+    }
+    let stats = &cx.thread.stats;
+    let lookups = [&stats.keyspace_hits, &stats.keyspace_misses];
+    let counted = lookups.map(Counter::value);
+    let ended = catch_unwind(AssertUnwindSafe(|| invoke(cx, request, None)));
+    if ended.is_err() || cx.again.is_some() {
+        // The next attempt counts them again.
+        for (lookups, counted) in lookups.iter().zip(counted) {
+            lookups.add(counted.wrapping_sub(lookups.value()));
+        }
+    }
+    ended.map_err(|payload| unwound(cx, payload))
+}
+
+#[cold]
+fn unwound(cx: &mut Context<'_>, payload: Box<dyn Any + Send>) -> Unwound {
+    let unwound = if payload.is::<SlotHeld>() {
+        Unwound::SlotHeld
+    } else if payload.is::<SlotShared>() {
+        Unwound::SlotShared
+    } else {
+        resume_unwind(payload)
+    };
+    cx.view.rollback_to(Savepoint::default());
+    cx.stream.put_off();
+    *cx.events = Events::default();
+    *cx.effects = Effects::new(cx.stream.is_wanted());
+    unwound
+}
+
+/// Runs a command of a transaction or a script. If it fails, it undoes only itself.
+pub(super) fn invoke_within(cx: &mut Context<'_>, request: &Request<'_>) -> Flow {
+    let savepoint = cx.view.savepoint();
+    // Without a replication stream, effects are not kept, so this command needs no list of its own.
+    if !cx.stream.is_wanted() {
+        return invoke(cx, request, Some(&savepoint));
+    }
+    let outer = std::mem::replace(cx.effects, Effects::new(true));
+    let flow = invoke(cx, request, Some(&savepoint));
+    *cx.effects = outer;
+    // A command that runs others has only their effects.
+    cx.effects.none();
+    flow
+}
+
+/// The state before a command, to which it returns if it fails.
+struct Before<'s> {
+    reply: Mark,
+    /// `None` at the beginning of the view.
+    view: Option<&'s Savepoint>,
+    events: EventsMark,
+}
+
+/// Runs the handler, replies its error if it fails, and updates the statistics. The changes are kept only if it
+/// succeeds.
+fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepoint>) -> Flow {
+    let (entry, argv) = (request.entry, request.argv);
     let started = cx.clock;
-    let mark = cx.out.mark();
     let is_again = std::mem::take(&mut cx.is_again);
     if !is_again {
-        cx.count_uses(entry, argv);
+        cx.count_uses(request);
     }
-    let savepoint = cx.view.savepoint();
-    let events = cx.events.begin(mark);
+    let before = Before {
+        reply: cx.out.mark(),
+        view: savepoint,
+        events: cx.events.begin(cx.out.mark()),
+    };
     let dirty = cx.view.dirty();
-    // Without a replication stream, effects are not kept, so this command needs no list of its own.
-    let is_wanted = cx.stream.is_wanted();
-    let outer = is_wanted.then(|| std::mem::replace(cx.effects, Effects::new(true)));
     // With a lock, the keys read are remembered after the command: its client must not be told of changes by the
     // command itself (PFCOUNT stores its result). Without a lock they must be remembered before, or a change in
     // between would be missed.
     let caches = cx.session.info.caching.flags().has(CachingFlags::ON);
     if caches && !cx.view.may_write() {
-        cx.remember_reads(entry, argv);
+        cx.remember_reads(request);
     }
     let monitored = cx.node.monitors.any();
     if monitored && shown(entry) == Shown::Before && !is_again {
         cx.show(argv);
     }
-    let mut outcome = (entry.command.handler)(cx, Args::new(argv, entry.name_words()));
+    let mut outcome = call_handler(cx, request);
     if is_pool_full(&outcome) {
-        if full_pool::frees_room(entry) {
-            cx.view.rollback_to(savepoint.clone());
-            cx.events.rewind(&events);
-            *cx.effects = Effects::new(is_wanted);
-            cx.out.truncate(mark);
-            outcome = full_pool::with_reserve(cx, entry, argv);
-        }
-        if is_pool_full(&outcome) {
-            full_pool::put_off(cx, entry);
-        }
+        outcome = try_with_reserve(cx, request, &before);
     }
     if cx.view.saw_expired() || cx.view.has_met() {
         cx.node.expiry_clock.note(cx.now_ms);
     }
-    if !cx.view.may_write() && cx.again.is_none() && section::must_lock(cx, entry) {
+    if !cx.view.may_write() && cx.again.is_none() && must_lock(cx, entry) {
         cx.again = Some(Again::WithKeys);
     }
     if cx.again.is_some() {
-        cx.view.rollback_to(savepoint);
-        cx.events.rewind(&events);
-        *cx.effects = outer.unwrap_or_else(|| Effects::new(false));
+        undo(cx, &before);
         cx.stream.put_off();
         return Flow::Done;
     }
-    let counters = &cx.thread.stats.commands[entry.id];
-    let flow = outcome.unwrap_or_else(|mut error| {
-        cx.view.rollback_to(savepoint);
-        cx.events.rewind(&events);
-        *cx.effects = Effects::new(is_wanted);
-        cx.out.truncate(mark);
-        if error == errors::POOL_FULL {
-            cx.stream.refuse();
-            error = full_pool::refusal(cx.node, cx.session.granted, cx.now_ms);
-        }
-        counters.failed.add(1);
-        reply_error(cx.thread, cx.out, &cx.error_said(error));
-        Flow::Done
-    });
+    let flow = outcome.unwrap_or_else(|error| fail(cx, entry, &before, error));
     if caches && cx.view.may_write() {
-        cx.remember_reads(entry, argv);
+        cx.remember_reads(request);
     }
-    cx.end_events(&events, entry, argv);
-    if let Some(outer) = outer {
+    cx.end_events(&before.events, request);
+    if cx.stream.is_wanted() {
         let has_changed = cx.view.dirty() != dirty && entry.has(Flags::WRITE);
         cx.flow_effects(argv, has_changed);
-        *cx.effects = outer;
-        // A command that runs others has only their effects.
-        cx.effects.none();
     } else {
-        follow::note_written(cx, entry, argv);
+        follow::note_written(cx, request);
     }
     cx.clock = Moment::now();
     let nanos = cx.clock.nanos_since(started);
+    count(cx, entry, nanos);
+    let reply_at = (!matches!(flow, Flow::Blocked(_))).then_some(before.reply);
+    account_slow(cx, entry, argv, nanos, reply_at);
+    if monitored && shown(entry) == Shown::After {
+        cx.show(argv);
+    }
+    flow
+}
+
+#[inline(always)]
+fn call_handler(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    let entry = request.entry;
+    (entry.command.handler)(cx, Args::new(request.argv, entry.name_words()))
+}
+
+/// Adds a call to the statistics of its command.
+#[inline(always)]
+fn count(cx: &Context<'_>, entry: &Entry, nanos: u64) {
+    let counters = &cx.thread.stats.commands[entry.id];
     counters.record(nanos);
     if cx.config.monitoring.latency_tracking {
         counters.latencies.record(nanos);
     }
     cx.thread.stats.commands_processed.add(1);
-    let is_blocked = matches!(flow, Flow::Blocked(_));
-    account_slow(cx, entry, argv, nanos, is_blocked);
-    if monitored && shown(entry) == Shown::After {
-        cx.show(argv);
+}
+
+/// Whether a command that ran without locks must run again with its keys locked, as others were changing what it read:
+///
+/// - It read several keys, but not all at the same instant.
+/// - It came across an expired key or field. A thread that has the lock may still see it alive, such as a script that
+///   began earlier. And what one client was told is gone must be gone for all, so it must be deleted first.
+#[inline]
+fn must_lock(cx: &Context<'_>, entry: &Entry) -> bool {
+    let has_keys = || entry.command.find_keys.is_some() || !entry.command.keys.is_empty();
+    !cx.view.saw_one_instant() || cx.view.has_met() && has_keys()
+}
+
+/// Takes back the changes, events, effects and reply of a command.
+#[cold]
+fn undo(cx: &mut Context<'_>, before: &Before<'_>) {
+    cx.view
+        .rollback_to(before.view.cloned().unwrap_or_default());
+    cx.events.rewind(&before.events);
+    *cx.effects = Effects::new(cx.stream.is_wanted());
+    cx.out.truncate(before.reply);
+}
+
+/// Undoes a command, and replies its error.
+#[cold]
+fn fail(cx: &mut Context<'_>, entry: &Entry, before: &Before<'_>, mut error: CommandError) -> Flow {
+    undo(cx, before);
+    if error == errors::POOL_FULL {
+        cx.stream.refuse();
+        error = full_pool::refusal(cx.node, cx.session.granted, cx.now_ms);
     }
-    flow
+    cx.thread.stats.commands[entry.id].failed.add(1);
+    reply_error(cx.thread, cx.out, &cx.error_said(error));
+    Flow::Done
 }
 
 #[inline]
@@ -120,73 +211,18 @@ fn is_pool_full(outcome: &Outcome) -> bool {
     matches!(outcome, Err(error) if *error == errors::POOL_FULL)
 }
 
-/// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
-/// EXEC.
-pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
-    let (node, db, stream) = (cx.node, cx.session.db, cx.stream.mark());
-    if !full_pool::may_repeat(&multi) {
-        cx.session.discard(&node.watch, node.keyspace.watchers());
-        return run_queued(cx, multi.queue());
+/// After a command has found the pool full: runs it again with the pool's reserve if it may, or else has it wait.
+#[cold]
+fn try_with_reserve(cx: &mut Context<'_>, request: &Request<'_>, before: &Before<'_>) -> Outcome {
+    let mut outcome = Err(errors::POOL_FULL);
+    if full_pool::frees_room(request.entry) {
+        undo(cx, before);
+        cx.view.use_reserve(true);
+        outcome = call_handler(cx, request);
+        cx.view.use_reserve(false);
     }
-    cx.session.exec_may_repeat = true;
-    run_queued(cx, multi.queue());
-    cx.session.exec_may_repeat = false;
-    if cx.again == Some(Again::WithRoom) {
-        cx.stream.rewind(&stream);
-        cx.session.select(db);
-        cx.session.multi = Some(multi);
-    } else {
-        cx.session.discard(&node.watch, node.keyspace.watchers());
+    if is_pool_full(&outcome) {
+        full_pool::put_off(cx, request.entry);
     }
-}
-
-/// Runs the queue of a transaction inside the view of EXEC. A command that fails undoes only
-/// itself, as in Redis.
-pub fn run_queued(cx: &mut Context<'_>, queue: &[Queued]) {
-    cx.out.array(queue.len());
-    let exec = cx.entry;
-    cx.session.in_exec = true;
-    if cx.node.cluster.is_some() {
-        let slot = |queued: &Queued| keys::routed_slot(queued_entry(queued), &queued.words());
-        cx.session.exec_slot = queue.iter().find_map(slot);
-    }
-    let may_block = std::mem::replace(&mut cx.may_block, false);
-    for queued in queue {
-        cx.entry = queued_entry(queued);
-        let words = queued.words();
-        if let Err(denial) = permission::check(&cx.session.user, cx.entry, &words) {
-            permission::note_denial(
-                cx.node,
-                cx.session,
-                cx.entry,
-                &words,
-                denial,
-                DenialContext::Transaction,
-                cx.now_ms,
-            );
-            reply_error(cx.thread, cx.out, &permission::refusal_in_exec(denial));
-            continue;
-        }
-        // The secrets of one are at other positions than those of the next.
-        cx.session.take_redacted();
-        // A command that replies later cannot do so from inside a transaction.
-        if let Flow::Later(_) | Flow::Forwarded(_) = invoke(cx, queued_entry(queued), &words) {
-            reply_error(
-                cx.thread,
-                cx.out,
-                &CommandError::new("ERR Command not allowed inside a transaction"),
-            );
-        }
-        if cx.again == Some(Again::WithRoom) {
-            break;
-        }
-        if cx.entry.has(Flags::ADMIN) {
-            // What CONFIG SET has changed applies to the next command.
-            cx.config = cx.thread.config();
-        }
-    }
-    cx.session.take_redacted();
-    cx.session.in_exec = false;
-    cx.may_block = may_block;
-    cx.entry = exec;
+    outcome
 }

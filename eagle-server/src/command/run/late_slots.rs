@@ -9,11 +9,7 @@
 //!   holds the slot that one of them needs does not wait for it in turn.
 
 use super::batch::Batch;
-use super::plan::queue_to_run;
 use crate::command::request::context::Context;
-use crate::command::request::table::{Entry, queued_entry};
-use crate::node::Node;
-use crate::session::{Queued, Session};
 use eagle_core::store::{RightOfWay, SLOTS};
 use eagle_core::sync::waiting;
 use std::time::{Duration, Instant};
@@ -26,33 +22,6 @@ const WITH_VARIABLES_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The pause between two attempts to lock a slot.
 const PAUSE: Duration = Duration::from_micros(20);
-
-/// Whether the request calls a function of a library with variables, by itself or in its transaction.
-#[inline]
-pub(super) fn needs_right_of_way(
-    node: &Node,
-    session: &Session,
-    entry: &Entry,
-    argv: &[&[u8]],
-) -> bool {
-    node.scripts.functions.have_variables() && uses_variables(node, session, entry, argv)
-}
-
-#[inline(never)]
-fn uses_variables(node: &Node, session: &Session, entry: &Entry, argv: &[&[u8]]) -> bool {
-    let is_call = |entry: &Entry| matches!(entry.command.name, "fcall" | "fcall_ro");
-    let has_variables = |name: &[u8]| {
-        let libraries = node.scripts.functions.snapshot();
-        let library = libraries.with_function(name);
-        library.is_some_and(|library| library.has_variables)
-    };
-    match queue_to_run(entry, session) {
-        None => is_call(entry) && has_variables(argv[1]),
-        Some(queue) => queue
-            .iter()
-            .any(|one: &Queued| is_call(queued_entry(one)) && has_variables(one.words()[1])),
-    }
-}
 
 /// Takes the right of way; `None` if another thread keeps it for longer than `wait_max`.
 #[inline(never)]

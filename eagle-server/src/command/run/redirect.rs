@@ -1,142 +1,91 @@
 //! The cluster's say in whether a command runs here.
 
-use super::batch::Batch;
-use super::plan::queue_to_run;
 use super::routing::joins_slots;
-use super::script::effective_flags;
 use crate::cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
 use crate::cluster::{Entrance, Topology};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
-use crate::command::request::keys;
 use crate::command::request::namespace;
-use crate::command::request::spec::{Flags, KeyFlags};
-use crate::command::request::table::{Entry, queued_entry};
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::request::{Request, RoutedWord};
+use crate::config::Config;
 use crate::node::Thread;
 use crate::session::{ClientInfo, Session};
-use eagle_core::store::{View, key_slot};
+use eagle_core::store::View;
 use smallvec::SmallVec;
 
-/// Where a command belongs.
+/// Where a request belongs. A transaction is judged by all that was queued.
 pub(in crate::command) fn decide(
     topology: &Topology,
-    batch: &Batch<'_>,
+    config: &Config,
     session: &Session,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
     view: &View<'_>,
 ) -> Route {
     if session.is_primary {
         return Route::Here;
     }
-    // A transaction is judged by all that was queued.
-    let queued: Vec<Vec<&[u8]>> = match &session.multi {
-        Some(multi) if entry.command.name == "exec" => {
-            multi.queue().iter().map(|queued| queued.words()).collect()
-        }
-        _ => Vec::new(),
-    };
-    let mut routed: SmallVec<[&[u8]; 4]> = SmallVec::new();
-    // A script writes if it does not say that it only reads.
-    let node = &batch.thread.node;
-    let mut is_write = effective_flags(node, entry, argv).has(Flags::WRITE);
-    let own = keys::find_routed(entry, argv);
-    routed.extend(own.iter().map(|key| argv[key.position]));
-    // A word that is no key cannot be missing.
-    let names_keys = !own.iter().any(|key| key.flags.has(KeyFlags::NOT_KEY));
-    if let Some(multi) = session
-        .multi
-        .as_ref()
-        .filter(|_| entry.command.name == "exec")
-    {
-        for (queued, words) in multi.queue().iter().zip(&queued) {
-            let entry = queued_entry(queued);
-            is_write |= effective_flags(node, entry, words).has(Flags::WRITE);
-            routed.extend(
-                keys::find_routed(entry, words)
-                    .iter()
-                    .map(|key| words[key.position]),
-            );
-        }
-    }
-    let mut slots: SmallVec<[u16; 4]> = routed.iter().map(|key| key_slot(key)).collect();
+    let mut home = None;
     if session.namespace().is_some() {
-        let home = |entry: &Entry| namespace::home(session.namespace(), entry);
-        let queue = queue_to_run(entry, session).unwrap_or_default();
-        let mut all = std::iter::once(entry).chain(queue.iter().map(queued_entry));
-        let home = all.clone().find_map(home);
+        let mut entries = request.commands().iter().map(|command| command.entry);
+        let home_of = |entry| namespace::home(session.namespace(), entry);
+        home = entries.clone().find_map(home_of);
+        let needs_all = entries.any(namespace::needs_all_keys);
         // Some of the keys are elsewhere while the slot moves.
-        let is_moving = home.is_some_and(|slot| topology.is_open(slot));
-        let needs_all = all.any(namespace::needs_all_keys);
-        if is_moving && needs_all {
+        if needs_all && home.is_some_and(|slot| topology.is_open(slot)) {
             return Route::Refused(TRY_AGAIN);
         }
-        if slots.is_empty() {
-            // Whoever sets up a cluster asks each node what it is, before any has slots.
-            slots.extend(home.filter(|_| needs_all || topology.is_ok()));
-        }
+        // Whoever sets up a cluster asks each node what it is, before any has slots.
+        home = home.filter(|_| needs_all || topology.is_ok());
     }
-    if slots.is_empty() {
-        return Route::Here;
-    }
-    let request = RoutedCommand {
-        slots: &slots,
-        several_keys: routed.iter().any(|key| key != &routed[0]),
-        is_write,
-        asking: session.asking || entry.has(Flags::ASKING),
-        readonly: session.readonly,
-        is_migrate: entry.command.name == "migrate",
-        allow_reads_when_down: batch.config.cluster.cluster_allow_reads_when_down,
-        is_shard_channel: entry.has(Flags::PUBSUB),
-        allow_shard_channels_when_down: batch.config.cluster.cluster_allow_pubsubshard_when_down,
-    };
-    let joins = joins_slots(&batch.config, session);
-    route_joining(topology, &request, joins, || {
-        let on_their_way = routed.iter().filter(|key| topology.is_open(key_slot(key)));
-        let missing = on_their_way
-            .clone()
-            .filter(|_| names_keys)
-            .filter(|key| view.find(session.db, key).is_none())
-            .count();
-        (missing, on_their_way.count())
-    })
+    // A word that is no key cannot be missing.
+    let names_keys = request.routed().all(|word| word.is_key);
+    let is_missing =
+        |word: &RoutedWord<'_>| names_keys && view.find(session.db, word.name).is_none();
+    by_slots(topology, config, session, request, home, is_missing)
 }
 
 /// Where a command that a script calls belongs.
-pub(in crate::command) fn decide_call(
-    topology: &Topology,
-    cx: &Context<'_>,
-    entry: &Entry,
-    argv: &[&[u8]],
-) -> Route {
-    let routed = keys::find_routed(entry, argv);
-    if routed.is_empty() {
-        return Route::Here;
-    }
-    let slots: SmallVec<[u16; 4]> = routed
-        .iter()
-        .map(|key| key_slot(argv[key.position]))
-        .collect();
-    let first = argv[routed[0].position];
-    let request = RoutedCommand {
-        slots: &slots,
-        several_keys: routed.iter().any(|key| argv[key.position] != first),
-        is_write: entry.has(Flags::WRITE),
-        asking: cx.session.asking || entry.has(Flags::ASKING),
-        readonly: cx.session.readonly,
-        is_migrate: entry.command.name == "migrate",
-        is_shard_channel: entry.has(Flags::PUBSUB),
-        allow_shard_channels_when_down: cx.config.cluster.cluster_allow_pubsubshard_when_down,
-        allow_reads_when_down: cx.config.cluster.cluster_allow_reads_when_down,
+pub(super) fn decide_call(topology: &Topology, cx: &Context<'_>, call: &Request<'_>) -> Route {
+    let is_missing = |word: &RoutedWord<'_>| {
+        cx.view.covers(word.slot) && cx.view.find(cx.session.db, word.name).is_none()
     };
-    let joins = joins_slots(&cx.config, cx.session);
-    route_joining(topology, &request, joins, || {
-        let is_here = |key: &&[u8]| {
-            !cx.view.covers(key_slot(key)) || cx.view.find(cx.session.db, key).is_some()
+    by_slots(topology, &cx.config, cx.session, call, None, is_missing)
+}
+
+/// Routes a request by the slots of its words, or by `home` if it has none. `is_missing` is asked only about words in
+/// slots that are being moved.
+fn by_slots(
+    topology: &Topology,
+    config: &Config,
+    session: &Session,
+    request: &Request<'_>,
+    home: Option<u16>,
+    is_missing: impl Fn(&RoutedWord<'_>) -> bool,
+) -> Route {
+    let words = request.commands().iter().flat_map(Request::routed);
+    let words: SmallVec<[RoutedWord<'_>; 4]> = words.collect();
+    let mut slots: SmallVec<[u16; 4]> = words.iter().map(|word| word.slot).collect();
+    if slots.is_empty() {
+        let Some(home) = home else {
+            return Route::Here;
         };
-        let keys = routed.iter().map(|key| argv[key.position]);
-        let on_their_way = keys.filter(|key| topology.is_open(key_slot(key)));
-        let missing = on_their_way.clone().filter(|key| !is_here(key)).count();
+        slots.push(home);
+    }
+    let command = RoutedCommand {
+        slots: &slots,
+        several_keys: words.iter().any(|word| word.name != words[0].name),
+        is_write: request.has(Flags::WRITE),
+        asking: session.asking || request.has(Flags::ASKING),
+        readonly: session.readonly,
+        is_migrate: request.is(Traits::SENDS_KEYS),
+        allow_reads_when_down: config.cluster.cluster_allow_reads_when_down,
+        is_shard_channel: request.has(Flags::PUBSUB),
+        allow_shard_channels_when_down: config.cluster.cluster_allow_pubsubshard_when_down,
+    };
+    route_joining(topology, &command, joins_slots(config, session), || {
+        let on_their_way = words.iter().filter(|word| topology.is_open(word.slot));
+        let missing = on_their_way.clone().filter(|word| is_missing(word)).count();
         (missing, on_their_way.count())
     })
 }

@@ -14,7 +14,6 @@ use crate::pubsub::{EventChannel, Topic, events_meant};
 use crate::session::{ClientInfo, EventScope, Routing, Session, WatchedElsewhere};
 use eagle_core::resp::Protocol;
 use smallvec::SmallVec;
-use std::rc::Rc;
 use std::sync::Arc;
 
 /// Lets the client's earlier requests be answered first.
@@ -148,7 +147,7 @@ pub(in crate::command) fn not_in_part(entry: &Entry) -> CommandError {
 }
 
 /// The keys that the client watches at another node.
-pub(in crate::command) fn watched_elsewhere(session: &Session) -> Option<&Rc<WatchedElsewhere>> {
+pub(in crate::command) fn watched_elsewhere(session: &Session) -> Option<&Arc<WatchedElsewhere>> {
     session
         .watched_elsewhere
         .as_ref()

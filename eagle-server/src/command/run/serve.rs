@@ -13,6 +13,7 @@ use crate::command::request::blocking::{Abroad, Served, Task, fail};
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::CommandError;
+use crate::command::request::permission;
 use crate::node::Thread;
 use crate::session::{Answer, ReadyKey, Session, Waiter, has_hung_up};
 use eagle_core::resp::Writer;
@@ -101,7 +102,7 @@ fn serve_key(
         if !waiter.is_concerned_by(holds) {
             let has_ended = holds.is_none() && view.met_expired();
             drop(view);
-            if has_ended {
+            if has_ended && batch.config.manners().waking_removes_expired {
                 remove_if_expired(thread, &mut worker, batch.guard, section.lend(), db, key);
             }
             found = Some(holds);
@@ -161,7 +162,8 @@ fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Se
     let savepoint = cx.view.savepoint();
     let mark = cx.out.mark();
     let events = cx.events.begin(mark);
-    let outcome = (task.serve)(cx, key);
+    // The user may have lost the right while the client waited.
+    let outcome = permission::require(cx, task.entry, argv).and_then(|()| (task.serve)(cx, key));
     let failed = outcome.is_err();
     let served = outcome.unwrap_or_else(|error| {
         cx.view.rollback_to(savepoint);

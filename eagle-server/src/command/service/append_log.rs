@@ -1,6 +1,7 @@
 //! The append-only file of a node: started at startup or by CONFIG SET, and rewritten on command or when it has grown.
 
 use super::saving;
+use crate::affinity::Work;
 use crate::config::{Change, Config};
 use crate::node::{Node, unix_ms};
 use crate::persist::aof::written::Resume;
@@ -10,9 +11,6 @@ use crate::persist::snapshot::{Form, Parts};
 use crate::shutdown::ShutdownRequest;
 use std::io;
 use std::sync::Arc;
-
-/// Loads the files of a manifest. The error text is meant as the last line in the log about it.
-pub(in crate::command) type Replay = fn(&Arc<Node>, &AofPlace, &Manifest) -> Result<(), String>;
 
 /// Directives that say how the file is written and synced.
 const TERMS: &[&str] = &[
@@ -180,6 +178,7 @@ pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
     let (owner, job) = (node.clone(), job(config));
     let thread = std::thread::Builder::new().name("rewrite".to_owned());
     let thread = thread.spawn(move || {
+        Work::Rewrite.pin();
         // The stream must be kept before the cut.
         owner.follow_ring();
         // Errors are in the log and in INFO.

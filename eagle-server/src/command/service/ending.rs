@@ -13,16 +13,22 @@
 
 use super::pool_file::{Loss, loss_after_sync};
 use super::saving::{self, SaveError};
-use super::{append_log, replication};
+use super::{append_log, replication, step_down};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
 use crate::shutdown::{Scheduled, ShutdownRequest};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
+/// Whether the server must not end now. Logs why.
+pub fn is_refused(node: &Node, request: ShutdownRequest) -> bool {
+    append_log::keeps_from_ending(node, request) || step_down::keeps_from_ending(node, request)
+}
+
 /// Whether the server can end at once.
 pub fn needs_nothing(node: &Node, request: ShutdownRequest) -> bool {
-    !wants_snapshot(node, request)
+    !request.failover
+        && !wants_snapshot(node, request)
         && !needs_pool(node, request)
         && !replication::is_awaited_at_shutdown(node, request)
 }
@@ -60,12 +66,12 @@ fn must_replace_pool(node: &Node, request: ShutdownRequest) -> bool {
 pub fn shut_down(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bool {
     let shutdown = &node.shutdown;
     tracing::warn!("User requested shutdown...");
-    if append_log::keeps_from_ending(node, request) && shutdown.give_up(scheduled) {
+    if is_refused(node, request) && shutdown.give_up(scheduled) {
         return false;
     }
     let saves = wants_snapshot(node, request) || must_replace_pool(node, request);
     let waits = replication::is_awaited_at_shutdown(node, request);
-    if !saves && !waits {
+    if !saves && !waits && !request.failover {
         replication::tell_lagging(node);
         return shutdown.finish(scheduled);
     }
@@ -95,6 +101,9 @@ pub fn shut_down(node: &Node, scheduled: Scheduled, request: ShutdownRequest) ->
                 tracing::warn!("Error trying to save the DB, can't exit.");
             }
         });
+    }
+    if request.failover && shutdown.stands(scheduled) {
+        step_down::hand_over(node, scheduled);
     }
     let ends = shutdown.finish(scheduled);
     if !ends {

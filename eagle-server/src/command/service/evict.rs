@@ -14,7 +14,7 @@ use crate::config::{Config, EvictionPolicy};
 use crate::eviction::{Candidates, time_max};
 use crate::node::Node;
 use crate::tracking::TurnChanges;
-use eagle_core::store::{Access, Among, Entry, TrashLeft, Worker, key_slot};
+use eagle_core::store::{Access, Among, KeyInfo, TrashLeft, Worker, key_slot};
 use rand::Rng;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
@@ -64,7 +64,7 @@ impl Evictor<'_> {
         if self.fits(bytes_max) || self.node.pause.current(now_ms).is_some() {
             return Room::Enough;
         }
-        if memory.maxmemory_policy == EvictionPolicy::NoEviction {
+        if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
         }
         let started = Instant::now();
@@ -234,6 +234,7 @@ pub fn can_evict(node: &Node, config: &Config) -> bool {
     };
     config.memory.maxmemory != 0
         && policy != EvictionPolicy::NoEviction
+        && !config.memory.import_mode
         && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
         && (0..config.databases() as u8).any(has_keys)
 }
@@ -245,7 +246,7 @@ fn is_in_force(node: &Node, config: &Config) -> bool {
 }
 
 /// How good a candidate a key is: the highest score is evicted first.
-fn score(policy: EvictionPolicy, entry: &Entry<'_>, now_ms: u64, decay_minutes: u32) -> u64 {
+fn score(policy: EvictionPolicy, entry: &KeyInfo<'_>, now_ms: u64, decay_minutes: u32) -> u64 {
     match policy {
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
         _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),

@@ -7,7 +7,8 @@
 //! 1. Deleted values are freed.
 //! 2. A slab is emptied into the gaps of others. That moves fewer bytes than it frees.
 //! 3. If the slabs with gaps hold parts of large collections, the keyspace thread walks through all keys to empty them
-//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last.
+//!    (`defrag.rs`). Writes are paced meanwhile, so that the free pages last. If they have to wait for that, later
+//!    walks [begin with more free pages](Evictor::get_ahead).
 //! 4. Threads return the pages that they keep for their next writes.
 //! 5. Keys are evicted, if the policy allows it, even below `maxmemory`: the data itself does not fit.
 //!
@@ -29,6 +30,12 @@ const EVICT_KEYS: usize = 8;
 
 /// A walk is worth it for one part in this many of the data.
 pub const WALK_SHARE: u64 = 128;
+
+/// So that writes need not wait for walks, up to one part in this many of the pool is kept free.
+const AHEAD_SHARE: u64 = 12;
+
+/// So many more bytes are freed for each that a write lacks: a page is free only when all keys in it have gone.
+const AHEAD_FACTOR: u64 = 4;
 
 /// How long a request works for its room before other clients of the thread are served.
 const TURN: Duration = Duration::from_millis(2);
@@ -53,7 +60,9 @@ pub enum Headway {
 
 /// The free bytes that all threads aim at.
 pub fn target(node: &Node) -> u64 {
-    node.keyspace.headroom().margin().max(node.pressure.asked())
+    let pressure = &node.pressure;
+    let margin = node.keyspace.headroom().margin();
+    margin.max(pressure.asked()).max(pressure.walk.lead())
 }
 
 /// What a request of `bytes` asks for when it has failed for room, having asked for `before`.
@@ -114,6 +123,9 @@ impl Evictor<'_> {
         pressure.ask(demand.bytes);
         pressure.call();
         let headway = self.make_headroom(config, demand.bytes, TURN);
+        if headway == Headway::Coming {
+            self.get_ahead(config, demand.bytes);
+        }
         let waited = demand.since.elapsed();
         let waits = match headway {
             Headway::Enough => return true,
@@ -124,6 +136,32 @@ impl Evictor<'_> {
         };
         demand.is_last = !waits || self.node.shutdown.is_requested();
         demand.is_last
+    }
+
+    /// For a write that lacks `bytes` until a walk has come further. A walk takes time in proportion to all data, and
+    /// frees most of its pages last. So the next ones begin earlier, and a cache evicts some keys now: those that were
+    /// written together share pages, and mostly grow old together.
+    pub fn get_ahead(&mut self, config: &Config, bytes: u64) {
+        let (keyspace, walk) = (&self.node.keyspace, &self.node.pressure.walk);
+        if !walk.is_urgent.load(Relaxed) {
+            return;
+        }
+        let (room, more) = (keyspace.headroom(), AHEAD_FACTOR * bytes);
+        let lead_max = room.ceiling / AHEAD_SHARE;
+        walk.raise_lead((walk.lead().max(room.margin()) + more).min(lead_max));
+        let used = keyspace.used_bytes();
+        let enough = used.saturating_sub(more).max(room.ceiling - lead_max);
+        let started = Instant::now();
+        while keyspace.used_bytes() > enough && started.elapsed() < TURN {
+            // A deleted value counts until it is freed.
+            let goes_on = match keyspace.has_trash() {
+                true => keyspace.reap_step(self.worker, REAP_BLOCKS) || !keyspace.has_trash(),
+                false => self.evict_some(config),
+            };
+            if !goes_on {
+                break;
+            }
+        }
     }
 
     fn step(&mut self, config: &Config) -> Headway {

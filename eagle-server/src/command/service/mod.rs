@@ -1,13 +1,17 @@
 //! What the node does by itself, or on a command: eviction, snapshots, following a primary, failover, ending.
 
 pub mod append_log;
+pub mod confirmation;
 pub mod ending;
 pub mod evict;
 pub mod failover;
 pub mod follow;
 pub mod headroom;
 pub mod health;
+pub mod key_sizes;
 pub mod libraries;
+pub mod moves;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;
+pub mod step_down;

@@ -92,6 +92,7 @@ pub fn start_due(node: &Arc<Node>) {
                 history: &owner.history,
                 form: Form {
                     is_followed: true,
+                    format: batch.format.unwrap_or(saving::format(&config)),
                     ..saving::form(&config, batch.parts)
                 },
                 dir: PathBuf::from(&config.process.dir),

@@ -1,14 +1,16 @@
 //! Snapshot files (RDB): written by a command or at a save point, and loaded at startup. For the last one, before the
 //! server ends, see [`ending`](super::ending).
 
+use crate::affinity::Work;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
 use crate::command::service::libraries::load_libraries;
+use crate::config::topic::VersionCheck;
 use crate::config::{Config, EvictionPolicy};
 use crate::node::{Node, unix_ms};
 use crate::persist::encoder::Spelling;
 use crate::persist::load::{self, LoadError, Loaded, Options};
 use crate::persist::rdb::writer::Use;
-use crate::persist::rdb::{Compression, function};
+use crate::persist::rdb::{Compression, Format, Versions, function};
 use crate::persist::saving::SaveGuard;
 use crate::persist::snapshot::{self, Form, Parts, Plan};
 use crate::script::Library;
@@ -44,6 +46,7 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
     let thread = std::thread::Builder::new()
         .name("snapshot".to_owned())
         .spawn(move || {
+            Work::Snapshot.pin();
             let guard = owner.saving.begin(unix_ms() / 1000, true);
             let Some(guard) = guard else { return };
             // These lines are worded as in Redis, since scripts wait for them.
@@ -117,6 +120,7 @@ pub(in crate::command) fn form(config: &Config, parts: Parts) -> Form {
     Form {
         parts,
         spelling: Spelling::Snapshot,
+        format: format(config),
         is_followed: false,
         compression: if persistence.rdbcompression {
             Compression::Lzf
@@ -133,6 +137,19 @@ pub(in crate::command) fn form(config: &Config, parts: Parts) -> Form {
             },
             _ => |_, _| Use::Unknown,
         },
+    }
+}
+
+/// The format of files and of DUMP's payloads under this configuration.
+pub(in crate::command) fn format(config: &Config) -> Format {
+    Format::whole(config.manners().rdb_version)
+}
+
+/// The versions of files and payloads that are read under this configuration.
+pub(in crate::command) fn versions(config: &Config) -> Versions {
+    match config.persistence.rdb_version_check {
+        VersionCheck::Strict => Versions::Known,
+        VersionCheck::Relaxed => Versions::Any,
     }
 }
 
@@ -244,6 +261,7 @@ pub(in crate::command) fn load_options(config: &Config) -> Options {
     Options {
         now_ms: unix_ms(),
         databases: u64::from(config.process.databases),
+        versions: versions(config),
         is_checked: config.persistence.rdbchecksum,
         clock: if config.memory.maxmemory_policy.is_lfu() {
             |last_use, now_ms| match last_use {
@@ -290,7 +308,7 @@ pub(in crate::command) fn log_unreachable(node: &Node, config: &Config) {
         true => (config.cluster.cluster_databases, "cluster-databases"),
         false => (config.process.databases, "databases"),
     };
-    for db in reached as u8..DATABASES_MAX as u8 {
+    for db in reached.min(DATABASES_MAX as u32) as u8..DATABASES_MAX as u8 {
         let keys = node.keyspace.len(db);
         if keys > 0 {
             tracing::warn!(

@@ -6,6 +6,7 @@
 //! `aof-load-truncated` allows it. A file with any other damage is not loaded, and stays as it is.
 
 use crate::command::gate::run;
+use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::request::errors;
 use crate::command::request::table::{Lookup, table};
@@ -23,6 +24,7 @@ use crate::persist::load::{self, Options};
 use crate::persist::loading::LoadGuard;
 use crate::session::{ClientInfo, Routing, Session};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
+use eagle_core::store::DATABASES_MAX;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -263,6 +265,14 @@ impl Replay<'_> {
                 "Unknown command '{}' reading the append only file {name}",
                 argv[0].escape_ascii()
             ));
+        }
+        // What follows would go into another database.
+        let beyond_pool = DATABASES_MAX as i64..self.config.process.databases.into();
+        if let [command, db] = argv
+            && command.eq_ignore_ascii_case(b"select")
+            && parse_integer(db).is_ok_and(|db| beyond_pool.contains(&db))
+        {
+            return Err(load::LoadError::Databases(DATABASES_MAX as u64).to_string());
         }
         while let Flow::Paused(hold) = run(batch, session, &mut self.out, argv) {
             std::thread::sleep(Duration::from_millis(hold.wait_ms).min(HOLD_MAX));

@@ -97,6 +97,10 @@ topic! {
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", YesNo;
     /// Bytes waiting on one bus link beyond which it is dropped; 0 sets no bound.
     cluster_link_sendbuf_limit: u64 = 0, "cluster-link-sendbuf-limit", memory(0, SIZE_MAX);
+    /// Slot migrations that are listed, with those that have ended.
+    cluster_slot_migration_log_max_len: u64 = 1000, "cluster-slot-migration-log-max-len", int(0, LONG_MAX), LATER;
+    /// Milliseconds that writers of migrating slots wait for the target to ask for the slots.
+    cluster_slot_migration_write_pause_timeout: u64 = 10_000, "cluster-slot-migration-write-pause-timeout", int(0, LONG_MAX), LATER;
     /// Numbered databases of a cluster node, as Valkey 9 has them; one, as in Redis, is number 0 alone.
     cluster_databases: u32 = 1, "cluster-databases", int(1, 16), IMMUTABLE, OWN;
     /// Count the resources used by each slot, for CLUSTER SLOT-STATS; otherwise it knows only the number of keys.

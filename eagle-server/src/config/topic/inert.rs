@@ -5,7 +5,7 @@
 //! rehashing, and OpenSSL.
 
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, TEXT, YesNo, int};
+use crate::config::kind::{INT_MAX, PORT, TEXT, YesNo, int};
 
 topic! {
     /// Values that are only stored.
@@ -16,12 +16,35 @@ topic! {
     /// The pool's allocator is not jemalloc.
     jemalloc_bg_thread: bool = true, "jemalloc-bg-thread", YesNo, INERT;
     /// See `worker-threads`.
-    io_threads: u32 = 1, "io-threads", int(1, 128), IMMUTABLE, INERT;
+    io_threads: u32 = 1, "io-threads", int(1, 256), IMMUTABLE, INERT;
     io_threads_do_reads: bool = false, "io-threads-do-reads", YesNo, IMMUTABLE, INERT;
-    server_cpulist: String = String::new(), "server_cpulist", TEXT, IMMUTABLE, INERT;
-    bio_cpulist: String = String::new(), "bio_cpulist", TEXT, IMMUTABLE, INERT;
-    aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE, INERT;
-    bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE, INERT;
+    io_threads_always_active: bool = false, "io-threads-always-active", YesNo, HIDDEN, INERT, LATER;
+    min_io_threads_avoid_copy_reply: u32 = 7,
+        "min-io-threads-avoid-copy-reply", int(0, INT_MAX), HIDDEN, INERT, LATER;
+    min_string_size_avoid_copy_reply: u32 = 16 << 10,
+        "min-string-size-avoid-copy-reply", int(0, INT_MAX), HIDDEN, INERT, LATER;
+    min_string_size_avoid_copy_reply_threaded: u32 = 64 << 10,
+        "min-string-size-avoid-copy-reply-threaded", int(0, INT_MAX), HIDDEN, INERT, LATER;
+    prefetch_batch_max_size: u32 = 16, "prefetch-batch-max-size", int(0, 128), INERT, LATER;
+    /// Accepting connections does not hold up the clients that are served.
+    max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", int(1, 1000), INERT, LATER;
+    max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", int(1, 1000), INERT, LATER;
+    active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", int(0, 100_000), INERT, LATER;
+    /// The pool has a seed of its own, which stays the same across restarts.
+    hash_seed: String = String::new(), "hash-seed", TEXT, IMMUTABLE, INERT, LATER;
+    /// Strings are compared byte by byte.
+    locale_collate: String = String::new(), "locale-collate", TEXT, INERT, LATER;
+    /// Clients are served by TCP, TLS and Unix sockets only.
+    mptcp: bool = false, "mptcp", YesNo, IMMUTABLE, INERT, LATER;
+    rdma_bind: String = String::new(), "rdma-bind", TEXT, INERT, LATER;
+    rdma_port: u16 = 0, "rdma-port", PORT, INERT, LATER;
+    rdma_rx_size: u32 = 1 << 20, "rdma-rx-size", int(64 << 10, 16 << 20), IMMUTABLE, INERT, LATER;
+    rdma_completion_vector: i32 = -1, "rdma-completion-vector", int(-1, 1024), IMMUTABLE, INERT, LATER;
+    enable_debug_assert: bool = false, "enable-debug-assert", YesNo, HIDDEN, IMMUTABLE, INERT, LATER;
+    debug_context: String = String::new(), "debug-context", TEXT, HIDDEN, INERT, LATER;
+    /// Scripts never have `getfenv`, `setfenv` and `newproxy`, by which one could change what others see, or not be killed.
+    lua_enable_insecure_api: bool = false,
+        "lua-enable-insecure-api" | "lua-enable-deprecated-api", YesNo, HIDDEN, PROTECTED, INERT, LATER;
     /// Pieces of a list are never compressed.
     list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX), INERT;
     /// Keys are agreed on elliptic curves only.

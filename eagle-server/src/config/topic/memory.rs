@@ -55,6 +55,8 @@ topic! {
     lfu_decay_time: u32 = 1, "lfu-decay-time", int(0, INT_MAX);
     /// Effort of the periodic search for expired keys, 1 to 10.
     active_expire_effort: u32 = 1, "active-expire-effort", int(1, 10);
+    /// Neither expire nor evict keys, because a tool copies another server's data and changes to this one.
+    import_mode: bool = false, "import-mode", YesNo, LATER;
     /// Free evicted values in the background.
     lazyfree_lazy_eviction: bool = false, "lazyfree-lazy-eviction", YesNo;
     /// Free expired values in the background.

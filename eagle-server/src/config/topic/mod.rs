@@ -23,10 +23,12 @@ pub use inert::Inert;
 pub use memory::{EvictionPolicy, Memory};
 pub use monitoring::{Monitoring, ShowKeys};
 pub use network::Network;
-pub use persistence::{Fsync, Persistence};
+pub use persistence::{Fsync, Persistence, VersionCheck};
 pub use pool::{POOL_NAME, Pool, PoolLog, SNAPSHOT_NAME, pool_beside};
-pub use process::{LogLevel, OomScoreAdjust, Process, Supervision, SyslogFacility};
-pub use replication::{DisklessLoad, Replication, SanitizeDump};
+pub use process::{
+    Assignment, LogFormat, LogLevel, LogTime, OomScoreAdjust, Process, Supervision, SyslogFacility,
+};
+pub use replication::{DisklessLoad, OldestRedis, Replication, SanitizeDump};
 pub use security::{Permission, PubsubDefault, Security};
 pub use tls::{CertificateUser, ClientCertificates, MetricsTls, Tls};
 

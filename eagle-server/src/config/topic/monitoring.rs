@@ -22,6 +22,14 @@ topic! {
     slowlog_log_slower_than: i64 = 10_000, "slowlog-log-slower-than", int(-1, LONG_MAX);
     /// Entries of the slow log.
     slowlog_max_len: u64 = 128, "slowlog-max-len", int(0, LONG_MAX);
+    /// Bytes from which a request is logged as large; -1 logs none.
+    commandlog_request_larger_than: i64 = -1, "commandlog-request-larger-than", int(-1, LONG_MAX), LATER;
+    /// Entries of the log of large requests.
+    commandlog_large_request_max_len: u64 = 128, "commandlog-large-request-max-len", int(0, LONG_MAX), LATER;
+    /// Bytes from which a reply is logged as large; -1 logs none.
+    commandlog_reply_larger_than: i64 = -1, "commandlog-reply-larger-than", int(-1, LONG_MAX), LATER;
+    /// Entries of the log of large replies.
+    commandlog_large_reply_max_len: u64 = 128, "commandlog-large-reply-max-len", int(0, LONG_MAX), LATER;
     /// Milliseconds from which an event is recorded by LATENCY; 0 records none.
     latency_monitor_threshold: u64 = 0, "latency-monitor-threshold", int(0, LONG_MAX);
     /// Keep a latency histogram per command.

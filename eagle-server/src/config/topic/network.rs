@@ -18,6 +18,8 @@ topic! {
     unixsocket: String = String::new(), "unixsocket", TEXT, IMMUTABLE;
     /// Mode of the Unix socket; 0 leaves it to the umask.
     unixsocketperm: u32 = 0, "unixsocketperm", Octal { max: 0o777 }, IMMUTABLE;
+    /// Group of the Unix socket; empty leaves it to the system.
+    unixsocketgroup: String = String::new(), "unixsocketgroup", TEXT, IMMUTABLE, LATER;
     /// Seconds between TCP keep-alive probes; 0 sends none.
     tcp_keepalive: u32 = 300, "tcp-keepalive", int(0, INT_MAX);
     /// Source address of outgoing connections; empty leaves it to the kernel.

@@ -15,6 +15,15 @@ choices! {
     }
 }
 
+choices! {
+    /// Whether files and payloads of versions that are not known are refused.
+    pub enum VersionCheck {
+        Strict = "strict",
+        /// They are read, as long as they have only known types.
+        Relaxed = "relaxed",
+    }
+}
+
 topic! {
     /// RDB snapshots and AOF.
     Persistence at persistence;
@@ -31,6 +40,8 @@ topic! {
     rdbcompression: bool = true, "rdbcompression", YesNo;
     /// Write and check the checksum of snapshots.
     rdbchecksum: bool = true, "rdbchecksum", YesNo, IMMUTABLE;
+    /// Whether files and payloads of versions that are not known are refused. Those of both families are known.
+    rdb_version_check: VersionCheck = VersionCheck::Strict, "rdb-version-check", OneOf, LATER;
     /// Remove snapshot files that only served replication.
     rdb_del_sync_files: bool = false, "rdb-del-sync-files", YesNo;
     /// Flush snapshots to the medium piece by piece.

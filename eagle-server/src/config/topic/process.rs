@@ -1,9 +1,9 @@
 //! The process: working directory, logs, signals, threads and operating system settings.
 
+use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, TEXT, Text, YesNo, choices, int};
+use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, OneOfFirst, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
-use eagle_core::store::DATABASES_MAX;
 
 choices! {
     /// The least severe message that is logged.
@@ -12,6 +12,26 @@ choices! {
         Verbose = "verbose",
         Notice = "notice",
         Warning = "warning",
+        Nothing = "nothing",
+    }
+}
+
+choices! {
+    /// The form of a log line.
+    pub enum LogFormat {
+        Legacy = "legacy",
+        Logfmt = "logfmt",
+        Json = "json",
+    }
+}
+
+choices! {
+    /// The form of the time in a log line.
+    pub enum LogTime {
+        Legacy = "legacy",
+        Iso8601 = "iso8601",
+        /// Since the Unix epoch.
+        Milliseconds = "milliseconds",
     }
 }
 
@@ -71,16 +91,42 @@ choices! {
     }
 }
 
+choices! {
+    /// How clients are assigned to worker threads.
+    pub enum Assignment {
+        /// One thread serves all while it keeps up; others join when there is more work.
+        OnDemand = "on-demand",
+        /// Connections go to the threads in turn, and stay there.
+        Fixed = "fixed",
+    }
+}
+
 topic! {
     /// The process and its surroundings.
     Process at process;
 
     /// Working directory, absolute: where the pool, snapshots and logs with relative names live.
     dir: String = ".".to_owned(), "dir", Directory, PROTECTED, DENY_LOADING;
-    /// Number of databases; a cluster node uses `cluster-databases`.
-    databases: u32 = 16, "databases", int(1, DATABASES_MAX as i128), IMMUTABLE;
-    /// Threads that serve clients; 0 means one per core.
+    /// Number of databases; a cluster node uses `cluster-databases`. Only the first 128 can be used.
+    databases: u32 = 16, "databases", int(1, INT_MAX), IMMUTABLE;
+    /// The most threads that serve clients; 0 means one per core.
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
+    /// Which of those threads serves a client.
+    worker_assignment: Assignment = Assignment::OnDemand, "worker-assignment", OneOf, IMMUTABLE, OWN;
+    /// The processors that the server runs on, such as `0-3,8` or `0-7:2`; empty means any.
+    server_cpulist: String = String::new(), "server_cpulist", TEXT, IMMUTABLE;
+    /// The same for its threads in the background; empty means those of the server.
+    bio_cpulist: String = String::new(), "bio_cpulist", TEXT, IMMUTABLE;
+    /// The same for rewriting the append-only file.
+    aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE;
+    /// The same for writing snapshots, to a file or to replicas.
+    bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE;
+    /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
+    dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
+    /// In Valkey's dialect, use Redis's name where clients may look for it.
+    extended_redis_compatibility: bool = false, "extended-redis-compatibility", YesNo, LATER;
+    /// Where this server runs. INFO and HELLO show it, for clients that prefer a near replica.
+    availability_zone: String = String::new(), "availability-zone", TEXT, LATER;
     /// Detach from the terminal.
     daemonize: bool = false, "daemonize", YesNo, IMMUTABLE;
     /// The service manager to report to.
@@ -88,9 +134,15 @@ topic! {
     /// File that holds the process id while the server runs; empty means none unless daemonized.
     pidfile: String = String::new(), "pidfile", TEXT, IMMUTABLE;
     /// The least severe message that is logged.
-    loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOf;
+    loglevel: LogLevel = LogLevel::Notice, "loglevel", OneOfFirst(4);
     /// File to log to; empty means standard output.
     logfile: String = String::new(), "logfile", TEXT, IMMUTABLE;
+    /// The form of a log line.
+    log_format: LogFormat = LogFormat::Legacy, "log-format", OneOf, LATER;
+    /// The form of the time in a log line.
+    log_timestamp_format: LogTime = LogTime::Legacy, "log-timestamp-format", OneOf, LATER;
+    /// Keep keys, values and names of users out of the log.
+    hide_user_data_from_log: bool = false, "hide-user-data-from-log", YesNo, LATER;
     /// Log to syslog as well.
     syslog_enabled: bool = false, "syslog-enabled", YesNo, IMMUTABLE;
     /// Program name in syslog messages.

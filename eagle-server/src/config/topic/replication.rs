@@ -25,6 +25,15 @@ choices! {
     }
 }
 
+choices! {
+    /// The release that a replica is taken for if it does not tell.
+    pub enum OldestRedis {
+        Redis70 = "7.0",
+        Redis80 = "8.0",
+        Redis88 = "8.8",
+    }
+}
+
 topic! {
     /// Replication from both sides.
     Replication at replication;
@@ -53,6 +62,16 @@ topic! {
     repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", OneOf, DENY_LOADING;
     /// Let the kernel delay small packets to replicas.
     repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", YesNo;
+    /// The oldest Redis among the replicas. Redis tells its primary no version, and gets only what this one can take.
+    repl_oldest_redis: OldestRedis = OldestRedis::Redis70, "repl-oldest-redis", OneOf, OWN;
+    /// Leave out what the primary sends and this server does not have, as Redis does, instead of ending the link.
+    replica_skip_unknown_commands: bool = false, "replica-skip-unknown-commands", YesNo, OWN;
+    /// No effect: a snapshot and the stream after it share one connection; the primary keeps the stream meanwhile.
+    repl_rdb_channel: bool = true, "repl-rdb-channel", YesNo, INERT, LATER;
+    dual_channel_replication_enabled: bool = false, "dual-channel-replication-enabled", YesNo, INERT, LATER;
+    replica_full_sync_buffer_limit: u64 = 0, "replica-full-sync-buffer-limit", memory(0, LONG_MAX), INERT, LATER;
+    /// No effect: the link to the primary is plain TCP, or TLS.
+    repl_mptcp: bool = false, "repl-mptcp", YesNo, IMMUTABLE, INERT, LATER;
     /// Preference as a failover candidate, lower first; 0 is never promoted.
     replica_priority: u32 = 100, "replica-priority" | "slave-priority", int(0, INT_MAX);
     /// Answer reads from old data while the link to the primary is down.

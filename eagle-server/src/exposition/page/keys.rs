@@ -8,7 +8,7 @@ use crate::clock::unix_ms;
 use crate::command::family::key_bytes;
 use crate::metrics::tap::KeyName;
 use crate::node::Node;
-use eagle_core::store::{Access, DATABASES_MAX, Encoding, Entry, Kind, SlotHeld, View};
+use eagle_core::store::{Access, DATABASES_MAX, Encoding, KeyInfo, Kind, SlotHeld, View};
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -40,7 +40,7 @@ pub(super) struct LargeKey {
 }
 
 impl LargeKey {
-    fn new(db: u8, entry: &Entry<'_>, bytes: u64, due: Instant) -> LargeKey {
+    fn new(db: u8, entry: &KeyInfo<'_>, bytes: u64, due: Instant) -> LargeKey {
         LargeKey {
             name: KeyName::new(db, entry.key()),
             kind: entry.kind(),
@@ -209,7 +209,7 @@ impl Survey {
 }
 
 /// Whether the value has parts outside its entry, which can be read only under the slot's lock.
-fn needs_lock(view: &View<'_>, db: u8, entry: &Entry<'_>) -> bool {
+fn needs_lock(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
     use Encoding::{Embstr, Int, Intset, Listpack, ListpackEx, Raw};
     match entry.encoding() {
         Int | Embstr | Listpack | ListpackEx | Intset => false,

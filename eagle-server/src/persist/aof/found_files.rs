@@ -20,9 +20,6 @@ pub struct FoundFiles {
     pub changed_at_ns: i64,
 }
 
-#[doc(hidden)]
-pub use FoundFiles as Found;
-
 impl FoundFiles {
     /// Looks for files. The error text is meant as the last line in the log about it; more details are logged before.
     pub fn look(place: &AofPlace) -> Result<Option<FoundFiles>, String> {

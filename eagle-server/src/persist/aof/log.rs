@@ -19,7 +19,9 @@
 use super::durable::Durable;
 use super::files::Files;
 use super::manifest::AofPlace;
+use super::on_disk::OnDisk;
 use super::written::Resume;
+use crate::affinity::Work;
 use crate::config::topic::Fsync;
 use crate::persist::snapshot::{Cut, Progress};
 use eagle_core::store::{Keyspace, RingReader};
@@ -73,9 +75,10 @@ impl Default for Terms {
 /// The append-only file of a node.
 pub struct AppendLog {
     pub durable: Arc<Durable>,
+    pub on_disk: OnDisk,
     pub(super) keyspace: Arc<Keyspace>,
     pub(super) files: Mutex<Option<Files>>,
-    pub(super) state: Mutex<State>,
+    pub(super) state: Mutex<AppendLogState>,
     /// Signals that the writer has reached a cut, or has ended.
     pub(super) told: Condvar,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -90,7 +93,7 @@ pub struct AppendLog {
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct AppendLogState {
     pub mode: Mode,
     pub terms: Terms,
     pub rewrite: Option<Rewrite>,
@@ -102,6 +105,8 @@ pub(super) struct State {
     pub writer: Option<Thread>,
     /// The writer must end once everything before this position is written.
     pub ends_at: Option<u64>,
+    /// The last base, which is synced whatever the policy, has everything before this position.
+    pub base_at: Option<u64>,
     pub buffered_bytes: u64,
     /// Bytes of all files in use: now, and after the last rewrite. As of the last call of `AppendLog::figures` that
     /// did not find the files locked.
@@ -156,6 +161,7 @@ impl AppendLog {
     pub fn new(keyspace: Arc<Keyspace>) -> Arc<AppendLog> {
         Arc::new(AppendLog {
             durable: Arc::default(),
+            on_disk: OnDisk::default(),
             keyspace,
             files: Mutex::default(),
             state: Mutex::default(),
@@ -239,7 +245,7 @@ impl AppendLog {
     }
 
     /// Makes replies wait for the disk or not, as the settings say, and wakes the writer to apply them.
-    pub(super) fn settle(&self, state: &mut State) {
+    pub(super) fn settle(&self, state: &mut AppendLogState) {
         let terms = state.terms;
         let is_awaited = terms.wait_for_disk() || terms.is_alone;
         self.durable
@@ -247,6 +253,12 @@ impl AppendLog {
         if let Some(writer) = &state.writer {
             writer.unpark();
         }
+    }
+
+    /// Call it when the stream may have been replaced: what is on disk of the old one must not count for the new one.
+    pub fn doubt_on_disk(&self) {
+        self.on_disk.forget();
+        self.wake_writer();
     }
 
     /// Wakes the writer for something other than new data in the ring.
@@ -314,7 +326,7 @@ impl AppendLog {
         self.state.lock().ends_at = None;
         let thread = std::thread::Builder::new()
             .name("append".to_owned())
-            .spawn(move || super::writer::run(&log, reader))?;
+            .spawn(Work::Background.pinned(move || super::writer::run(&log, reader)))?;
         self.state.lock().writer = Some(thread.thread().clone());
         *writer = Some(thread);
         Ok(())
@@ -358,7 +370,9 @@ impl AppendLog {
         }
         let mut state = self.state.lock();
         (state.mode, state.is_scheduled) = (Mode::Off, false);
+        state.base_at = None;
         self.settle(&mut state);
+        self.on_disk.forget();
         self.trouble.store(0, Relaxed);
     }
 
@@ -412,6 +426,7 @@ impl AppendLog {
     pub(super) fn break_off(&self) {
         self.give_up_rewrite();
         let mut state = self.state.lock();
+        state.base_at = None;
         if state.ends_at.is_none() {
             tracing::warn!("The dataset is another one: the append-only file begins anew");
             (state.mode, state.is_scheduled) = (Mode::First, true);

@@ -33,9 +33,6 @@ pub struct AofPlace {
     name: String,
 }
 
-#[doc(hidden)]
-pub use AofPlace as Place;
-
 impl AofPlace {
     pub fn of(config: &Config) -> AofPlace {
         let persistence = &config.persistence;

@@ -38,6 +38,7 @@ mod files;
 mod growing;
 mod left_at;
 mod log;
+mod on_disk;
 pub mod requests;
 mod rewrite;
 pub(crate) mod sum;
@@ -52,12 +53,9 @@ pub mod written;
 
 pub use durable::Durable;
 pub use log::{AppendLog, Figures, Mode, Terms};
+pub use on_disk::OnDisk;
 pub use rewrite::Job;
 
 pub use found_files::FoundFiles;
-#[doc(hidden)]
-pub use found_files::{self as found, FoundFiles as Found};
 pub use left_at::{leave, leave_late};
-#[doc(hidden)]
-pub use manifest::AofPlace as Place;
 pub use manifest::{AofPlace, Manifest, ManifestError, Part};

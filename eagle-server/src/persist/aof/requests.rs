@@ -1,7 +1,7 @@
 //! A base made of requests (`aof-use-rdb-preamble no`).
 
 use crate::propagation::request;
-use eagle_core::store::{Entry, Kind, StoreError, StreamId, StreamRef, View};
+use eagle_core::store::{ArrayRef, KeyInfo, Kind, StoreError, StreamId, StreamRef, View};
 use eagle_core::text::double::DoubleText;
 use itoa::Buffer;
 
@@ -28,7 +28,7 @@ pub fn write_key(
     out: &mut Vec<u8>,
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
 ) -> Result<(), StoreError> {
     const LOCKED: &str = "the entry was found in this view, whose slot is locked";
     let key = entry.key();
@@ -88,6 +88,7 @@ pub fn write_key(
                 }
             }
         }
+        Kind::Array => write_array(out, key, &view.array(db, key)?.expect(LOCKED)),
         Kind::Stream => write_stream(out, key, &view.stream(db, key)?.expect(LOCKED)),
     }
     if let Some(at_ms) = entry.ttl_at() {
@@ -97,7 +98,7 @@ pub fn write_key(
 }
 
 /// Requests that add many elements to one key.
-struct Many<'o> {
+pub(crate) struct Many<'o> {
     out: &'o mut Vec<u8>,
     verb: &'static [u8],
     key: &'o [u8],
@@ -108,7 +109,7 @@ struct Many<'o> {
 }
 
 impl<'o> Many<'o> {
-    fn new(out: &'o mut Vec<u8>, verb: &'static [u8], key: &'o [u8]) -> Many<'o> {
+    pub(crate) fn new(out: &'o mut Vec<u8>, verb: &'static [u8], key: &'o [u8]) -> Many<'o> {
         Many {
             out,
             verb,
@@ -119,7 +120,7 @@ impl<'o> Many<'o> {
         }
     }
 
-    fn add(&mut self, words: &[&[u8]]) {
+    pub(crate) fn add(&mut self, words: &[&[u8]]) {
         for word in words {
             self.bytes.extend_from_slice(word);
             self.ends.push(self.bytes.len());
@@ -131,7 +132,7 @@ impl<'o> Many<'o> {
     }
 
     /// Writes the pending request, if it has any elements.
-    fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if self.count == 0 {
             return;
         }
@@ -148,7 +149,19 @@ impl<'o> Many<'o> {
     }
 }
 
-fn id_text(id: StreamId) -> Vec<u8> {
+fn write_array(out: &mut Vec<u8>, key: &[u8], array: &ArrayRef<'_>) {
+    let mut elements = Many::new(out, b"ARMSET", key);
+    for (index, value) in array.iter() {
+        elements.add(&[Buffer::new().format(index).as_bytes(), value]);
+    }
+    elements.end();
+    if array.next_index() > 0 {
+        let next = array.next_index().to_string();
+        request(out, &[b"ARSEEK", key, next.as_bytes()]);
+    }
+}
+
+pub(crate) fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
@@ -165,6 +178,11 @@ fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
         // Adding an entry that is trimmed at once creates an empty stream.
         request(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
     }
+    write_stream_state(out, key, stream);
+}
+
+/// Appends the requests for all that a stream has besides its entries.
+pub(crate) fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     let (last, added) = (
         id_text(stream.last_id()),
         stream.entries_added().to_string(),

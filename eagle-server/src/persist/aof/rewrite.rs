@@ -269,6 +269,9 @@ impl RewriteGuard {
             if state.mode == Mode::First {
                 state.mode = Mode::On;
             }
+            if state.mode == Mode::On {
+                state.base_at = rewrite.progress.cut.get().map(|cut| cut.position);
+            }
         } else {
             past.failures += 1;
             state.is_scheduled |= state.mode == Mode::First;

@@ -57,7 +57,7 @@ pub(super) const SYNC_FAILED: u8 = 2;
 pub(super) fn run(log: &AppendLog, reader: RingReader) {
     // Positions may have started again from 0.
     log.durable.advance(0);
-    let writer = Writer {
+    let writer = AofWriter {
         log,
         reader,
         pending: Vec::new(),
@@ -72,6 +72,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         waker: Waker::from(Arc::new(Unpark(std::thread::current()))),
     };
     writer.run();
+    log.on_disk.forget();
 }
 
 struct Unpark(Thread);
@@ -82,7 +83,7 @@ impl Wake for Unpark {
     }
 }
 
-struct Writer<'l> {
+struct AofWriter<'l> {
     log: &'l AppendLog,
     reader: RingReader,
     /// Read from the ring, but not written yet.
@@ -113,13 +114,14 @@ struct Syncing {
     is_long: bool,
 }
 
-impl Writer<'_> {
+impl AofWriter<'_> {
     fn run(mut self) {
         loop {
-            let (mode, terms, ends_at) = {
+            let (mode, terms, ends_at, base_at) = {
                 let state = self.log.state.lock();
-                (state.mode, state.terms, state.ends_at)
+                (state.mode, state.terms, state.ends_at, state.base_at)
             };
+            let round = self.log.on_disk.round();
             let Ok((read, ends_between)) = self.read() else {
                 return self.log.break_off();
             };
@@ -134,6 +136,9 @@ impl Writer<'_> {
                 return self.end();
             }
             self.sync(mode, terms);
+            let is_whole = mode == Mode::On && self.log.trouble.load(Relaxed) & SYNC_FAILED == 0;
+            let on_disk = self.synced.max(base_at).filter(|_| is_whole);
+            self.log.on_disk.note(round, on_disk);
             self.rest(read);
         }
     }

@@ -7,12 +7,12 @@
 use std::fmt;
 
 use super::cursor::Cursor;
-use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY};
-use super::value::{SET_LISTPACK, STREAM_3, Value};
-use super::{DecodeError, VERSION, VERSION_TIMED, VERSION_VALKEY, crc64};
+use super::format::version_of;
+use super::value::Value;
+use super::{DecodeError, Format, VERSION, VERSION_VALKEY, Versions, crc64, length, module};
 
 /// Version and checksum.
-const TRAILER_BYTES: usize = 2 + 8;
+pub(super) const TRAILER_BYTES: usize = 2 + 8;
 
 /// Why a payload is refused; RESTORE has one error text for each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,38 +39,47 @@ impl std::error::Error for DumpError {}
 /// Decodes the value in a payload. Version and checksum are checked first, so accidental damage never reaches the
 /// decoder. A forged payload does, so the decoder checks everything too.
 pub fn read(payload: &[u8]) -> Result<Value<'_>, DumpError> {
-    open(payload)?;
-    read_value(payload)
+    read_of(Versions::Known, payload)
+}
+
+/// The same for a payload of one of these versions.
+pub fn read_of(versions: Versions, payload: &[u8]) -> Result<Value<'_>, DumpError> {
+    open_of(versions, payload)?;
+    read_unchecked(payload)
 }
 
 /// The same without looking at the checksum, for tests with forged payloads.
-pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {
-    if payload.len() < TRAILER_BYTES {
-        return Err(DumpError::VersionOrChecksum);
-    }
-    read_value(payload)
-}
-
-/// The version that introduced a type of value, where that still matters.
-fn version_of(kind: u8) -> u16 {
-    match kind {
-        SET_LISTPACK | STREAM_3 => 11,
-        HASH_TIMED | HASH_LISTPACK_TIMED => VERSION_TIMED,
-        HASH_TIMED_VALKEY => VERSION_VALKEY,
-        _ => VERSION,
-    }
-}
-
+///
 /// Decodes like Redis: bytes after the value are ignored, and a value that is too short continues into the trailer.
-fn read_value(payload: &[u8]) -> Result<Value<'_>, DumpError> {
-    let (kind, trailer) = (payload[0], &payload[payload.len() - TRAILER_BYTES..]);
+pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {
+    let version = version(payload).ok_or(DumpError::VersionOrChecksum)?;
+    let mut cursor = Cursor::new(payload);
+    let kind = read_kind(&mut cursor).map_err(DumpError::Value)?;
     // Refuse types that a server of the payload's version would not know. Versions below that of 7.0.15 count as that
-    // one.
-    let version = u16::from_le_bytes([trailer[0], trailer[1]]).max(VERSION);
-    if version_of(kind) > version {
+    // one, and Valkey's later ones as its first.
+    if !Format::limited(version.clamp(VERSION, VERSION_VALKEY)).knows(kind) {
         return Err(DumpError::Value(DecodeError::UnsupportedType(kind)));
     }
-    Value::read(&mut Cursor::new(payload)).map_err(DumpError::Value)
+    Value::read_as(kind, &mut cursor).map_err(DumpError::Value)
+}
+
+/// Reads a payload up to its type byte. Fails for data of modules.
+pub fn read_kind(cursor: &mut Cursor<'_>) -> Result<u8, DecodeError> {
+    let mut kind = cursor.byte()?;
+    if kind == module::KEY_META {
+        module::skip_key_meta(cursor)?;
+        kind = cursor.byte()?;
+    }
+    if module::TYPES.contains(&kind) {
+        return Err(DecodeError::Module(length::read_number(cursor)?));
+    }
+    Ok(kind)
+}
+
+/// The version of a payload; `None` if it is too short to have one.
+pub fn version(payload: &[u8]) -> Option<u16> {
+    let trailer: &[u8; TRAILER_BYTES] = payload.last_chunk()?;
+    Some(u16::from_le_bytes([trailer[0], trailer[1]]))
 }
 
 /// The name that Redis gives to the damaged part, by the payload's first byte.
@@ -82,7 +91,7 @@ pub fn form_name(payload: &[u8]) -> &'static str {
         Some(12) => "Zset ziplist",
         Some(13) => "Hash ziplist",
         Some(14) => "Quicklist ziplist",
-        Some(15 | 19 | 21) => "Stream listpack",
+        Some(15 | 19 | 21 | 26 | 27) => "Stream listpack",
         Some(16) => "Hash listpack",
         Some(17) => "Zset listpack",
         Some(18) => "Quicklist listpack",
@@ -91,8 +100,16 @@ pub fn form_name(payload: &[u8]) -> &'static str {
 }
 
 /// Ends a payload with the version that its type needs, and the checksum.
-pub fn seal(mut out: Vec<u8>) -> Vec<u8> {
-    let version = out.first().map_or(VERSION, |&kind| version_of(kind));
+pub fn seal(out: Vec<u8>) -> Vec<u8> {
+    seal_for(out, Format::whole(VERSION))
+}
+
+/// The same with the version of `format`, unless that lacks the type.
+pub fn seal_for(mut out: Vec<u8>, format: Format) -> Vec<u8> {
+    let version = match out.first() {
+        Some(&kind) if !format.knows(kind) => version_of(kind),
+        _ => format.version,
+    };
     out.extend_from_slice(&version.to_le_bytes());
     let checksum = crc64::checksum(&out);
     out.extend_from_slice(&checksum.to_le_bytes());
@@ -101,16 +118,18 @@ pub fn seal(mut out: Vec<u8>) -> Vec<u8> {
 
 /// Checks version and checksum; returns the payload without them.
 pub fn open(payload: &[u8]) -> Result<&[u8], DumpError> {
+    open_of(Versions::Known, payload)
+}
+
+/// The same for a payload of one of these versions.
+pub fn open_of(versions: Versions, payload: &[u8]) -> Result<&[u8], DumpError> {
     let envelope = payload
         .split_last_chunk()
         .and_then(|(checked, checksum)| Some((checked, checked.split_last_chunk()?, checksum)));
     let Some((checked, (value, version), checksum)) = envelope else {
         return Err(DumpError::VersionOrChecksum);
     };
-    let known = matches!(
-        u16::from_le_bytes(*version),
-        0..=VERSION_TIMED | VERSION_VALKEY
-    );
+    let known = versions.include(u16::from_le_bytes(*version));
     if known && crc64::checksum(checked) == u64::from_le_bytes(*checksum) {
         Ok(value)
     } else {
@@ -120,8 +139,9 @@ pub fn open(payload: &[u8]) -> Result<&[u8], DumpError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Compression;
-    use super::super::value::{self, HashForm};
+    use super::super::timed_hash::HASH_TIMED_VALKEY;
+    use super::super::value::{self, HashForm, SET_LISTPACK};
+    use super::super::{Compression, VERSION_MAX};
     use super::*;
     use proptest::prelude::*;
 
@@ -174,7 +194,7 @@ mod tests {
         }
         let (body, _) = good.split_last_chunk::<10>().unwrap();
         assert_eq!(
-            read(&sealed_as(VERSION_TIMED + 1, body)),
+            read(&sealed_as(VERSION_MAX + 1, body)),
             Err(DumpError::VersionOrChecksum)
         );
         assert!(read(&sealed_as(6, body)).is_ok());

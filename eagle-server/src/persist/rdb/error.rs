@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::module;
+
 /// Why a value could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
@@ -9,6 +11,8 @@ pub enum DecodeError {
     Corrupt(&'static str),
     /// A type that this server does not have, so the end of the value is unknown.
     UnsupportedType(u8),
+    /// Data of a module, with the ID of its type.
+    Module(u64),
     /// A collection without elements. It was read to its end, so a loader can skip the key, but such a value cannot
     /// exist.
     EmptyCollection,
@@ -21,6 +25,14 @@ impl fmt::Display for DecodeError {
         match self {
             DecodeError::Corrupt(what) => write!(f, "integrity check failed: {what}"),
             DecodeError::UnsupportedType(byte) => write!(f, "unsupported value type {byte}"),
+            DecodeError::Module(id) => {
+                let name = module::name(*id);
+                write!(
+                    f,
+                    "data of the module type '{name}'{}",
+                    module::explained(&name)
+                )
+            }
             DecodeError::EmptyCollection => f.write_str("empty collection"),
             DecodeError::Incomplete => f.write_str("the value goes on"),
         }

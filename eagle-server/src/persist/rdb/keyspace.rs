@@ -5,31 +5,46 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use eagle_core::store::{
-    Encoding, Entry, HashField, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
+    Encoding, HashField, KeyInfo, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
 };
 use itoa::Buffer;
 
+use super::array;
 use super::list;
 use super::list::NodeLimits;
 use super::string::Compression;
 use super::value::{self, FieldValue, HashForm, Value};
 use super::zset::Scored;
+use super::{Format, Lack, VERSION_ACTIVE, timed_hash};
 
-/// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. The format is that of version 10,
-/// or of version 12 for a hash with expiring fields.
+/// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. Nothing is left out, and the
+/// type byte is the oldest one that allows this.
 pub fn write_value(
     out: &mut Vec<u8>,
     view: &View<'_>,
     db: u8,
-    entry: &Entry<'_>,
+    entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<(), StoreError> {
+    let format = Format::whole(VERSION_ACTIVE);
+    write_value_for(out, view, db, entry, format, compression).map(drop)
+}
+
+/// The same for a reader of `format`. Returns what that reader lacks; after [`Lack::Type`] it must not get the value.
+pub fn write_value_for(
+    out: &mut Vec<u8>,
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
+    format: Format,
+    compression: Compression,
+) -> Result<Option<Lack>, StoreError> {
     const LOCKED: &str = "the entry was found in this view, whose slot is locked";
     let packed_or_table = |encoding| match encoding {
         Encoding::Listpack | Encoding::ListpackEx => HashForm::Listpack,
         _ => HashForm::Table,
     };
-    let key = entry.key();
+    let (key, start, mut lack) = (entry.key(), out.len(), None);
     match entry.kind() {
         Kind::String => {
             let wrote = view.with_string(db, key, |string| match string.text() {
@@ -50,7 +65,7 @@ pub fn write_value(
                 .map(|field| field.name.len() + field.value.len());
             make_room(out, fields.len(), lens);
             if fields.clone().any(|field| field.ttl_at.is_some()) {
-                value::write_timed_hash(out, fields, form, compression);
+                lack = timed_hash::write_for(out, fields, form, format, compression);
             } else {
                 let pairs = fields.map(|field| (field.name, field.value));
                 value::write_hash(out, pairs, form, compression);
@@ -71,8 +86,9 @@ pub fn write_value(
         }
         Kind::Stream => {
             let stream = view.stream(db, key)?.expect(LOCKED);
-            value::write_stream(out, &stream, compression);
+            value::write_stream(out, &stream, format, compression);
         }
+        Kind::Array => array::write(out, &view.array(db, key)?.expect(LOCKED), compression),
         Kind::List => {
             let list = view.list(db, key)?.expect(LOCKED);
             let settings = view.settings();
@@ -94,7 +110,7 @@ pub fn write_value(
             value::write_zset(out, members, form, compression);
         }
     }
-    Ok(())
+    Ok(lack.or_else(|| format.lack_of(out[start])))
 }
 
 /// Reserves memory for `count` elements, estimated from the first ones. Growing by doubling might copy a long buffer
@@ -132,6 +148,7 @@ pub fn store_value(
             view.make_string(db, key, &[], packed.len(), ttl, &mut part)
         }
         Value::Stream(image) => view.set_stream(db, key, image, ttl),
+        Value::Array(image) => image.store(view, db, key, ttl),
         Value::Zset(members) => view.set_zset(db, key, &by_ref(members), ttl),
         Value::PackedZset(members) => view.set_packed_zset(db, key, &by_ref(members), ttl),
         Value::Hash(pairs) => view.set_hash(db, key, &untimed(pairs), ttl),

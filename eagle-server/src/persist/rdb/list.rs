@@ -69,6 +69,18 @@ pub struct NodeLimits {
 }
 
 impl NodeLimits {
+    /// Whether one packed node can take all these elements. Reads no more of them than it takes.
+    pub fn fit_one_node<'e>(&self, mut elements: impl Iterator<Item = &'e [u8]>) -> bool {
+        let mut packed = listpack::ListpackWriter::default();
+        elements.all(|element| {
+            let fits = self.admit(packed.len(), packed.bytes(), element.len());
+            if fits {
+                packed.push(element);
+            }
+            fits
+        })
+    }
+
     /// Whether a node with `elements` elements and `bytes` bytes can take one more of `len` bytes.
     fn admit(&self, elements: usize, bytes: usize, len: usize) -> bool {
         const SIZES: [usize; 5] = [4096, 8192, 16384, 32768, 65536];
@@ -93,7 +105,7 @@ pub fn write<'e>(
     compression: Compression,
 ) {
     let mut nodes = 0;
-    let mut packed = listpack::Writer::default();
+    let mut packed = listpack::ListpackWriter::default();
     let mut end = |out: &mut Vec<u8>, container, bytes: &[u8]| {
         nodes += 1;
         length::write(out, container);

@@ -142,21 +142,24 @@ fn read_element<'a>(entries: &mut Cursor<'a>) -> Result<Element<'a>, DecodeError
 
 /// Builds a blob element by element.
 #[derive(Clone, Debug)]
-pub struct Writer {
+pub struct ListpackWriter {
     blob: Vec<u8>,
     count: u64,
 }
 
-impl Default for Writer {
-    fn default() -> Writer {
-        Writer {
+impl Default for ListpackWriter {
+    fn default() -> ListpackWriter {
+        ListpackWriter {
             blob: vec![0; HEADER_BYTES],
             count: 0,
         }
     }
 }
 
-impl Writer {
+#[doc(hidden)]
+pub use ListpackWriter as Writer;
+
+impl ListpackWriter {
     /// Appends a string, as an integer if it is the text of one.
     ///
     /// The caller keeps the blob within [`WRITTEN_BYTES_MAX`].
@@ -281,7 +284,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn packed(strings: &[&[u8]]) -> Vec<u8> {
-        let mut writer = Writer::default();
+        let mut writer = ListpackWriter::default();
         strings.iter().for_each(|string| writer.push(string));
         writer.finish()
     }

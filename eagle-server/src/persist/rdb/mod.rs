@@ -1,16 +1,21 @@
-//! RDB encodings as pure functions over byte slices: read every version up to 10, write 10.
+//! RDB encodings as pure functions over byte slices: all versions of Redis up to 8.8 and of Valkey up to 9 are read,
+//! and `format` says which one is written for whom.
 //!
 //! Layers, lowest first: `cursor` (bounded reading), `length`, `lzf`, `packed_string`, `string`, `double`
 //! (primitives), `listpack`, `ziplist`, `zipmap`, `intset` (packed blobs inside strings), `value` (a whole value
-//! after its type byte), `dump` (the format of DUMP and RESTORE). Beside them, `keyspace` encodes keys and stores
+//! after its type byte), `dump` (the format of DUMP and RESTORE), `convert` (from one version to another). Beside them,
+//! `keyspace` encodes keys and stores
 //! decoded values, and `writer` and `reader` handle whole files.
 
+pub mod array;
+pub mod convert;
 pub mod crc64;
 pub mod cursor;
 pub mod double;
 pub mod dump;
 pub mod element;
 pub mod error;
+pub mod format;
 pub mod function;
 pub mod integer;
 pub mod intset;
@@ -19,6 +24,8 @@ pub mod length;
 pub mod list;
 pub mod listpack;
 pub mod lzf;
+mod module;
+mod older_stream;
 pub mod packed_string;
 pub mod read_error;
 pub mod reader;
@@ -32,14 +39,21 @@ pub mod zipmap;
 mod zset;
 
 pub use error::DecodeError;
+pub use format::{Format, Lack, LeftOut, Versions};
 pub use string::Compression;
 pub use value::{HashForm, PackedHashLimits, Value};
 
-/// The version written, that of Redis 7.0, for all values that it can represent.
+/// The version of Redis 7.0, the oldest that is written.
 pub const VERSION: u16 = 10;
 
-/// The version written for values that 7.0 cannot represent: hashes with expiring fields.
+/// The version of Redis 7.2, the first with the active time of consumers, and the last that both families read.
+pub const VERSION_ACTIVE: u16 = 11;
+
+/// The version of Redis 7.4, the first with expiring fields of hashes.
 pub const VERSION_TIMED: u16 = 12;
 
-/// The version of Valkey 9. It is version 11 and a type of its own for hashes with expiring fields; it is only read.
+/// The newest version of Redis that is known, that of 8.8.
+pub const VERSION_MAX: u16 = 14;
+
+/// The version of Valkey 9. It is version 11 and a type of its own for hashes with expiring fields.
 pub const VERSION_VALKEY: u16 = 80;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use super::DecodeError;
+use super::{DecodeError, module};
 
 /// Why a file cannot be read.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub enum ReadError {
     /// It has a later version.
     Version {
         version: u32,
-        writer: Writer,
+        writer: FileAuthor,
     },
     /// It ends too early, or contains bytes that no server writes.
     Damaged {
@@ -26,7 +26,7 @@ pub enum ReadError {
     Unknown {
         at: u64,
         opcode: u8,
-        writer: Writer,
+        writer: FileAuthor,
     },
     /// It has data of a module: in a key, or outside the keys if there is none.
     Module {
@@ -44,9 +44,9 @@ pub enum ReadError {
 
 /// The server that wrote a file, if the file says so.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Writer(Option<String>);
+pub struct FileAuthor(Option<String>);
 
-impl Writer {
+impl FileAuthor {
     /// Learns the server from a note (AUX field), if that names it.
     pub fn learn(&mut self, note: &[u8], value: &[u8]) {
         let name = match note {
@@ -58,7 +58,7 @@ impl Writer {
     }
 }
 
-impl fmt::Display for Writer {
+impl fmt::Display for FileAuthor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Some(name) => write!(f, " (the file was written by {name})"),
@@ -118,7 +118,11 @@ impl fmt::Display for ReadError {
                 "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}"
             ),
             ReadError::Module { name, key } => {
-                write!(f, "The RDB file contains data of the module type '{name}'")?;
+                let known_as = module::explained(name);
+                write!(
+                    f,
+                    "The RDB file contains data of the module type '{name}'{known_as}"
+                )?;
                 if let Some(key) = key {
                     write!(f, " at the key '{}'", key.escape_ascii())?;
                 }

@@ -4,28 +4,23 @@ use std::borrow::Cow;
 use std::io::Read;
 
 use super::cursor::Cursor;
-use super::read_error::{self, ReadError, Writer};
+use super::read_error::{self, FileAuthor, ReadError};
 use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
-use super::writer::{
-    AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, MAGIC, RESIZE_DB, SELECT_DB, Use,
+use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
+use super::{
+    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, stream, string,
 };
-use super::{DecodeError, crc64, function, length, stream, string};
 
-/// The newest version accepted, that of Redis 8.6. Type bytes that came after version 10 are mostly unknown here;
-/// they are refused when one is found.
-const VERSION_MAX: u32 = 13;
-/// Valkey has its own version numbers, from this one on, after its own signature.
-const VERSIONS_OF_VALKEY: std::ops::RangeInclusive<u32> = 80..=80;
+/// Valkey has its own signature for its own version numbers.
+const MAGIC: &[u8] = b"REDIS";
 const MAGIC_OF_VALKEY: &[u8] = b"VALKEY";
 /// The first version with a checksum.
 const VERSION_CHECKED: u32 = 5;
 /// Information about a hash slot, in later versions.
 const SLOT_INFO: u8 = 244;
-/// Types of values of modules.
-const MODULE_TYPES: [u8; 2] = [6, 7];
-/// Data of a module outside the keys.
-const MODULE_AUX: u8 = 247;
+/// In Valkey's versions: slots that the node was importing. Redis has another record with this number.
+const SLOT_IMPORT: u8 = 243;
 
 /// The least to read at once.
 const WINDOW_BYTES: usize = 256 << 10;
@@ -74,12 +69,22 @@ pub struct Reader<R> {
     checksum: crc64::Running,
     is_checked: bool,
     db: u64,
-    writer: Writer,
+    writer: FileAuthor,
 }
 
 impl<R: Read> Reader<R> {
     /// Starts to read a file of `bytes` bytes.
     pub fn begin(input: R, bytes: u64, is_checked: bool) -> Result<Reader<R>, ReadError> {
+        Reader::begin_of(Versions::Known, input, bytes, is_checked)
+    }
+
+    /// The same for a file of one of these versions.
+    pub fn begin_of(
+        versions: Versions,
+        input: R,
+        bytes: u64,
+        is_checked: bool,
+    ) -> Result<Reader<R>, ReadError> {
         let mut reader = Reader {
             input,
             behind: bytes,
@@ -90,27 +95,27 @@ impl<R: Read> Reader<R> {
             checksum: Default::default(),
             is_checked,
             db: 0,
-            writer: Writer::default(),
+            writer: FileAuthor::default(),
         };
         reader.fill()?;
         let unlike = || ReadError::Signature(read_error::guess(&reader.window));
         let head: [u8; 9] = *reader.window.first_chunk().ok_or_else(unlike)?;
-        let (digits, versions) = if let Some(digits) = head.strip_prefix(MAGIC) {
-            (digits, 1..=VERSION_MAX)
+        let (digits, family) = if let Some(digits) = head.strip_prefix(MAGIC) {
+            (digits, 1..VERSION_VALKEY)
         } else if let Some(digits) = head.strip_prefix(MAGIC_OF_VALKEY) {
-            (digits, VERSIONS_OF_VALKEY)
+            (digits, VERSION_VALKEY..u16::MAX)
         } else {
             return Err(unlike());
         };
         let version = std::str::from_utf8(digits).ok();
-        let version = version.and_then(|digits| digits.parse().ok()).unwrap_or(0);
-        reader.version = version;
+        let version: u16 = version.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+        reader.version = version.into();
         reader.pass(head.len());
-        if !versions.contains(&version) {
+        if !family.contains(&version) || !versions.include(version) {
             // In all versions so far, the first note names the server that wrote the file.
             let _ = reader.next(|_| ());
             return Err(ReadError::Version {
-                version,
+                version: version.into(),
                 writer: reader.writer,
             });
         }
@@ -154,11 +159,15 @@ impl<R: Read> Reader<R> {
                 }
                 Ok(Parsed::Module(id, key)) => {
                     return Err(ReadError::Module {
-                        name: module_name(id),
+                        name: module::name(id),
                         key: key.map(Cow::into_owned),
                     });
                 }
                 Ok(Parsed::Function(error)) => return Err(ReadError::Function(error)),
+                Err(DecodeError::Module(id)) => {
+                    let name = module::name(id);
+                    return Err(ReadError::Module { name, key: None });
+                }
                 Err(DecodeError::Incomplete) => self.fill()?,
                 Err(error) => return Err(ReadError::Damaged { at, error }),
             }
@@ -237,19 +246,13 @@ enum Parsed<'a> {
     Function(&'static str),
 }
 
-/// The name in a module type's ID: nine characters of six bits, above ten bits for the version.
-fn module_name(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let letter = |place: u32| char::from(LETTERS[(id >> (10 + 6 * place)) as usize % 64]);
-    (0..9).rev().map(letter).collect()
-}
-
 fn parse<'a>(
     cursor: &mut Cursor<'a>,
     db: &mut u64,
     version: u32,
 ) -> Result<Parsed<'a>, DecodeError> {
     let (mut expires_at_ms, mut last_use) = (None, Use::Unknown);
+    let is_of_valkey = version >= VERSION_VALKEY.into();
     loop {
         let mut behind_opcode = cursor.clone();
         let opcode = behind_opcode.byte()?;
@@ -302,54 +305,78 @@ fn parse<'a>(
                     "Pre-release function format not supported.",
                 ));
             }
-            MODULE_AUX => {
+            module::AUX => {
                 *cursor = behind_opcode;
                 return Ok(Parsed::Module(length::read_plain(cursor)?, None));
+            }
+            SLOT_IMPORT if is_of_valkey => {
+                *cursor = behind_opcode;
+                return skip_import(cursor).map(|()| Parsed::Hint);
+            }
+            module::KEY_META => {
+                *cursor = behind_opcode;
+                module::skip_key_meta(cursor)?;
             }
             END => {
                 *cursor = behind_opcode;
                 return Ok(Parsed::End);
             }
             // Trial versions of Redis 7.4 have used that number for another form.
-            HASH_TIMED_VALKEY if !VERSIONS_OF_VALKEY.contains(&version) => {
-                return Ok(Parsed::Unknown(opcode));
-            }
+            HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode)),
             kind => {
                 *cursor = behind_opcode;
-                let key = string::read(cursor)?;
-                if MODULE_TYPES.contains(&kind) {
-                    return Ok(Parsed::Module(length::read_plain(cursor)?, Some(key)));
-                }
-                let mut at_value = cursor.clone();
-                let value = match stream::Form::of(kind) {
-                    Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
-                    None => Value::read_as(kind, cursor),
-                };
-                return match value {
-                    Ok(value) => Ok(Parsed::Record(Record::Key(Key {
-                        db: *db,
-                        key,
-                        expires_at_ms,
-                        last_use,
-                        value,
-                        kind,
-                        encoded: at_value
-                            .take((at_value.remaining() - cursor.remaining()) as u64)?,
-                    }))),
-                    Err(DecodeError::EmptyCollection) => {
-                        Ok(Parsed::Record(Record::Empty { db: *db, key }))
-                    }
-                    Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind)),
-                    Err(error) => Err(error),
-                };
+                return parse_key(cursor, kind, *db, expires_at_ms, last_use);
             }
         }
     }
 }
 
+/// Reads the name of an import, and its ranges of slots.
+fn skip_import(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
+    string::read(cursor)?;
+    for _ in 0..length::read_count(cursor, 2)? {
+        length::read_plain(cursor)?;
+        length::read_plain(cursor)?;
+    }
+    Ok(())
+}
+
+/// Reads a key and its value, which follow the type byte `kind`.
+fn parse_key<'a>(
+    cursor: &mut Cursor<'a>,
+    kind: u8,
+    db: u64,
+    expires_at_ms: Option<u64>,
+    last_use: Use,
+) -> Result<Parsed<'a>, DecodeError> {
+    let key = string::read(cursor)?;
+    if module::TYPES.contains(&kind) {
+        return Ok(Parsed::Module(length::read_plain(cursor)?, Some(key)));
+    }
+    let mut at_value = cursor.clone();
+    let value = match stream::Form::of(kind) {
+        Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
+        None => Value::read_as(kind, cursor),
+    };
+    match value {
+        Ok(value) => Ok(Parsed::Record(Record::Key(Key {
+            db,
+            key,
+            expires_at_ms,
+            last_use,
+            value,
+            kind,
+            encoded: at_value.take((at_value.remaining() - cursor.remaining()) as u64)?,
+        }))),
+        Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(Record::Empty { db, key })),
+        Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind)),
+        Err(error) => Err(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::writer::Writer;
+    use super::super::writer::RdbWriter;
     use super::super::{Compression, value};
     use super::*;
     use proptest::prelude::*;
@@ -359,7 +386,7 @@ mod tests {
     type Entry = (u8, Vec<u8>, Option<u64>, Vec<u8>);
 
     fn file(values: &[Entry]) -> Vec<u8> {
-        let mut writer = Writer::begin(Vec::new(), Compression::Lzf, true).unwrap();
+        let mut writer = RdbWriter::begin(Vec::new(), Compression::Lzf, true).unwrap();
         writer.note("redis-ver", b"7.0.15").unwrap();
         writer.sizes(0, values.len() as u64, 0).unwrap();
         for (db, key, expires_at_ms, bytes) in values {

@@ -40,8 +40,8 @@ pub enum Form {
     Third,
 }
 
-/// Appends a stream in the second form.
-pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, compression: Compression) {
+/// Appends a stream in the second or the third form.
+pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, form: Form, compression: Compression) {
     length::write(out, stream.node_count());
     for node in stream.iter_nodes() {
         string::write(out, &node.id().to_be_bytes(), Compression::Off);
@@ -56,7 +56,7 @@ pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, compression: Compression
     length::write(out, groups.len() as u64);
     groups
         .iter()
-        .for_each(|group| write_group(out, group, compression));
+        .for_each(|group| write_group(out, group, form, compression));
 }
 
 fn write_id(out: &mut Vec<u8>, id: StreamId) {
@@ -64,7 +64,7 @@ fn write_id(out: &mut Vec<u8>, id: StreamId) {
     length::write(out, id.seq);
 }
 
-fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, compression: Compression) {
+fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, form: Form, compression: Compression) {
     string::write(out, group.name(), compression);
     write_id(out, group.last_id());
     length::write(out, group.entries_read().unwrap_or(u64::MAX));
@@ -79,6 +79,11 @@ fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, compression: Compression
     for consumer in consumers {
         string::write(out, consumer.name(), compression);
         out.extend_from_slice(&consumer.seen_ms().to_le_bytes());
+        if form >= Form::Third {
+            // -1: never.
+            let active_ms = consumer.active_ms().unwrap_or(u64::MAX);
+            out.extend_from_slice(&active_ms.to_le_bytes());
+        }
         length::write(out, consumer.pending_len());
         for pending in consumer.pending_from(StreamId::MIN) {
             out.extend_from_slice(&pending.id.to_be_bytes());
@@ -88,7 +93,7 @@ fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, compression: Compression
 
 /// The listpack of a node.
 fn packed(node: &StreamNode<'_>) -> Vec<u8> {
-    let mut out = listpack::Writer::default();
+    let mut out = listpack::ListpackWriter::default();
     let (live, deleted) = node.counts();
     let names: Vec<&[u8]> = node.names().collect();
     push(&mut out, live.into());
@@ -120,7 +125,7 @@ fn packed(node: &StreamNode<'_>) -> Vec<u8> {
     out.finish()
 }
 
-fn push(out: &mut listpack::Writer, value: i64) {
+fn push(out: &mut listpack::ListpackWriter, value: i64) {
     out.push(itoa::Buffer::new().format(value).as_bytes());
 }
 
@@ -395,9 +400,11 @@ fn read_group(
     for number in 0..length::read_count(cursor, CONSUMER_BYTES_MIN)? {
         let name = string::read(cursor)?.into_owned();
         let seen_ms = u64::from_le_bytes(cursor.array()?);
-        if form >= Form::Third {
-            let _active_ms: [u8; 8] = cursor.array()?;
-        }
+        let active_ms = match form >= Form::Third {
+            // -1: never.
+            true => u64::try_from(i64::from_le_bytes(cursor.array()?)).ok(),
+            false => Some(seen_ms),
+        };
         for _ in 0..length::read_count(cursor, 16)? {
             let id = StreamId::from_be_bytes(cursor.array()?);
             let Some(&at) = index.get(&id) else {
@@ -412,7 +419,11 @@ fn read_group(
         if names.insert(name.clone(), ()).is_some() {
             return Err(DecodeError::Corrupt("Duplicate stream consumer detected"));
         }
-        group.consumers.push(ConsumerImage { name, seen_ms });
+        group.consumers.push(ConsumerImage {
+            name,
+            seen_ms,
+            active_ms,
+        });
     }
     if group
         .pendings
@@ -442,7 +453,7 @@ mod tests {
     use super::*;
 
     fn node_blob(first_flags: i64, expected: i64) -> Vec<u8> {
-        let mut out = listpack::Writer::default();
+        let mut out = listpack::ListpackWriter::default();
         for value in [1, 0, 1] {
             push(&mut out, value);
         }

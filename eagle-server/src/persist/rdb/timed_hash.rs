@@ -1,7 +1,7 @@
 //! Hashes with expiring fields, as Redis 7.4 and later write them (versions 12 and up), and as Valkey 9 does (version 80).
 //!
 //! ```text
-//! 22  hash: count, (string field, string value, expiry in eight bytes or -1); only read, and only in version 80
+//! 22  hash: count, (string field, string value, expiry in eight bytes or -1); only in version 80
 //! 24  hash: first expiry, count, (offset, string field, string value)
 //! 25  hash: first expiry, string with a listpack of (field, value, expiry)
 //!
@@ -19,14 +19,14 @@ use eagle_core::store::HashField;
 
 use super::cursor::Cursor;
 use super::string::{self, Compression};
-use super::value::{HashForm, listpack_strings, unpack};
-use super::{DecodeError, integer, length, listpack};
+use super::value::{HashForm, listpack_strings, unpack, write_hash};
+use super::{DecodeError, Format, Lack, VERSION_VALKEY, integer, length, listpack};
 
 pub(super) const HASH_TIMED_VALKEY: u8 = 22;
 pub(super) const HASH_TIMED: u8 = 24;
 pub(super) const HASH_LISTPACK_TIMED: u8 = 25;
 
-/// Redis accepts no later expiry.
+/// Redis accepts no later expiry. One of Valkey that is later is written as this one in the forms of Redis.
 const AT_MS_MAX: u64 = (1 << 48) - 1;
 
 /// A field, its value and its expiry. Borrowed from the input where possible.
@@ -82,7 +82,9 @@ fn read_valkey<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<TimedField<'a>>, Decod
         let (name, value) = (string::read(cursor)?, string::read(cursor)?);
         let at = match i64::from_le_bytes(cursor.array()?) {
             -1 => None,
-            at => Some(instant(u64::try_from(at).ok())?),
+            // Valkey accepts any time. Zero becomes 1, as in `instant`.
+            at @ 0.. => Some(at.max(1) as u64),
+            _ => return Err(DecodeError::Corrupt("an expiry is negative")),
         };
         fields.push((name, value, at));
     }
@@ -116,7 +118,34 @@ fn instant(at: Option<u64>) -> Result<u64, DecodeError> {
         .ok_or(DecodeError::Corrupt("an expiry is too late"))
 }
 
-/// Appends a hash with expiring fields, with its type byte. For [`HashForm::Listpack`], the fields must be within the
+/// Appends a hash with expiring fields in the form that the reader of `format` takes. Returns what that leaves out.
+pub(super) fn write_for<'f>(
+    out: &mut Vec<u8>,
+    fields: impl ExactSizeIterator<Item = HashField<'f>> + Clone,
+    form: HashForm,
+    format: Format,
+    compression: Compression,
+) -> Option<Lack> {
+    if !format.keeps_field_expiry() {
+        let pairs = fields.map(|field| (field.name, field.value));
+        write_hash(out, pairs, form, compression);
+        return Some(Lack::FieldExpiry);
+    }
+    if format.version < VERSION_VALKEY {
+        write(out, fields, form, compression);
+        return None;
+    }
+    out.push(HASH_TIMED_VALKEY);
+    length::write(out, fields.len() as u64);
+    for field in fields {
+        string::write(out, field.name, compression);
+        string::write(out, field.value, compression);
+        out.extend_from_slice(&field.ttl_at.unwrap_or(u64::MAX).to_le_bytes());
+    }
+    None
+}
+
+/// Appends a hash with expiring fields as Redis does, with its type byte. For [`HashForm::Listpack`], the fields must be within the
 /// limits of packed hashes.
 pub(super) fn write<'f>(
     out: &mut Vec<u8>,
@@ -124,13 +153,17 @@ pub(super) fn write<'f>(
     form: HashForm,
     compression: Compression,
 ) {
+    let fields = fields.map(|field| HashField {
+        ttl_at: field.ttl_at.map(|at| at.min(AT_MS_MAX)),
+        ..field
+    });
     let first = fields.clone().filter_map(|field| field.ttl_at).min();
     let first = first.unwrap_or(0);
     match form {
         HashForm::Listpack => {
             let mut ordered: Vec<HashField<'_>> = fields.collect();
             ordered.sort_by_key(|field| field.ttl_at.unwrap_or(u64::MAX));
-            let mut packed = listpack::Writer::default();
+            let mut packed = listpack::ListpackWriter::default();
             for field in ordered {
                 packed.push(field.name);
                 packed.push(field.value);
@@ -208,7 +241,7 @@ mod tests {
             HashForm::Listpack,
             Compression::Off,
         );
-        let mut packed = listpack::Writer::default();
+        let mut packed = listpack::ListpackWriter::default();
         for text in [
             "c",
             "y",
@@ -254,7 +287,7 @@ mod tests {
             &["a", "x", "-1"],
             &["a", "x", "1", "a", "y", "0"],
         ] {
-            let mut packed = listpack::Writer::default();
+            let mut packed = listpack::ListpackWriter::default();
             elements
                 .iter()
                 .for_each(|element| packed.push(element.as_bytes()));

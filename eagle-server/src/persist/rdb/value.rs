@@ -1,4 +1,4 @@
-//! A value after its type byte: all encodings of versions 1 to 10 are read, those of version 10 are written.
+//! A value after its type byte: all encodings are read, those of version 10 and a few later ones are written.
 //!
 //! Unknown type bytes are refused. A new type needs a variant in [`Value`], its rows in [`Value::read`], and a
 //! `write_` function.
@@ -17,10 +17,12 @@
 //! 16  hash: string with a listpack, fields and values alternating
 //! 15  stream, as Redis 5.0 wrote it
 //! 19  stream
-//! 21  stream, as Redis 7.2 writes it (only read)
+//! 21  stream, as Redis 7.2 writes it
+//! 26, 27  stream, as Redis 8.6 and 8.8 write it (only read): see `older_stream`
 //! 17  sorted set: string with a listpack, members and scores alternating
 //! 20  set: string with a listpack (only read: later versions write it)
 //! 22, 24, 25  hash whose fields expire: see `timed_hash` (versions 80 and 12)
+//! 28  array: see `array` (version 14)
 //! ```
 
 use std::borrow::Cow;
@@ -28,6 +30,7 @@ use std::collections::HashSet;
 
 use eagle_core::store::{HashField, StreamImage, StreamRef, StringRead};
 
+use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
 use super::element::Element;
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2, LIST_ZIPLIST};
@@ -35,7 +38,8 @@ use super::packed_string::PackedString;
 use super::string::{self, Compression, Whole};
 use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY, TimedField};
 use super::{
-    DecodeError, double, integer, intset, length, listpack, stream, ziplist, zipmap, zset,
+    DecodeError, Format, double, integer, intset, length, listpack, older_stream, stream, ziplist,
+    zipmap, zset,
 };
 
 const STRING: u8 = 0;
@@ -53,6 +57,8 @@ pub(super) const STREAM_2: u8 = 19;
 const ZSET_LISTPACK: u8 = 17;
 pub(super) const SET_LISTPACK: u8 = 20;
 pub(super) const STREAM_3: u8 = 21;
+pub(super) const STREAM_4: u8 = 26;
+pub(super) const STREAM_5: u8 = 27;
 
 /// A field and its value. Borrowed from the input where possible.
 pub type FieldValue<'a> = (Cow<'a, [u8]>, Cow<'a, [u8]>);
@@ -74,6 +80,7 @@ pub enum Value<'a> {
     /// At least one member, none twice, in the order of the input.
     Set(Vec<Cow<'a, [u8]>>),
     Stream(StreamImage),
+    Array(ArrayImage<'a>),
     /// At least one member, none twice, in the order of the input.
     Zset(Vec<zset::Scored<'a>>),
     /// The same, from a packed encoding.
@@ -184,6 +191,13 @@ impl<'a> Value<'a> {
                 zset::of_pairs(paired(unpack(string::read(cursor)?, listpack_strings)?)?)
                     .map(Value::PackedZset)
             }
+            ARRAY => array::read(cursor).map(Value::Array),
+            STREAM_4 | STREAM_5 => {
+                let mut older = Vec::new();
+                older_stream::rewrite(cursor, kind, STREAM_3, &mut older)?;
+                stream::read_counting(&mut Cursor::new(&older), stream::Form::Third)
+                    .map(Value::Stream)
+            }
             other => match stream::Form::of(other) {
                 Some(form) => stream::read(cursor, form).map(Value::Stream),
                 None => Err(DecodeError::UnsupportedType(other)),
@@ -193,9 +207,18 @@ impl<'a> Value<'a> {
 }
 
 /// Appends a stream with its type byte.
-pub fn write_stream(out: &mut Vec<u8>, stream: &StreamRef<'_>, compression: Compression) {
-    out.push(STREAM_2);
-    stream::write(out, stream, compression);
+pub fn write_stream(
+    out: &mut Vec<u8>,
+    stream: &StreamRef<'_>,
+    format: Format,
+    compression: Compression,
+) {
+    let (kind, form) = match format.knows(STREAM_3) {
+        true => (STREAM_3, stream::Form::Third),
+        false => (STREAM_2, stream::Form::Second),
+    };
+    out.push(kind);
+    stream::write(out, stream, form, compression);
 }
 
 /// Appends a string with its type byte.
@@ -237,7 +260,7 @@ pub fn write_hash<'p>(
 ) {
     match form {
         HashForm::Listpack => {
-            let mut packed = listpack::Writer::default();
+            let mut packed = listpack::ListpackWriter::default();
             for (field, value) in pairs {
                 packed.push(field);
                 packed.push(value);
@@ -415,7 +438,7 @@ mod tests {
     }
 
     fn listpack_of(elements: &[&[u8]]) -> Vec<u8> {
-        let mut writer = listpack::Writer::default();
+        let mut writer = listpack::ListpackWriter::default();
         elements.iter().for_each(|element| writer.push(element));
         packed(HASH_LISTPACK, &writer.finish())
     }

@@ -1,7 +1,7 @@
 //! Writing an RDB file, piece by piece.
 //!
 //! ```text
-//! "REDIS0010"
+//! "REDIS0010"                  or the signature of another version
 //! 250 string string            a note (AUX field): who wrote the file, and when
 //! 245 string                   a function library
 //! 254 length                   selects the database of what follows
@@ -13,7 +13,7 @@
 use std::io::{self, Write};
 
 use super::string::{self, Compression};
-use super::{VERSION, crc64, length};
+use super::{Format, VERSION, crc64, length};
 
 pub(super) const AUX: u8 = 250;
 pub(super) const SELECT_DB: u8 = 254;
@@ -23,7 +23,6 @@ pub(super) const EXPIRES_S: u8 = 253;
 pub(super) const IDLE: u8 = 248;
 pub(super) const FREQUENCY: u8 = 249;
 pub(super) const END: u8 = 255;
-pub(super) const MAGIC: &[u8; 5] = b"REDIS";
 
 /// When or how often a key was last used, depending on the eviction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +35,7 @@ pub enum Use {
 }
 
 /// A file being written.
-pub struct Writer<W> {
+pub struct RdbWriter<W> {
     out: W,
     /// Buffer for a record, reused.
     record: Vec<u8>,
@@ -46,20 +45,29 @@ pub struct Writer<W> {
     db: Option<u8>,
 }
 
-impl<W: Write> Writer<W> {
-    /// Begins a file.
-    pub fn begin(out: W, compression: Compression, is_checked: bool) -> io::Result<Writer<W>> {
-        let mut writer = Writer {
+impl<W: Write> RdbWriter<W> {
+    /// Begins a file of version 10.
+    pub fn begin(out: W, compression: Compression, is_checked: bool) -> io::Result<RdbWriter<W>> {
+        RdbWriter::begin_for(out, Format::whole(VERSION), compression, is_checked)
+    }
+
+    /// Begins a file of the version of `format`.
+    pub fn begin_for(
+        out: W,
+        format: Format,
+        compression: Compression,
+        is_checked: bool,
+    ) -> io::Result<RdbWriter<W>> {
+        let mut writer = RdbWriter {
             out,
             record: Vec::new(),
             checksum: is_checked.then(Default::default),
             compression,
             db: None,
         };
-        writer.record.extend_from_slice(MAGIC);
         writer
             .record
-            .extend_from_slice(format!("{VERSION:04}").as_bytes());
+            .extend_from_slice(format.signature().as_bytes());
         writer.put()?;
         Ok(writer)
     }

@@ -72,7 +72,14 @@ fn read_pair<'a>(cursor: &mut Cursor<'a>) -> Result<(&'a [u8], &'a [u8]), Decode
 
 fn read_length(cursor: &mut Cursor<'_>) -> Result<u64, DecodeError> {
     Ok(match cursor.byte()? {
-        LENGTH_WIDE => u32::from_le_bytes(cursor.array()?).into(),
+        LENGTH_WIDE => match u32::from_le_bytes(cursor.array()?).into() {
+            wide if wide >= u64::from(LENGTH_WIDE) => wide,
+            _ => {
+                return Err(DecodeError::Corrupt(
+                    "zipmap with a short length in the long form",
+                ));
+            }
+        },
         END => return Err(DecodeError::Corrupt("zipmap with an end mark inside")),
         narrow => narrow.into(),
     })

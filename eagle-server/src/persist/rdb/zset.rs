@@ -65,7 +65,7 @@ fn checked(members: Vec<Scored<'_>>) -> Result<Vec<Scored<'_>>, DecodeError> {
 
 /// The listpack of members, which must be in ascending order.
 pub(super) fn packed<'m>(members: impl Iterator<Item = (&'m [u8], f64)>) -> Vec<u8> {
-    let mut packed = listpack::Writer::default();
+    let mut packed = listpack::ListpackWriter::default();
     for (member, score) in members {
         packed.push(member);
         packed.push(DoubleText::new(score).as_bytes());

@@ -4,6 +4,10 @@ use super::wire::Wire;
 use eagle_core::resp::{Reply, ReplyLimits};
 use std::io::{self, ErrorKind};
 
+/// The request by which a replica says that it reads all that Valkey 9 writes. Valkey sends no other replica a hash with
+/// expiring fields.
+pub const AS_VALKEY: [&str; 3] = ["REPLCONF", "version", "9.1.0"];
+
 /// What this node tells its primary about itself.
 pub struct Introduction<'a> {
     /// User and password; empty if there are none.
@@ -65,7 +69,15 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     }
     let port = own.port.to_string();
     let address: &[&[u8]] = &[b"REPLCONF", b"ip-address", own.address.as_bytes()];
-    let mut requests: Vec<&[&[u8]]> = vec![&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]];
+    let mut requests: Vec<&[&[u8]]> = vec![&[
+        b"REPLCONF",
+        b"capa",
+        b"eof",
+        b"capa",
+        b"psync2",
+        b"capa",
+        b"eagledb",
+    ]];
     let port: &[&[u8]] = &[b"REPLCONF", b"listening-port", port.as_bytes()];
     requests.insert(0, port);
     if !own.address.is_empty() {
@@ -82,7 +94,9 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
             );
         }
     }
-    Ok(())
+    // Redis refuses this, and needs no version.
+    wire.send(&[&AS_VALKEY.map(str::as_bytes)])?;
+    wire.line().map(drop)
 }
 
 /// Asks the primary how many bytes its keys take; `None` if it does not tell, as the user may not be allowed to ask.

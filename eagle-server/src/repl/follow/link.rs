@@ -57,6 +57,8 @@ pub struct Link {
     copy_until_s: AtomicU64,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
+    /// What the primary has that this server cannot take, while that keeps the link down.
+    obstacle: Mutex<Option<String>>,
     pub(super) arrivals: Arc<Arrivals>,
     /// Bytes of the stream received, applied or not.
     pub read_offset: AtomicU64,
@@ -75,6 +77,7 @@ impl Link {
             down_since_s: AtomicU64::new(0),
             copy_until_s: AtomicU64::new(copy_until_s),
             heard_at_s: AtomicU64::new(0),
+            obstacle: Mutex::default(),
             arrivals,
             read_offset: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
@@ -104,6 +107,15 @@ impl Link {
             }
             _ => {}
         }
+    }
+
+    /// What the primary has that this server cannot take, while that keeps the link down.
+    pub fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().clone()
+    }
+
+    pub fn set_obstacle(&self, obstacle: Option<String>) {
+        *self.obstacle.lock() = obstacle;
     }
 
     /// Whether the stream is being received.
@@ -280,11 +292,15 @@ impl Following {
         self.is_recast.load(Relaxed)
     }
 
-    /// Takes the role out. The caller takes it on, with all slots locked.
+    /// Takes the role out. The caller takes it on, with all slots locked, and then calls [`Self::end_recast`].
     pub fn take_recast(&self) -> Option<Recast> {
-        let recast = self.recast.lock().take();
-        self.is_recast.store(false, Relaxed);
-        recast
+        self.recast.lock().take()
+    }
+
+    /// Says that the role is in force. Until then, writers must not judge by the old one.
+    pub fn end_recast(&self) {
+        let next = self.recast.lock();
+        self.is_recast.store(next.is_some(), Relaxed);
     }
 
     /// Stores the thread that `begin` starts. `begin` gets the thread before, whose end the new one must wait for.

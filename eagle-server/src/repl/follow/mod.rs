@@ -14,7 +14,7 @@ mod payload;
 mod socket;
 mod wire;
 
-pub use handshake::{Answer, Introduction, ask, greet, keyspace_bytes};
+pub use handshake::{AS_VALKEY, Answer, Introduction, ask, greet, keyspace_bytes};
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};
 pub use socket::Dialing;

@@ -164,11 +164,20 @@ impl Wire {
 
     /// Tells the primary how much of the stream has been applied.
     pub fn acknowledge(&mut self, offset: u64) -> io::Result<()> {
+        self.acknowledge_with(offset, None)
+    }
+
+    /// The same, and how much is `synced` in the append-only files. A primary without WAITAOF ignores that.
+    pub fn acknowledge_with(&mut self, offset: u64, synced: Option<u64>) -> io::Result<()> {
         if self.is_mute {
             return self.keep_alive();
         }
-        let offset = offset.to_string();
-        self.send(&[&[b"REPLCONF", b"ACK", offset.as_bytes()]])
+        let (offset, synced) = (offset.to_string(), synced.map(|synced| synced.to_string()));
+        let mut words: Vec<&[u8]> = vec![b"REPLCONF", b"ACK", offset.as_bytes()];
+        if let Some(synced) = &synced {
+            words.extend([b"FACK", synced.as_bytes()]);
+        }
+        self.send(&[&words])
     }
 
     /// Whether nothing was sent to the primary for a second.

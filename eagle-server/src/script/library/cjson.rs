@@ -17,6 +17,9 @@ pub(super) enum InvalidNumbers {
     AsNull,
 }
 
+/// A table is an array if this field of its metatable is true.
+pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
+
 /// The settings of one module table.
 pub(super) struct Settings {
     pub(super) sparse_convert: Cell<bool>,
@@ -30,6 +33,8 @@ pub(super) struct Settings {
     pub(super) decode_invalid_numbers: Cell<bool>,
     /// Significant digits.
     pub(super) precision: Cell<i32>,
+    /// Decoded arrays get a metatable with [`ARRAY_MARK`], so that empty ones are encoded as arrays again.
+    pub(super) marks_arrays: Cell<bool>,
     keep_buffer: Cell<bool>,
 }
 
@@ -44,6 +49,7 @@ impl Default for Settings {
             encode_invalid_numbers: Cell::new(InvalidNumbers::Refused),
             decode_invalid_numbers: Cell::new(true),
             precision: Cell::new(14),
+            marks_arrays: Cell::new(false),
             keep_buffer: Cell::new(true),
         }
     }
@@ -94,6 +100,10 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("decode_invalid_numbers", |lua, settings, args| {
         arguments_max(args, 1)?;
         switch(args, 1, &settings.decode_invalid_numbers)?.into_lua_multi(lua)
+    }),
+    ("decode_array_with_array_mt", |lua, settings, args| {
+        arguments_max(args, 1)?;
+        switch(args, 1, &settings.marks_arrays)?.into_lua_multi(lua)
     }),
     ("new", |lua, _, _| library(lua)?.into_lua_multi(lua)),
 ];

@@ -4,7 +4,7 @@
 //! ends at its first zero byte.
 
 use super::super::raise;
-use super::cjson::{Settings, null};
+use super::cjson::{ARRAY_MARK, Settings, null};
 use mlua::{Error, Lua, Table, Value};
 
 /// Deeper nesting is refused whatever the settings say, to protect the C stack.
@@ -26,12 +26,12 @@ pub(super) fn decode(lua: &Lua, settings: &Settings, text: &[u8]) -> mlua::Resul
     let value = decoder.value(token)?;
     let token = decoder.next();
     match token.kind {
-        Kind::End => Ok(value),
+        TokenKind::End => Ok(value),
         _ => Err(decoder.unexpected("the end", &token)),
     }
 }
 
-enum Kind {
+enum TokenKind {
     ObjectBegin,
     ObjectEnd,
     ArrayBegin,
@@ -46,28 +46,28 @@ enum Kind {
     Error(&'static str),
 }
 
-impl Kind {
+impl TokenKind {
     /// Its name in error messages.
     fn name(&self) -> &'static str {
         match self {
-            Kind::ObjectBegin => "T_OBJ_BEGIN",
-            Kind::ObjectEnd => "T_OBJ_END",
-            Kind::ArrayBegin => "T_ARR_BEGIN",
-            Kind::ArrayEnd => "T_ARR_END",
-            Kind::String(_) => "T_STRING",
-            Kind::Number(_) => "T_NUMBER",
-            Kind::Boolean(_) => "T_BOOLEAN",
-            Kind::Null => "T_NULL",
-            Kind::Colon => "T_COLON",
-            Kind::Comma => "T_COMMA",
-            Kind::End => "T_END",
-            Kind::Error(why) => why,
+            TokenKind::ObjectBegin => "T_OBJ_BEGIN",
+            TokenKind::ObjectEnd => "T_OBJ_END",
+            TokenKind::ArrayBegin => "T_ARR_BEGIN",
+            TokenKind::ArrayEnd => "T_ARR_END",
+            TokenKind::String(_) => "T_STRING",
+            TokenKind::Number(_) => "T_NUMBER",
+            TokenKind::Boolean(_) => "T_BOOLEAN",
+            TokenKind::Null => "T_NULL",
+            TokenKind::Colon => "T_COLON",
+            TokenKind::Comma => "T_COMMA",
+            TokenKind::End => "T_END",
+            TokenKind::Error(why) => why,
         }
     }
 }
 
 struct Token {
-    kind: Kind,
+    kind: TokenKind,
     at: usize,
 }
 
@@ -100,12 +100,12 @@ impl Decoder<'_> {
         }
         let at = self.at;
         let single = match self.peek(0) {
-            b'{' => Some(Kind::ObjectBegin),
-            b'}' => Some(Kind::ObjectEnd),
-            b'[' => Some(Kind::ArrayBegin),
-            b']' => Some(Kind::ArrayEnd),
-            b':' => Some(Kind::Colon),
-            b',' => Some(Kind::Comma),
+            b'{' => Some(TokenKind::ObjectBegin),
+            b'}' => Some(TokenKind::ObjectEnd),
+            b'[' => Some(TokenKind::ArrayBegin),
+            b']' => Some(TokenKind::ArrayEnd),
+            b':' => Some(TokenKind::Colon),
+            b',' => Some(TokenKind::Comma),
             _ => None,
         };
         if let Some(kind) = single {
@@ -113,27 +113,27 @@ impl Decoder<'_> {
             return Token { kind, at };
         }
         let kind = match self.peek(0) {
-            0 => Kind::End,
+            0 => TokenKind::End,
             b'"' => self.string(),
             b'-' | b'0'..=b'9' => {
                 if !self.settings.decode_invalid_numbers.get() && self.is_invalid_number() {
-                    Kind::Error("invalid number")
+                    TokenKind::Error("invalid number")
                 } else {
                     self.number()
                 }
             }
-            _ if self.accept(b"true") => Kind::Boolean(true),
-            _ if self.accept(b"false") => Kind::Boolean(false),
-            _ if self.accept(b"null") => Kind::Null,
+            _ if self.accept(b"true") => TokenKind::Boolean(true),
+            _ if self.accept(b"false") => TokenKind::Boolean(false),
+            _ if self.accept(b"null") => TokenKind::Null,
             b'+' | b'i' | b'I' | b'n' | b'N'
                 if self.settings.decode_invalid_numbers.get() && self.is_invalid_number() =>
             {
                 self.number()
             }
-            _ => Kind::Error("invalid token"),
+            _ => TokenKind::Error("invalid token"),
         };
         // An error inside a token is reported at the present position.
-        let at = if let Kind::Error(_) = kind {
+        let at = if let TokenKind::Error(_) = kind {
             self.at
         } else {
             at
@@ -165,23 +165,23 @@ impl Decoder<'_> {
             && (rest[..3].eq_ignore_ascii_case(b"inf") || rest[..3].eq_ignore_ascii_case(b"nan"))
     }
 
-    fn number(&mut self) -> Kind {
+    fn number(&mut self) -> TokenKind {
         match strtod(&self.text[self.at..]) {
             Some((number, len)) => {
                 self.at += len;
-                Kind::Number(number)
+                TokenKind::Number(number)
             }
-            None => Kind::Error("invalid number"),
+            None => TokenKind::Error("invalid number"),
         }
     }
 
-    fn string(&mut self) -> Kind {
+    fn string(&mut self) -> TokenKind {
         self.at += 1;
         let mut bytes = Vec::new();
         loop {
             match self.peek(0) {
                 b'"' => break,
-                0 => return Kind::Error("unexpected end of string"),
+                0 => return TokenKind::Error("unexpected end of string"),
                 b'\\' => {
                     let plain = match self.peek(1) {
                         byte @ (b'"' | b'\\' | b'/') => byte,
@@ -192,11 +192,11 @@ impl Decoder<'_> {
                         b'r' => 13,
                         b'u' => {
                             if !self.unicode(&mut bytes) {
-                                return Kind::Error("invalid unicode escape code");
+                                return TokenKind::Error("invalid unicode escape code");
                             }
                             continue;
                         }
-                        _ => return Kind::Error("invalid escape code"),
+                        _ => return TokenKind::Error("invalid escape code"),
                     };
                     bytes.push(plain);
                     self.at += 2;
@@ -208,7 +208,7 @@ impl Decoder<'_> {
             }
         }
         self.at += 1;
-        Kind::String(bytes)
+        TokenKind::String(bytes)
     }
 
     /// Parses `\uXXXX`; two of them if the first is half of a surrogate pair.
@@ -244,12 +244,12 @@ impl Decoder<'_> {
 
     fn value(&mut self, token: Token) -> mlua::Result<Value> {
         Ok(match token.kind {
-            Kind::String(bytes) => Value::String(self.lua.create_string(bytes)?),
-            Kind::Number(number) => Value::Number(number),
-            Kind::Boolean(value) => Value::Boolean(value),
-            Kind::Null => null(),
-            Kind::ObjectBegin => Value::Table(self.object()?),
-            Kind::ArrayBegin => Value::Table(self.array()?),
+            TokenKind::String(bytes) => Value::String(self.lua.create_string(bytes)?),
+            TokenKind::Number(number) => Value::Number(number),
+            TokenKind::Boolean(value) => Value::Boolean(value),
+            TokenKind::Null => null(),
+            TokenKind::ObjectBegin => Value::Table(self.object()?),
+            TokenKind::ArrayBegin => Value::Table(self.array()?),
             _ => return Err(self.unexpected("value", &token)),
         })
     }
@@ -270,17 +270,17 @@ impl Decoder<'_> {
         self.descend()?;
         let table = self.lua.create_table()?;
         let mut token = self.next();
-        if let Kind::ObjectEnd = token.kind {
+        if let TokenKind::ObjectEnd = token.kind {
             self.depth -= 1;
             return Ok(table);
         }
         loop {
-            let Kind::String(key) = &token.kind else {
+            let TokenKind::String(key) = &token.kind else {
                 return Err(self.unexpected("object key string", &token));
             };
             let key = self.lua.create_string(key)?;
             token = self.next();
-            if !matches!(token.kind, Kind::Colon) {
+            if !matches!(token.kind, TokenKind::Colon) {
                 return Err(self.unexpected("colon", &token));
             }
             token = self.next();
@@ -288,8 +288,8 @@ impl Decoder<'_> {
             table.raw_set(key, value)?;
             token = self.next();
             match token.kind {
-                Kind::ObjectEnd => break,
-                Kind::Comma => token = self.next(),
+                TokenKind::ObjectEnd => break,
+                TokenKind::Comma => token = self.next(),
                 _ => return Err(self.unexpected("comma or object end", &token)),
             }
         }
@@ -300,8 +300,11 @@ impl Decoder<'_> {
     fn array(&mut self) -> mlua::Result<Table> {
         self.descend()?;
         let table = self.lua.create_table()?;
+        if self.settings.marks_arrays.get() {
+            table.set_metatable(Some(self.lua.create_table_from([(ARRAY_MARK, true)])?))?;
+        }
         let mut token = self.next();
-        if let Kind::ArrayEnd = token.kind {
+        if let TokenKind::ArrayEnd = token.kind {
             self.depth -= 1;
             return Ok(table);
         }
@@ -310,8 +313,8 @@ impl Decoder<'_> {
             table.raw_set(index, value)?;
             token = self.next();
             match token.kind {
-                Kind::ArrayEnd => break,
-                Kind::Comma => token = self.next(),
+                TokenKind::ArrayEnd => break,
+                TokenKind::Comma => token = self.next(),
                 _ => return Err(self.unexpected("comma or array end", &token)),
             }
         }

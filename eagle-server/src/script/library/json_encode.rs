@@ -1,12 +1,12 @@
 //! Converts Lua values to JSON.
 //!
 //! A table becomes an array if its keys are positive integers and it is not too sparse, otherwise an object. An empty
-//! table becomes an object.
+//! table becomes an object, unless its metatable marks it as an array.
 
 use super::super::raise;
 use super::args::type_name;
 use super::behind_face;
-use super::cjson::{InvalidNumbers, Settings};
+use super::cjson::{ARRAY_MARK, InvalidNumbers, Settings};
 use mlua::{Error, Lua, LuaString, Table, Value};
 
 /// Deeper nesting is refused whatever the settings say, to protect the C stack.
@@ -63,7 +63,16 @@ impl Encoder<'_> {
         }
         let real = behind_face(self.lua, table)?;
         let table = real.as_ref().unwrap_or(table);
-        match self.array_len(table)? {
+        let mark = table
+            .metatable()
+            .map(|meta| meta.raw_get::<bool>(ARRAY_MARK));
+        let is_marked = mark.transpose()?.unwrap_or(false);
+        let len = match is_marked {
+            true => Some(table.raw_len() as _),
+            false => self.array_len(table)?,
+        };
+        match len {
+            Some(0) if is_marked => self.out.extend_from_slice(b"[]"),
             Some(len @ 1..) => {
                 for index in 1..=len {
                     self.out.push(if index == 1 { b'[' } else { b',' });

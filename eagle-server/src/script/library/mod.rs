@@ -8,13 +8,16 @@ mod json_decode;
 mod json_encode;
 mod random;
 mod redis;
+mod register;
 mod structs;
 
 pub(super) use args::{Arguments, as_number, as_string, to_integer};
 pub(super) use random::Random;
 pub(super) use redis::{api, loading};
 
+use super::state::InterpreterState;
 use mlua::{Lua, MultiValue, Table};
+use rustix::time::{ClockId, clock_gettime};
 
 /// The key in Lua's registry for the real tables behind the sandbox's read-only proxies ("faces").
 pub(super) const FACES: &str = "faces";
@@ -51,5 +54,17 @@ pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
     libraries.raw_set("struct", structs::library(lua)?)?;
     libraries.raw_set("cmsgpack", cmsgpack::library(lua)?)?;
     libraries.raw_set("cjson", cjson::library(lua)?)?;
+    if InterpreterState::of(lua).manners.scripts_have_clock {
+        libraries.raw_set("os", os(lua)?)?;
+    }
     Ok(libraries)
+}
+
+/// `os.clock`: seconds of processor time. They are this thread's, so that a script measures itself and no other client.
+fn os(lua: &Lua) -> mlua::Result<Table> {
+    let clock = lua.create_function(|_, ()| {
+        let time = clock_gettime(ClockId::ThreadCPUTime);
+        Ok(time.tv_sec as f64 + (time.tv_nsec / 1000) as f64 / 1e6)
+    })?;
+    lua.create_table_from([("clock", clock)])
 }

@@ -1,16 +1,15 @@
 //! `redis`: the server's API for scripts, and the smaller one for libraries while they are being loaded.
 
 use super::super::engine::unbounded;
-use super::super::functions::Function;
-use super::super::shebang::{BAD_NAME, ScriptFlags, is_name};
 use super::super::source::sha1_hex;
-use super::super::state::{Registered, State};
-use super::super::{REDIS_VERSION, convert, host, raise};
+use super::super::state::InterpreterState;
+use super::super::{convert, host, raise};
 use super::args::{Arguments, as_number, as_string, to_integer};
+use super::register::register_function;
 use crate::script::Refusal;
 use eagle_core::resp::Protocol;
 use eagle_core::text::double::DoubleText;
-use mlua::{BorrowedBytes, IntoLuaMulti, Lua, LuaString, MultiValue, RegistryKey, Table, Value};
+use mlua::{BorrowedBytes, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value};
 use smallvec::SmallVec;
 use std::cell::Cell;
 
@@ -77,16 +76,30 @@ fn common(lua: &Lua, table: &Table) -> mlua::Result<()> {
     for (level, name) in ["DEBUG", "VERBOSE", "NOTICE", "WARNING"].iter().enumerate() {
         table.raw_set(format!("LOG_{name}"), level)?;
     }
-    table.raw_set("REDIS_VERSION", REDIS_VERSION)?;
-    table.raw_set("REDIS_VERSION_NUM", version_number())
+    let manners = InterpreterState::of(lua).manners;
+    let set_version = |name: &str, version: &str| {
+        table.raw_set(format!("{name}_VERSION"), version)?;
+        table.raw_set(format!("{name}_VERSION_NUM"), version_number(version))
+    };
+    if let Some((name, version)) = manners.valkey_in_scripts {
+        table.raw_set("SERVER_NAME", name)?;
+        set_version("VALKEY", version)?;
+    }
+    set_version("REDIS", manners.version_in_scripts)
 }
 
 /// The version as a number, with one byte per part.
-fn version_number() -> u32 {
-    REDIS_VERSION
+fn version_number(version: &str) -> u32 {
+    version
         .split('.')
         .filter_map(|part| part.parse::<u32>().ok())
         .fold(0, |number, part| number << 8 | part)
+}
+
+/// An error whose text names functions of this table, by the dialect's name for it.
+pub(super) fn refusal(lua: &Lua, text: &str) -> mlua::Error {
+    let name = InterpreterState::of(lua).manners.script_api_name;
+    raise::table(text.replace("redis.", name).as_bytes())
 }
 
 fn register(
@@ -129,26 +142,38 @@ impl Word {
 /// The arguments of a command.
 type Words = SmallVec<[Word; 6]>;
 
-const WORDS_ARE_STRINGS: &[u8] = b"Lua redis lib command arguments must be strings or integers";
-
 /// Converts the arguments of a command. The error is for the script.
 fn words<'a>(
+    lua: &Lua,
     args: impl ExactSizeIterator<Item = &'a Value>,
     words: &mut Words,
 ) -> Result<(), &'static [u8]> {
     if args.len() == 0 {
-        return Err(b"Please specify at least one argument for this redis lib call");
+        return Err(InterpreterState::of(lua)
+            .manners
+            .script_calls_nothing
+            .as_bytes());
     }
     words.reserve(args.len());
     for value in args {
         words.push(match value {
             Value::String(text) => Word::Text(text.as_bytes()),
-            Value::Integer(number) => Word::Number(DoubleText::new(*number as f64)),
-            Value::Number(number) => Word::Number(DoubleText::new(*number)),
-            _ => return Err(WORDS_ARE_STRINGS),
+            Value::Integer(number) => Word::Number(number_text(lua, *number as f64)),
+            Value::Number(number) => Word::Number(number_text(lua, *number)),
+            _ => {
+                return Err(InterpreterState::of(lua)
+                    .manners
+                    .script_calls_wrong_type
+                    .as_bytes());
+            }
         });
     }
     Ok(())
+}
+
+/// A number as the argument of a command.
+fn number_text(lua: &Lua, number: f64) -> DoubleText {
+    InterpreterState::of(lua).manners.double_form.text(number)
 }
 
 /// The arguments as byte slices.
@@ -159,8 +184,9 @@ fn argv(words: &Words) -> SmallVec<[&[u8]; 6]> {
 /// Implements `redis.call` and `redis.pcall`.
 fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Value> {
     if !host::is_set() {
-        return Err(raise::table(
-            b"redis.call/pcall can only be called inside a script invocation",
+        return Err(refusal(
+            lua,
+            "redis.call/pcall can only be called inside a script invocation",
         ));
     }
     let refuse = |text: &[u8], counted: bool| match on_error {
@@ -174,7 +200,7 @@ fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Valu
         }
     };
     let mut given = Words::new();
-    if let Err(text) = words(args.iter(), &mut given) {
+    if let Err(text) = words(lua, args.iter(), &mut given) {
         return refuse(text, false);
     }
     let mut reply = REPLY_BUFFER.take();
@@ -192,7 +218,7 @@ fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Valu
             None => unbounded(lua, reply.len(), || convert::reply_to_lua(lua, &reply)),
         },
         Some(Err(Refusal::Told(text))) => refuse(&text, true),
-        Some(Err(Refusal::Stop)) | None => Err(State::of(lua).stop(lua)),
+        Some(Err(Refusal::Stop)) | None => Err(InterpreterState::of(lua).stop(lua)),
     };
     if reply.capacity() <= BUFFER_BYTES_KEPT {
         reply.clear();
@@ -203,12 +229,13 @@ fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Valu
 
 fn setresp(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     if !host::is_set() {
-        return Err(raise::table(
-            b"redis.setresp can only be called inside a script invocation",
+        return Err(refusal(
+            lua,
+            "redis.setresp can only be called inside a script invocation",
         ));
     }
     if args.len() != 1 {
-        return Err(raise::table(b"redis.setresp() requires one argument."));
+        return Err(refusal(lua, "redis.setresp() requires one argument."));
     }
     let protocol = match lenient_integer(lua, args, 1) {
         2 => Protocol::Resp2,
@@ -271,12 +298,16 @@ fn status_reply(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
 
 fn set_repl(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     if !host::is_set() {
-        return Err(raise::table(
-            b"redis.set_repl can only be called inside a script invocation",
+        return Err(refusal(
+            lua,
+            "redis.set_repl can only be called inside a script invocation",
         ));
     }
     if args.len() != 1 {
-        return Err(raise::table(b"redis.set_repl() requires two arguments."));
+        return Err(refusal(
+            lua,
+            InterpreterState::of(lua).manners.script_set_repl_error,
+        ));
     }
     let flags = i32::try_from(lenient_integer(lua, args, 1)).unwrap_or(i32::MIN);
     if flags & !(REPL_AOF | REPL_REPLICA) as i32 != 0 {
@@ -290,24 +321,26 @@ fn set_repl(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
 
 fn acl_check_cmd(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     if !host::is_set() {
-        return Err(raise::table(
-            b"redis.acl_check_cmd can only be called inside a script invocation",
+        return Err(refusal(
+            lua,
+            "redis.acl_check_cmd can only be called inside a script invocation",
         ));
     }
     let mut given = Words::new();
-    words(args.iter(), &mut given).map_err(raise::table)?;
+    words(lua, args.iter(), &mut given).map_err(raise::table)?;
     let allowed = host::with(|host| host.may_run(&argv(&given)));
     match allowed.flatten() {
         Some(allowed) => allowed.into_lua_multi(lua),
-        None => Err(raise::table(
-            b"Invalid command passed to redis.acl_check_cmd()",
+        None => Err(refusal(
+            lua,
+            "Invalid command passed to redis.acl_check_cmd()",
         )),
     }
 }
 
 fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
     if args.len() < 2 {
-        return Err(raise::table(b"redis.log() requires two arguments or more."));
+        return Err(refusal(lua, "redis.log() requires two arguments or more."));
     }
     let Some(level) = args.get(1).and_then(|value| as_number(lua, value)) else {
         return Err(raise::table(
@@ -326,123 +359,12 @@ fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
         1 => tracing::debug!("{line}"),
         2 => tracing::info!("{line}"),
         3 => tracing::warn!("{line}"),
-        _ => return Err(raise::table(b"Invalid debug level.")),
-    }
-    ().into_lua_multi(lua)
-}
-
-fn register_function(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-    let state = State::of(lua);
-    if !state.is_loading() {
-        return Err(raise::table(
-            b"redis.register_function can only be called on FUNCTION LOAD command",
-        ));
-    }
-    let registered = match args.len() {
-        1 => named(lua, args),
-        2 => positional(lua, args),
-        _ => Err("wrong number of arguments to redis.register_function"),
-    };
-    let registered = registered.map_err(|text| raise::table(text.as_bytes()))?;
-    state
-        .register(registered)
-        .map_err(|text| raise::table(text.as_bytes()))?;
-    ().into_lua_multi(lua)
-}
-
-/// A function's or library's name, which Redis treats as a C string.
-fn name_of(text: &LuaString) -> Result<String, &'static str> {
-    if !is_name(&text.as_bytes()) {
-        return Err(BAD_NAME);
-    }
-    Ok(String::from_utf8_lossy(&text.as_bytes()).into_owned())
-}
-
-fn kept(lua: &Lua, callback: &mlua::Function) -> Result<RegistryKey, &'static str> {
-    let key = lua.create_registry_value(callback);
-    key.map_err(|_| raise::NOT_ENOUGH_MEMORY)
-}
-
-fn positional(lua: &Lua, args: &Arguments) -> Result<Registered, &'static str> {
-    let name = args.get(1).and_then(|value| as_string(lua, value));
-    let name = name.ok_or("first argument to redis.register_function must be a string")?;
-    let Some(Value::Function(callback)) = args.get(2) else {
-        return Err("second argument to redis.register_function must be a function");
-    };
-    Ok(Registered {
-        function: Function {
-            name: name_of(&name)?,
-            description: None,
-            flags: ScriptFlags::default(),
-        },
-        callback: kept(lua, callback)?,
-    })
-}
-
-fn named(lua: &Lua, args: &Arguments) -> Result<Registered, &'static str> {
-    let Some(Value::Table(table)) = args.get(1) else {
-        return Err(
-            "calling redis.register_function with a single argument is only applicable to Lua table (representing \
-             named arguments).",
-        );
-    };
-    let (mut name, mut description, mut callback) = (None, None, None);
-    let mut flags = ScriptFlags::default();
-    for pair in table.pairs::<Value, Value>() {
-        let (key, value) = pair.map_err(|_| "unknown argument given to redis.register_function")?;
-        let key = as_string(lua, &key)
-            .ok_or("named argument key given to redis.register_function is not a string")?;
-        match key.as_bytes().to_ascii_lowercase().as_slice() {
-            b"function_name" => {
-                name = Some(as_string(lua, &value).ok_or(
-                    "function_name argument given to redis.register_function must be a string",
-                )?);
-            }
-            b"description" => {
-                description = Some(as_string(lua, &value).ok_or(
-                    "description argument given to redis.register_function must be a string",
-                )?);
-            }
-            b"callback" => {
-                let Value::Function(function) = value else {
-                    return Err(
-                        "callback argument given to redis.register_function must be a function",
-                    );
-                };
-                callback = Some(function);
-            }
-            b"flags" => {
-                let Value::Table(names) = value else {
-                    return Err(
-                        "flags argument to redis.register_function must be a table representing function flags",
-                    );
-                };
-                flags = read_flags(lua, &names).ok_or("unknown flag given")?;
-            }
-            _ => return Err("unknown argument given to redis.register_function"),
+        _ => {
+            return Err(refusal(
+                lua,
+                InterpreterState::of(lua).manners.script_log_level_error,
+            ));
         }
     }
-    let name = name.ok_or("redis.register_function must get a function name argument")?;
-    let callback = callback.ok_or("redis.register_function must get a callback argument")?;
-    Ok(Registered {
-        function: Function {
-            name: name_of(&name)?,
-            description: description.map(|text| text.as_bytes().to_vec()),
-            flags,
-        },
-        callback: kept(lua, &callback)?,
-    })
-}
-
-fn read_flags(lua: &Lua, names: &Table) -> Option<ScriptFlags> {
-    let mut flags = ScriptFlags::default();
-    for index in 1.. {
-        let name: Value = names.get(index).ok()?;
-        if name.is_nil() {
-            break;
-        }
-        let name = as_string(lua, &name)?;
-        flags = flags.with(ScriptFlags::named(&name.as_bytes().to_ascii_lowercase())?);
-    }
-    Some(flags)
+    ().into_lua_multi(lua)
 }

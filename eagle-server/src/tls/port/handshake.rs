@@ -15,6 +15,7 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData};
 use rustls::{AlertDescription, Error, HandshakeKind};
 use std::io;
+use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -23,6 +24,10 @@ use x509_parser::prelude::GeneralName;
 
 /// The most bytes that a client may send during its handshake.
 const RECEIVED_BYTES_MAX: usize = 128 << 10;
+
+/// How long a client may be silent before its handshake. Some libraries connect ahead, and shake hands with their first
+/// request.
+const SILENCE_MAX: Duration = Duration::from_secs(600);
 
 /// The most bytes of one read.
 const READ_BYTES: usize = 4096;
@@ -68,6 +73,11 @@ impl Handshake {
         socket: &mut TcpStream,
         turns: &Semaphore,
     ) -> io::Result<Option<Accepted>> {
+        // Unlike a wait for readiness, this never ends without a cause.
+        let begun = timeout_at(Instant::now() + SILENCE_MAX, socket.peek(&mut [0])).await;
+        if !matches!(begun.map_err(|_| silent())?, Ok(1)) {
+            return Ok(None);
+        }
         let mut ends = Instant::now() + HANDSHAKE_TIME_MAX;
         loop {
             let readable = timeout_at(ends, socket.readable()).await;
@@ -78,7 +88,6 @@ impl Handshake {
             ends += asked.elapsed();
             let outcome = match self.receive_from(socket) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
-                Err(_) if self.received_bytes == 0 => return Ok(None),
                 outcome => outcome,
             };
             drop(turn);
@@ -202,4 +211,10 @@ impl Accepted {
         });
         uris.collect()
     }
+}
+
+fn silent() -> io::Error {
+    let minutes = SILENCE_MAX.as_secs() / 60;
+    let text = format!("the TLS handshake has not begun within {minutes} minutes");
+    io::Error::new(io::ErrorKind::TimedOut, text)
 }

@@ -1,13 +1,14 @@
 //! ACL subcommands that change no user.
 
-use super::{admin, open, wrong_subcommand};
-use crate::acl::{Denial, Selector};
+use super::{admin, hide_user_names, open, wrong_subcommand};
+use crate::acl::{Denial, Numbered, Selector};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission;
 use crate::command::request::spec::{Command, Docs};
 use crate::command::request::table::{Lookup, table};
+use crate::config::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::text::c_string::c_string;
 
@@ -90,36 +91,51 @@ pub(super) const GETUSER: Command = admin(
 );
 
 fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    hide_user_names(cx, &args);
     let Some(identity) = cx.node.acl.find(args.word()?) else {
         return cx.reply_null();
     };
     let user = identity.user();
-    cx.out.map(6);
+    let manners = cx.config.manners();
+    cx.out.map(3 + selector_fields(user.root(), manners));
     cx.out.bulk("flags");
-    let flags = user.flags();
+    let flags = user.flags_in(manners);
     cx.out.set(flags.len());
     flags.iter().for_each(|flag| cx.out.bulk(flag));
     cx.out.bulk("passwords");
     let hashes = user.password_hashes();
     cx.out.array(hashes.len());
     hashes.iter().for_each(|hash| cx.out.bulk(hash));
-    reply_selector(cx.out, user.root());
+    reply_selector(cx.out, user.root(), manners);
     cx.out.bulk("selectors");
     cx.out.array(user.further_selectors().len());
     for selector in user.further_selectors() {
-        cx.out.map(3);
-        reply_selector(cx.out, selector);
+        cx.out.map(selector_fields(selector, manners));
+        reply_selector(cx.out, selector, manners);
     }
     Ok(Flow::Done)
 }
 
-fn reply_selector(out: &mut Writer, selector: &Selector) {
+fn shows_databases(selector: &Selector, manners: &Manners) -> bool {
+    manners.shows_databases_of_users || !selector.databases().are_all()
+}
+
+/// How many fields [`reply_selector`] writes.
+fn selector_fields(selector: &Selector, manners: &Manners) -> usize {
+    3 + usize::from(shows_databases(selector, manners))
+}
+
+fn reply_selector(out: &mut Writer, selector: &Selector, manners: &Manners) {
     out.bulk("commands");
-    out.bulk(selector.command_rules(permission::catalogue()));
+    out.bulk(selector.command_rules_in(permission::catalogue(), manners));
     out.bulk("keys");
     out.bulk(selector.key_rules());
     out.bulk("channels");
     out.bulk(selector.channel_rules());
+    if shows_databases(selector, manners) {
+        out.bulk("databases");
+        out.bulk(selector.databases().rule());
+    }
 }
 
 /// ACL CAT [category] -- the categories, or the commands of one.
@@ -223,10 +239,16 @@ fn log(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         [word] => usize::try_from(parse_integer(word)?).unwrap_or(0),
         _ => return Err(wrong_subcommand(&args)),
     };
-    let entries = log.newest(count);
+    let entries = log.newest_numbered(count);
+    let has_ids = cx.config.manners().acl_log_has_ids;
     cx.out.array(entries.len());
-    for entry in entries {
-        cx.out.map(7);
+    for Numbered {
+        id,
+        first_at_ms,
+        entry,
+    } in entries
+    {
+        cx.out.map(if has_ids { 10 } else { 7 });
         cx.out.bulk("count");
         cx.out.integer(entry.count as i64);
         cx.out.bulk("reason");
@@ -242,6 +264,14 @@ fn log(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             .double(cx.now_ms.saturating_sub(entry.at_ms) as f64 / 1000.0);
         cx.out.bulk("client-info");
         cx.out.bulk(&entry.client);
+        if has_ids {
+            cx.out.bulk("entry-id");
+            cx.out.integer(id as i64);
+            cx.out.bulk("timestamp-created");
+            cx.out.integer(first_at_ms as i64);
+            cx.out.bulk("timestamp-last-updated");
+            cx.out.integer(entry.at_ms as i64);
+        }
     }
     Ok(Flow::Done)
 }
@@ -280,28 +310,23 @@ fn dryrun(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if !entry.command.accepts(argv.len()) {
         return Err(errors::wrong_arity(&entry.full_name));
     }
-    let request = permission::request(entry, argv);
+    let request = permission::request_of(cx.session, &cx.config, entry, argv);
     let denial = match identity.user().check(permission::catalogue(), &request) {
         Ok(()) => return cx.reply_ok(),
         Err(denial) => denial,
     };
     // Redis prints the arguments as C strings.
-    match denial {
-        Denial::Command => cx.out.bulk_parts(&[
-            b"This user has no permissions to run the '",
-            entry.full_name.as_bytes(),
-            b"' command",
-        ]),
-        Denial::Key(position) => cx.out.bulk_parts(&[
-            b"This user has no permissions to access the '",
-            c_string(argv[position]),
-            b"' key",
-        ]),
-        Denial::Channel(position) => cx.out.bulk_parts(&[
-            b"This user has no permissions to access the '",
-            c_string(argv[position]),
-            b"' channel",
-        ]),
-    }
+    let what: [&[u8]; 3] = match denial {
+        Denial::Command => [b"run the '", entry.full_name.as_bytes(), b"' command"],
+        Denial::Key(position) => [b"access the '", c_string(argv[position]), b"' key"],
+        Denial::Channel(position) => [b"access the '", c_string(argv[position]), b"' channel"],
+        Denial::Database(position) => [b"access database ", c_string(argv[position]), b""],
+    };
+    let who = match cx.config.manners().denials_name_user {
+        true => [b"User ", name].concat(),
+        false => b"This user".to_vec(),
+    };
+    cx.out
+        .bulk_parts(&[&who, b" has no permissions to ", &what.concat()]);
     Ok(Flow::Done)
 }

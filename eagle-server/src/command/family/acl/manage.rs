@@ -1,6 +1,6 @@
 //! ACL subcommands that change users.
 
-use super::{admin, wrong_subcommand};
+use super::{admin, hide_user_names, wrong_subcommand};
 use crate::acl::{Identity, User};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
@@ -110,6 +110,7 @@ pub(super) const DELUSER: Command = admin(
 );
 
 fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    hide_user_names(cx, &args);
     if args.rest().contains(&&b"default"[..]) {
         return Err(CommandError::new(
             "ERR The 'default' user cannot be removed",
@@ -145,7 +146,8 @@ const NO_FILE: CommandError = CommandError::new(
      users in the Redis configuration.",
 );
 
-/// ACL LOAD -- replaces all users by those of the ACL file, or changes nothing if that has errors.
+/// ACL LOAD -- replaces all users by those of the ACL file, or changes nothing if that has errors. Clients stay
+/// connected if their user does, and may still hear all that they have subscribed to.
 pub(super) const LOAD: Command = admin(
     "load",
     2,
@@ -166,7 +168,18 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if !args.is_empty() {
         return Err(wrong_subcommand(&args));
     }
-    match cx.node.acl.load(file, new_users_hear_all(cx)) {
+    let (node, own) = (cx.node, cx.session.info.id);
+    let mut kills_itself = false;
+    let changed = |identity: &Arc<Identity>, old: &User, new: &User| {
+        if !new.keeps_channels_of(old) {
+            kills_itself |= end_subscribers(node, own, identity, new);
+        }
+    };
+    let outcome = node
+        .acl
+        .load_and_tell(file, new_users_hear_all(cx), changed);
+    cx.session.closing |= kills_itself;
+    match outcome {
         Ok(gone) => {
             end_connections(cx, &gone);
             cx.reply_ok()

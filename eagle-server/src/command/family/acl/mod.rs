@@ -56,6 +56,13 @@ const fn open(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> C
     Command::new(name, arity, handler, docs).flags(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE])
 }
 
+/// Keeps the arguments, which are names of users, out of the logs of commands if the dialect does.
+fn hide_user_names(cx: &mut Context<'_>, args: &Args<'_>) {
+    if cx.config.manners().hides_user_names {
+        (args.position()..args.argv().len()).for_each(|position| cx.session.redact(position));
+    }
+}
+
 /// The error for a subcommand with too many arguments.
 fn wrong_subcommand(args: &Args<'_>) -> CommandError {
     CommandError::quoting(&[

@@ -38,11 +38,26 @@ fn bitop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         b"or" => Operation::Or,
         b"xor" => Operation::Xor,
         b"not" => Operation::Not,
+        b"diff" => Operation::OnlyFirst,
+        b"diff1" => Operation::OnlyOthers,
+        b"andor" => Operation::FirstAndAny,
+        b"one" => Operation::One,
         _ => return Err(errors::SYNTAX),
     };
     let keys = args.rest();
     if operation == Operation::Not && keys.len() != 1 {
         return Err(NOT_WANTS_ONE);
+    }
+    let compares_first = matches!(
+        operation,
+        Operation::OnlyFirst | Operation::OnlyOthers | Operation::FirstAndAny
+    );
+    if compares_first && keys.len() < 2 {
+        return Err(CommandError::quoting(&[
+            b"ERR BITOP ",
+            &name.to_ascii_uppercase(),
+            b" must be called with at least two source keys.",
+        ]));
     }
     let db = cx.db();
     let mut len = 0;

@@ -25,27 +25,45 @@ pub(super) const BITCOUNT: Command = Command::new(
 .keys(&[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])]);
 
 fn bitcount(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let key = args.word()?;
+    let (key, words) = (args.word()?, args.rest());
+    let manners = cx.config.manners();
+    let span = match *words {
+        [_] if !manners.bitcount_end_is_optional => Err(errors::SYNTAX),
+        // Where the range is checked last, the end is read before the unit, and not even the unit if it is backwards.
+        [start, end, _] if !manners.checks_bit_range_first => {
+            Span::parse(&[start, end]).and_then(|span| match span.is_backwards() {
+                true => Ok(span),
+                false => Span::parse(words),
+            })
+        }
+        [start, end, _] if !manners.bitcount_end_is_optional => {
+            Span::parse(&[start, end]).and_then(|_| Span::parse(words))
+        }
+        _ => Span::parse(words),
+    };
+    let count = in_span(cx, key, span, |string, span| {
+        let bits = span.bits(string.len()).filter(|_| !span.is_backwards());
+        bits.map_or(0, |bits| count(string, &bits) as i64)
+    })?;
+    cx.reply_integer(count.unwrap_or(0))
+}
+
+/// Calls `read` with the string at `key`, if there is one. An invalid span is an error then, or in any case.
+fn in_span(
+    cx: &Context<'_>,
+    key: &[u8],
+    span: Result<Span, CommandError>,
+    read: impl Fn(&StringRead<'_, '_>, Span) -> i64,
+) -> Result<Option<i64>, CommandError> {
+    if let Err(error) = &span
+        && cx.config.manners().checks_bit_range_first
+    {
+        return Err(error.clone());
+    }
     let found = cx.view.with_string(cx.db(), key, |string| {
-        let len = string.len();
-        Ok(match *args.rest() {
-            [] => whole(len).map_or(0, |bits| count(string, &bits)),
-            [start, end, ref unit @ ..] if unit.len() <= 1 => {
-                let (start, end) = (parse_integer(start)?, parse_integer(end)?);
-                if start < 0 && end < 0 && start > end {
-                    return Ok(0);
-                }
-                let unit = unit
-                    .first()
-                    .map_or(Ok(Unit::Byte), |word| Unit::parse(word))?;
-                range(start, end, len, unit).map_or(0, |bits| count(string, &bits))
-            }
-            _ => return Err(errors::SYNTAX),
-        })
+        span.clone().map(|span| read(string, span))
     });
-    // Without a key the range is not checked, as in Redis.
-    let count = cx.noted(found)?.unwrap_or(Ok(0))?;
-    cx.reply_integer(count as i64)
+    cx.noted(found)?.transpose()
 }
 
 /// How many bits of a range are set. The string must be long enough.
@@ -97,11 +115,6 @@ fn each_part(
     });
 }
 
-/// All bits of a string of `len` bytes, if it has any.
-fn whole(len: u64) -> Option<RangeInclusive<u64>> {
-    range(0, -1, len, Unit::Byte)
-}
-
 /// BITPOS key bit [start [end [BYTE | BIT]]] -- the position of the first bit that is 0 or 1, or -1.
 pub(super) const BITPOS: Command = Command::new(
     "bitpos",
@@ -119,42 +132,53 @@ pub(super) const BITPOS: Command = Command::new(
 fn bitpos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     const BAD_BIT: CommandError = CommandError::new("ERR The bit argument must be 1 or 0.");
     let (key, bit) = (args.word()?, args.integer_in(0..=1, BAD_BIT)?);
-    let words = args.rest();
-    let found = cx
-        .view
-        .with_string(cx.db(), key, |string| position(string, bit == 1, words));
-    match cx.noted(found)? {
-        Some(position) => cx.reply_integer(position?),
-        // A missing key counts as an endless string of zeros.
-        None => cx.reply_integer(-bit),
-    }
+    let position = in_span(cx, key, Span::parse(args.rest()), |string, span| {
+        let Some(bits) = span.bits(string.len()) else {
+            return -1;
+        };
+        match find(string, &bits, bit == 1) {
+            Some(position) => position as i64,
+            // Without an end argument, the string is treated as if zeros followed it.
+            None if bit == 0 && span.end.is_none() => *bits.end() as i64 + 1,
+            None => -1,
+        }
+    })?;
+    // A missing key counts as an endless string of zeros.
+    cx.reply_integer(position.unwrap_or(-bit))
 }
 
-/// The position of the first bit that is `on`, in the range given by the arguments.
-fn position(string: &StringRead<'_, '_>, on: bool, words: &[&[u8]]) -> Result<i64, CommandError> {
-    let (mut start, mut end, mut unit) = (0, -1, Unit::Byte);
-    if words.len() > 3 {
-        return Err(errors::SYNTAX);
+/// The part of a string that the arguments name.
+#[derive(Clone, Copy, Debug)]
+struct Span {
+    start: i64,
+    end: Option<i64>,
+    unit: Unit,
+}
+
+impl Span {
+    /// Reads `[start [end [BYTE | BIT]]]`.
+    fn parse(words: &[&[u8]]) -> Result<Span, CommandError> {
+        if words.len() > 3 {
+            return Err(errors::SYNTAX);
+        }
+        let start = words.first().map_or(Ok(0), |word| parse_integer(word))?;
+        let unit = words
+            .get(2)
+            .map_or(Ok(Unit::Byte), |word| Unit::parse(word))?;
+        let end = words.get(1).map(|word| parse_integer(word)).transpose()?;
+        Ok(Span { start, end, unit })
     }
-    if let Some(word) = words.first() {
-        start = parse_integer(word)?;
+
+    /// Whether both positions count from the end of the string, and the start is behind the end.
+    fn is_backwards(self) -> bool {
+        self.end
+            .is_some_and(|end| end < self.start && self.start < 0)
     }
-    if let Some(word) = words.get(2) {
-        unit = Unit::parse(word)?;
+
+    /// Its bits in a string of `len` bytes, if there are any.
+    fn bits(self, len: u64) -> Option<RangeInclusive<u64>> {
+        range(self.start, self.end.unwrap_or(-1), len, self.unit)
     }
-    let end_given = words.get(1);
-    if let Some(word) = end_given {
-        end = parse_integer(word)?;
-    }
-    let Some(bits) = range(start, end, string.len(), unit) else {
-        return Ok(-1);
-    };
-    Ok(match find(string, &bits, on) {
-        Some(position) => position as i64,
-        // Without an end argument, the string is treated as if zeros followed it.
-        None if !on && end_given.is_none() => *bits.end() as i64 + 1,
-        None => -1,
-    })
 }
 
 /// The unit of the positions of a range.

@@ -3,17 +3,20 @@
 //! Subcommands that give slots away run with all slots locked. So no command that was routed by the old slot table is
 //! still running when the new one applies.
 
+mod migrate_slots;
+mod migration;
 mod order;
 mod report;
 mod scan;
 mod slot_stats;
+mod sync_slots;
 
 use crate::cluster::Cluster;
 use crate::cluster::state::AdminError;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -33,19 +36,24 @@ const CLUSTER: Command = Command::new(
     &order::ADDSLOTS,
     &order::ADDSLOTSRANGE,
     &order::BUMPEPOCH,
+    &migrate_slots::CANCELSLOTMIGRATIONS,
     &report::COUNT_FAILURE_REPORTS,
     &report::COUNTKEYSINSLOT,
     &order::DELSLOTS,
     &order::DELSLOTSRANGE,
     &order::FAILOVER,
+    &migrate_slots::FLUSHSLOT,
     &order::FLUSHSLOTS,
     &order::FORGET,
     &report::GETKEYSINSLOT,
+    &migrate_slots::GETSLOTMIGRATIONS,
     &HELP,
     &report::INFO,
     &report::KEYSLOT,
     &report::LINKS,
     &order::MEET,
+    &migrate_slots::MIGRATESLOTS,
+    &migration::MIGRATION,
     &report::MYID,
     &report::MYSHARDID,
     &report::NODES,
@@ -59,6 +67,7 @@ const CLUSTER: Command = Command::new(
     &report::SLAVES,
     &slot_stats::SLOT_STATS,
     &report::SLOTS_REPORT,
+    &sync_slots::SYNCSLOTS,
 ]);
 
 const O_1: &str = "O(1)";
@@ -127,8 +136,8 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "NODES",
         "    Return cluster configuration seen by node. Output format:",
         "    <id> <ip:port> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...",
-        "REPLICATE <node-id>",
-        "    Configure current node as replica to <node-id>.",
+        "REPLICATE (<node-id>|NO ONE)",
+        "    Configure current node as replica to <node-id>, or make it an empty primary.",
         "RESET [HARD|SOFT]",
         "    Reset current node (default: soft).",
         "SET-CONFIG-EPOCH <epoch>",
@@ -146,6 +155,16 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "    start, end, master and replicas IP addresses, ports and ids",
         "SHARDS",
         "    Return information about slot range mappings and the nodes associated with them.",
+        "MIGRATESLOTS SLOTSRANGE <start slot> <end slot> [...] NODE <node-id> [SLOTSRANGE ...]",
+        "    Move slots of this node to other nodes, with their keys and in one step.",
+        "GETSLOTMIGRATIONS",
+        "    List the present and the last such migrations from and to this node.",
+        "CANCELSLOTMIGRATIONS",
+        "    End all such migrations from this node.",
+        "MIGRATION (IMPORT <start slot> <end slot> [...]|STATUS (ID <id>|ALL)|CANCEL (ID <id>|ALL))",
+        "    Fetch slots from their owner in the same way, list migrations, or end them.",
+        "FLUSHSLOT <slot> [ASYNC|SYNC]",
+        "    Delete all keys of <slot>.",
         "LINKS",
         "    Return information about all network links between this node and its peers.",
         "    Output format is an array where each array element is a map containing attributes of a link",
@@ -176,7 +195,8 @@ const ASKING: Command = Command::new(
     ),
 )
 .flags(&[Flags::FAST])
-.family(Categories::CONNECTION);
+.family(Categories::CONNECTION)
+.is(Traits::ASKS);
 
 fn asking(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cluster(cx)?;
@@ -224,7 +244,10 @@ fn readwrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 }
 
 fn set_readonly(cx: &mut Context<'_>, readonly: bool) -> Outcome {
-    cluster(cx)?;
+    let takes_redirects = cx.session.info.takes_redirects.load(Ordering::Relaxed);
+    if !takes_redirects && !cx.config.manners().readonly_without_cluster {
+        cluster(cx)?;
+    }
     cx.session.readonly = readonly;
     cx.session.info.readonly.store(readonly, Ordering::Relaxed);
     cx.reply_ok()

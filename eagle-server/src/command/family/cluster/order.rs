@@ -3,11 +3,11 @@
 use super::{O_1, cluster, docs, refused};
 use crate::cluster::state::{AdminError, ClusterState, Takeover};
 use crate::command::request::args::Args;
+use crate::command::request::blocking::milliseconds;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
-use crate::command::service::follow;
-use crate::config::Fsync;
+use crate::command::service::{follow, moves};
 use eagle_core::store::{DATABASES_MAX, View};
 use std::time::Duration;
 
@@ -28,16 +28,7 @@ const fn order(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> 
 /// with `appendfsync always` a power cut.
 fn reply_done(cx: &mut Context<'_>, done: Result<(), AdminError>) -> Outcome {
     done.map_err(refused)?;
-    let (cluster, persistence) = (cluster(cx)?, &cx.config.persistence);
-    if persistence.appendonly && persistence.appendfsync == Fsync::Always {
-        cluster.act(|state, _| {
-            if state.has_unsaved_changes() {
-                state.save_config();
-            }
-        });
-    } else {
-        cluster.keep_changes();
-    }
+    moves::keep(cx.node, cluster(cx)?);
     cx.reply_ok()
 }
 
@@ -200,6 +191,20 @@ pub(super) const SETSLOT: Command = order(
 
 fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let slot = args.word()?;
+    if cx.session.is_primary {
+        // Valkey sends it to its replicas. This one learns the owners of slots from the bus.
+        return cx.reply_ok();
+    }
+    let action = match args.rest() {
+        // The time that Valkey waits for its replicas. Here they are not told, so there is nothing to wait for.
+        [action @ .., word, timeout]
+            if !action.is_empty() && word.eq_ignore_ascii_case(b"TIMEOUT") =>
+        {
+            milliseconds(timeout, cx.now_ms)?;
+            action
+        }
+        action => action,
+    };
     take_slots(cx, |state, view, now_ms| {
         // Expired keys do not count: GETKEYSINSLOT, with which clients move keys, does not return them. One key of
         // each database is enough.
@@ -210,7 +215,7 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             }
             found
         };
-        state.set_slot(slot, args.rest(), keys, now_ms)
+        state.set_slot(slot, action, keys, now_ms)
     })
 }
 
@@ -348,7 +353,7 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 
 pub(super) const REPLICATE: Command = order(
     "replicate",
-    3,
+    -3,
     replicate,
     docs(
         "3.0.0",
@@ -359,6 +364,13 @@ pub(super) const REPLICATE: Command = order(
 );
 
 fn replicate(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if args.len() > 1 {
+        if !(args.accept("NO") && args.accept("ONE") && args.is_empty()) {
+            return Err(errors::wrong_arity(&cx.entry.full_name));
+        }
+        cluster(cx)?.act(|state, now_ms| state.replicate_no_one(now_ms));
+        return reply_recast(cx);
+    }
     let id = args.word()?;
     let is_empty = cx.node.keyspace.is_empty();
     let done = cluster(cx)?.act(|state, now_ms| state.replicate(id, is_empty, now_ms));

@@ -5,7 +5,7 @@ use crate::cluster::state::{Direction, NodeEndpoint, ShardNode};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
@@ -32,7 +32,17 @@ pub(super) const INFO: Command = report(
 .tips(NONDETERMINISTIC);
 
 fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let text = cluster(cx)?.look(|state| state.info_text());
+    let counts_failed_nodes = cx.config.manners().counts_failed_nodes;
+    let text = cluster(cx)?.look(|state| {
+        let mut text = state.info_text();
+        if let Some(at) = text
+            .find("cluster_known_nodes")
+            .filter(|_| counts_failed_nodes)
+        {
+            text.insert_str(at, &state.failed_nodes_text());
+        }
+        text
+    });
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }
@@ -144,7 +154,8 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let shards = cluster(cx)?.look(|state| state.shards_for(client));
     cx.out.array(shards.len());
     for shard in shards {
-        cx.out.map(2);
+        let names_shards = cx.config.manners().names_shards;
+        cx.out.map(2 + usize::from(names_shards));
         cx.out.bulk("slots");
         cx.out.array(2 * shard.ranges.len());
         for (first, last) in shard.ranges {
@@ -157,6 +168,10 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             .nodes
             .iter()
             .for_each(|node| write_shard_node(cx.out, node));
+        if names_shards {
+            cx.out.bulk("id");
+            cx.out.bulk(shard.id.as_bytes());
+        }
     }
     Ok(Flow::Done)
 }
@@ -335,7 +350,8 @@ pub(super) const GETKEYSINSLOT: Command = report(
     ),
 )
 .looks_anywhere()
-.tips(NONDETERMINISTIC);
+.tips(NONDETERMINISTIC)
+.is(Traits::LEAVES_NAMESPACE);
 
 fn getkeysinslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cluster(cx)?;

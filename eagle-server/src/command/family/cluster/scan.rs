@@ -24,8 +24,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::KeyRef;
 use crate::command::request::keys::KeyRefs;
-use crate::command::request::scan::ScanOptions;
-use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, KeySpec};
+use crate::command::request::scan::{ScanOptions, Scanned, check_kind, slot_of_pattern};
+use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, KeySpec, Traits};
 use eagle_core::store::{SLOTS, key_slot};
 use eagle_core::text::integer;
 use smallvec::SmallVec;
@@ -51,7 +51,8 @@ pub(super) const CLUSTERSCAN: Command = Command::new(
     "nondeterministic_output",
     "request_policy:special",
     "response_policy:special",
-]);
+])
+.is(Traits::LEAVES_NAMESPACE);
 
 /// The cursor determines the slot, except for the first cursor.
 fn routed_words(argv: &[&[u8]]) -> KeyRefs {
@@ -115,16 +116,8 @@ fn clusterscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let cluster = cluster(cx)?;
     let cursor = Cursor::parse(args.word()?).ok_or(INVALID)?;
     let (words, only) = take_slot(args)?;
-    let options = ScanOptions::parse(Args::new(&words, 0), true)?;
-    if let Some(kind) = options.kind
-        && !KINDS.iter().any(|known| kind.eq_ignore_ascii_case(known))
-    {
-        return Err(CommandError::quoting(&[
-            b"ERR unknown type name '",
-            kind,
-            b"'",
-        ]));
-    }
+    let options = ScanOptions::parse(Args::new(&words, 0), Scanned::Keys, cx.config.manners())?;
+    options.kind.map_or(Ok(()), check_kind)?;
     let implied = options.pattern.and_then(slot_of_pattern);
     let (slot, fingerprint, position) = match cursor {
         Cursor::Start => {
@@ -226,8 +219,6 @@ fn fingerprint_of(cx: &Context<'_>, topology: &Topology, slot: u16) -> String {
     (xxh3_64_with_seed(node.as_bytes(), order) | 1).to_string()
 }
 
-const KINDS: [&[u8]; 6] = [b"string", b"list", b"set", b"zset", b"hash", b"stream"];
-
 type Words<'a> = SmallVec<[&'a [u8]; 8]>;
 
 /// Removes `SLOT slot` from the options.
@@ -252,19 +243,6 @@ fn take_slot(mut args: Args<'_>) -> Result<(Words<'_>, Option<u16>), CommandErro
         return Err(errors::SYNTAX);
     }
     Ok((others, slot))
-}
-
-/// The slot of all keys that match `pattern`, if there is only one: the pattern has a hash tag before any wildcard, or
-/// no wildcard.
-fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
-    let is_special = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');
-    let Some(special) = pattern.iter().position(is_special) else {
-        return Some(key_slot(pattern));
-    };
-    let literal = &pattern[..special];
-    let open = literal.iter().position(|byte| *byte == b'{')?;
-    let close = literal[open..].iter().position(|byte| *byte == b'}')?;
-    (close > 1).then(|| key_slot(literal))
 }
 
 fn reply(cx: &mut Context<'_>, cursor: &str, keys: &[&[u8]]) -> Outcome {

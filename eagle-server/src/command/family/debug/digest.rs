@@ -12,10 +12,11 @@
 //! digest in which field and value were mixed; a sorted set does the same with each member and its score. A key that
 //! expires adds the word `!!expire!!`, and a field that expires the word `!!hexpire!!` (as in Redis 7.4). A database
 //! mixes its number, and then adds, for each key, a digest in which first the key and then the value were mixed. All
-//! this follows redis-server 7.0.15, so both servers have the same digest for a value.
+//! this follows the server of the dialect, so both have the same digest for a value.
 
-use eagle_core::store::{Entry, Kind, StoreError, StreamId, View};
-use eagle_core::text::double::DoubleText;
+use crate::config::Manners;
+use eagle_core::store::{KeyInfo, Kind, StoreError, StreamId, View};
+use eagle_core::text::double::{DoubleForm, DoubleText};
 use sha1::{Digest as _, Sha1};
 use std::fmt;
 
@@ -47,8 +48,24 @@ impl Digest {
         self.0 = Sha1::digest(self.0).into();
     }
 
+    /// Mixes a run of missing elements of an array. Redis 8.8 mixes a word for each, which never ends for a high index;
+    /// here a long run is one word with its length.
+    fn mix_gap(&mut self, missing: u64) {
+        const SINGLE_MAX: u64 = 1024;
+        match missing {
+            ..=SINGLE_MAX => (0..missing).for_each(|_| self.mix(b"(null)")),
+            _ => self.mix(format!("(null) {missing}").as_bytes()),
+        }
+    }
+
     /// Mixes the value of a key into this digest.
-    fn value(&mut self, view: &View<'_>, db: u8, entry: &Entry<'_>) -> Result<(), StoreError> {
+    fn value(
+        &mut self,
+        view: &View<'_>,
+        db: u8,
+        entry: &KeyInfo<'_>,
+        manners: &Manners,
+    ) -> Result<(), StoreError> {
         self.mix(&type_number(entry.kind()).to_be_bytes());
         match entry.kind() {
             Kind::String => {
@@ -69,7 +86,7 @@ impl Digest {
                     let mut pair = Digest::default();
                     pair.mix(field.name);
                     pair.mix(field.value);
-                    if field.ttl_at.is_some() {
+                    if field.ttl_at.is_some() && manners.digests_field_expiry {
                         pair.add(b"!!hexpire!!");
                     }
                     self.add(&pair.0);
@@ -94,6 +111,14 @@ impl Digest {
                     }
                 }
             }
+            Kind::Array => {
+                let (array, mut next) = (view.array(db, entry.key())?, 0);
+                for (index, value) in array.iter().flat_map(|array| array.iter()) {
+                    self.mix_gap(index - next);
+                    self.mix(value);
+                    next = index + 1;
+                }
+            }
             Kind::List => {
                 let list = view.list(db, entry.key())?;
                 for element in list.iter().flat_map(|list| list.iter()) {
@@ -105,7 +130,11 @@ impl Digest {
                 for (member, score) in zset.iter().flat_map(|zset| zset.iter()) {
                     let mut pair = Digest::default();
                     pair.mix(member);
-                    pair.mix(DoubleText::new(score).as_bytes());
+                    let text = match manners.double_form {
+                        DoubleForm::Long => DoubleText::new(score),
+                        DoubleForm::Short => DoubleText::short(score),
+                    };
+                    pair.mix(text.as_bytes());
                     self.add(&pair.0);
                 }
             }
@@ -131,14 +160,20 @@ fn type_number(kind: Kind) -> u32 {
         Kind::Zset => 3,
         Kind::Hash => 4,
         Kind::Stream => 6,
+        Kind::Array => 7,
     }
 }
 
 /// The digest of one value; all zero for a key that does not exist.
-pub(super) fn of_value(view: &View<'_>, db: u8, key: &[u8]) -> Result<Digest, StoreError> {
+pub(super) fn of_value(
+    view: &View<'_>,
+    db: u8,
+    key: &[u8],
+    manners: &Manners,
+) -> Result<Digest, StoreError> {
     let mut digest = Digest::default();
     if let Some(entry) = view.find(db, key) {
-        digest.value(view, db, &entry)?;
+        digest.value(view, db, &entry, manners)?;
     }
     Ok(digest)
 }
@@ -147,6 +182,7 @@ pub(super) fn of_value(view: &View<'_>, db: u8, key: &[u8]) -> Result<Digest, St
 pub(super) fn of_databases(
     view: &View<'_>,
     dbs: std::ops::Range<u8>,
+    manners: &Manners,
 ) -> Result<Digest, StoreError> {
     let mut whole = Digest::default();
     for db in dbs {
@@ -158,7 +194,7 @@ pub(super) fn of_databases(
         view.for_each(db, &mut |entry| {
             let mut digest = Digest::default();
             digest.mix(entry.key());
-            outcome = outcome.and(digest.value(view, db, entry));
+            outcome = outcome.and(digest.value(view, db, entry, manners));
             whole.add(&digest.0);
         });
         outcome?;

@@ -4,6 +4,7 @@
 //! Other subcommands of Redis are unknown here, so that a test notices.
 
 mod digest;
+mod ignored;
 mod populate;
 mod protocol;
 mod reload;
@@ -16,7 +17,7 @@ use crate::command::notify::clock::{CLOCK_MASK, lru_clock};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Scope};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use crate::config::special::os_error_text;
 use crate::propagation::request;
 use eagle_core::store::DATABASES_MAX;
@@ -48,23 +49,25 @@ const DEBUG: Command = Command::new(
     Flags::PROTECTED,
 ])
 // Any key may be read, and a digest must see all keys at the same instant.
-.scope(Scope::All);
+.scope(Scope::All)
+.is(Traits::DEBUGS)
+.is(Traits::OF_SERVER);
 
 /// The first argument is the subcommand's name.
-type Run = fn(&mut Context<'_>, &[&[u8]]) -> Outcome;
+type SubcommandHandler = fn(&mut Context<'_>, &[&[u8]]) -> Outcome;
 
 struct Subcommand {
     name: &'static str,
     /// The minimum and maximum number of words after the name.
     words: (usize, usize),
-    run: Run,
+    run: SubcommandHandler,
     help: &'static [&'static str],
 }
 
 const fn subcommand(
     name: &'static str,
     words: (usize, usize),
-    run: Run,
+    run: SubcommandHandler,
     help: &'static [&'static str],
 ) -> Subcommand {
     Subcommand {
@@ -160,11 +163,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
     ),
     subcommand(
         "OBJECT",
-        (1, 1),
+        (1, 2),
         object,
         &[
-            "OBJECT <key>",
-            "    Show low level info about `key` and associated value.",
+            "OBJECT <key> [FAST]",
+            "    Show low level info about `key` and associated value. FAST leaves out the",
+            "    serialized length, which takes long for a large value.",
         ],
     ),
     subcommand(
@@ -227,15 +231,6 @@ const SUBCOMMANDS: &[Subcommand] = &[
         ],
     ),
     subcommand(
-        "REPLYBUFFER",
-        (2, 2),
-        replybuffer,
-        &[
-            "REPLYBUFFER (PEAK-RESET-TIME|RESIZING) <value>",
-            "    Checked and ignored: reply buffers are not resized.",
-        ],
-    ),
-    subcommand(
         "SET-ACTIVE-EXPIRE",
         (1, 1),
         set_active_expire,
@@ -272,20 +267,29 @@ const SUBCOMMANDS: &[Subcommand] = &[
             "    Stop the server, cluster bus included, for <seconds>. Decimals allowed.",
         ],
     ),
+    subcommand(
+        "SLOTMIGRATION",
+        (2, 2),
+        slot_migration,
+        &[
+            "SLOTMIGRATION (PREVENT-PAUSE|PREVENT-FAILOVER) <0|1>",
+            "    Stop migrations before their source pauses writers, or before their target takes the slots.",
+        ],
+    ),
 ];
+
+fn subcommands() -> impl Iterator<Item = &'static Subcommand> {
+    SUBCOMMANDS.iter().chain(ignored::SUBCOMMANDS)
+}
 
 fn debug(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let word = args.word()?;
     let words = args.rest();
     if words.is_empty() && word.eq_ignore_ascii_case(b"help") {
-        let lines: Vec<&str> = SUBCOMMANDS
-            .iter()
-            .flat_map(|row| row.help)
-            .copied()
-            .collect();
+        let lines: Vec<&str> = subcommands().flat_map(|row| row.help).copied().collect();
         return cx.reply_help(&lines);
     }
-    let row = SUBCOMMANDS.iter().find(|row| {
+    let row = subcommands().find(|row| {
         word.eq_ignore_ascii_case(row.name.as_bytes())
             && (row.words.0..=row.words.1).contains(&words.len())
     });
@@ -327,6 +331,16 @@ fn set_disable_deny_scripts(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 fn set_skip_checksum_validation(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
     set_switch(cx, &node.forged_payloads, is_on(words[1]))
+}
+
+fn slot_migration(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
+    let node = cx.node;
+    let jobs = &node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)?.jobs;
+    match &words[1].to_ascii_lowercase()[..] {
+        b"prevent-pause" => set_switch(cx, &jobs.prevents_pause, is_on(words[2])),
+        b"prevent-failover" => set_switch(cx, &jobs.prevents_failover, is_on(words[2])),
+        _ => Err(errors::SYNTAX),
+    }
 }
 
 fn pause_cron(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
@@ -382,7 +396,7 @@ fn error(_: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 }
 
 fn digest(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
-    let digest = digest::of_databases(&cx.view, 0..DATABASES_MAX as u8)?;
+    let digest = digest::of_databases(&cx.view, 0..DATABASES_MAX as u8, cx.config.manners())?;
     cx.out.simple(digest.to_string());
     Ok(Flow::Done)
 }
@@ -390,7 +404,7 @@ fn digest(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
 fn digest_value(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     cx.out.array(words.len() - 1);
     for key in &words[1..] {
-        let digest = digest::of_value(&cx.view, cx.session.db, key)?;
+        let digest = digest::of_value(&cx.view, cx.session.db, key, cx.config.manners())?;
         cx.out.simple(digest.to_string());
     }
     Ok(Flow::Done)
@@ -409,14 +423,17 @@ fn describe_object(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     const FRAME_BYTES: usize = 1 + 2 + 8;
     let db = cx.db();
     let entry = cx.view.find(db, words[1]).ok_or(errors::NO_SUCH_KEY)?;
-    let payload = dump::payload(&cx.view, db, &entry, cx.compression())?;
+    let mut length = String::new();
+    if !(words.get(2)).is_some_and(|word| word.eq_ignore_ascii_case(b"fast")) {
+        let payload = dump::payload(&cx.view, db, &entry, cx.compression())?;
+        length = format!(" serializedlength:{}", payload.len() - FRAME_BYTES);
+    }
     let idle_s = lru_clock(cx.now_ms).wrapping_sub(entry.clock()) & CLOCK_MASK;
     let text = format!(
-        "Value at:{:p} refcount:{} encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{idle_s}",
+        "Value at:{:p} refcount:{} encoding:{}{length} lru:{} lru_seconds_idle:{idle_s}",
         entry.key().as_ptr(),
         refcount(cx, words[1]).unwrap_or(1),
-        entry.encoding().name(),
-        payload.len() - FRAME_BYTES,
+        super::encoding::name(cx, &entry),
         entry.clock(),
     );
     cx.out.simple(text);
@@ -483,15 +500,6 @@ fn quicklist_packed_threshold(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome 
     }
 }
 
-fn replybuffer(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
-    let is = |name: &str| words[1].eq_ignore_ascii_case(name.as_bytes());
-    if is("resizing") || is("peak-reset-time") {
-        cx.reply_ok()
-    } else {
-        Err(refusal(words[0]))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -499,7 +507,7 @@ mod tests {
     #[test]
     fn rows_are_sorted_and_explained() {
         assert!(SUBCOMMANDS.is_sorted_by_key(|row| row.name));
-        for row in SUBCOMMANDS {
+        for row in subcommands() {
             assert!(row.help[0].starts_with(row.name), "{}", row.name);
         }
     }

@@ -1,6 +1,5 @@
 //! DEBUG RELOAD and LOADAOF: write the dataset to files and load it again, as in a restart.
 
-use crate::command::REPLAY;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::service::saving::{self, Present, SaveError};
@@ -135,7 +134,7 @@ fn load_files(node: &Arc<Node>) -> Result<(), String> {
         keyspace.set_origin(LOADING).map_err(noted)?;
     }
     saving::clear(node)?;
-    REPLAY(node, &place, &manifest)?;
+    (node.sources.replay)(node, &place, &manifest)?;
     if is_read {
         keyspace.set_origin(origin).map_err(noted)?;
     }

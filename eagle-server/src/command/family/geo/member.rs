@@ -8,6 +8,8 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use crate::config::Manners;
+use eagle_core::resp::Writer;
 use eagle_core::store::AddRule;
 
 /// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...] -- adds or moves members.
@@ -187,7 +189,7 @@ fn geopos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.out.array(args.len());
     for member in args.rest() {
         match zset.and_then(|zset| zset.score(member)) {
-            Some(score) => write_point(cx.out, Point::of_score(score)),
+            Some(score) => write_point(cx.out, cx.config.manners(), Point::of_score(score)),
             None => cx.out.null_array(),
         }
     }
@@ -195,8 +197,13 @@ fn geopos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// Writes longitude and latitude.
-pub(super) fn write_point(out: &mut eagle_core::resp::Writer, point: Point) {
+pub(super) fn write_point(out: &mut Writer, manners: &Manners, point: Point) {
     out.array(2);
-    out.double_text(coordinate_text(point.longitude).as_bytes());
-    out.double_text(coordinate_text(point.latitude).as_bytes());
+    for coordinate in [point.longitude, point.latitude] {
+        if manners.prints_coordinates_as_scores {
+            out.double_text(manners.double_form.text(coordinate).as_bytes());
+        } else {
+            out.double_text(coordinate_text(coordinate).as_bytes());
+        }
+    }
 }

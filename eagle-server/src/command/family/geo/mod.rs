@@ -2,6 +2,7 @@
 
 mod geohash;
 mod member;
+mod query;
 mod search;
 mod shape;
 

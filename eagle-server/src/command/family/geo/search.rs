@@ -1,26 +1,11 @@
-//! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family: members within a circle or a box.
+//! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family: members within a circle, a box or a polygon.
 
-use super::geohash::Point;
-use super::member::{point, write_point};
-use super::shape::{Outline, Shape};
-use super::{distance_text, metres, number};
+use super::query::{Query, Variant};
 use crate::command::family::zset::store::store;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use eagle_core::store::{ScoreRange, ZsetRef};
-
-const NO_SUCH_MEMBER: CommandError =
-    CommandError::new("ERR could not decode requested zset member");
-const NOT_A_RADIUS: CommandError = CommandError::new("ERR need numeric radius");
-const NEGATIVE_RADIUS: CommandError = CommandError::new("ERR radius cannot be negative");
-const NOT_A_WIDTH: CommandError = CommandError::new("ERR need numeric width");
-const NOT_A_HEIGHT: CommandError = CommandError::new("ERR need numeric height");
-const NEGATIVE_BOX: CommandError = CommandError::new("ERR height or width cannot be negative");
-const NO_COUNT: CommandError = CommandError::new("ERR COUNT must be > 0");
-const ANY_OF_ALL: CommandError = CommandError::new("ERR the ANY argument requires COUNT argument");
 
 const IN_SHAPE: &str = "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around \
      the shape provided as the filter and M is the number of items inside the shape";
@@ -28,7 +13,8 @@ const IN_CIRCLE: &str = "O(N+log(M)) where N is the number of elements inside th
      delimited by center and radius and M is the number of items inside the index.";
 
 /// GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit [ASC
-/// | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] -- the members inside a circle or box.
+/// | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] -- the members inside a circle or box. With
+/// `BYPOLYGON count longitude latitude ...` in place of centre and shape (Valkey 9.0), those inside a polygon.
 pub(super) const GEOSEARCH: Command = Command::new(
     "geosearch",
     -7,
@@ -41,8 +27,9 @@ pub(super) const GEOSEARCH: Command = Command::new(
     )
     .complexity(IN_SHAPE)
     .syntax(
-        "key from=<FROMMEMBER member | FROMLONLAT <longitude latitude>> by=<circle=<BYRADIUS \
-         radius unit=<M | KM | FT | MI>> | box=<BYBOX width height unit=<M | KM | FT | MI>>> \
+        "key from=[FROMMEMBER member | FROMLONLAT <longitude latitude>] by=<circle=<BYRADIUS \
+         radius unit=<M | KM | FT | MI>> | box=<BYBOX width height unit=<M | KM | FT | MI>> | \
+         polygon=<BYPOLYGON num-vertices:integer vertices=<longitude latitude ...>>{9.0.0}> \
          order=[ASC | DESC] count=[COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
     )
     .history(&[("7.0.0", "Added support for uppercase unit names.")]),
@@ -70,9 +57,11 @@ pub(super) const GEOSEARCHSTORE: Command = Command::new(
     )
     .complexity(IN_SHAPE)
     .syntax(
-        "destination source from=<FROMMEMBER member | FROMLONLAT <longitude latitude>> \
+        "destination source from=[FROMMEMBER member | FROMLONLAT <longitude latitude>] \
          by=<circle=<BYRADIUS radius unit=<M | KM | FT | MI>> | box=<BYBOX width height \
-         unit=<M | KM | FT | MI>>> order=[ASC | DESC] count=[COUNT count [ANY]] [STOREDIST]",
+         unit=<M | KM | FT | MI>> | polygon=<BYPOLYGON num-vertices:integer \
+         vertices=<longitude latitude ...>>{9.0.0}> \
+         order=[ASC | DESC] count=[COUNT count [ANY]] [STOREDIST]",
     )
     .history(&[("7.0.0", "Added support for uppercase unit names.")]),
 )
@@ -241,62 +230,6 @@ fn radius_keys(argv: &[&[u8]]) -> KeyRefs {
     keys
 }
 
-/// The command that is running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Variant {
-    Radius { stores: bool },
-    RadiusByMember { stores: bool },
-    Search,
-    SearchStore,
-}
-
-impl Variant {
-    fn searches(self) -> bool {
-        matches!(self, Variant::Search | Variant::SearchStore)
-    }
-}
-
-/// Where the result is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Destination<'a> {
-    key: &'a [u8],
-    /// Store distances instead of positions.
-    distances: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sorting {
-    Ascending,
-    Descending,
-}
-
-/// The options of a search.
-#[derive(Default)]
-struct Query<'a> {
-    centre: Option<Point>,
-    outline: Option<Outline>,
-    /// Metres in the unit of the replied distances.
-    metres: f64,
-    has_centre: bool,
-    with_distance: bool,
-    with_hash: bool,
-    with_place: bool,
-    sorting: Option<Sorting>,
-    any: bool,
-    /// The most members to return; 0 means no limit.
-    count: usize,
-    destination: Option<Destination<'a>>,
-}
-
-/// A member that was found.
-struct Hit<'a> {
-    member: &'a [u8],
-    score: f64,
-    place: Point,
-    /// Metres from the centre.
-    distance: f64,
-}
-
 fn search(cx: &mut Context<'_>, mut args: Args<'_>, variant: Variant) -> Outcome {
     let name = args.argv()[0];
     let to = match variant {
@@ -305,20 +238,10 @@ fn search(cx: &mut Context<'_>, mut args: Args<'_>, variant: Variant) -> Outcome
     };
     let key = args.word()?;
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
-    let mut query = Query {
-        metres: 1.0,
-        destination: to.map(|key| Destination {
-            key,
-            distances: false,
-        }),
-        ..Query::default()
-    };
+    let mut query = Query::new(to, cx.config.manners().geo_errors_say_more);
     query.read(args, variant, zset.as_ref())?;
     query.check(name, variant)?;
-    let hits = match (&zset, query.centre, query.outline) {
-        (Some(zset), Some(centre), Some(outline)) => query.hits(zset, &Shape { centre, outline }),
-        _ => Vec::new(),
-    };
+    let hits = zset.map(|zset| query.hits(&zset)).unwrap_or_default();
     let Some(destination) = query.destination else {
         query.reply(cx, &hits);
         return Ok(Flow::Done);
@@ -336,226 +259,6 @@ fn search(cx: &mut Context<'_>, mut args: Args<'_>, variant: Variant) -> Outcome
         "georadiusstore"
     };
     store(cx, destination.key, &members, event)
-}
-
-impl<'a> Query<'a> {
-    /// Parses everything after the source key. Without a source, members cannot be looked up as centres, but all
-    /// options are still parsed.
-    fn read(
-        &mut self,
-        mut args: Args<'a>,
-        variant: Variant,
-        zset: Option<&ZsetRef<'_, '_>>,
-    ) -> Result<(), CommandError> {
-        match variant {
-            Variant::Radius { .. } => {
-                self.set_centre(point(args.word()?, args.word()?)?);
-                self.read_radius(&mut args)?;
-            }
-            Variant::RadiusByMember { .. } => {
-                let member = args.word()?;
-                match zset {
-                    Some(zset) => {
-                        self.set_centre(place_of(zset, member)?);
-                        self.read_radius(&mut args)?;
-                    }
-                    None => {
-                        args.word()?;
-                        args.word()?;
-                    }
-                }
-            }
-            Variant::Search | Variant::SearchStore => {}
-        }
-        let (mut from_member, mut from_place) = (false, false);
-        let (mut by_radius, mut by_box) = (false, false);
-        let searches = variant.searches();
-        let stores = matches!(
-            variant,
-            Variant::Radius { stores: true } | Variant::RadiusByMember { stores: true }
-        );
-        while !args.is_empty() {
-            let more = args.len() - 1;
-            if args.accept("WITHDIST") {
-                self.with_distance = true;
-            } else if args.accept("WITHHASH") {
-                self.with_hash = true;
-            } else if args.accept("WITHCOORD") {
-                self.with_place = true;
-            } else if args.accept("ANY") {
-                self.any = true;
-            } else if args.accept("ASC") {
-                self.sorting = Some(Sorting::Ascending);
-            } else if args.accept("DESC") {
-                self.sorting = Some(Sorting::Descending);
-            } else if more >= 1 && args.accept("COUNT") {
-                let count = args.integer_in(1..=i64::MAX, NO_COUNT)?;
-                self.count = usize::try_from(count).unwrap_or(usize::MAX);
-            } else if stores && more >= 1 && args.accept("STORE") {
-                self.destination = Some(Destination {
-                    key: args.word()?,
-                    distances: false,
-                });
-            } else if stores && more >= 1 && args.accept("STOREDIST") {
-                self.destination = Some(Destination {
-                    key: args.word()?,
-                    distances: true,
-                });
-            } else if variant == Variant::SearchStore && args.accept("STOREDIST") {
-                if let Some(destination) = &mut self.destination {
-                    destination.distances = true;
-                }
-            } else if searches && more >= 1 && !from_place && args.accept("FROMMEMBER") {
-                let member = args.word()?;
-                from_member = true;
-                self.has_centre = true;
-                if let Some(zset) = zset {
-                    self.set_centre(place_of(zset, member)?);
-                }
-            } else if searches && more >= 2 && !from_member && args.accept("FROMLONLAT") {
-                self.set_centre(point(args.word()?, args.word()?)?);
-                from_place = true;
-            } else if searches && more >= 2 && !by_box && args.accept("BYRADIUS") {
-                self.read_radius(&mut args)?;
-                by_radius = true;
-            } else if searches && more >= 3 && !by_radius && args.accept("BYBOX") {
-                self.read_box(&mut args)?;
-                by_box = true;
-            } else {
-                return Err(errors::SYNTAX);
-            }
-        }
-        Ok(())
-    }
-
-    fn set_centre(&mut self, centre: Point) {
-        self.has_centre = true;
-        self.centre = Some(centre);
-    }
-
-    fn read_radius(&mut self, args: &mut Args<'a>) -> Result<(), CommandError> {
-        let radius = number(args.word()?, NOT_A_RADIUS)?;
-        if radius < 0.0 {
-            return Err(NEGATIVE_RADIUS);
-        }
-        self.metres = metres(args.word()?)?;
-        self.outline = Some(Outline::Circle {
-            radius: radius * self.metres,
-        });
-        Ok(())
-    }
-
-    fn read_box(&mut self, args: &mut Args<'a>) -> Result<(), CommandError> {
-        let width = number(args.word()?, NOT_A_WIDTH)?;
-        let height = number(args.word()?, NOT_A_HEIGHT)?;
-        if width < 0.0 || height < 0.0 {
-            return Err(NEGATIVE_BOX);
-        }
-        self.metres = metres(args.word()?)?;
-        self.outline = Some(Outline::Box {
-            width: width * self.metres,
-            height: height * self.metres,
-        });
-        Ok(())
-    }
-
-    /// Refuses options that cannot be combined.
-    fn check(&self, name: &[u8], variant: Variant) -> Result<(), CommandError> {
-        let with_more = self.with_distance || self.with_hash || self.with_place;
-        if self.destination.is_some() && with_more {
-            let what = match variant {
-                Variant::SearchStore => "GEOSEARCHSTORE",
-                _ => "STORE option in GEORADIUS",
-            };
-            return Err(CommandError::owned(format!(
-                "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
-            )));
-        }
-        if variant.searches() && !self.has_centre {
-            return Err(CommandError::quoting(&[
-                b"ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for ",
-                name,
-            ]));
-        }
-        if variant.searches() && self.outline.is_none() {
-            return Err(CommandError::quoting(&[
-                b"ERR exactly one of BYRADIUS and BYBOX can be specified for ",
-                name,
-            ]));
-        }
-        if self.any && self.count == 0 {
-            return Err(ANY_OF_ALL);
-        }
-        Ok(())
-    }
-
-    /// The members found, sorted and limited by the options.
-    fn hits<'z>(&self, zset: &ZsetRef<'_, 'z>, shape: &Shape) -> Vec<Hit<'z>> {
-        let limit = if self.any { self.count } else { 0 };
-        let mut hits = Vec::new();
-        for (min, max) in shape.score_ranges() {
-            let range = ScoreRange {
-                min: min as f64,
-                min_open: false,
-                max: max as f64,
-                max_open: true,
-            };
-            for (member, score) in zset.range(zset.ranks_by_score(&range), false) {
-                if limit > 0 && hits.len() >= limit {
-                    break;
-                }
-                let place = Point::of_score(score);
-                if let Some(distance) = shape.distance_within(place) {
-                    hits.push(Hit {
-                        member,
-                        score,
-                        place,
-                        distance,
-                    });
-                }
-            }
-        }
-        // If the number is limited, the nearest ones are wanted.
-        let sorting = match self.sorting {
-            None if self.count > 0 && !self.any => Some(Sorting::Ascending),
-            sorting => sorting,
-        };
-        match sorting {
-            Some(Sorting::Ascending) => hits.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
-            Some(Sorting::Descending) => hits.sort_by(|a, b| b.distance.total_cmp(&a.distance)),
-            None => {}
-        }
-        if self.count > 0 {
-            hits.truncate(self.count);
-        }
-        hits
-    }
-
-    fn reply(&self, cx: &mut Context<'_>, hits: &[Hit<'_>]) {
-        let more = [self.with_distance, self.with_hash, self.with_place];
-        let more = more.iter().filter(|with| **with).count();
-        cx.out.array(hits.len());
-        for hit in hits {
-            if more > 0 {
-                cx.out.array(more + 1);
-            }
-            cx.out.bulk(hit.member);
-            if self.with_distance {
-                cx.out.bulk(distance_text(hit.distance / self.metres));
-            }
-            if self.with_hash {
-                cx.out.integer(hit.score as i64);
-            }
-            if self.with_place {
-                write_point(cx.out, hit.place);
-            }
-        }
-    }
-}
-
-fn place_of(zset: &ZsetRef<'_, '_>, member: &[u8]) -> Result<Point, CommandError> {
-    let score = zset.score(member).ok_or(NO_SUCH_MEMBER)?;
-    Ok(Point::of_score(score))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The area of a search: a circle or a box around a point, and the geohash areas that may contain its points.
+//! The area of a search: a circle, a box or a polygon around a point, and the geohash areas that may contain its points.
 //!
 //! Formulas and their order of evaluation are those of Redis, so that points at the edge are treated the same, and
 //! distances have the same digits.
@@ -36,14 +36,47 @@ fn latitude_distance(a: f64, b: f64) -> f64 {
 }
 
 /// The shape of the searched area; lengths in metres.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outline {
-    Circle { radius: f64 },
-    Box { width: f64, height: f64 },
+    Circle {
+        radius: f64,
+    },
+    Box {
+        width: f64,
+        height: f64,
+    },
+    /// Its corners. The edges are straight on a map of longitudes and latitudes.
+    Polygon(Vec<Point>),
+}
+
+/// The point of the surface above the mean of these points in space.
+pub(super) fn middle_of(corners: &[Point]) -> Point {
+    let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
+    for corner in corners {
+        let (longitude, latitude) = (radians(corner.longitude), radians(corner.latitude));
+        x += latitude.cos() * longitude.cos();
+        y += latitude.cos() * longitude.sin();
+        z += latitude.sin();
+    }
+    Point {
+        longitude: degrees(f64::atan2(y, x)),
+        latitude: degrees(f64::atan2(z, f64::sqrt(x * x + y * y))),
+    }
+}
+
+/// Whether a line from the point to the east crosses an odd number of edges.
+fn encloses(corners: &[Point], point: Point) -> bool {
+    let edges = corners.iter().zip(corners.iter().cycle().skip(1));
+    let crossed = edges.filter(|(from, to)| {
+        let (east, north) = (from.longitude - to.longitude, from.latitude - to.latitude);
+        (from.latitude > point.latitude) != (to.latitude > point.latitude)
+            && point.longitude < east * (point.latitude - to.latitude) / north + to.longitude
+    });
+    crossed.count() % 2 == 1
 }
 
 /// The searched area: a shape around a point.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Shape {
     pub(super) centre: Point,
     pub(super) outline: Outline,
@@ -66,6 +99,9 @@ impl Shape {
                     latitude: point.latitude,
                 };
                 (distance(point, beside) <= width / 2.0).then(|| distance(centre, point))
+            }
+            Outline::Polygon(ref corners) => {
+                encloses(corners, point).then(|| distance(centre, point))
             }
         }
     }
@@ -135,6 +171,12 @@ impl Shape {
             Outline::Box { width, height } => {
                 ((width / 2.0) * (width / 2.0) + (height / 2.0) * (height / 2.0)).sqrt()
             }
+            Outline::Polygon(_) => {
+                let corners = self.bounds().corners().into_iter();
+                corners
+                    .map(|corner| distance(self.centre, corner))
+                    .fold(0.0, f64::max)
+            }
         };
         if metres == 0.0 {
             return STEPS_MAX;
@@ -165,6 +207,7 @@ impl Shape {
         let (width, height) = match self.outline {
             Outline::Circle { radius } => (radius, radius),
             Outline::Box { width, height } => (width / 2.0, height / 2.0),
+            Outline::Polygon(ref corners) => return Bounds::around(corners),
         };
         let to_north = degrees(height / EARTH_RADIUS_METRES);
         // The side nearer to the pole spans more degrees.
@@ -190,6 +233,34 @@ struct Bounds {
     south: f64,
     east: f64,
     north: f64,
+}
+
+impl Bounds {
+    fn around(points: &[Point]) -> Bounds {
+        let longitudes = || points.iter().map(|point| point.longitude);
+        let latitudes = || points.iter().map(|point| point.latitude);
+        Bounds {
+            west: longitudes().fold(f64::INFINITY, f64::min),
+            south: latitudes().fold(f64::INFINITY, f64::min),
+            east: longitudes().fold(f64::NEG_INFINITY, f64::max),
+            north: latitudes().fold(f64::NEG_INFINITY, f64::max),
+        }
+    }
+
+    fn corners(self) -> [Point; 4] {
+        let Bounds {
+            west,
+            south,
+            east,
+            north,
+        } = self;
+        [(west, south), (west, north), (east, south), (east, north)].map(|(longitude, latitude)| {
+            Point {
+                longitude,
+                latitude,
+            }
+        })
+    }
 }
 
 /// Whether the areas around this one reach the bounds on all four sides.

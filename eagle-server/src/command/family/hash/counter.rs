@@ -1,5 +1,6 @@
 //! Numbers in hash fields: HINCRBY, HINCRBYFLOAT.
 
+use super::past::{make_way, note_expired};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -33,7 +34,8 @@ pub(super) const HINCRBY: Command = Command::new(
 fn hincrby(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     const NOT_INTEGER: CommandError = CommandError::new("ERR hash value is not an integer");
     let (key, field, increment) = (args.word()?, args.word()?, args.integer()?);
-    let old = match value(cx, key, field)? {
+    let (old, is_replaced) = value(cx, key, field)?;
+    let old = match old {
         Some(text) => integer::parse_i64(text).ok_or(NOT_INTEGER)?,
         None => 0,
     };
@@ -41,7 +43,12 @@ fn hincrby(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         .checked_add(increment)
         .ok_or(errors::INCREMENT_OVERFLOWS)?;
     let mut digits = itoa::Buffer::new();
-    set_value(cx, key, field, digits.format(new).as_bytes())?;
+    let text = digits.format(new).as_bytes();
+    set_value(cx, key, field, text)?;
+    if is_replaced {
+        cx.effects
+            .instead(cx.session.db, &[b"HSET", key, field, text]);
+    }
     cx.out.integer(new);
     cx.notify(EventClasses::HASH, "hincrby", key);
     Ok(Flow::Done)
@@ -76,7 +83,7 @@ fn hincrbyfloat(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if !increment.is_finite() {
         return Err(NOT_FINITE);
     }
-    let old = match value(cx, key, field)? {
+    let old = match value(cx, key, field)?.0 {
         Some(text) => LongDouble::parse(text).ok_or(NOT_FLOAT)?,
         None => LongDouble::ZERO,
     };
@@ -102,18 +109,21 @@ fn hincrbyfloat(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// The value of a field. An expired field is deleted first.
+/// The value of a field. An expired field is deleted first, or replaced by one without an expiry; the second
+/// result says that it was replaced.
 fn value<'a>(
     cx: &mut Context<'a>,
     key: &[u8],
     field: &[u8],
-) -> Result<Option<&'a [u8]>, CommandError> {
+) -> Result<(Option<&'a [u8]>, bool), CommandError> {
     let db = cx.db();
     let value = cx.view.hash(db, key)?.and_then(|hash| hash.get(field));
-    if value.is_none() && cx.view.has_met_fields() {
-        cx.view.hash_lapse(db, key, &[field])?;
+    if value.is_none() && make_way(cx, key, field)? {
+        cx.view.hash_set(db, key, field, b"0")?;
+        note_expired(cx, key, 1);
+        return Ok((None, true));
     }
-    Ok(value)
+    Ok((value, false))
 }
 
 /// Sets the value of a field, and keeps its expiry.

@@ -1,9 +1,12 @@
-//! Expiry of hash fields: HEXPIRE, HTTL, their variants, and HPERSIST. From Redis 7.4.
+//! Expiry of hash fields: HEXPIRE, HTTL, their variants, and HPERSIST. From Redis 7.4 and Valkey 9.0.
 
-use crate::command::request::args::{Args, parse_integer};
+use super::arguments::{WRONG_COUNT, of_expire, only_fields};
+use super::past::{left_expired, note_past, remove_expired};
+use crate::command::family::expire::Condition;
+use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::deadline::Unit;
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors;
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
@@ -89,54 +92,75 @@ fn hpexpireat(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn expire(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
-    const NO_FIELDS: CommandError =
-        CommandError::new("ERR Parameter `numFields` should be greater than 0");
     let (key, db) = (args.word()?, cx.db());
-    cx.view.hash(db, key)?;
-    let at_ms = deadline(args.word()?, unit, cx)?;
-    let (rule, word) = [
-        ("NX", FieldRule::Absent),
-        ("XX", FieldRule::Present),
-        ("GT", FieldRule::Later),
-        ("LT", FieldRule::Earlier),
-    ]
-    .into_iter()
-    .find(|(word, _)| args.accept(word))
-    .map_or((FieldRule::Any, None), |(word, rule)| (rule, Some(word)));
-    let fields = named_fields(&mut args, NO_FIELDS)?;
-    cx.view.hash_lapse(db, key, fields)?;
-    let changes = cx.view.hash_expire(db, key, fields, Some(at_ms), rule)?;
-    cx.out.array(changes.len());
-    for change in &changes {
+    let (at_ms, condition, fields) = of_expire(cx, key, args, unit)?;
+    remove_expired(cx, key, fields)?;
+    let (rule, word) = match condition {
+        Condition { gt: true, .. } => (FieldRule::Later, Some("GT")),
+        Condition { lt: true, .. } => (FieldRule::Earlier, Some("LT")),
+        Condition { xx: true, .. } => (FieldRule::Present, Some("XX")),
+        Condition { nx: true, .. } => (FieldRule::Absent, Some("NX")),
+        _ => (FieldRule::Any, None),
+    };
+    // LT alone would also take the fields without an expiry.
+    let hash = cx
+        .view
+        .hash(db, key)?
+        .filter(|_| condition.xx && condition.lt);
+    let is_refused = |field: &&[u8]| hash.is_some_and(|hash| hash.ttl_at(field) == Some(None));
+    let refused: Vec<bool> = fields.iter().map(is_refused).collect();
+    let asked: Vec<&[u8]> = fields
+        .iter()
+        .copied()
+        .filter(|field| !is_refused(field))
+        .collect();
+    let changes = cx.view.hash_expire(db, key, &asked, Some(at_ms), rule)?;
+    cx.out.array(fields.len());
+    let mut answers = changes.iter();
+    for is_refused in refused {
+        let change = if is_refused { None } else { answers.next() };
         cx.out.integer(match change {
-            FieldChange::Absent => -2,
-            FieldChange::Refused | FieldChange::NoTtl => 0,
-            FieldChange::Done => 1,
-            FieldChange::Deleted => 2,
+            Some(FieldChange::Absent) => -2,
+            None | Some(FieldChange::Refused | FieldChange::NoTtl) => 0,
+            Some(FieldChange::Done) => 1,
+            Some(FieldChange::Deleted) => 2,
         });
     }
+    note_changes(cx, key, (&asked, &changes), Some(at_ms), word);
+    Ok(Flow::Done)
+}
+
+/// Tells replicas and listeners what a new expiry, or its removal, has done to fields. Replicas get the `condition` too.
+pub(super) fn note_changes(
+    cx: &mut Context<'_>,
+    key: &[u8],
+    (fields, changes): (&[&[u8]], &[FieldChange]),
+    at_ms: Option<u64>,
+    condition: Option<&str>,
+) {
     let of = |change| {
-        let pairs = fields.iter().zip(&changes);
+        let pairs = fields.iter().zip(changes);
         let pairs = pairs.filter(move |(_, other)| **other == change);
         pairs.map(|(field, _)| *field).collect::<Vec<_>>()
     };
-    let (set, deleted) = (of(FieldChange::Done), of(FieldChange::Deleted));
-    delete_instead(cx, key, &deleted);
-    if !set.is_empty() && cx.effects.are_wanted() {
-        let (mut at, mut count) = (Buffer::new(), Buffer::new());
-        let mut words: Vec<&[u8]> = vec![b"HPEXPIREAT", key, at.format(at_ms).as_bytes()];
-        words.extend(word.map(str::as_bytes));
-        words.extend([b"FIELDS", count.format(set.len()).as_bytes()]);
-        words.extend(set.iter());
-        cx.effects.instead(db, &words);
-    }
+    let (changed, deleted) = (of(FieldChange::Done), of(FieldChange::Deleted));
     if !deleted.is_empty() {
-        cx.notify(EventClasses::HASH, "hdel", key);
-    } else if !set.is_empty() {
-        cx.notify(EventClasses::HASH, "hexpire", key);
+        note_past(cx, key, &deleted);
+    } else if !changed.is_empty() {
+        let (mut at, mut count) = (Buffer::new(), Buffer::new());
+        let (mut words, event): (Vec<&[u8]>, _) = match at_ms {
+            Some(at_ms) => (
+                vec![b"HPEXPIREAT", key, at.format(at_ms).as_bytes()],
+                "hexpire",
+            ),
+            None => (vec![b"HPERSIST", key], "hpersist"),
+        };
+        words.extend(condition.map(str::as_bytes));
+        words.extend([b"FIELDS", count.format(changed.len()).as_bytes()]);
+        words.extend(changed.iter());
+        cx.effects.instead(cx.session.db, &words);
+        cx.notify(EventClasses::HASH, event, key);
     }
-    notify_if_gone(cx, key, !deleted.is_empty());
-    Ok(Flow::Done)
 }
 
 /// HPERSIST key FIELDS numfields field [field ...] -- removes the expiry of fields.
@@ -154,9 +178,8 @@ pub(super) const HPERSIST: Command = Command::new(
 
 fn hpersist(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());
-    cx.view.hash(db, key)?;
-    let fields = named_fields(&mut args, NOT_POSITIVE)?;
-    cx.view.hash_lapse(db, key, fields)?;
+    let fields = only_fields(cx, key, args, WRONG_COUNT)?;
+    remove_expired(cx, key, fields)?;
     let changes = cx.view.hash_expire(db, key, fields, None, FieldRule::Any)?;
     cx.out.array(changes.len());
     for change in &changes {
@@ -166,13 +189,16 @@ fn hpersist(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             _ => -2,
         });
     }
-    if changes.contains(&FieldChange::Done) {
+    if !left_expired(cx, key, fields.iter().copied())?.is_empty() {
+        // Replicas would not know that some have expired.
+        note_changes(cx, key, (fields, &changes), None, None);
+    } else if changes.contains(&FieldChange::Done) {
         cx.notify(EventClasses::HASH, "hpersist", key);
     }
     Ok(Flow::Done)
 }
 
-/// HTTL key FIELDS numfields field [field ...] -- the remaining seconds of fields, rounded up; -1 for a field that
+/// HTTL key FIELDS numfields field [field ...] -- the remaining seconds of fields, rounded; -1 for a field that
 /// does not expire, -2 for one that does not exist.
 pub(super) const HTTL: Command = asking("httl", httl, "Seconds that fields of a hash have left.");
 
@@ -216,8 +242,9 @@ fn hpexpiretime(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 fn reply_expiries(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
     let key = args.word()?;
+    let fields = only_fields(cx, key, args, errors::SYNTAX)?;
     let hash = cx.noted(cx.view.hash(cx.db(), key))?;
-    let fields = named_fields(&mut args, NOT_POSITIVE)?;
+    let rounding_ms = cx.config.manners().field_time_rounding_ms;
     let base_ms = if unit.is_absolute() { 0 } else { cx.now_ms };
     cx.out.array(fields.len());
     for field in fields {
@@ -228,7 +255,7 @@ fn reply_expiries(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outco
                 Some(Some(at_ms)) => {
                     let ms = at_ms.saturating_sub(base_ms);
                     let number = match unit {
-                        Unit::Seconds | Unit::UnixSeconds => ms.div_ceil(1000),
+                        Unit::Seconds | Unit::UnixSeconds => (ms + rounding_ms) / 1000,
                         Unit::Millis | Unit::UnixMillis => ms,
                     };
                     number as i64
@@ -236,61 +263,4 @@ fn reply_expiries(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outco
             });
     }
     Ok(Flow::Done)
-}
-
-/// The error for an invalid number of fields.
-pub(super) const NOT_POSITIVE: CommandError =
-    CommandError::new("ERR Number of fields must be a positive integer");
-
-/// Parses `FIELDS numfields field [field ...]`, which must end the arguments. Returns the fields.
-pub(super) fn named_fields<'a>(
-    args: &mut Args<'a>,
-    not_positive: CommandError,
-) -> Result<&'a [&'a [u8]], CommandError> {
-    const MISPLACED: CommandError =
-        CommandError::new("ERR Mandatory argument FIELDS is missing or not at the right position");
-    const MISCOUNTED: CommandError =
-        CommandError::new("ERR The `numfields` parameter must match the number of arguments");
-    if !args.accept("FIELDS") {
-        return Err(MISPLACED);
-    }
-    let count = args.word().ok().and_then(|word| parse_integer(word).ok());
-    let Some(count) = count.filter(|count| *count > 0) else {
-        return Err(not_positive);
-    };
-    if usize::try_from(count) != Ok(args.len()) {
-        return Err(MISCOUNTED);
-    }
-    Ok(args.rest())
-}
-
-/// When fields will expire, in Unix milliseconds.
-pub(super) fn deadline(word: &[u8], unit: Unit, cx: &Context<'_>) -> Result<u64, CommandError> {
-    /// Redis stores the expiry of fields with two bits less.
-    const AT_MS_MAX: u64 = (1 << 46) - 1;
-    let number = u64::try_from(parse_integer(word)?)
-        .map_err(|_| CommandError::new("ERR invalid expire time, must be >= 0"))?;
-    let base_ms = if unit.is_absolute() { 0 } else { cx.now_ms };
-    let ms = match unit {
-        Unit::Seconds | Unit::UnixSeconds => number.checked_mul(1000),
-        Unit::Millis | Unit::UnixMillis => Some(number),
-    };
-    ms.and_then(|ms| ms.checked_add(base_ms))
-        .filter(|at_ms| *at_ms <= AT_MS_MAX)
-        .ok_or_else(|| errors::invalid_expire(&cx.entry.full_name))
-}
-
-/// Replicates the command as deletions of fields, one by one.
-pub(super) fn delete_instead(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
-    let db = cx.db();
-    for field in fields {
-        cx.effects.instead(db, &[b"HDEL", key, field]);
-    }
-}
-
-/// Raises the `del` event if the hash is gone because its last fields were removed.
-pub(super) fn notify_if_gone(cx: &mut Context<'_>, key: &[u8], removed: bool) {
-    if removed && cx.view.peek(cx.db(), key).is_none() {
-        cx.notify(EventClasses::GENERIC, "del", key);
-    }
 }

@@ -1,5 +1,6 @@
 //! Access to named hash fields: HGET, HSET and similar commands.
 
+use super::past::{delete_at_once_instead, left_expired, make_way, note_expired};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -157,17 +158,22 @@ fn hmset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 fn set_fields(cx: &mut Context<'_>, mut args: Args<'_>) -> Result<usize, CommandError> {
     let (key, db) = (args.word()?, cx.db());
-    match args.rest().as_chunks() {
-        ([[field, value]], []) => Ok(usize::from(cx.view.hash_set(db, key, field, value)?)),
-        (pairs, []) => {
+    let (pairs, []) = args.rest().as_chunks::<2>() else {
+        return Err(errors::wrong_arity(&cx.entry.full_name));
+    };
+    let expired = left_expired(cx, key, pairs.iter().map(|[field, _]| *field))?.len();
+    let added = match pairs {
+        [[field, value]] => usize::from(cx.view.hash_set(db, key, field, value)?),
+        _ => {
             let pairs: SmallVec<[(&[u8], &[u8]); 8]> = pairs
                 .iter()
                 .map(|[field, value]| (*field, *value))
                 .collect();
-            Ok(cx.view.hash_set_many(db, key, &pairs)?)
+            cx.view.hash_set_many(db, key, &pairs)?
         }
-        _ => Err(errors::wrong_arity(&cx.entry.full_name)),
-    }
+    };
+    note_expired(cx, key, expired);
+    Ok(added + expired)
 }
 
 /// HSETNX key field value -- sets a field if it does not exist.
@@ -196,10 +202,12 @@ fn hsetnx(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         .hash(db, key)?
         .is_none_or(|hash| !hash.contains(field));
     if absent {
-        if cx.view.has_met_fields() {
-            cx.view.hash_lapse(db, key, &[field])?;
-        }
+        let is_left = make_way(cx, key, field)?;
         cx.view.hash_set(db, key, field, value)?;
+        if is_left {
+            cx.effects.instead(db, &[b"HSET", key, field, value]);
+            note_expired(cx, key, 1);
+        }
     }
     cx.out.integer(i64::from(absent));
     if absent {
@@ -224,7 +232,16 @@ pub(super) const HDEL: Command = Command::new(
 
 fn hdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());
-    let removed = cx.view.hash_remove(db, key, args.rest())?;
+    let expired = left_expired(cx, key, args.rest().iter().copied())?;
+    let removed = if expired.is_empty() {
+        cx.view.hash_remove(db, key, args.rest())?
+    } else {
+        let mut live = args.rest().to_vec();
+        live.retain(|field| expired.binary_search(field).is_err());
+        cx.effects.none();
+        delete_at_once_instead(cx, key, &live);
+        cx.view.hash_remove(db, key, &live)?
+    };
     if removed > 0 {
         cx.notify(EventClasses::HASH, "hdel", key);
         if cx.view.find(db, key).is_none() {

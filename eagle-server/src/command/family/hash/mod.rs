@@ -1,8 +1,10 @@
 //! Commands on hashes.
 
+mod arguments;
 mod counter;
 mod expiry;
 mod field;
+mod past;
 mod random;
 mod timed;
 mod whole;

@@ -2,7 +2,7 @@
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::scan::{ScanOptions, parse_cursor};
+use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
 /// HLEN key -- the number of fields; 0 if there is no hash. Expired fields count until they are deleted.
@@ -106,7 +106,7 @@ fn reply_each<'a>(
     Ok(Flow::Done)
 }
 
-/// HSCAN key cursor [MATCH pattern] [COUNT count] -- some fields with their values, and the next cursor.
+/// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES] -- some fields with their values, and the next cursor.
 pub(super) const HSCAN: Command = Command::new(
     "hscan",
     -3,
@@ -121,7 +121,7 @@ pub(super) const HSCAN: Command = Command::new(
              calls for the cursor to return back to 0. N is the number of elements inside the \
              collection..",
     )
-    .syntax("key cursor [MATCH pattern] [COUNT count]"),
+    .syntax("key cursor [MATCH pattern] [COUNT count] [NOVALUES]{7.4.0}"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -130,12 +130,16 @@ pub(super) const HSCAN: Command = Command::new(
 .tips(&["nondeterministic_output"]);
 
 fn hscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let (key, cursor) = (args.word()?, parse_cursor(args.word()?)?);
-    let mut next = 0;
+    let (key, cursor) = (
+        args.word()?,
+        read_cursor(args.word()?, cx.config.manners())?,
+    );
+    let (mut next, mut names_only) = (0, false);
     let mut pairs = Vec::new();
     // Without a hash the options are not checked, as in Redis.
     if let Some(hash) = cx.noted(cx.view.hash(cx.db(), key))? {
-        let options = ScanOptions::parse(args, false)?;
+        let options = ScanOptions::parse(args, Scanned::Hash, cx.config.manners())?;
+        names_only = options.names_only;
         next = hash.scan(cursor, options.count, &mut |field, value| {
             if options.matches(field) {
                 pairs.push((field, value));
@@ -144,10 +148,12 @@ fn hscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     cx.out.array(2);
     cx.out.bulk_display(next);
-    cx.out.array(2 * pairs.len());
+    cx.out.array(if names_only { 1 } else { 2 } * pairs.len());
     for (field, value) in pairs {
         cx.out.bulk(field);
-        cx.out.bulk(value);
+        if !names_only {
+            cx.out.bulk(value);
+        }
     }
     Ok(Flow::Done)
 }

@@ -2,6 +2,7 @@
 
 use crate::command::request::context::Context;
 use crate::command::request::table;
+use crate::config::dialect::ErrorOverflow;
 use crate::metrics::info::Report;
 use crate::metrics::{CommandTotals, Counter, Rate, WorkerStats};
 use std::sync::atomic::Ordering;
@@ -123,6 +124,10 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
         ("reply_buffer_shrinks", 0),
         ("reply_buffer_expands", 0),
     ]);
+    if cx.config.manners().eval_scripts_max.is_some() {
+        report.field("evicted_scripts", node.scripts.sources.evicted());
+    }
+    super::later::stats(report, cx);
 }
 
 /// The counters of every command and subcommand, in table order.
@@ -144,8 +149,18 @@ pub(super) fn commandstats(report: &mut Report, cx: &Context<'_>) {
 }
 
 pub(super) fn errorstats(report: &mut Report, cx: &Context<'_>) {
+    let (overflowed, shown) = (
+        cx.node.errors.overflowed(),
+        cx.config.manners().error_overflow,
+    );
+    if overflowed > 0 && shown == ErrorOverflow::EndsCounting {
+        return report.error(b"ERRORSTATS_DISABLED", 1);
+    }
     for (code, count) in cx.node.errors.counts() {
         report.error(&code, count);
+    }
+    if overflowed > 0 && shown == ErrorOverflow::CountedApart {
+        report.error(b"ERRORSTATS_OVERFLOW", overflowed);
     }
 }
 

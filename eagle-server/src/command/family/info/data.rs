@@ -265,11 +265,14 @@ pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>) {
     }
     for (db, keys) in databases(cx) {
         let expires = cx.node.keyspace.expires(db);
+        let name = cx.config.manners().expiring_hashes_in_info;
+        let hashes = name.map(|name| format!(",{name}={}", cx.view.hashes_that_expire(db)));
         report.field(
             &format!("db{db}"),
             format_args!(
-                "keys={keys},expires={expires},avg_ttl={}",
-                ttl_mean_ms(cx, db)
+                "keys={keys},expires={expires},avg_ttl={}{}",
+                ttl_mean_ms(cx, db),
+                hashes.unwrap_or_default()
             ),
         );
     }

@@ -1,18 +1,21 @@
 //! INFO: status and statistics of the server, in sections.
 //!
 //! Fields have the names and order of Redis 7.0.15, since exporters and test suites read them by name. A field about
-//! something that EagleDB does not do exists, with an honest value: zero, or `ok`.
+//! something that EagleDB does not do exists, with an honest value: zero, or `ok`. Later dialects add
+//! fields at the end of sections (`later.rs`).
 
 mod activity;
 pub(super) mod data;
 mod health;
+mod key_sizes;
+mod later;
 pub(super) mod process;
 mod tls;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::forwarding::{Forwarding, Gather};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::metrics::info::Report;
 
 pub const FAMILY: Family = Family {
@@ -45,7 +48,8 @@ const INFO: Command = Command::new(
     "nondeterministic_output",
     "request_policy:all_shards",
     "response_policy:special",
-]);
+])
+.is(Traits::OF_SERVER);
 
 /// The requests that include a section.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -56,6 +60,8 @@ enum Width {
     All,
     /// `everything`.
     Everything,
+    /// Only its name.
+    Named,
 }
 
 struct Section {
@@ -79,6 +85,8 @@ const fn section(
         write,
     }
 }
+
+const KEY_SIZES: &str = "keysizes";
 
 /// In the order in which they are printed, whatever the order of the arguments.
 const SECTIONS: &[Section] = &[
@@ -120,14 +128,22 @@ const SECTIONS: &[Section] = &[
     ),
     section("cluster", "Cluster", Width::Default, data::cluster),
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
+    section(KEY_SIZES, "Keysizes", Width::Named, key_sizes::key_sizes),
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
     section("tls", "TLS", Width::Everything, tls::tls),
 ];
 
 fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let names_sizes = |word: &&[u8]| word.eq_ignore_ascii_case(KEY_SIZES.as_bytes());
+    if args.rest().iter().any(names_sizes) {
+        key_sizes::count_if_few(cx);
+        if cx.again.is_some() {
+            return Ok(Flow::Done);
+        }
+    }
     let mut report = Report::default();
-    for section in select(args.rest()) {
+    for section in select(args.rest(), cx.config.manners().info_has_key_sizes) {
         report.section(section.title);
         (section.write)(&mut report, cx);
     }
@@ -136,7 +152,10 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// The sections that `words` select. Unknown words select nothing.
-fn select<'a>(words: &'a [&[u8]]) -> impl Iterator<Item = &'static Section> + 'a {
+fn select<'a>(
+    words: &'a [&[u8]],
+    has_key_sizes: bool,
+) -> impl Iterator<Item = &'static Section> + 'a {
     let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let width = |word: &[u8]| {
         [
@@ -154,7 +173,8 @@ fn select<'a>(words: &'a [&[u8]]) -> impl Iterator<Item = &'static Section> + 'a
         words.iter().filter_map(|word| width(word)).max()
     };
     SECTIONS.iter().filter(move |section| {
-        widest.is_some_and(|widest| section.width <= widest)
+        let is_default = has_key_sizes && section.name == KEY_SIZES;
+        widest.is_some_and(|widest| section.width <= widest || is_default)
             || words.iter().any(|word| is(word, section.name))
     })
 }
@@ -164,7 +184,7 @@ mod tests {
     use super::*;
 
     fn names(words: &[&[u8]]) -> Vec<&'static str> {
-        select(words).map(|section| section.name).collect()
+        select(words, false).map(|section| section.name).collect()
     }
 
     #[test]

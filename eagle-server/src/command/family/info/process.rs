@@ -3,7 +3,6 @@
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
 use crate::config::Choice;
-use crate::config::command_line::REDIS_VERSION;
 use crate::config::topic::Supervision;
 use crate::metrics::info::Report;
 use crate::metrics::process::{self, CpuTimes};
@@ -16,7 +15,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     let (node, config) = (cx.node, &cx.config);
     let uptime_s = node.started.elapsed().as_secs();
     let machine = rustix::system::uname();
-    report.field("redis_version", REDIS_VERSION);
+    super::later::versions(report, cx);
     report.field("eagledb_version", env!("CARGO_PKG_VERSION"));
     report.field("redis_git_sha1", "00000000");
     report.field("redis_git_dirty", 0);
@@ -25,7 +24,11 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
         concat!("eagledb-", env!("CARGO_PKG_VERSION")),
     );
     report.field(
-        "redis_mode",
+        if config.product().name == "redis" {
+            "redis_mode"
+        } else {
+            "server_mode"
+        },
         if cx.is_clustered() {
             "cluster"
         } else {
@@ -76,10 +79,11 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
             ends_ms as i64 - cx.now_ms as i64,
         );
     }
+    super::later::server(report, cx);
 }
 
 /// Removes line breaks, which file names may contain but fields may not.
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     text.replace(['\r', '\n'], "?")
 }
 
@@ -108,6 +112,7 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
         ("tracking_clients", cx.node.tracking.clients()),
         ("clients_in_timeout_table", cx.node.blocked.with_deadline()),
     ]);
+    super::later::clients(report, cx, &clients);
 }
 
 /// Bytes in the buffers of all clients.
@@ -233,7 +238,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     ]);
 }
 
-pub(super) fn cpu(report: &mut Report, _: &Context<'_>) {
+pub(super) fn cpu(report: &mut Report, cx: &Context<'_>) {
     let all = process::cpu_times();
     let CpuTimes { user, system, .. } = process::main_thread_times();
     for (name, time) in [
@@ -245,5 +250,12 @@ pub(super) fn cpu(report: &mut Report, _: &Context<'_>) {
         ("used_cpu_user_main_thread", user),
     ] {
         report.field(name, format_args!("{:.6}", time.as_secs_f64()));
+    }
+    if cx.config.manners().info_has_valkey_fields {
+        let active_s = (user + system).as_secs_f64();
+        report.field(
+            "used_active_time_main_thread",
+            format_args!("{active_s:.6}"),
+        );
     }
 }

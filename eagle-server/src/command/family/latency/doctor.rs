@@ -116,6 +116,7 @@ mod tests {
         let event = LatencyEvent {
             samples: vec![(10, 100), (14, 300)],
             max_ms: 400,
+            ..LatencyEvent::default()
         };
         let text = report(&[("expire-cycle", event)], &config);
         assert!(

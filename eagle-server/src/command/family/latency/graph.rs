@@ -84,6 +84,7 @@ mod tests {
         let event = LatencyEvent {
             samples: vec![(96, 2), (97, 4), (98, 12), (99, 3)],
             max_ms: 12,
+            ..LatencyEvent::default()
         };
         let text = draw("command", &event, 100);
         let (head, picture) = text.split_once("-\n").unwrap();
@@ -99,11 +100,13 @@ mod tests {
         let one = LatencyEvent {
             samples: vec![(100, 5)],
             max_ms: 5,
+            ..LatencyEvent::default()
         };
         assert!(draw("x", &one, 100).ends_with("-\n \n \n \n_\n \n0\ns\n"));
         let many = LatencyEvent {
             samples: (0..160).map(|i| (i, i)).collect(),
             max_ms: 159,
+            ..LatencyEvent::default()
         };
         let text = draw("x", &many, 200_000);
         assert!(text.lines().all(|line| line.len() <= COLUMNS));

@@ -6,7 +6,7 @@ mod graph;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
 use crate::command::request::table::{Entry, table};
 use eagle_core::text::c_string::c_string;
 use std::collections::HashMap;
@@ -30,7 +30,8 @@ const LATENCY: Command = Command::new(
 )
 .subcommands(&[
     &DOCTOR, &GRAPH, &HELP, &HISTOGRAM, &HISTORY, &LATEST, &RESET,
-]);
+])
+.is(Traits::OF_SERVER);
 
 const fn row(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
     Command::new(name, arity, handler, docs)
@@ -60,11 +61,16 @@ fn latest(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.out.array(events.len());
     for (name, event) in events {
         let (time, latest_ms) = event.samples.last().copied().unwrap_or_default();
-        cx.out.array(4);
+        let has_totals = cx.config.manners().latency_has_totals;
+        cx.out.array(if has_totals { 6 } else { 4 });
         cx.out.bulk(name);
         cx.out.integer(time as i64);
         cx.out.integer(latest_ms as i64);
         cx.out.integer(event.max_ms as i64);
+        if has_totals {
+            cx.out.integer(event.sum_ms as i64);
+            cx.out.integer(event.count as i64);
+        }
     }
     Ok(Flow::Done)
 }

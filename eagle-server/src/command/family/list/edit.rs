@@ -5,6 +5,7 @@ use super::read::range;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors;
+use crate::command::request::sample::COUNT_OUT_OF_RANGE;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
 use crate::config::special::EventClasses;
 use eagle_core::store::End;
@@ -79,6 +80,7 @@ fn linsert(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     } else {
         cx.view.list_insert(db, key, index, element)?;
     }
+    cx.note_grown(key);
     cx.notify(EventClasses::LIST, "linsert", key);
     cx.reply_integer(len as i64 + 1)
 }
@@ -101,6 +103,9 @@ pub(super) const LREM: Command = Command::new(
 
 fn lrem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, count, element) = (args.word()?, args.integer()?, args.word()?);
+    if count == i64::MIN && cx.config.manners().lrem_refuses_lowest_count {
+        return Err(COUNT_OUT_OF_RANGE);
+    }
     let db = cx.db();
     if cx.view.list(db, key)?.is_none() {
         return cx.reply_integer(0);

@@ -1,5 +1,6 @@
 //! Commands on lists.
 
+mod batch;
 mod edit;
 mod pop;
 mod push;
@@ -13,6 +14,7 @@ pub const FAMILY: Family = Family {
     name: "list",
     commands: &[
         &transfer::BLMOVE,
+        &batch::BLMOVEM,
         &wait::BLMPOP,
         &wait::BLPOP,
         &wait::BRPOP,
@@ -21,6 +23,7 @@ pub const FAMILY: Family = Family {
         &edit::LINSERT,
         &read::LLEN,
         &transfer::LMOVE,
+        &batch::LMOVEM,
         &pop::LMPOP,
         &pop::LPOP,
         &read::LPOS,

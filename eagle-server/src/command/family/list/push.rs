@@ -87,6 +87,7 @@ fn push(cx: &mut Context<'_>, mut args: Args<'_>, end: End, must_exist: bool) ->
         return cx.reply_integer(0);
     }
     let len = cx.view.list_push(db, key, args.rest(), end)?;
+    cx.note_grown(key);
     cx.notify(EventClasses::LIST, push_event(end), key);
     cx.reply_integer(len as i64)
 }

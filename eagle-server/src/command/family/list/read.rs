@@ -4,6 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::sample::COUNT_OUT_OF_RANGE;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
 /// LLEN key -- number of elements.
@@ -194,9 +195,7 @@ impl LposOptions {
                 return Err(errors::SYNTAX);
             }
             if args.accept("RANK") {
-                // The lowest integer cannot be negated. Redis then stops at the first match from the tail.
-                let rank = args.integer()?;
-                options.rank = if rank == i64::MIN { -1 } else { rank };
+                options.rank = args.integer_in(-i64::MAX..=i64::MAX, COUNT_OUT_OF_RANGE)?;
                 if options.rank == 0 {
                     return Err(ZERO_RANK);
                 }

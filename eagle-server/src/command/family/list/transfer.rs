@@ -85,7 +85,9 @@ fn transfer(
     };
     let element = list.get(index_of(from)).unwrap_or_default().to_vec();
     // Pushes before it pops: if source and destination are the same list with one element, the list stays.
-    cx.view.list_push(db, destination, &[&element], to)?;
+    cx.view
+        .uncounted(|view| view.list_push(db, destination, &[&element], to))?;
+    cx.note_grown(destination);
     cx.notify(EventClasses::LIST, push_event(to), destination);
     cx.out.bulk(&element);
     drop_elements(cx, source, from, 1)?;
@@ -109,7 +111,7 @@ pub(super) const BLMOVE: Command = Command::new(
 fn blmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let keys = (args.word()?, args.word()?);
     let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
-    let deadline_ms = blocking::seconds(args.word()?, cx.now_ms)?;
+    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, cx.now_ms)?;
     transfer_or_wait(cx, args.argv(), keys, ends, deadline_ms)
 }
 
@@ -131,7 +133,7 @@ pub(super) const BRPOPLPUSH: Command = Command::new(
 
 fn brpoplpush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let keys = (args.word()?, args.word()?);
-    let deadline_ms = blocking::seconds(args.word()?, cx.now_ms)?;
+    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, cx.now_ms)?;
     transfer_or_wait(cx, args.argv(), keys, (End::Tail, End::Head), deadline_ms)
 }
 
@@ -150,6 +152,10 @@ fn transfer_or_wait(
         return Ok(Flow::Done);
     }
     let destination: Box<[u8]> = keys.1.into();
+    let spelling = (!is_rpoplpush).then(|| match cx.config.manners().served_move_is_as_written {
+        true => [argv[3].to_vec(), argv[4].to_vec()],
+        false => [end_word(ends.0).to_vec(), end_word(ends.1).to_vec()],
+    });
     cx.block(
         argv,
         Block {
@@ -170,7 +176,7 @@ fn transfer_or_wait(
                         cx.events.note_maker(at..at + 1, Maker::Served);
                     }
                 }
-                let spelling = (!is_rpoplpush).then(|| [end_word(ends.0), end_word(ends.1)]);
+                let spelling = spelling.as_ref().map(|[from, to]| [&from[..], &to[..]]);
                 note_effect(cx, keys, spelling);
                 Ok(Served::Done)
             }),

@@ -4,7 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather};
-use crate::command::request::spec::{Command, Docs, Flags, Handler};
+use crate::command::request::spec::{ChannelWords, Command, Docs, Flags, Handler};
 use crate::session::hung_up;
 
 /// PUBSUB -- container.
@@ -39,7 +39,8 @@ const CHANNELS: Command = row(
         )
         .syntax("[pattern]"),
 )
-.forwarded(Forwarding::Tally(Gather::Names));
+.forwarded(Forwarding::Tally(Gather::Names))
+.channels(ChannelWords::PATTERNS.open());
 
 fn channels(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     active(cx, args, false)
@@ -55,7 +56,8 @@ const SHARDCHANNELS: Command = row(
              (relatively short shard channels).",
         )
         .syntax("[pattern]"),
-);
+)
+.channels(ChannelWords::PATTERNS.open());
 
 fn shardchannels(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     active(cx, args, true)
@@ -111,7 +113,8 @@ const NUMSUB: Command = row(
     .complexity("O(N) for the NUMSUB subcommand, where N is the number of requested channels")
     .syntax("[channel [channel ...]]"),
 )
-.forwarded(Forwarding::Tally(Gather::Counts));
+.forwarded(Forwarding::Tally(Gather::Counts))
+.channels(ChannelWords::ALL.open());
 
 fn numsub(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let broker = &cx.node.broker;
@@ -131,7 +134,8 @@ const SHARDNUMSUB: Command = row(
         "O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard channels",
     )
     .syntax("[shardchannel [shardchannel ...]]"),
-);
+)
+.channels(ChannelWords::ALL.open());
 
 fn shardnumsub(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let broker = &cx.node.broker;

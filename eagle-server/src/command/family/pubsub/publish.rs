@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{ChannelWords, Command, Docs, Flags, KeyFlags, KeySpec};
 
 const FLAGS: &[Flags] = &[
     Flags::PUBSUB,
@@ -26,7 +26,8 @@ pub(super) const PUBLISH: Command = Command::new(
         .syntax("channel message"),
 )
 .flags(FLAGS)
-.forwarded(Forwarding::Anywhere);
+.forwarded(Forwarding::Anywhere)
+.channels(ChannelWords::FIRST);
 
 fn publish(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     publish_as(cx, args, false)
@@ -44,7 +45,8 @@ pub(super) const SPUBLISH: Command = Command::new(
         .syntax("shardchannel message"),
 )
 .flags(FLAGS)
-.keys(&[KeySpec::index(1, &[KeyFlags::NOT_KEY])]);
+.keys(&[KeySpec::index(1, &[KeyFlags::NOT_KEY])])
+.channels(ChannelWords::FIRST);
 
 fn spublish(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     publish_as(cx, args, true)

@@ -9,7 +9,9 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission::may_access_channel;
-use crate::command::request::spec::{Command, Docs, Flags, Handler, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    ChannelWords, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Traits,
+};
 use crate::command::run::routing::{listen_elsewhere, scope_events};
 use crate::pubsub::{Confirmation, Topic};
 use crate::session::ReplyMode;
@@ -37,7 +39,12 @@ pub(super) const SUBSCRIBE: Command = row(
     )
     .complexity("O(N) where N is the number of channels to subscribe to.")
     .syntax("channel [channel ...]"),
-);
+)
+.is(Traits::AMONG_MESSAGES)
+.channels(ChannelWords::ALL)
+.forwarded(Forwarding::Events {
+    are_patterns: false,
+});
 
 fn subscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     subscribe_to(cx, Topic::Channel, args.rest())
@@ -55,7 +62,9 @@ pub(super) const UNSUBSCRIBE: Command = row(
     )
     .complexity("O(N) where N is the number of clients already subscribed to a channel.")
     .syntax("[channel [channel ...]]"),
-);
+)
+.is(Traits::AMONG_MESSAGES)
+.channels(ChannelWords::ALL.open());
 
 fn unsubscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     unsubscribe_from(cx, Topic::Channel, args.rest())
@@ -73,7 +82,10 @@ pub(super) const PSUBSCRIBE: Command = row(
     )
     .complexity("O(N) where N is the number of patterns the client is already subscribed to.")
     .syntax("<pattern ...>"),
-);
+)
+.is(Traits::AMONG_MESSAGES)
+.channels(ChannelWords::PATTERNS)
+.forwarded(Forwarding::Events { are_patterns: true });
 
 fn psubscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     subscribe_to(cx, Topic::Pattern, args.rest())
@@ -94,7 +106,9 @@ pub(super) const PUNSUBSCRIBE: Command = row(
          patterns subscribed in the system (by any client).",
     )
     .syntax("[pattern [pattern ...]]"),
-);
+)
+.is(Traits::AMONG_MESSAGES)
+.channels(ChannelWords::PATTERNS.open());
 
 fn punsubscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     unsubscribe_from(cx, Topic::Pattern, args.rest())
@@ -115,7 +129,9 @@ pub(super) const SSUBSCRIBE: Command = row(
     .syntax("shardchannel [shardchannel ...]"),
 )
 .keys(SHARD_CHANNELS)
-.forwarded(Forwarding::Listen);
+.forwarded(Forwarding::Listen)
+.is(Traits::AMONG_MESSAGES)
+.channels(ChannelWords::ALL);
 
 fn ssubscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if cx.session.in_exec {
@@ -156,7 +172,9 @@ pub(super) const SUNSUBSCRIBE: Command = row(
     .syntax("[shardchannel [shardchannel ...]]"),
 )
 .keys(SHARD_CHANNELS)
-.forwarded(Forwarding::Unlisten);
+.forwarded(Forwarding::Unlisten)
+.is(Traits::AMONG_MESSAGES)
+.channels(ChannelWords::ALL.open());
 
 fn sunsubscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     unsubscribe_from(cx, Topic::ShardChannel, args.rest())?;

@@ -5,7 +5,7 @@ use super::{KEYS, KEYS_NOTED, KEYS_RO, KEYS_RO_NOTED};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
 use crate::script::{Given, Script as Compiled, Sha};
 
@@ -40,7 +40,8 @@ pub(super) const EVAL: Command = Command::new(
 .flags(FLAGS)
 .keys(KEYS_NOTED)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_BODY);
 
 /// EVALSHA sha1 numkeys [key ...] [arg ...] -- runs a script from the cache.
 pub(super) const EVALSHA: Command = Command::new(
@@ -54,7 +55,8 @@ pub(super) const EVALSHA: Command = Command::new(
 .flags(FLAGS)
 .keys(KEYS)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_SHA);
 
 /// EVAL_RO script numkeys [key ...] [arg ...] -- runs a script that only reads.
 pub(super) const EVAL_RO: Command = Command::new(
@@ -72,7 +74,8 @@ pub(super) const EVAL_RO: Command = Command::new(
 .flags(FLAGS_RO)
 .keys(KEYS_RO_NOTED)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_BODY);
 
 /// EVALSHA_RO sha1 numkeys [key ...] [arg ...] -- runs a script from the cache that only reads.
 pub(super) const EVALSHA_RO: Command = Command::new(
@@ -90,9 +93,12 @@ pub(super) const EVALSHA_RO: Command = Command::new(
 .flags(FLAGS_RO)
 .keys(KEYS_RO)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_SHA);
 
-const NO_SCRIPT: CommandError = CommandError::new("NOSCRIPT No matching script. Please use EVAL.");
+pub(super) fn no_script(cx: &Context<'_>) -> CommandError {
+    CommandError::new(cx.config.manners().no_script)
+}
 
 fn eval(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.session.wants_debugger {
@@ -110,11 +116,12 @@ fn evalsha(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let sha = args.word()?;
     let argv = args.argv();
     if sha.len() != size_of::<Sha>() {
-        return Err(NO_SCRIPT);
+        return Err(no_script(cx));
     }
     let given = given(&mut args, parse_integer)?;
     let named = cx.thread.engines.script_named(&cx.node.scripts, sha)?;
-    run(cx, argv, &named.ok_or(NO_SCRIPT)?, given)
+    let compiled = named.ok_or_else(|| no_script(cx))?;
+    run(cx, argv, &compiled, given)
 }
 
 fn run(cx: &mut Context<'_>, argv: &[&[u8]], compiled: &Compiled, given: Given<'_>) -> Outcome {
@@ -135,6 +142,7 @@ fn run(cx: &mut Context<'_>, argv: &[&[u8]], compiled: &Compiled, given: Given<'
             }
         }
     };
+    cx.session.script_time = None;
     let thread = cx.thread.clone();
     execute(cx, argv, &script, |host| {
         let scripts = &thread.node.scripts;

@@ -4,7 +4,7 @@ use super::{KEYS_NOTED, KEYS_RO_NOTED};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
 use crate::script::Given;
 use eagle_core::text::integer::parse_i64;
@@ -30,7 +30,8 @@ pub(super) const FCALL: Command = Command::new(
 ])
 .keys(KEYS_NOTED)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_NAME);
 
 /// FCALL_RO function numkeys [key ...] [arg ...] -- calls a function that only reads.
 pub(super) const FCALL_RO: Command = Command::new(
@@ -51,7 +52,8 @@ pub(super) const FCALL_RO: Command = Command::new(
 ])
 .keys(KEYS_RO_NOTED)
 .scope(Scope::Keys)
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::SCRIPT_BY_NAME);
 
 fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
@@ -80,6 +82,7 @@ fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             }
         }
     };
+    cx.session.script_time = None;
     let thread = cx.thread.clone();
     let scripts = &thread.node.scripts;
     let _common = library.has_variables.then(|| scripts.common.lock());

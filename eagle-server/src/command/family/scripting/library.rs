@@ -10,6 +10,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
 use crate::command::run::script::BUSY_SCRIPT;
+use crate::command::service::saving;
 use crate::persist::rdb::{Compression, dump, function};
 use crate::script::{Busy, Libraries, Library, Policy};
 use eagle_core::text::glob::{self, Case};
@@ -60,7 +61,8 @@ const LOAD: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn load(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let mut policy = Policy::Append;
@@ -107,7 +109,8 @@ const DELETE: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn delete(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
@@ -131,7 +134,8 @@ const FLUSH: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 {
@@ -324,7 +328,7 @@ fn dump(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     for library in cx.node.scripts.functions.snapshot().iter() {
         function::write(&mut bytes, &library.code, compression);
     }
-    cx.reply_bulk(&dump::seal(bytes))
+    cx.reply_bulk(&dump::seal_for(bytes, saving::format(&cx.config)))
 }
 
 /// FUNCTION RESTORE serialized-value [FLUSH | APPEND | REPLACE]
@@ -343,7 +347,8 @@ const RESTORE: Command = Command::new(
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT])
 .scope(Scope::All)
 .family(Categories::SCRIPTING)
-.tips(TO_SHARDS);
+.tips(TO_SHARDS)
+.forwarded(Forwarding::Library);
 
 fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 2 {
@@ -362,7 +367,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         ));
     };
     let invalid = CommandError::new("ERR DUMP payload version or checksum are wrong");
-    let bytes = dump::open(payload).map_err(|_| invalid)?;
+    let bytes = dump::open_of(saving::versions(&cx.config), payload).map_err(|_| invalid)?;
     let footer = payload.len() - bytes.len();
     let scripts = &cx.node.scripts;
     let mut restored = Libraries::default();

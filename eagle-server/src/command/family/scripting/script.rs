@@ -1,5 +1,6 @@
 //! SCRIPT: the cache of scripts, and killing a slow one.
 
+use super::eval::no_script;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -20,7 +21,7 @@ pub(super) const SCRIPT: Command = Command::new(
     )
     .complexity("Depends on subcommand."),
 )
-.subcommands(&[&DEBUG, &EXISTS, &FLUSH, &HELP, &KILL, &LOAD]);
+.subcommands(&[&DEBUG, &EXISTS, &FLUSH, &HELP, &KILL, &LOAD, &SHOW]);
 
 fn unknown(_: &mut Context<'_>, _: Args<'_>) -> Outcome {
     Err(errors::SYNTAX)
@@ -115,7 +116,8 @@ const FLUSH: Command = Command::new(
 )
 .flags(&[Flags::NOSCRIPT])
 .family(Categories::SCRIPTING)
-.tips(TO_ALL);
+.tips(TO_ALL)
+.forwarded(Forwarding::Library);
 
 fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 || !(args.is_empty() || args.accept("SYNC") || args.accept("ASYNC")) {
@@ -143,7 +145,7 @@ const HELP: Command = Command::new(
 .family(Categories::SCRIPTING);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.reply_help(&[
+    let mut lines = vec![
         "DEBUG (YES|SYNC|NO)",
         "    Set the debug mode for subsequent scripts executed.",
         "EXISTS <sha1> [<sha1> ...]",
@@ -158,7 +160,11 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "    Kill the currently executing Lua script.",
         "LOAD <script>",
         "    Load a script into the scripts cache without executing it.",
-    ])
+    ];
+    if cx.config.manners().script_help_has_show {
+        lines.extend(["SHOW <sha1>", "    Return the text of a cached script."]);
+    }
+    cx.reply_help(&lines)
 }
 
 /// SCRIPT KILL -- ends the slow script, if it has written nothing.
@@ -208,10 +214,29 @@ const LOAD: Command = Command::new(
 )
 .flags(&[Flags::NOSCRIPT, Flags::STALE])
 .family(Categories::SCRIPTING)
-.tips(TO_ALL);
+.tips(TO_ALL)
+.forwarded(Forwarding::Library);
 
 fn load(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let body = args.word()?;
-    let script = cx.thread.engines.script(&cx.node.scripts, body)?;
+    let script = cx.thread.engines.load_script(&cx.node.scripts, body)?;
     cx.reply_bulk(script.name().as_bytes())
+}
+
+/// SCRIPT SHOW sha1 -- the text of a script in the cache.
+const SHOW: Command = Command::new(
+    "show",
+    3,
+    show,
+    Docs::new("scripting", "8.0.0", "Return the text of a cached script.")
+        .complexity("O(1)")
+        .syntax("sha1"),
+)
+.flags(&[Flags::NOSCRIPT, Flags::STALE])
+.family(Categories::SCRIPTING);
+
+fn show(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let named = cx.node.scripts.sources.named(args.word()?);
+    let (_, source) = named.ok_or(no_script(cx))?;
+    cx.reply_bulk(source.body())
 }

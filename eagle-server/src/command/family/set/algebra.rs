@@ -1,8 +1,8 @@
-//! Combining sets: SINTER, SUNION, SDIFF, the variants that store the result, and SINTERCARD.
+//! Combining sets: SINTER, SUNION, SDIFF, and the variants that store the result.
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::CommandError;
 use crate::command::request::lookup::write_text;
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
@@ -52,59 +52,6 @@ pub(super) const SINTER: Command = replying(
 fn sinter(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let members = all_common(cx, args.rest())?;
     reply_members(cx, &members)
-}
-
-/// SINTERCARD numkeys key [key ...] [LIMIT limit] -- returns how many members are in all sets. Stops counting at the
-/// limit.
-pub(super) const SINTERCARD: Command = Command::new(
-    "sintercard",
-    -3,
-    sintercard,
-    Docs::new(
-        "set",
-        "7.0.0",
-        "Intersect multiple sets and return the cardinality of the result",
-    )
-    .complexity(
-        "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of \
-         sets.",
-    )
-    .syntax("numkeys key [key ...] [LIMIT limit]"),
-)
-.flags(&[Flags::READONLY, Flags::MOVABLE_KEYS])
-.scope(Scope::Keys)
-.family(Categories::SET)
-.keys(&[KeySpec::key_num(1, &[KeyFlags::RO, KeyFlags::ACCESS])]);
-
-fn sintercard(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    const NO_KEYS: CommandError = CommandError::new("ERR numkeys should be greater than 0");
-    const TOO_MANY_KEYS: CommandError =
-        CommandError::new("ERR Number of keys can't be greater than number of args");
-    const NEGATIVE_LIMIT: CommandError = CommandError::new("ERR LIMIT can't be negative");
-    // Redis returns the same error if this is not a number.
-    let numkeys = args.integer().map_err(|_| NO_KEYS)?;
-    let numkeys = usize::try_from(numkeys).ok().filter(|keys| *keys > 0);
-    let numkeys = numkeys.ok_or(NO_KEYS)?;
-    if numkeys > args.len() {
-        return Err(TOO_MANY_KEYS);
-    }
-    let keys = &args.rest()[..numkeys];
-    for _ in keys {
-        args.word()?;
-    }
-    let mut limit = 0;
-    while !args.is_empty() {
-        if args.len() < 2 || !args.accept("LIMIT") {
-            return Err(errors::SYNTAX);
-        }
-        let given = args.integer().map_err(|_| NEGATIVE_LIMIT)?;
-        limit = usize::try_from(given).map_err(|_| NEGATIVE_LIMIT)?;
-    }
-    let sets = operands(cx, keys)?;
-    let mut count = 0;
-    let limit = if limit == 0 { usize::MAX } else { limit };
-    intersection(&sets, limit, &mut |_| count += 1);
-    cx.reply_integer(count)
 }
 
 /// SINTERSTORE destination key [key ...] -- stores the members that are in all sets. Returns their number.
@@ -200,7 +147,7 @@ fn sdiffstore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// Returns the sets at `keys`, `None` for each key that does not exist.
-fn operands<'v, 'a>(
+pub(super) fn operands<'v, 'a>(
     cx: &'v Context<'a>,
     keys: &[&'v [u8]],
 ) -> Result<Vec<Option<SetRef<'v, 'a>>>, CommandError> {

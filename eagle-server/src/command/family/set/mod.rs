@@ -1,6 +1,7 @@
 //! Commands on sets.
 
 mod algebra;
+mod count;
 mod member;
 mod random;
 mod whole;
@@ -13,9 +14,10 @@ pub const FAMILY: Family = Family {
         &member::SADD,
         &whole::SCARD,
         &algebra::SDIFF,
+        &count::SDIFFCARD,
         &algebra::SDIFFSTORE,
         &algebra::SINTER,
-        &algebra::SINTERCARD,
+        &count::SINTERCARD,
         &algebra::SINTERSTORE,
         &member::SISMEMBER,
         &whole::SMEMBERS,
@@ -26,6 +28,7 @@ pub const FAMILY: Family = Family {
         &member::SREM,
         &whole::SSCAN,
         &algebra::SUNION,
+        &count::SUNIONCARD,
         &algebra::SUNIONSTORE,
     ],
 };

@@ -11,6 +11,7 @@ use crate::command::request::sample::{
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 use crate::config::special::EventClasses;
 use eagle_core::store::{SetRef, Text, Ttl};
+use smallvec::SmallVec;
 
 /// SPOP key [count] -- removes and returns one or more random members.
 pub(super) const SPOP: Command = Command::new(
@@ -59,6 +60,8 @@ fn spop_count(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
     /// If at least this many times more members are removed than remain, a new set is built from the remaining ones.
     /// That is faster than removing each.
     const REBUILD_RATIO: usize = 5;
+    /// Members in one SREM for replicas.
+    const REMOVED_AT_ONCE_MAX: usize = 1024;
     if args.len() > 1 {
         return Err(errors::SYNTAX);
     }
@@ -75,10 +78,12 @@ fn spop_count(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
     let len = set.len() as usize;
     let (popped, left) = draw(&set, count.min(len));
     cx.notify(EventClasses::SET, "spop", key);
+    let in_bulk = cx.config.manners().spop_removes_in_bulk;
     if popped.len() == len {
         cx.view.remove(db, key)?;
         cx.notify(EventClasses::GENERIC, "del", key);
-        cx.effects.instead(db, &[b"DEL", key]);
+        let is_lazy = in_bulk && cx.config.memory.lazyfree_lazy_server_del;
+        cx.effects.removal_instead(db, key, is_lazy);
     } else {
         let members: Vec<_> = popped.iter().map(Text::to_cow).collect();
         let left = left.filter(|left| left.len() * REBUILD_RATIO <= popped.len());
@@ -89,8 +94,10 @@ fn spop_count(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
                 cx.view.set_remove(db, key, &members)?;
             }
         }
-        for member in &members {
-            cx.effects.instead(db, &[b"SREM", key, member]);
+        for some in members.chunks(if in_bulk { REMOVED_AT_ONCE_MAX } else { 1 }) {
+            let mut words: SmallVec<[&[u8]; 3]> = SmallVec::from_slice(&[&b"SREM"[..], key]);
+            words.extend(some.iter().map(|member| &member[..]));
+            cx.effects.instead(db, &words);
         }
     }
     cx.out.set(popped.len());

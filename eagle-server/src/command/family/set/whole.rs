@@ -1,9 +1,10 @@
 //! Commands on whole sets: SCARD, SMEMBERS, SSCAN.
 
+use crate::command::family::encoding::is_listpack_set;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::lookup::write_text;
-use crate::command::request::scan::{ScanOptions, parse_cursor};
+use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
 /// SCARD key -- returns the number of members, 0 if the key does not exist.
@@ -72,14 +73,20 @@ pub(super) const SSCAN: Command = Command::new(
 .tips(&["nondeterministic_output"]);
 
 fn sscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let (key, cursor) = (args.word()?, parse_cursor(args.word()?)?);
+    let (key, cursor) = (
+        args.word()?,
+        read_cursor(args.word()?, cx.config.manners())?,
+    );
     let mut next = 0;
     let mut members = Vec::new();
     // If the key does not exist, the options are not checked, as in Redis.
     if let Some(set) = cx.noted(cx.view.set(cx.db(), key))? {
-        let options = ScanOptions::parse(args, false)?;
+        let options = ScanOptions::parse(args, Scanned::Set, cx.config.manners())?;
         let mut buffer = itoa::Buffer::new();
-        next = set.scan(cursor, options.count, &mut |member| {
+        // What is called a listpack comes whole, as it does there.
+        let is_whole = cursor == 0 && is_listpack_set(cx, &set);
+        let count = if is_whole { usize::MAX } else { options.count };
+        next = set.scan(cursor, count, &mut |member| {
             if options.matches(member.as_bytes(&mut buffer)) {
                 members.push(member);
             }

@@ -204,6 +204,7 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
         }
     } else {
         cx.view.set_list(db, target, &slices, Ttl::Clear)?;
+        cx.note_grown(target);
         cx.notify(EventClasses::LIST, "sortstore", target);
     }
     cx.reply_integer(slices.len() as i64)

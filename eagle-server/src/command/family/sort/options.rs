@@ -3,7 +3,9 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::permission::may_read_any_key;
+use crate::command::request::permission::may_follow_patterns;
+use crate::command::request::scan::slot_of_pattern;
+use eagle_core::store::key_slot;
 use std::ops::Range;
 
 /// What to sort by.
@@ -44,10 +46,16 @@ impl<'a> Options<'a> {
             get: Vec::new(),
             store: None,
         };
-        let may_look_up = |option: &str| {
-            let reason = if cx.is_clustered() && cx.session.namespace().is_none() {
+        let may_look_up = |option: &str, pattern: &[u8]| {
+            let has_slots = cx.is_clustered() && cx.session.namespace().is_none();
+            let reason = if has_slots && !cx.config.manners().sorts_by_patterns_of_one_slot {
                 "in Cluster mode."
-            } else if !may_read_any_key(&cx.session.user, cx.entry, argv) {
+            } else if has_slots
+                && pattern != b"#"
+                && slot_of_pattern(pattern) != Some(key_slot(key))
+            {
+                "in Cluster mode when keys formed by the pattern may be in different slots."
+            } else if !may_follow_patterns(cx, argv) {
                 "due to insufficient ACL permissions."
             } else {
                 return Ok(());
@@ -73,14 +81,15 @@ impl<'a> Options<'a> {
                     options.by = By::Nothing;
                     continue;
                 }
-                may_look_up("BY")?;
+                may_look_up("BY", pattern)?;
                 // After `BY nosort`, a later pattern is ignored.
                 if options.by != By::Nothing {
                     options.by = By::Pattern(pattern);
                 }
             } else if left > 1 && args.accept("GET") {
-                may_look_up("GET")?;
-                options.get.push(args.word()?);
+                let pattern = args.word()?;
+                may_look_up("GET", pattern)?;
+                options.get.push(pattern);
             } else {
                 return Err(errors::SYNTAX);
             }

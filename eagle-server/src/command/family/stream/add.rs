@@ -1,6 +1,7 @@
 //! Commands that add and remove entries: XADD, XDEL, XTRIM, XSETID.
 
-use super::id::{self, EXHAUSTED, NewId, TOO_LARGE};
+use super::id::{self, EXHAUSTED, NOT_HIGHER, NewId, TOO_LARGE};
+use super::references::Removal;
 use super::reply::IdText;
 use super::trim_options::TrimOptions;
 use crate::command::request::args::{Args, parse_integer};
@@ -16,15 +17,15 @@ const ENTRY_BYTES_MAX: usize = 1 << 30;
 const ID_ZERO: CommandError =
     CommandError::new("ERR The ID specified in XADD must be greater than 0-0");
 
-/// XADD key [NOMKSTREAM] [trimming] id|* field value [field value ...] -- appends an entry. Returns its ID.
+/// XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [trimming] id|* field value [field value ...] -- appends an entry. Returns its ID.
 pub(super) const XADD: Command = Command::new(
     "xadd",
     -5,
     xadd,
     Docs::new("stream", "5.0.0", "Appends a new entry to a stream")
     .complexity("O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.")
-    .syntax("key [NOMKSTREAM]{6.2.0} trim=[strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0}] id_or_auto=<auto_id='*' | id> field value [field value ...]")
-    .history(&[("6.2.0", "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option."), ("7.0.0", "Added support for the `<ms>-*` explicit ID form.")]),
+    .syntax("key [NOMKSTREAM]{6.2.0} condition=[KEEPREF | DELREF | ACKED]{8.2.0} trim=[strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0}] id_or_auto=<auto_id='*' | id> field value [field value ...]")
+    .history(&[("6.2.0", "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option."), ("7.0.0", "Added support for the `<ms>-*` explicit ID form."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STREAM)
@@ -43,6 +44,8 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let (db, now_ms) = (cx.db(), cx.now_ms);
     let wants_effect = cx.effects.are_wanted();
+    let is_low_id = cx.config.manners().full_sequence_is_low_id;
+    let effects = &mut *cx.effects;
     let added = cx.view.edit_stream(db, key, !options.no_make, |stream| {
         let last = stream.stream().last_id();
         if last == StreamId::MAX {
@@ -50,6 +53,7 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
         let id = match options.id.after(last, now_ms) {
             Ok(id) => id,
+            Err(error) if error == TOO_LARGE && is_low_id => return Ok(Err(NOT_HIGHER)),
             Err(error) => return Ok(Err(error)),
         };
         let bytes: usize = fields.iter().map(|field| field.len()).sum();
@@ -59,7 +63,21 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         stream.add(id, fields)?;
         let mut removed = 0;
         let mut bound = None;
-        if let Some(trim) = &options.trim {
+        if let Some(references) = options.references {
+            if wants_effect {
+                let text = IdText::of(id);
+                let head: [&[u8]; 3] = [b"XADD", key, text.as_bytes()];
+                effects.instead(db, &[&head[..], fields].concat());
+            }
+            if let Some(trim) = &options.trim {
+                let removal = Removal {
+                    db,
+                    key,
+                    references,
+                };
+                removed = removal.trim(stream, trim, effects)?;
+            }
+        } else if let Some(trim) = &options.trim {
             removed = stream.trim(trim)?;
             if trim.approximate && wants_effect {
                 bound = Some(exact_bound(&stream.stream(), trim));
@@ -78,7 +96,7 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let text = IdText::of(id);
     cx.reply_bulk(text.as_bytes())?;
     let is_given = matches!(options.id, NewId::Given(_));
-    if wants_effect && !(is_given && bound.is_none()) {
+    if wants_effect && options.references.is_none() && !(is_given && bound.is_none()) {
         let mut words = args.argv().to_vec();
         words[options.id_at] = text.as_bytes();
         if let Some(bound) = &bound {
@@ -95,9 +113,10 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 fn exact_bound(stream: &StreamRef<'_>, trim: &Trim) -> Vec<u8> {
     match trim.to {
         TrimTo::Len(_) => stream.len().to_string().into_bytes(),
+        // If no entry is left, none may be at the replica.
         TrimTo::From(_) => stream
             .first_entry_id()
-            .unwrap_or_default()
+            .unwrap_or(StreamId::MAX)
             .to_string()
             .into_bytes(),
     }
@@ -110,15 +129,15 @@ impl Context<'_> {
     }
 }
 
-/// XTRIM key MAXLEN|MINID [=|~] bound [LIMIT count] -- removes the oldest entries. Returns their number.
+/// XTRIM key MAXLEN|MINID [=|~] bound [LIMIT count] [KEEPREF|DELREF|ACKED] -- removes the oldest entries. Returns their number.
 pub(super) const XTRIM: Command = Command::new(
     "xtrim",
     -4,
     xtrim,
     Docs::new("stream", "5.0.0", "Trims the stream to (approximately if '~' is passed) a certain size")
     .complexity("O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation.")
-    .syntax("key trim=<strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0}>")
-    .history(&[("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option.")]),
+    .syntax("key trim=<strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0} condition=[KEEPREF | DELREF | ACKED]{8.2.0}>")
+    .history(&[("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`.")]),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::STREAM)
@@ -132,12 +151,21 @@ fn xtrim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let trim = options.trim.ok_or(errors::SYNTAX)?;
     let db = cx.db();
     let wants_effect = cx.effects.are_wanted();
+    let effects = &mut *cx.effects;
     let trimmed = cx.view.edit_stream(db, key, false, |stream| {
-        let removed = stream.trim(&trim)?;
+        let removed = match options.references {
+            Some(references) => Removal {
+                db,
+                key,
+                references,
+            }
+            .trim(stream, &trim, effects)?,
+            None => stream.trim(&trim)?,
+        };
         let mut bound = None;
         if removed > 0 {
             stream.note_trimmed(removed);
-            if trim.approximate && wants_effect {
+            if trim.approximate && wants_effect && options.references.is_none() {
                 bound = Some(exact_bound(&stream.stream(), &trim));
             }
         }
@@ -189,6 +217,9 @@ const ADDED_NEGATIVE: CommandError = CommandError::new("ERR entries_added must b
 const BELOW_DELETED: CommandError = CommandError::new(
     "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
 );
+const BELOW_CURRENT_DELETED: CommandError = CommandError::new(
+    "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+);
 const BELOW_TOP: CommandError =
     CommandError::new("ERR The ID specified in XSETID is smaller than the target stream top item");
 const BELOW_LEN: CommandError = CommandError::new(
@@ -229,6 +260,11 @@ fn xsetid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
     }
     let stream = cx.view.stream(db, key)?.ok_or(errors::NO_SUCH_KEY)?;
+    // A primary or a file of an older server may have taken it.
+    let is_strict = cx.config.manners().refuses_last_id_below_deleted && !cx.session.is_primary;
+    if is_strict && last < stream.max_deleted_id() {
+        return Err(BELOW_CURRENT_DELETED);
+    }
     if !stream.is_empty() {
         if stream.last_entry_id().is_some_and(|top| last < top) {
             return Err(BELOW_TOP);

@@ -1,97 +1,13 @@
-//! Entries that were delivered but not acknowledged yet: XACK, XCLAIM, XAUTOCLAIM. Also how deliveries are replicated.
+//! Entries that were delivered but not acknowledged yet: XACK, XCLAIM, XAUTOCLAIM.
 
-use super::reply::IdText;
+use super::consumer::{Visit, has_waited, one_more};
+use super::effect::Group;
 use super::{id, no_key_or_group, reply};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
-use eagle_core::store::{ConsumerRef, GroupRef, StoreError, StreamEdit, StreamId};
-
-/// Names a consumer group in replicated commands.
-#[derive(Clone, Copy)]
-pub(super) struct Group<'k> {
-    pub(super) db: u8,
-    pub(super) key: &'k [u8],
-    pub(super) name: &'k [u8],
-}
-
-impl Group<'_> {
-    /// Replicates the delivery of an entry, as an XCLAIM that works whatever state the replica's group is in.
-    pub(super) fn delivered(
-        &self,
-        effects: &mut Effects,
-        id: StreamId,
-        consumer: &[u8],
-        delivered_ms: u64,
-        deliveries: u64,
-        last_id: StreamId,
-    ) {
-        if !effects.are_wanted() {
-            return;
-        }
-        let (id, last_id) = (IdText::of(id), IdText::of(last_id));
-        let (mut time, mut count) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let words: [&[u8]; 14] = [
-            b"XCLAIM",
-            self.key,
-            self.name,
-            consumer,
-            b"0",
-            id.as_bytes(),
-            b"TIME",
-            time.format(delivered_ms as i64).as_bytes(),
-            b"RETRYCOUNT",
-            count.format(deliveries as i64).as_bytes(),
-            b"FORCE",
-            b"JUSTID",
-            b"LASTID",
-            last_id.as_bytes(),
-        ];
-        effects.instead(self.db, &words);
-    }
-
-    /// Replicates the group's last delivered ID and its count of read entries.
-    pub(super) fn moved(&self, effects: &mut Effects, last_id: StreamId, read: Option<u64>) {
-        let read = read.map_or(-1, |read| read as i64);
-        let (last_id, mut digits) = (IdText::of(last_id), itoa::Buffer::new());
-        let words: [&[u8]; 7] = [
-            b"XGROUP",
-            b"SETID",
-            self.key,
-            self.name,
-            last_id.as_bytes(),
-            b"ENTRIESREAD",
-            digits.format(read).as_bytes(),
-        ];
-        effects.instead(self.db, &words);
-    }
-
-    /// Replicates the creation of a consumer.
-    pub(super) fn joined(&self, effects: &mut Effects, consumer: &[u8]) {
-        let words: [&[u8]; 5] = [b"XGROUP", b"CREATECONSUMER", self.key, self.name, consumer];
-        effects.instead(self.db, &words);
-    }
-}
-
-/// Returns the consumer called `name` and marks it as seen now. It is created if missing; the second value tells
-/// whether it was.
-pub(super) fn arrive<'a>(
-    stream: &mut StreamEdit<'_, '_, 'a>,
-    group: &GroupRef<'a>,
-    name: &[u8],
-    now_ms: u64,
-) -> Result<(ConsumerRef<'a>, bool), StoreError> {
-    match group.consumer(name) {
-        Some(consumer) => {
-            stream.see_consumer(&consumer, now_ms)?;
-            Ok((consumer, false))
-        }
-        None => Ok((stream.create_consumer(group, name, now_ms)?, true)),
-    }
-}
+use eagle_core::store::StreamId;
 
 /// XACK key group id [id ...] -- acknowledges entries. Returns how many were pending.
 pub(super) const XACK: Command = Command::new(
@@ -213,19 +129,19 @@ fn xclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         _ => now_ms,
     };
     let group_name = Group { db, key, name };
+    let mut visit = Visit::new(cx, group_name, consumer_name);
     let (out, effects) = (&mut *cx.out, &mut *cx.effects);
     effects.none();
-    let mut joined = false;
     cx.view.edit_stream(db, key, false, |stream| {
         let Some(group) = stream.stream().group(name) else {
             return Ok(());
         };
+        visit.begin(stream, &group)?;
         let (mut last_id, mut moved) = (group.last_id(), false);
         if claim.last_id > last_id {
             (last_id, moved) = (claim.last_id, true);
             stream.set_group(&group, last_id, group.entries_read())?;
         }
-        let mut consumer = None;
         let header = out.deferred();
         let mut count = 0;
         for id in ids {
@@ -249,26 +165,16 @@ fn xclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             if pending.is_none() && !claim.force {
                 continue;
             }
-            if let Some(pending) = &pending
-                && min_idle > 0
-                && (now_ms as i64).wrapping_sub(pending.delivered_ms as i64) < min_idle
-            {
+            if pending.is_some_and(|pending| !has_waited(&pending, min_idle, now_ms)) {
                 continue;
             }
-            let owner = match consumer {
-                Some(owner) => owner,
-                None => {
-                    let (owner, is_new) = arrive(stream, &group, consumer_name, now_ms)?;
-                    joined |= is_new;
-                    consumer = Some(owner);
-                    owner
-                }
-            };
+            let owner = visit.receiver(stream, &group)?;
             // An entry that FORCE adds counts as delivered once.
             let before = pending.map_or(1, |pending| pending.deliveries);
             let deliveries = match claim.deliveries {
                 Some(count) if count >= 0 => count as u64,
-                _ => before + u64::from(!claim.just_id),
+                _ if claim.just_id => before,
+                _ => one_more(before),
             };
             stream.set_pending(&group, &owner, id, delivered_ms, deliveries)?;
             if claim.just_id {
@@ -288,9 +194,7 @@ fn xclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         out.finish_array(header, count);
         Ok(())
     })?;
-    if joined {
-        cx.notify(EventClasses::STREAM, "xgroup-createconsumer", key);
-    }
+    visit.end(cx);
     Ok(Flow::Done)
 }
 
@@ -342,18 +246,18 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(no_key_or_group(key, name, ""));
     }
     let group_name = Group { db, key, name };
+    let mut visit = Visit::new(cx, group_name, consumer_name);
     let (out, effects) = (&mut *cx.out, &mut *cx.effects);
     effects.none();
-    let mut joined = false;
     cx.view.edit_stream(db, key, false, |stream| {
         let Some(group) = stream.stream().group(name) else {
             return Ok(());
         };
+        visit.begin(stream, &group)?;
         let last_id = group.last_id();
         let mut attempts = count.saturating_mul(ATTEMPTS_FACTOR);
         let mut next = Some(start);
         let (mut claimed, mut gone) = (Vec::new(), Vec::new());
-        let mut consumer = None;
         let mut more = None;
         while let Some(from) = next {
             // Each step changes the tree, so search again.
@@ -382,20 +286,14 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                 count -= 1;
                 continue;
             };
-            if min_idle > 0 && (now_ms as i64).wrapping_sub(pending.delivered_ms as i64) < min_idle
-            {
+            if !has_waited(&pending, min_idle, now_ms) {
                 continue;
             }
-            let owner = match consumer {
-                Some(owner) => owner,
-                None => {
-                    let (owner, is_new) = arrive(stream, &group, consumer_name, now_ms)?;
-                    joined |= is_new;
-                    consumer = Some(owner);
-                    owner
-                }
+            let owner = visit.receiver(stream, &group)?;
+            let deliveries = match just_id {
+                true => pending.deliveries,
+                false => one_more(pending.deliveries),
             };
-            let deliveries = pending.deliveries + u64::from(!just_id);
             stream.set_pending(&group, &owner, id, now_ms, deliveries)?;
             claimed.push(entry);
             count -= 1;
@@ -418,8 +316,6 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
         Ok(())
     })?;
-    if joined {
-        cx.notify(EventClasses::STREAM, "xgroup-createconsumer", key);
-    }
+    visit.end(cx);
     Ok(Flow::Done)
 }

@@ -1,5 +1,6 @@
 //! Parses the stream IDs in commands.
 
+use crate::command::request::args::Args;
 use crate::command::request::errors::CommandError;
 use eagle_core::store::StreamId;
 use eagle_core::text::c_string::c_string;
@@ -10,7 +11,7 @@ const INVALID: CommandError =
 pub(super) const EXHAUSTED: CommandError = CommandError::new(
     "ERR The stream has exhausted the last possible ID, unable to add more items",
 );
-const NOT_HIGHER: CommandError = CommandError::new(
+pub(super) const NOT_HIGHER: CommandError = CommandError::new(
     "ERR The ID specified in XADD is equal or smaller than the target stream top item",
 );
 pub(super) const TOO_LARGE: CommandError =
@@ -114,6 +115,13 @@ pub(super) fn interval_end(word: &[u8]) -> Result<StreamId, CommandError> {
 
 fn excluded(word: &[u8]) -> Option<&[u8]> {
     word.strip_prefix(b"(").filter(|word| !word.is_empty())
+}
+
+/// Takes the next `count` arguments, the words of a list of IDs; `None` if there are fewer.
+pub(super) fn take<'k>(args: &mut Args<'k>, count: i64) -> Option<&'k [&'k [u8]]> {
+    let words = args.rest().get(..usize::try_from(count).ok()?)?;
+    *args = Args::new(args.argv(), args.position() + words.len());
+    Some(words)
 }
 
 /// Parses a list of IDs.

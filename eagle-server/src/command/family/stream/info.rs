@@ -1,12 +1,14 @@
 //! XINFO: describes streams, groups and consumers.
 
+use super::consumer::{owner_and_time, shown_consumers};
 use super::{no_group, reply, subcommand_syntax};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use crate::config::dialect::Manners;
 use eagle_core::resp::Writer;
-use eagle_core::store::{GroupRef, StreamId, StreamRef};
+use eagle_core::store::{GroupRef, RELEASED, StreamId, StreamRef};
 
 /// XINFO -- container.
 pub(super) const XINFO: Command = Command::new(
@@ -42,17 +44,22 @@ fn consumers(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let stream = cx.noted(cx.view.stream(cx.db(), key))?;
     let stream = stream.ok_or(errors::NO_SUCH_KEY)?;
     let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
-    let (out, consumers) = (&mut *cx.out, group.consumers());
+    let (out, consumers) = (&mut *cx.out, shown_consumers(&group));
+    let shows_activity = cx.config.manners().shows_consumer_activity;
+    let since = |at_ms: u64| (cx.now_ms as i64).wrapping_sub(at_ms as i64).max(0);
     out.array(consumers.len());
     for consumer in consumers {
-        let idle = (cx.now_ms as i64).wrapping_sub(consumer.seen_ms() as i64);
-        out.map(3);
+        out.map(3 + usize::from(shows_activity));
         out.bulk("name");
         out.bulk(consumer.name());
         out.bulk("pending");
         out.integer(consumer.pending_len() as i64);
         out.bulk("idle");
-        out.integer(idle.max(0));
+        out.integer(since(consumer.seen_ms()));
+        if shows_activity {
+            out.bulk("inactive");
+            out.integer(consumer.active_ms().map_or(-1, since));
+        }
     }
     Ok(Flow::Done)
 }
@@ -83,21 +90,26 @@ fn groups(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         out.bulk("name");
         out.bulk(group.name());
         out.bulk("consumers");
-        out.integer(group.consumer_count() as i64);
+        let hidden = u64::from(group.consumer(RELEASED).is_some());
+        out.integer((group.consumer_count() - hidden) as i64);
         out.bulk("pending");
         out.integer(group.pending_len() as i64);
-        progress(out, &stream, &group);
+        progress(out, &stream, &group, cx.config.manners());
     }
     Ok(Flow::Done)
 }
 
 /// Writes how far a group has read.
-fn progress(out: &mut Writer, stream: &StreamRef<'_>, group: &GroupRef<'_>) {
+fn progress(out: &mut Writer, stream: &StreamRef<'_>, group: &GroupRef<'_>, manners: &Manners) {
+    let lag = match manners.lag_counts_trimmed {
+        true => group.lag_with_trimmed(stream),
+        false => group.lag(stream),
+    };
     out.bulk("last-delivered-id");
     reply::id(out, group.last_id());
     for (name, figure) in [
         ("entries-read", group.entries_read().map(|read| read as i64)),
-        ("lag", group.lag(stream)),
+        ("lag", lag),
     ] {
         out.bulk(name);
         match figure {
@@ -189,7 +201,7 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             let groups = stream.groups();
             out.array(groups.len());
             for group in &groups {
-                full_group(out, &stream, group, count);
+                full_group(out, &stream, group, count, cx.config.manners());
             }
         }
     }
@@ -197,11 +209,17 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// Writes a group with its consumers, and at most `count` pending entries of each.
-fn full_group(out: &mut Writer, stream: &StreamRef<'_>, group: &GroupRef<'_>, count: usize) {
+fn full_group(
+    out: &mut Writer,
+    stream: &StreamRef<'_>,
+    group: &GroupRef<'_>,
+    count: usize,
+    manners: &Manners,
+) {
     out.map(7);
     out.bulk("name");
     out.bulk(group.name());
-    progress(out, stream, group);
+    progress(out, stream, group, manners);
     out.bulk("pel-count");
     out.integer(group.pending_len() as i64);
     out.bulk("pending");
@@ -210,21 +228,26 @@ fn full_group(out: &mut Writer, stream: &StreamRef<'_>, group: &GroupRef<'_>, co
     for pending in group.pending_from(StreamId::MIN).take(count) {
         out.array(4);
         reply::id(out, pending.id);
-        out.bulk(pending.consumer);
-        out.integer(pending.delivered_ms as i64);
+        let (owner, delivered_ms) = owner_and_time(&pending);
+        out.bulk(owner);
+        out.integer(delivered_ms as i64);
         out.integer(pending.deliveries as i64);
         shown += 1;
     }
     out.finish_array(header, shown);
     out.bulk("consumers");
-    let consumers = group.consumers();
+    let consumers = shown_consumers(group);
     out.array(consumers.len());
     for consumer in consumers {
-        out.map(4);
+        out.map(4 + usize::from(manners.shows_consumer_activity));
         out.bulk("name");
         out.bulk(consumer.name());
         out.bulk("seen-time");
         out.integer(consumer.seen_ms() as i64);
+        if manners.shows_consumer_activity {
+            out.bulk("active-time");
+            out.integer(consumer.active_ms().map_or(-1, |at_ms| at_ms as i64));
+        }
         out.bulk("pel-count");
         out.integer(consumer.pending_len() as i64);
         out.bulk("pending");

@@ -2,14 +2,22 @@
 
 mod add;
 mod claim;
+mod consumer;
+mod delete;
+mod deliver;
+mod effect;
 mod group;
 mod id;
 mod info;
 mod pending;
 mod range;
 mod read;
+mod read_request;
+mod references;
+mod release;
 mod reply;
 mod trim_options;
+mod wait;
 
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Family;
@@ -19,13 +27,16 @@ pub const FAMILY: Family = Family {
     name: "stream",
     commands: &[
         &claim::XACK,
+        &delete::XACKDEL,
         &add::XADD,
         &claim::XAUTOCLAIM,
         &claim::XCLAIM,
         &add::XDEL,
+        &delete::XDELEX,
         &group::XGROUP,
         &info::XINFO,
         &range::XLEN,
+        &release::XNACK,
         &pending::XPENDING,
         &range::XRANGE,
         &read::XREAD,

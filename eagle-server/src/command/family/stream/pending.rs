@@ -1,5 +1,6 @@
 //! XPENDING: lists entries that were delivered but not acknowledged yet.
 
+use super::consumer::{owner_and_time, shown_consumers};
 use super::{id, no_key_or_group, reply};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -54,7 +55,7 @@ fn summary(out: &mut Writer, group: &GroupRef<'_>) {
     };
     reply::id(out, first.id);
     reply::id(out, last.id);
-    let mut consumers = group.consumers();
+    let mut consumers = shown_consumers(group);
     consumers.retain(|consumer| consumer.pending_len() > 0);
     out.array(consumers.len());
     for consumer in consumers {
@@ -105,14 +106,19 @@ impl<'a> Filter<'a> {
                 && let Some(pending) = pendings.next()
                 && pending.id <= self.to
             {
-                let idle = (now_ms as i64).wrapping_sub(pending.delivered_ms as i64);
-                if self.min_idle != 0 && idle < self.min_idle {
+                let (owner, delivered_ms) = owner_and_time(&pending);
+                let idle = (now_ms as i64).wrapping_sub(delivered_ms as i64);
+                if self.min_idle != 0 && idle < self.min_idle && !pending.is_released() {
                     continue;
                 }
                 out.array(4);
                 reply::id(out, pending.id);
-                out.bulk(pending.consumer);
-                out.integer(idle.max(0));
+                out.bulk(owner);
+                out.integer(if pending.is_released() {
+                    -1
+                } else {
+                    idle.max(0)
+                });
                 out.integer(pending.deliveries as i64);
                 found += 1;
             }

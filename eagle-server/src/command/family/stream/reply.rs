@@ -36,6 +36,18 @@ pub(super) fn id(out: &mut Writer, id: StreamId) {
 /// Writes an entry: its ID, and a flat list of fields and values.
 pub(super) fn entry(out: &mut Writer, entry: &StreamEntry<'_>) {
     out.array(2);
+    id_and_fields(out, entry);
+}
+
+/// Writes an entry with how long it had waited, in milliseconds, and how often it was delivered before.
+pub(super) fn claimed(out: &mut Writer, entry: &StreamEntry<'_>, idle_ms: u64, deliveries: u64) {
+    out.array(4);
+    id_and_fields(out, entry);
+    out.integer(idle_ms as i64);
+    out.integer(deliveries as i64);
+}
+
+fn id_and_fields(out: &mut Writer, entry: &StreamEntry<'_>) {
     id(out, entry.id);
     out.array(2 * entry.fields.len());
     for (name, value) in entry.fields {

@@ -1,6 +1,7 @@
 //! Parses the options of XADD and XTRIM.
 
 use super::id::{self, NewId};
+use super::references::References;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::errors::{self, CommandError};
 use eagle_core::store::{Trim, TrimTo};
@@ -23,6 +24,8 @@ const LIMIT_EXACT: CommandError =
 pub(super) struct TrimOptions {
     pub(super) no_make: bool,
     pub(super) trim: Option<Trim>,
+    /// KEEPREF, DELREF or ACKED, if one was given.
+    pub(super) references: Option<References>,
     /// The position of the bound among the arguments. The argument before it may be `~`: then only whole nodes are
     /// removed.
     pub(super) bound_at: usize,
@@ -47,6 +50,7 @@ impl TrimOptions {
         let mut options = TrimOptions {
             no_make: false,
             trim: None,
+            references: None,
             bound_at: 0,
             id: NewId::Auto,
             id_at: 0,
@@ -68,6 +72,10 @@ impl TrimOptions {
                 options.set(TrimTo::From(id::strict(bound, 0)?), approximate);
             } else if more > 0 && args.accept("limit") {
                 limit = Some(u64::try_from(args.integer()?).map_err(|_| NEGATIVE_LIMIT)?);
+            } else if options.references.is_none()
+                && let Some(references) = References::accept(args)
+            {
+                options.references = Some(references);
             } else if adds && args.accept("nomkstream") {
                 options.no_make = true;
             } else if adds {

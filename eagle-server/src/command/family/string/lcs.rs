@@ -85,7 +85,7 @@ fn text_of<'a>(cx: &Context<'a>, key: &[u8]) -> Result<Cow<'a, [u8]>, CommandErr
     Ok(found.map_or(Cow::Borrowed(b""), StringValue::into_cow))
 }
 
-fn reply_runs(cx: &mut Context<'_>, runs: &[Run], len: u32, with_run_len: bool) {
+fn reply_runs(cx: &mut Context<'_>, runs: &[CommonRange], len: u32, with_run_len: bool) {
     cx.out.map(2);
     cx.out.bulk("matches");
     cx.out.array(runs.len());
@@ -222,15 +222,15 @@ fn table(a: &[u8], b: &[u8], walk: bool) -> (u32, Bits) {
 
 /// `len` bytes that are equal in both strings, starting at `a` in the first and at `b` in the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Run {
+struct CommonRange {
     a: usize,
     b: usize,
     len: usize,
 }
 
 /// Returns the runs of the subsequence, the last one first.
-fn runs(a: &[u8], b: &[u8], ups: &Bits) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
+fn runs(a: &[u8], b: &[u8], ups: &Bits) -> Vec<CommonRange> {
+    let mut runs: Vec<CommonRange> = Vec::new();
     let (mut i, mut j) = (a.len(), b.len());
     while i > 0 && j > 0 {
         if a[i - 1] != b[j - 1] {
@@ -243,13 +243,13 @@ fn runs(a: &[u8], b: &[u8], ups: &Bits) -> Vec<Run> {
         }
         match runs.last_mut() {
             Some(run) if run.a == i && run.b == j => {
-                *run = Run {
+                *run = CommonRange {
                     a: i - 1,
                     b: j - 1,
                     len: run.len + 1,
                 }
             }
-            _ => runs.push(Run {
+            _ => runs.push(CommonRange {
                 a: i - 1,
                 b: j - 1,
                 len: 1,
@@ -282,7 +282,10 @@ mod tests {
         assert_eq!(len, 6);
         assert_eq!(
             runs(a, b, &ups),
-            [Run { a: 4, b: 5, len: 4 }, Run { a: 2, b: 0, len: 2 }]
+            [
+                CommonRange { a: 4, b: 5, len: 4 },
+                CommonRange { a: 2, b: 0, len: 2 }
+            ]
         );
         assert_eq!(text(a, b), b"mytext");
     }

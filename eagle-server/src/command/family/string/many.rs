@@ -136,14 +136,14 @@ pub(super) const MSETEX: Command = Command::new(
 ]);
 
 fn msetex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    const INVALID: CommandError = CommandError::new("ERR invalid numkeys value");
+    let [invalid, too_few] = cx.config.manners().msetex_errors.map(CommandError::new);
     let count = integer::parse_i64(args.word()?)
         .filter(|count| *count > 0)
         .and_then(|count| i32::try_from(count).ok())
-        .ok_or(INVALID)?;
+        .ok_or(invalid)?;
     let words = 2 * count as usize;
     let Some((pairs, options)) = args.rest().split_at_checked(words) else {
-        return Err(CommandError::new("ERR wrong number of key-value pairs"));
+        return Err(too_few);
     };
     let pairs = pairs.as_chunks().0;
     let options = SetOptions::parse_many(Args::new(options, 0))?;

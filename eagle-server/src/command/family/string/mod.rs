@@ -1,5 +1,6 @@
 //! Commands on strings.
 
+mod bounded;
 mod compare;
 mod counter;
 mod lcs;
@@ -28,6 +29,7 @@ pub const FAMILY: Family = Family {
         &counter::INCR,
         &counter::INCRBY,
         &counter::INCRBYFLOAT,
+        &bounded::INCREX,
         &lcs::LCS,
         &read::MGET,
         &many::MSET,

@@ -73,13 +73,21 @@ fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.reply_string(key)?;
     }
     let written = options.condition.holds(cx, key)?;
-    if written {
+    let has_expired = |at_ms| cx.is_past(at_ms) && cx.config.manners().past_time_expires;
+    if written && matches!(ttl, Ttl::At(at_ms) if has_expired(at_ms)) {
+        cx.remove_past(key)?;
+    } else if written {
         cx.view
             .set_string(cx.session.db, key, value, StringForm::Auto, ttl)?;
         cx.notify(EventClasses::STRING, "set", key);
         if let Ttl::At(at_ms) = ttl {
             cx.notify(EventClasses::GENERIC, "expire", key);
-            set_until(cx, key, value, at_ms);
+            let is_kept = matches!(options.lifetime, Lifetime::Until(Unit::UnixMillis, _))
+                && args.len() == 2
+                && cx.config.manners().set_with_unix_time_is_kept;
+            if !is_kept {
+                set_until(cx, key, value, at_ms);
+            }
         } else if let Condition::If(_) = options.condition {
             // The condition was true here, so replicate a plain SET, which every version knows.
             let plain: &[&[u8]] = &[b"SET", key, value, b"KEEPTTL"];
@@ -245,7 +253,8 @@ fn getdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.reply_string(key)? {
         cx.view.remove(cx.session.db, key)?;
         cx.notify(EventClasses::GENERIC, "del", key);
-        let is_lazy = cx.config.memory.lazyfree_lazy_user_del;
+        let is_lazy =
+            cx.config.memory.lazyfree_lazy_user_del && cx.config.manners().getdel_may_unlink;
         cx.effects.removal_instead(cx.session.db, key, is_lazy);
     }
     Ok(Flow::Done)
@@ -275,6 +284,9 @@ pub(super) const GETEX: Command = Command::new(
 fn getex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let lifetime = parse_getex(args)?;
+    if cx.config.manners().getex_checks_time_first {
+        lifetime.instant(cx)?;
+    }
     if cx.reply_string(key)? {
         change_lifetime(cx, key, lifetime)?;
     }
@@ -290,12 +302,7 @@ fn change_lifetime(
 ) -> Result<(), CommandError> {
     let db = cx.db();
     match lifetime.instant(cx)? {
-        Some(at_ms) if cx.is_past(at_ms) => {
-            cx.view.remove(db, key)?;
-            cx.notify(EventClasses::GENERIC, "del", key);
-            let is_lazy = cx.config.memory.lazyfree_lazy_expire;
-            cx.effects.removal_instead(db, key, is_lazy);
-        }
+        Some(at_ms) if cx.is_past(at_ms) => cx.remove_past(key)?,
         Some(at_ms) => {
             cx.view.set_ttl(db, key, Some(at_ms))?;
             cx.notify(EventClasses::GENERIC, "expire", key);

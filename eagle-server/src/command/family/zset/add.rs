@@ -1,5 +1,6 @@
 //! ZADD and ZINCRBY.
 
+use super::reply::reply_score;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -131,7 +132,7 @@ fn add(cx: &mut Context<'_>, mut args: Args<'_>, mut rule: AddRule) -> Outcome {
     }
     match done.score {
         Some(score) => {
-            cx.out.double(score);
+            reply_score(cx.out, &cx.config, Some(score));
             Ok(crate::command::request::context::Flow::Done)
         }
         None => cx.reply_null(),

@@ -44,7 +44,7 @@ const fn storing(name: &'static str, handler: Handler, docs: Docs) -> Command {
         )
 }
 
-/// ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES] -- returns the members
+/// ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] -- returns the members
 /// that are in any of the sets.
 pub(super) const ZUNION: Command = replying(
     "zunion",
@@ -55,7 +55,7 @@ pub(super) const ZUNION: Command = replying(
          being the number of elements in the resulting sorted set.",
         )
         .syntax(
-            "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX>] \
+            "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX | COUNT{8.8.0}>] \
          [WITHSCORES]",
         ),
 );
@@ -79,7 +79,7 @@ pub(super) const ZUNIONSTORE: Command = storing(
     )
     .syntax(
         "destination numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | \
-         MIN | MAX>]",
+         MIN | MAX | COUNT{8.8.0}>]",
     ),
 )
 .replies_first();
@@ -88,7 +88,7 @@ fn zunionstore(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     store_members(cx, args, Operation::Union, "zunionstore")
 }
 
-/// ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES] -- returns the members
+/// ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] -- returns the members
 /// that are in all sets.
 pub(super) const ZINTER: Command = replying(
     "zinter",
@@ -100,7 +100,7 @@ pub(super) const ZINTER: Command = replying(
          sorted set.",
         )
         .syntax(
-            "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX>] \
+            "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX | COUNT{8.8.0}>] \
          [WITHSCORES]",
         ),
 );
@@ -126,7 +126,7 @@ pub(super) const ZINTERSTORE: Command = storing(
     )
     .syntax(
         "destination numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | \
-         MIN | MAX>]",
+         MIN | MAX | COUNT{8.8.0}>]",
     ),
 );
 
@@ -212,7 +212,7 @@ fn reply_members(cx: &mut Context<'_>, args: Args<'_>, operation: Operation) -> 
         let by_score = a.1.partial_cmp(&b.1).unwrap_or(std::cmp::Ordering::Equal);
         by_score.then_with(|| a.0.cmp(&b.0))
     });
-    let mut reply = ScoredWriter::new(cx.out, with_scores);
+    let mut reply = ScoredWriter::new(cx.out, &cx.config, with_scores);
     reply.begin(members.len());
     members
         .iter()
@@ -252,13 +252,23 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that have it.
+    Count,
 }
 
 impl Aggregate {
+    /// What one set adds for a member.
+    fn weigh(self, weight: f64, score: f64) -> f64 {
+        match self {
+            Aggregate::Count => weight,
+            _ => weight * score,
+        }
+    }
+
     fn of(self, a: f64, b: f64) -> f64 {
         match self {
             // The sum of +inf and -inf counts as 0.
-            Aggregate::Sum => number_or_zero(a + b),
+            Aggregate::Sum | Aggregate::Count => number_or_zero(a + b),
             Aggregate::Min if b < a => b,
             Aggregate::Max if b > a => b,
             Aggregate::Min | Aggregate::Max => a,
@@ -398,6 +408,8 @@ impl<'v, 'a> Query<'v, 'a> {
                     Aggregate::Min
                 } else if args.accept("MAX") {
                     Aggregate::Max
+                } else if args.accept("COUNT") {
+                    Aggregate::Count
                 } else {
                     return Err(errors::SYNTAX);
                 };
@@ -438,7 +450,7 @@ impl<'v, 'a> Query<'v, 'a> {
         let mut places: HashMap<Cow<'a, [u8]>, usize> = HashMap::new();
         for (source, weight) in &self.sources {
             source.for_each(&mut |member, score| {
-                let score = number_or_zero(weight * score);
+                let score = number_or_zero(self.aggregate.weigh(*weight, score));
                 let place = *places.entry(member.clone()).or_insert(members.len());
                 match members.get_mut(place) {
                     None => members.push((member, score)),
@@ -458,12 +470,12 @@ impl<'v, 'a> Query<'v, 'a> {
             return;
         }
         first.for_each(&mut |member, score| {
-            let mut sum = number_or_zero(weight * score);
+            let mut sum = number_or_zero(self.aggregate.weigh(*weight, score));
             for (other, weight) in others {
                 let Some(score) = other.score(&member) else {
                     return true;
                 };
-                sum = self.aggregate.of(sum, weight * score);
+                sum = self.aggregate.of(sum, self.aggregate.weigh(*weight, score));
             }
             found(member, sum)
         });

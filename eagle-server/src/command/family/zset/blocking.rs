@@ -3,7 +3,7 @@
 use super::pop::{End, PopRequest, pop};
 use super::reply::ScoredWriter;
 use crate::command::request::args::Args;
-use crate::command::request::blocking::{Block, Nothing, Served, seconds};
+use crate::command::request::blocking::{Block, Nothing, Served, seconds_in};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::{Forwarding, Timeout};
@@ -82,7 +82,7 @@ fn pop_or_wait(cx: &mut Context<'_>, args: Args<'_>, end: End) -> Outcome {
     let Some((timeout, keys)) = args.rest().split_last() else {
         return Err(crate::command::request::errors::SYNTAX);
     };
-    let deadline_ms = seconds(timeout, cx.now_ms)?;
+    let deadline_ms = seconds_in(cx.config.manners(), timeout, cx.now_ms)?;
     for key in keys {
         if serve_one(cx, key, end)? == Served::Done {
             return Ok(Flow::Done);
@@ -112,7 +112,7 @@ fn serve_one(cx: &mut Context<'_>, key: &[u8], end: End) -> Result<Served, Comma
     cx.effects.instead(db, &[command.as_bytes(), key]);
     cx.out.array(1 + 2 * popped.len());
     cx.out.bulk(cx.said(key));
-    let mut reply = ScoredWriter::nested(cx.out, false);
+    let mut reply = ScoredWriter::nested(cx.out, &cx.config, false);
     popped.iter().for_each(|member| reply.push(*member));
     Ok(Served::Done)
 }
@@ -146,7 +146,7 @@ fn bzmpop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let argv = args.argv();
     let timeout = args.word()?;
     let request = PopRequest::parse(args)?;
-    let deadline_ms = seconds(timeout, cx.now_ms)?;
+    let deadline_ms = seconds_in(cx.config.manners(), timeout, cx.now_ms)?;
     if let Some(key) = request.key_with_members(cx)? {
         return request.reply(cx, key);
     }

@@ -99,7 +99,7 @@ fn pop_one_key(cx: &mut Context<'_>, mut args: Args<'_>, end: End) -> Outcome {
     };
     let popped = pop(cx, key, end, count.unwrap_or(1))?;
     let nested = count.is_some() && cx.out.protocol() == Protocol::Resp3;
-    let mut reply = ScoredWriter::nested(cx.out, nested);
+    let mut reply = ScoredWriter::nested(cx.out, &cx.config, nested);
     reply.begin(popped.len());
     popped.iter().for_each(|member| reply.push(*member));
     Ok(Flow::Done)
@@ -232,7 +232,7 @@ impl<'a> PopRequest<'a> {
             .instead(db, &[command.as_bytes(), key, count.as_bytes()]);
         cx.out.array(2);
         cx.out.bulk(cx.said(key));
-        let mut reply = ScoredWriter::nested(cx.out, true);
+        let mut reply = ScoredWriter::nested(cx.out, &cx.config, true);
         reply.begin(popped.len());
         popped.iter().for_each(|member| reply.push(*member));
         Ok(Flow::Done)

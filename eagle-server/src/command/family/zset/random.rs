@@ -42,7 +42,7 @@ fn zrandmember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.out.array(0);
         return Ok(Flow::Done);
     };
-    let mut reply = ScoredWriter::new(cx.out, draw.with_scores);
+    let mut reply = ScoredWriter::new(cx.out, &cx.config, draw.with_scores);
     if draw.repeat {
         let start = reply.out.len();
         reply.begin(draw.count);

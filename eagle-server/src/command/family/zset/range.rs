@@ -436,7 +436,7 @@ fn reply_range(cx: &mut Context<'_>, mut args: Args<'_>, form: Form) -> Outcome 
         return Ok(Flow::Done);
     };
     let members = zset.range(query.ranks(&zset), query.reverse);
-    let mut reply = ScoredWriter::new(cx.out, query.with_scores);
+    let mut reply = ScoredWriter::new(cx.out, &cx.config, query.with_scores);
     reply.begin(members.len());
     members.for_each(|member| reply.push(member));
     Ok(Flow::Done)

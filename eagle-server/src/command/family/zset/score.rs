@@ -1,12 +1,12 @@
 //! Scores and ranks of given members, and commands on the whole sorted set: ZCARD, ZSCORE, ZMSCORE, ZRANK, ZREVRANK,
 //! ZSCAN.
 
+use super::reply::reply_score;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
-use crate::command::request::scan::{ScanOptions, parse_cursor};
+use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use eagle_core::text::double::DoubleText;
 
 /// ZCARD key -- returns the number of members, 0 if the key does not exist.
 pub(super) const ZCARD: Command = Command::new(
@@ -51,7 +51,7 @@ pub(super) const ZSCORE: Command = Command::new(
 fn zscore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, member) = (args.word()?, args.word()?);
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
-    reply_score(cx.out, zset.and_then(|zset| zset.score(member)));
+    reply_score(cx.out, &cx.config, zset.and_then(|zset| zset.score(member)));
     Ok(Flow::Done)
 }
 
@@ -78,7 +78,7 @@ fn zmscore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
     cx.out.array(args.len());
     for member in args.rest() {
-        reply_score(cx.out, zset.and_then(|zset| zset.score(member)));
+        reply_score(cx.out, &cx.config, zset.and_then(|zset| zset.score(member)));
     }
     Ok(Flow::Done)
 }
@@ -134,8 +134,10 @@ fn zrevrank(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 fn rank(cx: &mut Context<'_>, mut args: Args<'_>, from_end: bool) -> Outcome {
     let (key, member) = (args.word()?, args.word()?);
     let with_score = args.accept("WITHSCORE");
+    if !with_score && args.len() == 1 && cx.config.manners().zrank_has_options {
+        return Err(errors::SYNTAX);
+    }
     if !args.is_empty() {
-        // Redis 7.0 returns this error for any third argument.
         return Err(errors::wrong_arity(&cx.entry.full_name));
     }
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
@@ -152,7 +154,7 @@ fn rank(cx: &mut Context<'_>, mut args: Args<'_>, from_end: bool) -> Outcome {
         Some((rank, zset)) if with_score => {
             cx.out.array(2);
             cx.out.integer(rank);
-            reply_score(cx.out, zset.score(member));
+            reply_score(cx.out, &cx.config, zset.score(member));
             Ok(Flow::Done)
         }
         Some((rank, _)) => cx.reply_integer(rank),
@@ -164,7 +166,7 @@ fn rank(cx: &mut Context<'_>, mut args: Args<'_>, from_end: bool) -> Outcome {
     }
 }
 
-/// ZSCAN key cursor [MATCH pattern] [COUNT count] -- returns some members with their scores, and the next cursor.
+/// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES] -- returns some members with their scores, and the next cursor.
 pub(super) const ZSCAN: Command = Command::new(
     "zscan",
     -3,
@@ -179,7 +181,7 @@ pub(super) const ZSCAN: Command = Command::new(
          for the cursor to return back to 0. N is the number of elements inside the \
          collection..",
     )
-    .syntax("key cursor [MATCH pattern] [COUNT count]"),
+    .syntax("key cursor [MATCH pattern] [COUNT count] [NOSCORES]{8.0.0}"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -188,12 +190,16 @@ pub(super) const ZSCAN: Command = Command::new(
 .tips(&["nondeterministic_output"]);
 
 fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let (key, cursor) = (args.word()?, parse_cursor(args.word()?)?);
-    let mut next = 0;
+    let (key, cursor) = (
+        args.word()?,
+        read_cursor(args.word()?, cx.config.manners())?,
+    );
+    let (mut next, mut names_only) = (0, false);
     let mut members = Vec::new();
     // If the key does not exist, the options are not checked, as in Redis.
     if let Some(zset) = cx.noted(cx.view.zset(cx.db(), key))? {
-        let options = ScanOptions::parse(args, false)?;
+        let options = ScanOptions::parse(args, Scanned::SortedSet, cx.config.manners())?;
+        names_only = options.names_only;
         next = zset.scan(cursor, options.count, &mut |member, score| {
             if options.matches(member) {
                 members.push((member, score));
@@ -202,18 +208,14 @@ fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     cx.out.array(2);
     cx.out.bulk_display(next);
-    cx.out.array(2 * members.len());
+    cx.out.array(if names_only { 1 } else { 2 } * members.len());
+    let form = cx.config.manners().double_form;
     for (member, score) in members {
         cx.out.bulk(member);
-        // The score is a string in both protocols.
-        cx.out.bulk(DoubleText::new(score).as_bytes());
+        if !names_only {
+            // The score is a string in both protocols.
+            cx.out.bulk(form.text(score).as_bytes());
+        }
     }
     Ok(Flow::Done)
-}
-
-fn reply_score(out: &mut eagle_core::resp::Writer, score: Option<f64>) {
-    match score {
-        Some(score) => out.double(score),
-        None => out.null(),
-    }
 }

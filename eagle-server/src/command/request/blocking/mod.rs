@@ -50,8 +50,8 @@ mod role;
 mod timeout;
 
 pub use abroad::Abroad;
-pub use role::{disconnect_all, wait_refusal};
-pub use timeout::{milliseconds, seconds};
+pub use role::{disconnect_all, redirection, wait_refusal};
+pub use timeout::{milliseconds, seconds, seconds_in};
 
 use super::context::{Context, Flow, Outcome};
 use super::errors::CommandError;
@@ -122,6 +122,14 @@ impl Task {
 }
 
 impl Context<'_> {
+    /// Wakes the clients that wait for the list at `key` to be longer. Other clients wait only for missing keys.
+    #[inline]
+    pub fn note_grown(&mut self, key: &[u8]) {
+        if self.node.blocked.is_growth_awaited() {
+            self.view.note_readied(self.session.db, key);
+        }
+    }
+
     /// Has the client wait, or replies that there is nothing if it may not. `argv` are the words of the command.
     pub fn block(&mut self, argv: &[&[u8]], block: Block<'_>) -> Outcome {
         if !self.may_block {
@@ -297,6 +305,7 @@ fn answer_with(node: &Node, waiter: &Waiter, answer: Answer) -> bool {
     let Some(claim) = waiter.claim() else {
         return false;
     };
+    waiter.client.commands.add(1);
     claim.answer(&node.blocked, node.keyspace.awaited(), answer);
     true
 }

@@ -1,10 +1,12 @@
 //! The end of all waits when this node becomes a replica: it takes no writes any more, and has no replicas that
 //! acknowledge them, so nothing else would end them.
 
-use super::fail;
+use super::{Task, fail};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::Flags;
 use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, WaitEnd};
+use std::sync::atomic::Ordering::Relaxed;
 
 const FORCED: CommandError = CommandError::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
@@ -17,10 +19,33 @@ pub fn disconnect_all(node: &Node) {
     }
     for waiter in node.blocked.all() {
         // Who waits at another node has no keys here.
-        if !waiter.keys().is_empty() {
-            fail(node, &waiter, &FORCED, true);
+        if waiter.keys().is_empty() {
+            continue;
         }
+        let task = waiter.task.downcast_ref::<Task>();
+        let only_reads = task.is_some_and(|task| !task.entry.has(Flags::WRITE));
+        if only_reads && node.cluster.is_none() && waiter.client.readonly.load(Relaxed) {
+            // It has agreed to read from a replica.
+            continue;
+        }
+        match redirection(node, &waiter.client) {
+            Some(error) => fail(node, &waiter, &error, false),
+            None => fail(node, &waiter, &FORCED, true),
+        };
     }
+}
+
+/// The error that names this replica's primary, if the client follows such errors (CLIENT CAPA REDIRECT). A cluster has
+/// redirections of its own.
+pub fn redirection(node: &Node, client: &ClientInfo) -> Option<CommandError> {
+    if !client.takes_redirects.load(Relaxed) || node.cluster.is_some() {
+        return None;
+    }
+    let primary = &node.following.link()?.primary;
+    Some(CommandError::owned(format!(
+        "REDIRECT {}:{}",
+        primary.host, primary.port
+    )))
 }
 
 /// The reply to a WAIT that was ended early, if that is an error.

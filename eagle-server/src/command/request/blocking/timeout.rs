@@ -1,6 +1,7 @@
 //! How long a command waits: its timeout as a deadline.
 
 use crate::command::request::errors::CommandError;
+use crate::config::{Dialect, Manners};
 use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;
 
@@ -8,12 +9,25 @@ const NOT_FLOAT: CommandError = CommandError::new("ERR timeout is not a float or
 const NOT_INTEGER: CommandError =
     CommandError::new("ERR timeout is not an integer or out of range");
 const NEGATIVE: CommandError = CommandError::new("ERR timeout is negative");
+const OUT_OF_RANGE: CommandError = CommandError::new("ERR timeout is out of range");
 
 /// The deadline of a timeout in seconds, with decimals; `None` for zero, which waits for ever.
 pub fn seconds(word: &[u8], now_ms: u64) -> Result<Option<u64>, CommandError> {
+    seconds_in(Dialect::Redis70.manners(), word, now_ms)
+}
+
+/// Like [`seconds`], with the errors of a dialect.
+pub fn seconds_in(
+    manners: &Manners,
+    word: &[u8],
+    now_ms: u64,
+) -> Result<Option<u64>, CommandError> {
     let seconds = LongDouble::parse(word).ok_or(NOT_FLOAT)?;
-    // What is too long for the clock wraps to a negative number there.
-    deadline(seconds.ceil_thousandfold().ok_or(NEGATIVE)?, now_ms)
+    match seconds.ceil_thousandfold() {
+        Some(timeout_ms) => deadline(timeout_ms, now_ms),
+        None if seconds < LongDouble::ZERO => Err(NEGATIVE),
+        None => Err(CommandError::new(manners.endless_timeout_error)),
+    }
 }
 
 /// The deadline of a timeout in milliseconds; `None` for zero.
@@ -25,15 +39,10 @@ fn deadline(timeout_ms: i64, now_ms: u64) -> Result<Option<u64>, CommandError> {
     match u64::try_from(timeout_ms) {
         Err(_) => Err(NEGATIVE),
         Ok(0) => Ok(None),
-        // A deadline beyond the end of time has wrapped around: it is over.
-        Ok(timeout_ms) => {
-            let at_ms = now_ms.saturating_add(timeout_ms);
-            Ok(Some(if i64::try_from(at_ms).is_ok() {
-                at_ms
-            } else {
-                0
-            }))
-        }
+        Ok(timeout_ms) => match now_ms.saturating_add(timeout_ms) {
+            at_ms if i64::try_from(at_ms).is_ok() => Ok(Some(at_ms)),
+            _ => Err(OUT_OF_RANGE),
+        },
     }
 }
 
@@ -69,6 +78,6 @@ mod tests {
         }
         assert_eq!(milliseconds(b"-1", 5), Err(NEGATIVE));
         assert_eq!(milliseconds(b"1.5", 5), Err(NOT_INTEGER));
-        assert_eq!(milliseconds(b"9223372036854775807", 5), Ok(Some(0)));
+        assert_eq!(milliseconds(b"9223372036854775807", 5), Err(OUT_OF_RANGE));
     }
 }

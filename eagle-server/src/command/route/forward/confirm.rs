@@ -1,47 +1,39 @@
-//! WAIT for writes that went to other nodes: each of these is asked how many of its replicas have them.
+//! WAIT and WAITAOF for writes that went to other nodes: each of these is asked how many of its replicas have them.
 
-use super::Lane;
+use super::await_sync::await_sync;
+use super::lane::Lane;
 use crate::cluster::proxy::Peer;
 use crate::cluster::proxy::{Order, encode};
-use crate::command::request::args::parse_integer;
 use crate::command::request::blocking::wait_refusal;
 use crate::command::request::context::Flow;
-use crate::command::request::errors;
-use crate::command::request::forwarding::Forwarding;
-use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect};
+use crate::command::service::confirmation::{Reached, Wanted};
 use crate::command::service::replication::ask_for_acks;
 use crate::node::Thread;
 use crate::session::{Routing, Session, WaitEnd};
 use bytes::Bytes;
 use eagle_core::resp::Protocol;
-use eagle_core::text::integer;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The nodes are asked again after this time, and then after twice as long each time.
 const REST_MIN: Duration = Duration::from_millis(1);
 const REST_MAX: Duration = Duration::from_millis(50);
 
-/// Replies how many replicas have the client's writes, wherever these went: the fewest of any node. Nothing if all were made
-/// here, or the words are wrong: that is the command's own to say.
+/// Replies how many replicas have the client's writes, wherever these went: the fewest of any node. `None`: no other node has
+/// writes of this client, or the arguments are invalid. Then WAIT itself replies.
 pub(in crate::command) fn confirm(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
     argv: &[&[u8]],
 ) -> Option<Flow> {
-    if entry.command.forwarding() != Forwarding::Confirm || session.order.wrote_at().is_empty() {
+    if session.order.wrote_at().is_empty() {
         return None;
     }
-    let &[_, wanted, timeout] = argv else {
-        return None;
-    };
-    let wanted = parse_integer(wanted).ok()?;
-    let timeout = u64::try_from(parse_integer(timeout).ok()?).ok()?;
-    let timeout = (timeout > 0).then(|| Duration::from_millis(timeout));
+    let (wanted, timeout) = Wanted::parse(&argv[1..], crate::clock::unix_ms()).ok()?;
     if session.order.under_way() > 0 {
         return Some(WAIT);
     }
@@ -82,58 +74,72 @@ struct Asker {
     thread: Rc<Thread>,
     session: Session,
     protocol: Protocol,
-    wanted: i64,
+    wanted: Wanted,
     /// The stream position behind what the client has written here, if it has.
     written: Option<u64>,
     places: Vec<(String, u16)>,
-    order: Rc<Order>,
+    order: Arc<Order>,
 }
 
 impl Asker {
     /// The reply once enough replicas have it all, or the time is up.
     async fn wait(&self, timeout: Option<Duration>) -> Vec<u8> {
-        if self.written.is_some() && self.thread.node.following.is_replica() {
-            return format!("-{}\r\n", errors::WAIT_ON_REPLICA.text()).into_bytes();
-        }
         let (begun, mut rest) = (Instant::now(), REST_MIN);
+        let left = || timeout.map(|timeout| timeout.saturating_sub(begun.elapsed()));
         loop {
-            let count = match self.count().await {
-                Ok(count) => count,
+            if let Some(error) = self
+                .written
+                .and_then(|_| self.wanted.refusal(&self.thread.node))
+            {
+                return format!("-{}\r\n", error.text()).into_bytes();
+            }
+            let reached = match self.count(left).await {
+                Ok(reached) => reached,
                 Err(error) => return error.to_vec(),
             };
-            let left = timeout.map(|timeout| timeout.saturating_sub(begun.elapsed()));
-            if count >= self.wanted || left == Some(Duration::ZERO) {
-                return format!(":{count}\r\n").into_bytes();
+            let left = left();
+            if self.wanted.is_met_by(reached) || left == Some(Duration::ZERO) {
+                return self.wanted.reply(reached);
             }
             tokio::time::sleep(left.unwrap_or(rest).min(rest)).await;
             rest = (rest * 2).min(REST_MAX);
         }
     }
 
-    /// How many replicas have it all; or the error of a node that cannot say.
-    async fn count(&self) -> Result<i64, Bytes> {
-        let node = &self.thread.node;
-        let mut fewest = i64::MAX;
-        if let Some(written) = self.written {
+    /// Where all of it is; or the error of a node that cannot say. `left` tells how long a sync may still be waited for.
+    async fn count(&self, left: impl Fn() -> Option<Duration>) -> Result<Reached, Bytes> {
+        let (node, wanted) = (&self.thread.node, self.wanted);
+        if let Some(written) = self.written.filter(|_| wanted.replicas() > 0) {
             ask_for_acks(node, written);
-            fewest = node.replicas.count_acked(written) as i64;
         }
+        let words = wanted.words(Duration::ZERO);
+        let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
+        let mut least = Reached::ALL;
         for place in &self.places {
             // A node counts from the last command of the connection, whatever that was.
             self.ask(place, &[b"PING"]).await;
-            let wanted = self.wanted.to_string();
-            let reply = self.ask(place, &[b"WAIT", wanted.as_bytes(), b"1"]).await;
-            let count = reply
-                .strip_prefix(b":")
-                .and_then(|count| integer::parse_i64(count.trim_ascii_end()));
-            let Some(count) = count else {
+            let reply = self.ask(place, &words).await;
+            let Some(mut reached) = wanted.read_reply(&reply) else {
                 // It has failed, or been replaced. The client hears of that once, and not for as long as it is connected.
-                self.order.forget_writes_at(place);
+                if !wanted.is_beyond(&reply) {
+                    self.order.forget_writes_at(place);
+                }
                 return Err(reply);
             };
-            fewest = fewest.min(count);
+            if matches!(wanted, Wanted::Synced { .. }) && !wanted.is_met_by(reached) {
+                let peer = Peer {
+                    host: &place.0,
+                    port: place.1,
+                };
+                reached = await_sync(&self.thread, peer, wanted, left())
+                    .await
+                    .unwrap_or(reached);
+            }
+            least = least.least(reached);
         }
-        Ok(fewest)
+        Ok(self
+            .written
+            .map_or(least, |written| least.least(wanted.reached(node, written))))
     }
 
     async fn ask(&self, (host, port): &(String, u16), words: &[&[u8]]) -> Bytes {

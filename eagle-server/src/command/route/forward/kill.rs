@@ -3,12 +3,10 @@
 //! All are asked at once, on connections of their own: the pooled ones may be those on which the script was sent. One that has
 //! ended a script is enough.
 
-use super::{ForwardTarget, SHUTTING_DOWN};
+use super::lane::{ForwardTarget, SHUTTING_DOWN};
 use crate::cluster::proxy::{Dialect, Fate, encode, failure};
 use crate::cluster::route::Route;
 use crate::command::request::context::Flow;
-use crate::command::request::forwarding::Forwarding;
-use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{dialect, sees_one_server};
 use crate::node::Thread;
@@ -20,17 +18,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-/// Ends a slow script at another node; nothing if `entry`'s command does no such thing, or one is slow here.
+/// Ends a slow script at another node; `None` if one is slow here, or there is no other node to ask.
 pub(in crate::command) fn kill(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
     argv: &[&[u8]],
 ) -> Option<Flow> {
-    if entry.command.forwarding() != Forwarding::Kill {
-        return None;
-    }
     let node = &batch.thread.node;
     let topology = node.cluster.as_ref()?.topology();
     // This thread may be the one that the script holds up: it must not have to wait for others then.

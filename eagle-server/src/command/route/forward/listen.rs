@@ -12,11 +12,10 @@ use crate::cluster::route::{DOWN, UNBOUND};
 use crate::cluster::{NodeFlags, NodeIndex, Topology};
 use crate::command::notify::caches::tell_of_elsewhere;
 use crate::command::notify::deliver::{deliver_event, deliver_published};
+use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
-use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission::may_access_channel;
-use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
 use crate::node::{Node, Thread};
@@ -29,33 +28,30 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Subscribes to channels of which some are served by other nodes; nothing if `entry`'s command is to run here, in the
+/// Subscribes to channels of which some are served by other nodes; nothing if the command is to run here, in the
 /// usual way.
 pub(in crate::command) fn listen(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
 ) -> Option<Result<Flow, CommandError>> {
-    if entry.command.forwarding() != Forwarding::Listen || session.in_multi() {
+    if session.in_multi() {
         return None;
     }
     let node = &batch.thread.node;
     let topology = node.cluster.as_ref()?.topology();
-    let names = &argv[1..];
-    let first = key_slot(names[0]);
+    let names = &request.argv[1..];
+    let slots = || request.routed().map(|channel| channel.slot);
+    let first = request.first_slot()?;
     session.info.follows_slots.store(true, Ordering::Relaxed);
-    if topology.is_my_shards(first) && names.iter().all(|name| key_slot(name) == first) {
+    if topology.is_my_shards(first) && slots().all(|slot| slot == first) {
         return None;
     }
     if !topology.is_ok() && !batch.config.cluster.cluster_allow_pubsubshard_when_down {
         return Some(Err(CommandError::new(DOWN)));
     }
-    if names
-        .iter()
-        .any(|name| topology.owner(key_slot(name)).is_none())
-    {
+    if slots().any(|slot| topology.owner(slot).is_none()) {
         return Some(Err(CommandError::new(UNBOUND)));
     }
     if session.order.under_way() > 0 {
@@ -71,23 +67,22 @@ pub(in crate::command) fn listen(
 }
 
 /// Subscribes to channels or patterns that bring keyspace events, for a client that hears those of all nodes; nothing if
-/// `entry`'s command is to run here, in the usual way.
+/// the command is to run here, in the usual way.
 pub(in crate::command) fn subscribe_to_events(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
+    are_patterns: bool,
 ) -> Option<Flow> {
-    let topic = match entry.command.name {
-        "subscribe" => Topic::Channel,
-        "psubscribe" => Topic::Pattern,
-        _ => return None,
+    let topic = match are_patterns {
+        true => Topic::Pattern,
+        false => Topic::Channel,
     };
     if session.in_multi() {
         return None;
     }
-    let (node, names) = (&batch.thread.node, &argv[1..]);
+    let (node, names) = (&batch.thread.node, &request.argv[1..]);
     let kinds = scope_events(node, &batch.config, session, topic, names);
     let subjects = events_elsewhere(node, &kinds);
     if subjects.is_empty() {

@@ -8,11 +8,13 @@
 //! another node, or from there, they may be in no one place: the command waits for that to end, but not for ever, as
 //! whoever moves the slot may have stopped. Then its keys are looked at one by one.
 
-use super::{alone, by_ref};
+use super::flows::alone;
+use super::merge::merge_all;
+use crate::cluster::Cluster;
 use crate::cluster::proxy::{Order, Redirection};
+use crate::command::request::Request;
 use crate::command::request::context::Flow;
-use crate::command::request::forwarding::{Forwarding, Merge};
-use crate::command::request::keys;
+use crate::command::request::forwarding::Merge;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::command::route::execute::execute;
@@ -20,14 +22,14 @@ use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, WAIT_MILLIS, dialect};
 use crate::node::Thread;
 use crate::session::{Routing, Session};
-use bytes::{Bytes, BytesMut};
-use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep, Writer};
+use bytes::Bytes;
+use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
-use eagle_core::text::integer;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
@@ -69,32 +71,41 @@ fn parts_of<'k, P: Ord>(
     (parts.len() > 1).then(|| parts.into_values().collect())
 }
 
-/// Runs a command with keys of several slots part by part; `None` if it is no such command.
+/// Runs a command part by part, in which `words` arguments belong to each key. `None` if it can run as a whole.
 pub(in crate::command) fn split(
+    cluster: &Cluster,
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+    words: usize,
+    merge: Merge,
+) -> Option<Flow> {
+    let (topology, slots) = (batch.thread.topology(cluster), request.slots());
+    if slots.iter().all(|slot| topology.is_settled(*slot)) {
+        return None;
+    }
+    if slots.len() > 1
+        && let Some(parts) = parts_of(request.argv, words, key_slot)
+    {
+        return Some(run_parts(batch, session, out, request.entry, parts, merge));
+    }
+    // Who is hurried has been here.
+    if !topology.is_open(request.first_slot()?) || session.order.is_hurried() {
+        return None;
+    }
+    run_in_motion(batch, session, out.protocol(), request, words, merge)
+}
+
+/// Runs the parts of a command, one for each slot.
+fn run_parts(
     batch: &mut Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
     entry: &'static Entry,
-    argv: &[&[u8]],
-) -> Option<Flow> {
-    let Forwarding::Split { words, merge } = entry.command.forwarding() else {
-        return None;
-    };
-    let found = keys::find(entry, argv);
-    if found.len() < 2 {
-        return None;
-    }
-    let slots = keys::slots(&found, argv);
-    if slots.len() < 2 {
-        return None;
-    }
-    let cluster = batch.thread.node.cluster.as_ref()?;
-    let topology = batch.thread.topology(cluster);
-    if slots.iter().all(|slot| topology.is_settled(*slot)) {
-        return None;
-    }
-    drop(topology);
-    let parts = parts_of(argv, words, key_slot)?;
+    parts: Vec<Part>,
+    merge: Merge,
+) -> Flow {
     let protocol = out.protocol();
     let keys: Vec<Vec<usize>> = parts.iter().map(|part| part.keys.clone()).collect();
     let mut replies: Vec<Pending> = Vec::new();
@@ -104,8 +115,7 @@ pub(in crate::command) fn split(
     let mut late = Vec::new();
     session.order.split(true);
     for part in parts.by_ref() {
-        let words: Vec<&[u8]> = part.argv.iter().map(|word| &word[..]).collect();
-        match execute(batch, session, &mut scratch, entry, &words) {
+        match run_part(batch, session, &mut scratch, entry, &part.argv) {
             Flow::Done => replies.push(Box::pin(std::future::ready(scratch.take()))),
             Flow::Forwarded(reply) => {
                 is_ready = false;
@@ -125,7 +135,7 @@ pub(in crate::command) fn split(
             // Nothing has happened yet, so the whole may be run again.
             paused @ Flow::Paused { .. } if replies.is_empty() => {
                 session.order.split(false);
-                return Some(paused);
+                return paused;
             }
             Flow::Paused { .. } => {
                 late.push(part);
@@ -140,7 +150,7 @@ pub(in crate::command) fn split(
         // Every part was this node's own.
         let done: Vec<Bytes> = replies.into_iter().filter_map(ready).collect();
         out.raw(&merged(&done));
-        return Some(Flow::Done);
+        return Flow::Done;
     }
     let late = (!late.is_empty()).then(|| run_late(batch, session, protocol, entry, late));
     let flow = Flow::Forwarded(Box::pin(async move {
@@ -153,10 +163,27 @@ pub(in crate::command) fn split(
         }
         merged(&done)
     }));
-    Some(match entry.has(Flags::WRITE) {
+    match entry.has(Flags::WRITE) {
         true => alone(flow),
         false => flow,
-    })
+    }
+}
+
+/// Sends a part on the way of any request that has passed the gates.
+fn run_part(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    entry: &'static Entry,
+    argv: &[Bytes],
+) -> Flow {
+    let words = by_ref(argv);
+    let request = Request::read(&batch.thread.node, &mut batch.known, entry, &words);
+    execute(batch, session, out, &request)
+}
+
+pub(super) fn by_ref(words: &[Bytes]) -> Vec<&[u8]> {
+    words.iter().map(|word| &word[..]).collect()
 }
 
 pub(super) fn ready(reply: Pending) -> Option<Bytes> {
@@ -168,23 +195,16 @@ pub(super) fn ready(reply: Pending) -> Option<Bytes> {
     }
 }
 
-/// Runs a command with several keys of a slot that is on its way; `None` if it is no such command.
-pub(in crate::command) fn run_in_motion(
+/// Runs a command with keys of a slot that is on its way; `None` if it has only one key.
+fn run_in_motion(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
+    words: usize,
+    merge: Merge,
 ) -> Option<Flow> {
-    let Forwarding::Split { words, merge } = entry.command.forwarding() else {
-        return None;
-    };
-    let cluster = batch.thread.node.cluster.as_ref()?;
-    let slot = key_slot(argv.get(1)?);
-    // Who is hurried has been here.
-    if !batch.thread.topology(cluster).is_open(slot) || session.order.is_hurried() {
-        return None;
-    }
+    let (entry, argv) = (request.entry, request.argv);
     if session.order.under_way() > 0 {
         return Some(WAIT);
     }
@@ -243,7 +263,7 @@ fn run_aside<T: 'static>(
     work: impl AsyncFnOnce(&Rc<Thread>, &mut Session) -> T + 'static,
 ) -> JoinHandle<T> {
     let thread: Rc<Thread> = batch.thread.clone();
-    let order: Rc<Order> = session.order.clone();
+    let order: Arc<Order> = session.order.clone();
     let ticket = order.ticket(0, dialect(session, protocol));
     ticket.disturb();
     // A session of its own: the client's goes on, and waits for the ticket.
@@ -271,14 +291,13 @@ pub(super) async fn run_alone(
     entry: &'static Entry,
     argv: &[Bytes],
 ) -> Bytes {
-    let words = by_ref(argv);
     loop {
         let mut out = Writer::new(protocol);
         // The pin of the epoch must not outlast a wait.
         let flow = {
             let guard = thread.node.keyspace.pin();
             let mut batch = Batch::new(thread, &guard);
-            execute(&mut batch, session, &mut out, entry, &words)
+            run_part(&mut batch, session, &mut out, entry, argv)
         };
         match flow {
             Flow::Done => return out.take(),
@@ -291,71 +310,6 @@ pub(super) async fn run_alone(
             }
         }
     }
-}
-
-/// The reply made from the parts' replies; `keys` says for each part which keys it had.
-pub(super) fn merge_all(
-    protocol: Protocol,
-    merge: Merge,
-    keys: Vec<Vec<usize>>,
-) -> impl FnOnce(&[Bytes]) -> Bytes {
-    move |replies| {
-        if let Some(error) = replies.iter().find(|reply| reply.starts_with(b"-")) {
-            return error.clone();
-        }
-        let merged = match merge {
-            Merge::Ok => replies
-                .iter()
-                .all(|reply| &reply[..] == b"+OK\r\n")
-                .then(|| Bytes::from_static(b"+OK\r\n")),
-            Merge::Sum => sum(protocol, replies),
-            Merge::Elements => elements(replies, &keys),
-        };
-        merged.unwrap_or_else(|| {
-            Bytes::from_static(b"-ERR a node's reply to a part of the command makes no sense\r\n")
-        })
-    }
-}
-
-fn sum(protocol: Protocol, replies: &[Bytes]) -> Option<Bytes> {
-    let mut total = 0i64;
-    for reply in replies {
-        let digits = reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?;
-        total = total.checked_add(integer::parse_i64(digits)?)?;
-    }
-    let mut out = Writer::new(protocol);
-    out.integer(total);
-    Some(out.take())
-}
-
-fn elements(replies: &[Bytes], keys: &[Vec<usize>]) -> Option<Bytes> {
-    let count = keys.iter().map(Vec::len).sum();
-    let mut found: Vec<Bytes> = vec![Bytes::new(); count];
-    for (reply, keys) in replies.iter().zip(keys) {
-        let head = memchr::memchr(b'\n', reply)? + 1;
-        let digits = reply[..head].strip_prefix(b"*")?.strip_suffix(b"\r\n")?;
-        if integer::parse_i64(digits)? != keys.len() as i64 {
-            return None;
-        }
-        let mut at = head;
-        for key in keys {
-            let step = ReplyScanner::new().next(&reply[at..], &ReplyLimits::default());
-            let Ok(ReplyStep::Whole { len }) = step else {
-                return None;
-            };
-            found[*key] = reply.slice(at..at + len);
-            at += len;
-        }
-    }
-    let mut merged = BytesMut::with_capacity(found.iter().map(Bytes::len).sum::<usize>() + 16);
-    merged.extend_from_slice(format!("*{count}\r\n").as_bytes());
-    for element in &found {
-        if element.is_empty() {
-            return None;
-        }
-        merged.extend_from_slice(element);
-    }
-    Some(merged.freeze())
 }
 
 #[cfg(test)]
@@ -387,40 +341,5 @@ mod tests {
         let parts = parts_of(&together, 1, |key| key).expect("two keys");
         let keys: Vec<_> = parts.iter().map(|part| &part.keys[..]).collect();
         assert_eq!(keys, [&[0, 2][..], &[1]]);
-    }
-
-    fn merged(merge: Merge, keys: &[&[usize]], replies: &[&'static str]) -> String {
-        let keys = keys.iter().map(|keys| keys.to_vec()).collect();
-        let replies: Vec<Bytes> = replies.iter().map(|text| Bytes::from(*text)).collect();
-        let bytes = merge_all(Protocol::Resp2, merge, keys)(&replies);
-        String::from_utf8_lossy(&bytes).into_owned()
-    }
-
-    #[test]
-    fn replies_are_merged_in_the_order_of_the_keys() {
-        let keys: [&[usize]; 2] = [&[1], &[0, 2]];
-        assert_eq!(
-            merged(
-                Merge::Elements,
-                &keys,
-                &["*1\r\n$-1\r\n", "*2\r\n$1\r\na\r\n$2\r\n\r\n\r\n"]
-            ),
-            "*3\r\n$1\r\na\r\n$-1\r\n$2\r\n\r\n\r\n"
-        );
-        assert_eq!(merged(Merge::Sum, &keys, &[":1\r\n", ":41\r\n"]), ":42\r\n");
-        assert_eq!(merged(Merge::Ok, &keys, &["+OK\r\n", "+OK\r\n"]), "+OK\r\n");
-    }
-
-    #[test]
-    fn the_first_error_wins_and_nonsense_is_one() {
-        let keys: [&[usize]; 2] = [&[0], &[1]];
-        for merge in [Merge::Elements, Merge::Sum, Merge::Ok] {
-            let first = merged(merge, &keys, &["-ONE\r\n", "-TWO\r\n"]);
-            assert_eq!(first, "-ONE\r\n");
-            for nonsense in ["+NO\r\n", "*2\r\n:1\r\n:2\r\n", "*1\r\n", ":x\r\n", ""] {
-                let text = merged(merge, &keys, &[nonsense, nonsense]);
-                assert!(text.starts_with("-ERR a node's reply"), "{merge:?} {text}");
-            }
-        }
     }
 }

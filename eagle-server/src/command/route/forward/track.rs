@@ -9,19 +9,16 @@
 
 use super::listen::others_with_keys;
 use crate::cluster::proxy::Subject;
+use crate::command::request::Request;
 use crate::command::request::blocking::Blocked;
 use crate::command::request::context::Flow;
-use crate::command::request::keys;
 use crate::command::request::spec::Flags;
-use crate::command::request::table::{Entry, queued_entry};
 use crate::command::run::batch::Batch;
-use crate::command::run::plan::queue_to_run;
 use crate::command::run::routing::WAIT;
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo, Session};
 use crate::tracking::Delivery;
 use bytes::Bytes;
-use eagle_core::store::key_slot;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +49,7 @@ pub(super) fn changes_elsewhere(node: &Node) -> impl Iterator<Item = Subject> + 
 pub(in crate::command) fn track(
     batch: &Batch<'_>,
     session: &Session,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
 ) -> Result<Option<TrackedKeys>, Flow> {
     let flags = session.info.caching.flags();
     if !flags.has(CachingFlags::ON) || session.is_part || session.order.is_split() {
@@ -69,21 +65,15 @@ pub(in crate::command) fn track(
         return Ok(None);
     };
     let topology = batch.thread.topology(cluster);
-    let mut all: Vec<Box<[u8]>> = Vec::new();
-    let mut add = |entry: &'static Entry, words: &[&[u8]]| {
-        if entry.has(Flags::READONLY) || entry.command.runs_script() {
-            let found = keys::find(entry, words);
-            let names = found.iter().map(|key| words[key.position]);
-            let elsewhere = names.filter(|key| !topology.is_settled(key_slot(key)));
-            all.extend(elsewhere.map(Box::from));
-        }
-    };
-    match queue_to_run(entry, session) {
-        None => add(entry, argv),
-        Some(queue) => queue
-            .iter()
-            .for_each(|queued| add(queued_entry(queued), &queued.words())),
-    }
+    let reads =
+        |command: &&Request<'_>| command.entry.has(Flags::READONLY) || command.entry.runs_script();
+    let keys = request
+        .commands()
+        .iter()
+        .filter(reads)
+        .flat_map(Request::keys);
+    let elsewhere = keys.filter(|key| !topology.is_settled(key.slot));
+    let all: Vec<Box<[u8]>> = elsewhere.map(|key| key.name.into()).collect();
     if all.is_empty() {
         return Ok(None);
     }

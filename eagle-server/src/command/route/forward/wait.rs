@@ -1,7 +1,7 @@
 //! Clients that wait at another node: BLPOP and its kin, and MIGRATE, which takes its time.
 //!
 //! Each has a [link](crate::cluster::proxy::Link) while it waits. It also stands among the blocked clients of this node, with no
-//! key, so that CLIENT UNBLOCK finds it and so that changes of the cluster reach it ([`Abroad`]).
+//! key, so that CLIENT UNBLOCK finds it and so that changes of the cluster reach it ([`blocking::Abroad`]).
 //!
 //! The wait ends by
 //!
@@ -15,37 +15,33 @@
 //!
 //! A client that waits for a key of this node goes on at the new owner in the same way if the slot leaves.
 
-use super::split::run_alone;
-use super::{ForwardTarget, TRY_AGAIN_DELAY, by_ref};
+use super::lane::ForwardTarget;
+use super::owner::TRY_AGAIN_DELAY;
+use super::split::{by_ref, run_alone};
 use crate::acl::Identity;
-use crate::clock::{unix_ms, until_after};
-use crate::cluster::proxy::{
-    Dialect, Fate, ForwardedRequest, Link, Order, Redirection, encode, encode_unblock, failure,
-};
-use crate::cluster::route::{Route, UNBOUND};
-use crate::command::request::blocking::{self, Abroad, Blocked};
+use crate::clock::unix_ms;
+use crate::cluster::proxy::{Dialect, Fate, Redirection, encode, failure};
+use crate::cluster::route::Route;
+use crate::command::request::Request;
+use crate::command::request::blocking::{self, Blocked};
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::{Forwarding, Timeout};
-use crate::command::request::keys;
 use crate::command::request::namespace;
-use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect};
-use crate::node::{Node, Thread};
-use crate::session::{Answer, Arrival, Awaited, ClientInfo, Routing, Session, Waiter};
+use crate::node::Thread;
+use crate::session::{Answer, ClientInfo, Routing, Session};
 use bytes::Bytes;
 use eagle_core::resp::Protocol;
-use eagle_core::store::{Kind, key_slot};
 use eagle_core::text::integer;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep};
 
 /// How long the former owner of a slot may take to say that it is, or to hand over what it has given away before.
-const MOVE_GRACE: Duration = Duration::from_secs(1);
+pub(super) const MOVE_GRACE: Duration = Duration::from_secs(1);
 /// Refusals that are followed at once; later ones a little later.
 const HOPS_AT_ONCE: u32 = 2;
 
@@ -65,6 +61,7 @@ pub(super) fn timeout_at_word(timeout: Timeout, argv: &[&[u8]]) -> Option<Timeou
     match timeout {
         Timeout::First => Some(seconds(1)),
         Timeout::Last => Some(seconds(argv.len() - 1)),
+        Timeout::At(position) => Some(seconds(usize::from(position))),
         Timeout::Block => {
             let mut position = 1;
             loop {
@@ -80,7 +77,7 @@ pub(super) fn timeout_at_word(timeout: Timeout, argv: &[&[u8]]) -> Option<Timeou
                 }
                 position += match word.to_ascii_lowercase().as_slice() {
                     b"group" => 3,
-                    b"count" => 2,
+                    b"count" | b"maxcount" | b"maxsize" | b"claim" => 2,
                     _ => 1,
                 };
             }
@@ -90,21 +87,21 @@ pub(super) fn timeout_at_word(timeout: Timeout, argv: &[&[u8]]) -> Option<Timeou
 
 /// A command that waits at another node.
 pub(super) struct Waiting {
-    thread: Rc<Thread>,
-    client: Arc<ClientInfo>,
+    pub(super) thread: Rc<Thread>,
+    pub(super) client: Arc<ClientInfo>,
     user: Arc<Identity>,
-    dialect: Dialect,
-    entry: &'static Entry,
+    pub(super) dialect: Dialect,
+    pub(super) entry: &'static Entry,
     argv: Vec<Bytes>,
-    slot: u16,
+    pub(super) slot: u16,
     /// `None` for an errand, which CLIENT UNBLOCK does not end.
-    timeout: Option<TimeoutAt>,
+    pub(super) timeout: Option<TimeoutAt>,
     /// When the wait ends by itself, if it does.
-    deadline_ms: Option<u64>,
+    pub(super) deadline_ms: Option<u64>,
 }
 
 /// How one stay at a node ended.
-enum StayOutcome {
+pub(super) enum StayOutcome {
     Reply(Bytes),
     /// To be continued there; what the node said.
     Sent(ForwardTarget, Bytes),
@@ -115,21 +112,20 @@ impl Waiting {
         batch: &Batch<'_>,
         session: &Session,
         protocol: Protocol,
-        entry: &'static Entry,
-        argv: &[&[u8]],
+        request: &Request<'_>,
         timeout: TimeoutAt,
     ) -> Waiting {
-        let word = argv[timeout.position];
+        let word = request.argv[timeout.position];
         let deadline = if timeout.is_ms {
             blocking::milliseconds(word, batch.now_ms)
         } else {
-            blocking::seconds(word, batch.now_ms)
+            blocking::seconds_in(batch.config.manners(), word, batch.now_ms)
         };
         Waiting {
             timeout: Some(timeout),
             // What is no timeout is refused at once.
             deadline_ms: deadline.unwrap_or(Some(batch.now_ms)),
-            ..Waiting::errand(batch, session, protocol, entry, argv)
+            ..Waiting::errand(batch, session, protocol, request)
         }
     }
 
@@ -138,10 +134,9 @@ impl Waiting {
         batch: &Batch<'_>,
         session: &Session,
         protocol: Protocol,
-        entry: &'static Entry,
-        argv: &[&[u8]],
+        request: &Request<'_>,
     ) -> Waiting {
-        let found = keys::find_routed(entry, argv);
+        let (entry, argv) = (request.entry, request.argv);
         let time_ms = argv.get(5).and_then(|word| integer::parse_i64(word));
         let time_ms = u64::try_from(time_ms.unwrap_or(0)).unwrap_or(0);
         Waiting {
@@ -154,7 +149,7 @@ impl Waiting {
                 .iter()
                 .map(|word| Bytes::copy_from_slice(word))
                 .collect(),
-            slot: found.first().map_or(0, |key| key_slot(argv[key.position])),
+            slot: request.first_slot().unwrap_or(0),
             timeout: None,
             deadline_ms: Some(batch.now_ms.saturating_add(time_ms)),
         }
@@ -235,142 +230,6 @@ impl Waiting {
         }
     }
 
-    /// Waits at one node.
-    async fn stay(&self, target: &ForwardTarget) -> StayOutcome {
-        let node = &*self.thread.node;
-        let config = node.config.snapshot();
-        let time_max = Duration::from_millis(config.cluster.cluster_proxy_timeout);
-        let until = Instant::now() + time_max;
-        let failed = |fate, why: &str| {
-            let is_read = self.entry.has(Flags::READONLY);
-            StayOutcome::Reply(failure(&target.name(), fate, is_read, why))
-        };
-        let in_use_max = config.cluster.cluster_proxy_dedicated_connections as usize;
-        let pool = &self.thread.proxy;
-        let mut link = match pool
-            .take_link(target.peer(), self.dialect, in_use_max, until)
-            .await
-        {
-            Ok(link) => link,
-            Err(error) => return failed(Fate::NotRun, &error.to_string()),
-        };
-        if let Err(why) = link.passes_fence(until).await {
-            pool.give_back(link);
-            return failed(Fate::NotRun, &why);
-        }
-        self.thread.stats.forwards.add(1);
-        // Registered first: what is said from now on is not missed.
-        let mut blocked = self.timeout.map(|_| self.register());
-        let (bytes, mut skipped) = target.prefixed(&self.request());
-        match timeout_at(until, link.send(&bytes)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                self.abandon(link);
-                return failed(Fate::Unknown, &error.to_string());
-            }
-            Err(_) => return failed(Fate::NotRun, "the node did not take it in time"),
-        }
-        // A wait without end still has one at an owner that does not even say that it has begun.
-        let mut limit = self
-            .deadline_ms
-            .map(|deadline_ms| Instant::now() + until_after(deadline_ms) + time_max);
-        let mut told: Option<Bytes> = None;
-        loop {
-            let far = Instant::now() + Duration::from_secs(24 * 3600);
-            tokio::select! {
-                biased;
-                reply = link.receive() => match reply {
-                    Ok(_) if skipped > 0 => skipped -= 1,
-                    Ok(reply) => return self.arrived(target, link, reply, told).await,
-                    Err(error) => {
-                        self.abandon(link);
-                        return match told {
-                            Some(told) if told.starts_with(b"-CLUSTERDOWN") => StayOutcome::Reply(told),
-                            _ => failed(Fate::Unknown, &error.to_string()),
-                        };
-                    }
-                },
-                answer = notice(&mut blocked), if told.is_none() => {
-                    let answer = Bytes::from(answer.reply);
-                    if answer.starts_with(b"-MOVED") {
-                        match self.owner() {
-                            Some(at) if at.peer() == target.peer() => {
-                                blocked = Some(self.register());
-                                continue;
-                            }
-                            _ => limit = Some(Instant::now() + MOVE_GRACE),
-                        }
-                    } else {
-                        // The owner may have served the client in the same moment. It may also be why the cluster is down.
-                        let patience = match answer.starts_with(b"-CLUSTERDOWN") {
-                            true => MOVE_GRACE,
-                            false => time_max,
-                        };
-                        self.unblock(target, &link, Instant::now() + patience);
-                        limit = Some(Instant::now() + patience);
-                    }
-                    told = Some(answer);
-                }
-                () = sleep_until(limit.unwrap_or(far)), if limit.is_some() => {
-                    self.abandon(link);
-                    return match told {
-                        None => failed(Fate::Unknown, "no answer in time"),
-                        Some(told) if told.starts_with(b"-MOVED") => match self.owner() {
-                            Some(owner) => StayOutcome::Sent(owner, told),
-                            None => StayOutcome::Reply(Bytes::from(format!("-{UNBOUND}\r\n"))),
-                        },
-                        Some(told) => StayOutcome::Reply(told),
-                    };
-                }
-            }
-        }
-    }
-
-    /// Drops a link on which the owner has not answered. What changes keys may still run there.
-    fn abandon(&self, link: Link) {
-        if !self.entry.has(Flags::READONLY) {
-            self.thread.proxy.abandon(link);
-        }
-    }
-
-    /// What becomes of the owner's answer. `told` is what ended the wait from here.
-    async fn arrived(
-        &self,
-        target: &ForwardTarget,
-        link: Link,
-        reply: Bytes,
-        told: Option<Bytes>,
-    ) -> StayOutcome {
-        if told.is_none() {
-            self.thread.proxy.give_back(link);
-        } else {
-            // What was sent to end the wait may arrive only now, and would end that of the link's next client.
-            drop(link);
-        }
-        let is_nothing = matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n");
-        match told {
-            Some(told)
-                if !told.starts_with(b"-MOVED")
-                    && (is_nothing || reply.starts_with(b"-UNBLOCKED")) =>
-            {
-                return StayOutcome::Reply(told);
-            }
-            _ => {}
-        }
-        let (host, port, asking) = match Redirection::parse(&reply) {
-            None => return StayOutcome::Reply(reply),
-            Some(Redirection::TryAgain) => return StayOutcome::Sent(target.clone(), reply),
-            Some(Redirection::Moved { host, port }) => (host, port, false),
-            Some(Redirection::Ask { host, port }) => (host, port, true),
-        };
-        let host = if host.is_empty() {
-            target.host.clone()
-        } else {
-            host
-        };
-        StayOutcome::Sent(ForwardTarget { host, port, asking }, reply)
-    }
-
     /// The command, with the time that is left.
     fn words(&self) -> Vec<Bytes> {
         let mut words = self.argv.clone();
@@ -390,7 +249,7 @@ impl Waiting {
     }
 
     /// The command as it is sent.
-    fn request(&self) -> Bytes {
+    pub(super) fn request(&self) -> Bytes {
         let words = self.words();
         encode(&namespace::said(
             self.dialect.namespace,
@@ -400,46 +259,10 @@ impl Waiting {
     }
 
     /// Who serves the slot now, as far as this node knows.
-    fn owner(&self) -> Option<ForwardTarget> {
+    pub(super) fn owner(&self) -> Option<ForwardTarget> {
         let topology = self.thread.node.cluster.as_ref()?.topology();
         let owner = topology.owner(self.slot)?;
         ForwardTarget::of(&topology, Route::Moved(self.slot, owner))
-    }
-
-    /// Has the owner end the wait of the client that `link` is there.
-    fn unblock(&self, target: &ForwardTarget, link: &Link, until: Instant) {
-        let ticket = Rc::new(Order::default()).ticket(0, Dialect::default());
-        let bytes = encode_unblock(link.id());
-        let (request, _) = ForwardedRequest::new(bytes, true, until, Dialect::default(), 0, ticket);
-        self.thread.proxy.submit(target.peer(), request);
-    }
-
-    fn register(&self) -> Registered {
-        let node = self.thread.node.clone();
-        let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
-        let owner = topology.as_ref().and_then(|topology| {
-            let owner = topology.owner(self.slot)?;
-            Some(topology.node(owner).id)
-        });
-        drop(topology);
-        let arrival = Arrival {
-            client: self.client.clone(),
-            db: self.dialect.db,
-            protocol: self.dialect.protocol,
-            awaited: Awaited::kind(Kind::String),
-            task: Box::new(Abroad {
-                slot: self.slot,
-                owner,
-            }),
-            deadline_ms: self.deadline_ms,
-            keys: Vec::new(),
-        };
-        let (waiter, answer) = node.blocked.add(node.keyspace.awaited(), arrival);
-        Registered {
-            node,
-            waiter,
-            answer,
-        }
     }
 }
 
@@ -452,39 +275,8 @@ fn is_timeout(word: &[u8], is_ms: bool) -> bool {
     }
 }
 
-/// A place among the blocked clients.
-struct Registered {
-    node: Arc<Node>,
-    waiter: Arc<Waiter>,
-    answer: oneshot::Receiver<Answer>,
-}
-
-impl Drop for Registered {
-    fn drop(&mut self) {
-        if let Some(claim) = self.waiter.claim() {
-            claim.leave(&self.node.blocked, self.node.keyspace.awaited());
-        }
-    }
-}
-
-/// What ends the wait from here. May be dropped before it completes and called again.
-async fn notice(registered: &mut Option<Registered>) -> Answer {
-    let Some(registered) = registered else {
-        return std::future::pending().await;
-    };
-    match (&mut registered.answer).await {
-        Ok(answer) => answer,
-        Err(_) => std::future::pending().await,
-    }
-}
-
 /// Begins a wait at another node, once the client's earlier requests are answered.
-pub(super) fn begin(
-    _batch: &Batch<'_>,
-    session: &Session,
-    waiting: Waiting,
-    target: ForwardTarget,
-) -> Flow {
+pub(super) fn begin(session: &Session, waiting: Waiting, target: ForwardTarget) -> Flow {
     if session.order.under_way() > 0 {
         return WAIT;
     }
@@ -502,17 +294,16 @@ pub(in crate::command) fn follow(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
     blocked: Blocked,
 ) -> Blocked {
-    let Forwarding::Wait(timeout) = entry.command.forwarding() else {
+    let Forwarding::Wait(timeout) = request.entry.command.forwarding() else {
         return blocked;
     };
-    let Some(at) = timeout_at_word(timeout, argv) else {
+    let Some(at) = timeout_at_word(timeout, request.argv) else {
         return blocked;
     };
-    let waiting = Waiting::new(batch, session, protocol, entry, argv, at);
+    let waiting = Waiting::new(batch, session, protocol, request, at);
     Blocked::elsewhere(async move {
         let mut answer = blocked.answer().await;
         if answer.reply.starts_with(b"-MOVED ")

@@ -12,19 +12,21 @@
 //!   | shard: 23 bits | cursor at the node that serves it: 41 bits |        0 begins, and 0 is the end
 //! ```
 
+use super::flows::alone;
 use super::gather::{NONSENSE, counts, draw, join, keyspace, line, names};
-use super::split::merge_all;
-use super::{Lane, NO_ADDRESS, alone, peer_of};
+use super::lane::{Lane, NO_ADDRESS, peer_of};
+use super::merge::merge_all;
 use crate::cluster::proxy::encode;
 use crate::cluster::{Cluster, NodeFlags, NodeIndex, Topology};
+use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
-use crate::command::request::forwarding::{Forwarding, Gather, Merge};
-use crate::command::request::namespace::{self, is_for_all_nodes};
+use crate::command::request::forwarding::{Gather, Merge};
+use crate::command::request::namespace;
 use crate::command::request::scan::parse_cursor;
 use crate::command::request::spec::Flags;
-use crate::command::request::table::{Entry, Lookup, table};
-use crate::command::route::in_cluster::run_here;
+use crate::command::request::table::{Lookup, table};
+use crate::command::route::execute::run_or_send;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect, sees_one_server};
 use crate::session::Session;
@@ -40,20 +42,16 @@ const AT_BITS: u32 = 41;
 const NO_SIZE: CommandError =
     CommandError::new("ERR cluster-routing proxy: RANDOMKEY needs DBSIZE, which has been renamed");
 
-/// Runs a command about all keys; nothing if it is none, or about this node's only.
+/// Runs a command about all keys; `None` if for this client it is about this node's only.
 pub(in crate::command) fn whole(
     cluster: &Cluster,
     batch: &mut Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    request: &Request<'_>,
+    gather: Gather,
 ) -> Option<Result<Flow, CommandError>> {
-    let gather = match entry.command.forwarding() {
-        Forwarding::Whole(gather) | Forwarding::Tally(gather) => gather,
-        _ if session.namespace().is_some() && is_for_all_nodes(entry) => Gather::First,
-        _ => return None,
-    };
+    let (entry, argv) = (request.entry, request.argv);
     let topology = Arc::clone(&cluster.topology());
     let is_asked = match gather {
         // In a namespace INFO is forwarded like a command with a key. All else of it is about one node.
@@ -68,68 +66,13 @@ pub(in crate::command) fn whole(
     if !is_asked || !sees_one_server(&batch.config, session, &topology) {
         return None;
     }
-    let protocol = out.protocol();
     let mut asker = Asker {
-        cluster,
         batch,
         session,
-        protocol,
+        protocol: out.protocol(),
         topology: &topology,
     };
-    let asked = match gather {
-        Gather::Scan => {
-            // What is wrong with the arguments the command itself says best.
-            let cursor = argv.get(1).and_then(|word| parse_cursor(word).ok())?;
-            let Some(step) = Step::at(&topology.shards(), cursor) else {
-                out.raw(b"*2\r\n$1\r\n0\r\n*0\r\n");
-                return Some(Ok(Flow::Done));
-            };
-            let at = step.at.to_string();
-            let mut words = argv.to_vec();
-            words[1] = at.as_bytes();
-            let asked = asker.ask(&[step.node], &[(entry, &words)]);
-            asked.map(|replies| replies.merged(move |replies| step.finish(&replies[0])))
-        }
-        Gather::Draw => {
-            let Lookup::Found(size) = table().lookup(&[b"dbsize"]) else {
-                return Some(Err(NO_SIZE));
-            };
-            let requests = [(size, &[&b"DBSIZE"[..]][..]), (entry, argv)];
-            let asked = asker.ask(&topology.serving(), &requests);
-            asked.map(|replies| replies.merged(draw))
-        }
-        Gather::Keys => {
-            let asked = asker.ask(&topology.serving(), &[(entry, argv)]);
-            asked.map(|replies| replies.merged(join))
-        }
-        Gather::Keyspace => {
-            let asked = asker.ask(&topology.serving(), &[(entry, argv)]);
-            asked.map(|replies| replies.merged(move |replies| keyspace(protocol, replies)))
-        }
-        Gather::First => {
-            let asked = asker.ask(&topology.serving(), &[(entry, argv)]);
-            asked.map(|replies| replies.merged(|replies| replies[0].clone()))
-        }
-        Gather::Names => {
-            let asked = asker.ask(&with_clients(&topology), &[(entry, argv)]);
-            asked.map(|replies| replies.merged(names))
-        }
-        Gather::Counts => {
-            let asked = asker.ask(&with_clients(&topology), &[(entry, argv)]);
-            asked.map(|replies| replies.merged(move |replies| counts(protocol, replies)))
-        }
-        Gather::Patterns => {
-            let asked = asker.ask(&with_clients(&topology), &[(entry, argv)]);
-            let sum = merge_all(protocol, Merge::Sum, Vec::new());
-            asked.map(|replies| replies.merged(sum))
-        }
-        Gather::Merged(merge) => {
-            let asked = asker.ask(&topology.serving(), &[(entry, argv)]);
-            asked.map(|replies| {
-                replies.merged(move |replies| merge_all(protocol, merge, Vec::new())(replies))
-            })
-        }
-    };
+    let asked = asker.gather(request, gather)?;
     Some(asked.map(|ended| match ended {
         MergedReply::Ready(reply) => {
             out.raw(&reply);
@@ -152,7 +95,6 @@ type Pending = Pin<Box<dyn Future<Output = Bytes>>>;
 
 /// Who asks, and what the nodes are.
 struct Asker<'s, 'b> {
-    cluster: &'s Cluster,
     batch: &'s mut Batch<'b>,
     session: &'s mut Session,
     protocol: Protocol,
@@ -201,11 +143,75 @@ impl NodeReplies {
 }
 
 impl Asker<'_, '_> {
+    /// Asks the nodes that `gather` names, and merges their replies. `None` if the arguments are invalid.
+    fn gather(
+        &mut self,
+        request: &Request<'_>,
+        gather: Gather,
+    ) -> Option<Result<MergedReply, CommandError>> {
+        let (entry, argv) = (request.entry, request.argv);
+        let (topology, protocol) = (self.topology, self.protocol);
+        Some(match gather {
+            Gather::Scan => {
+                // What is wrong with the arguments the command itself says best.
+                let cursor = argv.get(1).and_then(|word| parse_cursor(word).ok())?;
+                let Some(step) = Step::at(&topology.shards(), cursor) else {
+                    let end = Bytes::from_static(b"*2\r\n$1\r\n0\r\n*0\r\n");
+                    return Some(Ok(MergedReply::Ready(end)));
+                };
+                let at = step.at.to_string();
+                let mut words = argv.to_vec();
+                words[1] = at.as_bytes();
+                let asked = self.ask(&[step.node], &[&Request::with_key(entry, &words, None)]);
+                asked.map(|replies| replies.merged(move |replies| step.finish(&replies[0])))
+            }
+            Gather::Draw => {
+                let Lookup::Found(size) = table().lookup(&[b"dbsize"]) else {
+                    return Some(Err(NO_SIZE));
+                };
+                let size = Request::with_key(size, &[b"DBSIZE"], None);
+                let asked = self.ask(&topology.serving(), &[&size, request]);
+                asked.map(|replies| replies.merged(draw))
+            }
+            Gather::Keys => {
+                let asked = self.ask(&topology.serving(), &[request]);
+                asked.map(|replies| replies.merged(join))
+            }
+            Gather::Keyspace => {
+                let asked = self.ask(&topology.serving(), &[request]);
+                asked.map(|replies| replies.merged(move |replies| keyspace(protocol, replies)))
+            }
+            Gather::First => {
+                let asked = self.ask(&topology.serving(), &[request]);
+                asked.map(|replies| replies.merged(|replies| replies[0].clone()))
+            }
+            Gather::Names => {
+                let asked = self.ask(&with_clients(topology), &[request]);
+                asked.map(|replies| replies.merged(names))
+            }
+            Gather::Counts => {
+                let asked = self.ask(&with_clients(topology), &[request]);
+                asked.map(|replies| replies.merged(move |replies| counts(protocol, replies)))
+            }
+            Gather::Patterns => {
+                let asked = self.ask(&with_clients(topology), &[request]);
+                let sum = merge_all(protocol, Merge::Sum, Vec::new());
+                asked.map(|replies| replies.merged(sum))
+            }
+            Gather::Merged(merge) => {
+                let asked = self.ask(&topology.serving(), &[request]);
+                asked.map(|replies| {
+                    replies.merged(move |replies| merge_all(protocol, merge, Vec::new())(replies))
+                })
+            }
+        })
+    }
+
     /// Sends some requests to each of these nodes, this one first: what has to wait here has been sent nowhere.
     fn ask(
         &mut self,
         nodes: &[NodeIndex],
-        requests: &[(&'static Entry, &[&[u8]])],
+        requests: &[&Request<'_>],
     ) -> Result<NodeReplies, CommandError> {
         let dialect = dialect(self.session, self.protocol);
         let version = self.topology.version();
@@ -227,30 +233,24 @@ impl Asker<'_, '_> {
             lanes.push(lane);
         }
         let (mut replies, mut are_ready): (Vec<Pending>, bool) = (Vec::new(), lanes.is_empty());
-        for (entry, argv) in requests.iter().filter(|_| nodes.iter().any(is_here)) {
+        for request in requests.iter().filter(|_| nodes.iter().any(is_here)) {
             let mut out = Writer::new(self.protocol);
-            match run_here(
-                self.cluster,
-                self.batch,
-                self.session,
-                &mut out,
-                entry,
-                argv,
-            ) {
-                None | Some(Flow::Done) => replies.push(Box::pin(ready(out.take()))),
-                Some(Flow::Later(reply)) => {
+            match run_or_send(self.batch, self.session, &mut out, request) {
+                Flow::Done => replies.push(Box::pin(ready(out.take()))),
+                Flow::Later(reply) => {
                     are_ready = false;
                     replies.push(Box::pin(async { Bytes::from(reply.await) }));
                 }
-                Some(flow) => return Ok(NodeReplies::Paused(flow)),
+                flow => return Ok(NodeReplies::Paused(flow)),
             }
         }
         self.session.order.split(true);
         for lane in &lanes {
-            for (entry, argv) in requests {
+            for request in requests {
+                let (entry, argv) = (request.entry, request.argv);
                 let is_read = entry.has(Flags::READONLY);
                 let bytes = encode(&namespace::said(self.session.namespace(), entry, argv));
-                match lane.send(self.batch, self.session, bytes, is_read, |request| request) {
+                match lane.send(self.batch, self.session, bytes, is_read, |sent| sent) {
                     Flow::Forwarded(reply) => replies.push(reply),
                     // There was room just now. Whatever was sent may be done again.
                     flow => {

@@ -7,23 +7,19 @@ mod role;
 pub use own_keys::expire_own;
 pub use role::{become_primary, become_replica, begin, follow_cluster, start};
 
+use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
-use crate::command::request::table::Entry;
 use crate::config::Config;
 use crate::node::Node;
-use crate::repl::Link;
 use std::sync::Arc;
-
-/// Follows a primary until the link has ended.
-pub(in crate::command) type FollowPrimary = fn(&Arc<Node>, &Arc<Link>);
 
 /// Records what a client has written here, if this node is a replica.
 #[inline]
-pub(in crate::command) fn note_written(cx: &Context<'_>, entry: &Entry, argv: &[&[u8]]) {
-    if cx.node.following.is_replica() && entry.has(Flags::WRITE) && !cx.session.is_primary {
-        own_keys::note(cx.node, &cx.view, cx.db(), entry, argv);
+pub(in crate::command) fn note_written(cx: &Context<'_>, request: &Request<'_>) {
+    if cx.node.following.is_replica() && request.entry.has(Flags::WRITE) && !cx.session.is_primary {
+        own_keys::note(cx.node, &cx.view, cx.db(), request);
     }
 }
 

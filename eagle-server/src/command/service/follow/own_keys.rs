@@ -2,9 +2,8 @@
 //! sends their deletion, as it does for all others. The replica must delete them itself.
 
 use crate::command::notify::deliver::publish_expired;
+use crate::command::request::Request;
 use crate::command::request::blocking::post_ready;
-use crate::command::request::keys;
-use crate::command::request::table::Entry;
 use crate::node::{Node, unix_ms};
 use crate::repl::OwnKey;
 use eagle_core::store::{Access, View, Worker, key_slot};
@@ -14,15 +13,8 @@ use std::ops::Bound;
 const KEYS_MAX: usize = 100;
 
 /// Records the keys of a command that a client has run here, if they have an expiry.
-pub(in crate::command) fn note(
-    node: &Node,
-    view: &View<'_>,
-    db: u8,
-    entry: &Entry,
-    argv: &[&[u8]],
-) {
-    for key in keys::find(entry, argv) {
-        let key = argv[key.position];
+pub(in crate::command) fn note(node: &Node, view: &View<'_>, db: u8, request: &Request<'_>) {
+    for key in request.keys().map(|key| key.name) {
         if view
             .find(db, key)
             .is_some_and(|entry| entry.ttl_at().is_some())

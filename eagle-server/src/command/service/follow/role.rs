@@ -4,7 +4,6 @@
 //! the replication stream is the same throughout.
 
 use crate::cluster::Cluster;
-use crate::command::FOLLOW_PRIMARY;
 use crate::command::request::blocking;
 use crate::config::special::PrimaryAddress;
 use crate::node::{Node, unix_ms};
@@ -45,7 +44,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
         return;
     };
     let Some(recast) = node.following.take_recast() else {
-        return;
+        return node.following.end_recast();
     };
     match recast.primary {
         Some(primary) => {
@@ -57,6 +56,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
         None if node.following.is_replica() => become_primary(node, &node.keyspace.pin()),
         None => {}
     }
+    node.following.end_recast();
     drop(locks);
     if recast.flush {
         empty(node);
@@ -113,7 +113,7 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
             if let Some(before) = before {
                 let _ = before.join();
             }
-            FOLLOW_PRIMARY(&node, &link);
+            (node.sources.follow_primary)(&node, &link);
         });
         thread
             .map_err(|error| {
@@ -127,7 +127,7 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
 pub fn become_primary(node: &Node, guard: &Guard) {
     node.following.stop();
     note_configured(node, None);
-    node.history.take_over(&node.keyspace, guard);
+    node.history.become_primary(&node.keyspace, guard);
     // They learn the new replication ID when they reconnect.
     for replica in node.replicas.all() {
         replica.client.kill();

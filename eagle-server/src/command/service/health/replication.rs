@@ -33,7 +33,11 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
             Finding::warning(Reason::PrimaryLost, detail)
         }
         _ => {
-            let detail = format!("There is no link to {primary}. {reads}.");
+            let cause = link.obstacle().map(|cause| format!(": {cause}"));
+            let detail = format!(
+                "There is no link to {primary}{}. {reads}.",
+                cause.unwrap_or_default()
+            );
             Finding::critical(Reason::PrimaryLost, detail)
         }
     };

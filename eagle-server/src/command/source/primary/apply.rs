@@ -12,11 +12,12 @@ use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
 use crate::command::source::primary::framing::{Framing, OutOfStep, Piece};
-use crate::command::source::primary::stand_in::stand_in;
+use crate::command::source::primary::obstacle;
 use crate::node::{Thread, unix_ms};
+use crate::propagation::filler::{padding, stand_in};
 use crate::propagation::{Carried, Fate};
 use crate::repl::follow::Wire;
-use crate::repl::{Link, selected_word};
+use crate::repl::{Link, selected_word, tells_of_slots};
 use crate::session::{ClientInfo, Routing, Session};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::Access;
@@ -46,6 +47,8 @@ pub(in crate::command) struct Applier<'t> {
     link: Arc<Link>,
     session: Session,
     framing: Framing,
+    /// Bytes of [padding](crate::propagation::filler) before the next request, as far as it has arrived.
+    padding: usize,
     /// Replies, which nobody reads.
     out: Writer,
     carried: Option<Box<Carried>>,
@@ -104,6 +107,7 @@ impl<'t> Applier<'t> {
             link: wire.link().clone(),
             session,
             framing: Framing::default(),
+            padding: 0,
             out: Writer::new(Protocol::Resp2),
             carried: Some(Box::new(Carried::by(wire.link().end_flag()))),
             group: Vec::new(),
@@ -123,6 +127,9 @@ impl<'t> Applier<'t> {
             link: self.link.clone(),
         }));
         wire.begin_stream()?;
+        node.append_log.doubt_on_disk();
+        // Where the primary has asked, until that is on disk: a WAITAOF may wait for it.
+        let mut asked_at = None;
         loop {
             node.halt.sit_out();
             // Registered each time, as an alert wakes it only once.
@@ -137,9 +144,16 @@ impl<'t> Applier<'t> {
                 std::thread::sleep(Duration::from_millis(1));
             }
             self.thread.send_stream();
-            if std::mem::take(&mut self.is_asked) || wire.is_due() {
+            if self.is_asked {
+                asked_at = asked_at.or(Some(node.keyspace.ring_head()));
+            }
+            let on_disk = &node.append_log.on_disk;
+            let has_synced = asked_at
+                .take_if(|at| on_disk.position() >= Some(*at))
+                .is_some();
+            if std::mem::take(&mut self.is_asked) || has_synced || wire.is_due() {
                 // If the primary is gone, what it had sent is still read. The end of that ends the link.
-                let _ = wire.acknowledge(node.keyspace.ring_head());
+                let _ = wire.acknowledge_with(node.keyspace.ring_head(), on_disk.position());
             }
             if is_drained {
                 let read = wire.read_more();
@@ -189,20 +203,46 @@ impl<'t> Applier<'t> {
 
     /// Runs the next request. Returns its length, or `None` if it has not arrived completely.
     fn next(&mut self, batch: &mut Batch<'_>, input: &[u8]) -> io::Result<Option<usize>> {
+        let (more, is_open) = padding(&input[self.padding..]);
+        self.padding += more;
+        if is_open {
+            return Ok(None);
+        }
+        let input = &input[self.padding..];
         // The primary has accepted the request already, perhaps with another `proto-max-bulk-len`.
         let own_max = batch.config.clients.proto_max_bulk_len as usize;
         let piece = self.framing.next(input, own_max.max(ARGUMENT_BYTES_MAX));
         let consumed = match piece.map_err(|OutOfStep| self.out_of_step(input))? {
             Piece::Request(consumed) => consumed,
+            Piece::SignOfLife if self.padding > 0 => return Err(self.out_of_step(input)),
             Piece::SignOfLife => return Ok(Some(1)),
             Piece::Part => return Ok(None),
         };
+        let mut bytes = Cow::Borrowed(&input[..consumed]);
+        if self.padding > 0 {
+            let before = stand_in(self.padding).ok_or_else(|| self.out_of_step(input))?;
+            bytes = Cow::Owned([&before[..], &input[..consumed]].concat());
+        }
         let framing = std::mem::take(&mut self.framing);
         let argv: Vec<&[u8]> = framing.argv(input).iter().collect();
-        let done = self.request(batch, &input[..consumed], &argv);
+        let done = self
+            .check(batch, &argv)
+            .and_then(|()| self.request(batch, &bytes, &argv));
         drop(argv);
         self.framing = framing;
-        done.map(|()| Some(consumed))
+        done.map(|()| Some(std::mem::take(&mut self.padding) + consumed))
+    }
+
+    /// Fails with [`ErrorKind::Unsupported`] if the request is an [obstacle].
+    fn check(&self, batch: &Batch<'_>, argv: &[&[u8]]) -> io::Result<()> {
+        match obstacle::in_request(argv, &batch.config) {
+            Some(name) if !batch.config.replication.replica_skip_unknown_commands => {
+                self.thread.node.errors.count_unexpected();
+                let text = format!("its stream has {name}, which this server does not have");
+                Err(io::Error::new(ErrorKind::Unsupported, text))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// `input` does not begin with a request.
@@ -321,8 +361,10 @@ impl<'t> Applier<'t> {
         }
         if self.out.as_bytes().first() == Some(&b'-') {
             is_refused = true;
-            let errors = &self.thread.node.errors;
-            errors.note_unexpected(("replica", "master"), self.out.as_bytes(), &shown(argv));
+            if !tells_of_slots(argv) {
+                let errors = &self.thread.node.errors;
+                errors.note_unexpected(("replica", "master"), self.out.as_bytes(), &shown(argv));
+            }
         }
         self.out.clear();
         Ok(is_refused)

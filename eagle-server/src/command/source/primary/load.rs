@@ -171,6 +171,12 @@ fn stage(
         }
         Err(error) => {
             let _ = node.keyspace.drop_staged();
+            if error.is_unsupported() {
+                return Err(io::Error::new(
+                    io::ErrorKind::Unsupported,
+                    error.to_string(),
+                ));
+            }
             tracing::warn!("Failed trying to load the MASTER synchronization DB: {error}");
             Err(match error {
                 LoadError::Read(crate::persist::rdb::read_error::ReadError::Io(error)) => error,

@@ -7,14 +7,14 @@
 //! ```
 //!
 //! The log ring holds the primary's stream byte for byte. So its head is the offset that this node has applied, even
-//! after a crash of either process. Only where this node has refused a request, [something else](stand_in) of the same
-//! length stands there.
+//! after a crash of either process. Only where this node has refused a request, [something else](crate::propagation::filler) of the
+//! same length stands there. What this server does not have at all [ends the link](obstacle).
 
 mod apply;
 mod framing;
 mod load;
+mod obstacle;
 mod run;
 mod shortage;
-mod stand_in;
 
 pub(in crate::command) use run::run;

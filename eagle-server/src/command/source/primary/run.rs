@@ -2,8 +2,8 @@
 
 use crate::command::service::failover;
 use crate::command::source::primary::apply::Applier;
-use crate::command::source::primary::load;
 use crate::command::source::primary::shortage::{Course, Shortage};
+use crate::command::source::primary::{load, obstacle};
 use crate::config::Config;
 use crate::node::{Node, Thread};
 use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet};
@@ -25,6 +25,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let thread = Rc::new(Thread::new(node.clone()));
     let is_over = || link.has_ended() || node.shutdown.is_requested();
     let mut shortage = Shortage::default();
+    let mut refused_snapshots = 0;
     while !is_over() {
         let began = Instant::now();
         let (host, port) = (&link.primary.host, link.primary.port);
@@ -38,8 +39,20 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         if is_over() {
             return;
         }
+        if was_up {
+            refused_snapshots = 0;
+        }
+        let mut rest = REST;
         match ended {
             Ok(()) => {}
+            Err(error) if error.kind() == io::ErrorKind::Unsupported && was_up => {
+                stand_still(node, link, &error.to_string());
+            }
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                refused_snapshots += 1;
+                rest = obstacle::rest(refused_snapshots);
+                note_refused_snapshot(link, error.to_string());
+            }
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 tracing::warn!("{}", silence(phase))
             }
@@ -52,10 +65,34 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         }
         // At once if the link had lasted: the longer it is down, the more likely the primary's backlog loses our
         // offset.
-        let until = if was_up { began } else { Instant::now() } + REST;
+        let until = if was_up { began } else { Instant::now() } + rest;
         while !is_over() && Instant::now() < until {
             std::thread::sleep(LOOK);
         }
+    }
+}
+
+/// Waits, after an [obstacle] in the stream, until the operator has decided.
+fn stand_still(node: &Node, link: &Link, cause: &str) {
+    tracing::warn!(
+        "The link to the master is ended: {cause}. This replica has all before that, and does not ask again. To go on \
+         without it, set replica-skip-unknown-commands yes"
+    );
+    link.set_obstacle(Some(cause.to_owned()));
+    let skips = || node.config.load().replication.replica_skip_unknown_commands;
+    while !link.has_ended() && !node.shutdown.is_requested() && !skips() {
+        std::thread::sleep(LOOK);
+    }
+}
+
+/// Logs an [obstacle] in a snapshot, unless it is the same as before.
+fn note_refused_snapshot(link: &Link, cause: String) {
+    if link.obstacle().as_ref() != Some(&cause) {
+        tracing::warn!(
+            "Failed trying to load the MASTER synchronization DB: {cause}. The pause between two attempts doubles, up to \
+             an hour; REPLICAOF tries at once"
+        );
+        link.set_obstacle(Some(cause));
     }
 }
 
@@ -154,6 +191,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
             synchronize(node, &mut wire, random_hex_id(), 0, starts_over)?
         }
     };
+    link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     let ended = Applier::new(thread, &wire, selected)?.follow(&mut wire);
     if matches!(&ended, Err(error) if error.kind() == io::ErrorKind::InvalidData) {

@@ -1,0 +1,27 @@
+//! Atomic slot migration: slots move to another node with all their keys, and change their owner in one step.
+//!
+//! ```text
+//!   source                                                  target
+//!   ESTABLISH --------------------------------------------> hides the slots
+//!   the keys as requests, and their changes meanwhile ----> runs them
+//!   SNAPSHOT-EOF ----------------------------------------->
+//!            <--------------------------------------------- REQUEST-PAUSE
+//!   holds writers of these slots; the rest; PAUSED ------->
+//!            <--------------------------------------------- REQUEST-FAILOVER
+//!   saves the grant; FAILOVER-GRANTED -------------------->  claims the slots in a new epoch
+//!   loses the slots, drops their keys <------ the bus ------
+//! ```
+//!
+//! The words are subcommands of `CLUSTER SYNCSLOTS`, as Valkey 9 has them. The parts:
+//!
+//! - `cluster/state/moves.rs` decides who owns the slots, and keeps what must survive a restart ([`SavedMoves`]).
+//! - This module has the [jobs](Job): how far each move has come, for operators and for the threads that do the work.
+//! - `command/service/moves` sends the keys; `command/gate/importing.rs` lets them in.
+
+mod job;
+mod jobs;
+mod saved;
+
+pub use job::{Inbound, Job, Phase, Role, Status};
+pub use jobs::Jobs;
+pub use saved::{Move, SavedMoves, Stage, parse_ranges, ranges_text};

@@ -1,0 +1,104 @@
+//! CLIENT ROUTING and NAMESPACE, which only EagleDB has: where the keys of a connection are, and how they are reached.
+
+use super::own;
+use crate::cluster::Namespace;
+use crate::command::request::args::Args;
+use crate::command::request::context::{Context, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::{Command, Flags};
+use crate::command::run::routing;
+use crate::session::Routing;
+
+/// With these nodes begin a connection, also if it is to end a slow script.
+const BETWEEN_NODES: &[Flags] = &[
+    Flags::NOSCRIPT,
+    Flags::LOADING,
+    Flags::STALE,
+    Flags::ALLOW_BUSY,
+];
+
+/// CLIENT ROUTING <REDIRECT | PROXY | DEFAULT> -- EagleDB's own: what this connection wants done with
+/// keys that another node serves; DEFAULT goes by `cluster-routing`.
+pub(super) const ROUTING: Command = {
+    let mut row = own(
+        "routing",
+        3,
+        routing,
+        "7.0.0",
+        "Choose whether commands for other nodes are redirected or forwarded",
+    );
+    row.docs = row.docs.syntax("<REDIRECT | PROXY | DEFAULT>");
+    row.flags(BETWEEN_NODES)
+};
+
+fn routing(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    cx.session.routing = if args.accept("REDIRECT") {
+        Some(Routing::Redirect)
+    } else if args.accept("PROXY") {
+        if cx.is_clustered() && !routing::may_choose(&cx.config, cx.session) {
+            return Err(CommandError::new(
+                "NOPERM this user may not choose CLIENT ROUTING PROXY (cluster-routing-client)",
+            ));
+        }
+        Some(Routing::Proxy)
+    } else if args.accept("DEFAULT") {
+        None
+    } else {
+        return Err(errors::SYNTAX);
+    };
+    cx.reply_ok()
+}
+
+/// CLIENT NAMESPACE [name [user]] -- EagleDB's own: the namespace in which the keys of this connection are; an empty name
+/// leaves it. Nodes tell each other so for whom they forward commands.
+pub(super) const NAMESPACE: Command = {
+    let mut row = own(
+        "namespace",
+        -2,
+        namespace,
+        "7.0.0",
+        "Return the namespace of the connection, or choose another one",
+    );
+    row.docs = row.docs.syntax("arguments=[name [user]]");
+    row.flags(BETWEEN_NODES)
+};
+
+fn namespace(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if args.is_empty() {
+        return match cx.session.namespace() {
+            Some(namespace) => cx.reply_bulk(namespace.name().as_bytes()),
+            None => cx.reply_null(),
+        };
+    }
+    if !cx.session.user.is_unrestricted() {
+        return Err(CommandError::new(
+            "NOPERM only users who may do everything choose their namespace; 'user-namespaces' says where others live",
+        ));
+    }
+    let name = args.word()?;
+    let user = match args.is_empty() {
+        true => cx.session.user.clone(),
+        false => {
+            let name = args.word()?;
+            let user = cx.node.acl.find(name);
+            user.ok_or_else(|| {
+                CommandError::quoting(&[b"ERR this node knows no user '", name, b"'"])
+            })?
+        }
+    };
+    args.finish()?;
+    let namespace = match name {
+        [] => None,
+        name => {
+            let name = std::str::from_utf8(name).ok();
+            let found = name.and_then(|name| Namespace::of(name, user.name()));
+            Some(found.ok_or(CommandError::new(
+                "ERR Invalid name of a namespace, or there are too many",
+            ))?)
+        }
+    };
+    cx.session.log_in(user);
+    cx.session.lives_in = namespace;
+    cx.session.is_at_home = false;
+    cx.reply_ok()
+}

@@ -1,0 +1,126 @@
+//! The fields of INFO that came after Redis 7.0, as far as EagleDB has what they measure.
+
+use super::process::one_line;
+use crate::acl::Reason;
+use crate::command::request::context::Context;
+use crate::metrics::info::Report;
+use crate::session::{ClientInfo, PauseMode, PausedBy};
+use hashbrown::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+pub(super) fn versions(report: &mut Report, cx: &Context<'_>) {
+    let manners = cx.config.manners();
+    report.field("redis_version", manners.redis_version);
+    if manners.info_has_valkey_fields {
+        report.field("server_name", manners.product.name);
+        report.field("valkey_version", manners.product.version);
+        report.field("valkey_release_stage", "ga");
+    }
+}
+
+pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
+    let (config, manners) = (&cx.config, cx.config.manners());
+    let zone = &config.process.availability_zone;
+    if manners.info_has_valkey_fields {
+        report.field("clients_hz", config.process.hz);
+    }
+    if manners.info_has_valkey_fields || !zone.is_empty() {
+        report.field("availability_zone", one_line(zone));
+    }
+    if !manners.info_has_later_fields {
+        return;
+    }
+    let network = &config.network;
+    let addresses = network.bind.iter().map(|address| {
+        let mark = if address.is_optional { "-" } else { "" };
+        format!(",bind={mark}{}", address.host)
+    });
+    let addresses = one_line(&addresses.collect::<String>());
+    let on_port = |name, port| (port != 0).then(|| format!("name={name}{addresses},port={port}"));
+    let has_unix = !network.unixsocket.is_empty();
+    let unix = has_unix.then(|| format!("name=unix,bind={}", one_line(&network.unixsocket)));
+    let listeners = [
+        on_port("tcp", network.port),
+        unix,
+        on_port("tls", config.tls.tls_port),
+    ];
+    for (index, listener) in listeners.iter().enumerate() {
+        if let Some(listener) = listener {
+            report.field(&format!("listener{index}"), listener);
+        }
+    }
+}
+
+pub(super) fn clients(report: &mut Report, cx: &Context<'_>, clients: &[Arc<ClientInfo>]) {
+    if !cx.config.manners().info_has_later_fields {
+        return;
+    }
+    let count =
+        |holds: fn(&ClientInfo) -> bool| clients.iter().filter(|client| holds(client)).count();
+    let waiters = cx.node.blocked.all();
+    let awaited: HashSet<(u8, &[u8])> = waiters
+        .iter()
+        .flat_map(|waiter| waiter.keys().iter().map(|key| (waiter.db, &**key)))
+        .collect();
+    let ends_by_loss = awaited
+        .iter()
+        .filter(|(db, key)| cx.node.blocked.is_loss_awaited(*db, key));
+    report.fields(&[
+        ("pubsub_clients", count(|client| client.subscriptions.any())),
+        ("watching_clients", count(|client| client.watching() > 0)),
+        ("total_watched_keys", cx.node.watch.keys()),
+        ("total_blocking_keys", awaited.len()),
+        ("total_blocking_keys_on_nokey", ends_by_loss.count()),
+    ]);
+    if cx.config.manners().info_has_valkey_fields {
+        pause(report, cx);
+    }
+}
+
+fn pause(report: &mut Report, cx: &Context<'_>) {
+    const REASONS: [(PausedBy, &str); 3] = [
+        (PausedBy::Client, "client_pause"),
+        (PausedBy::Server, "shutdown_in_progress"),
+        (PausedBy::Failover, "failover_in_progress"),
+    ];
+    let pause = &cx.node.pause;
+    let reason = REASONS
+        .iter()
+        .find(|(by, _)| pause.is_asked_by(*by, cx.now_ms));
+    let (actions, left_ms) = match pause.current(cx.now_ms) {
+        None => ("none", 0),
+        Some((until_ms, PauseMode::Write)) => ("write", until_ms - cx.now_ms),
+        Some((until_ms, PauseMode::All)) => ("all", until_ms - cx.now_ms),
+    };
+    report.field("paused_reason", reason.map_or("none", |(_, name)| name));
+    report.field("paused_actions", actions);
+    report.field("paused_timeout_milliseconds", left_ms);
+}
+
+pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
+    let (node, manners) = (cx.node, cx.config.manners());
+    if let Some(name) = manners.expired_fields_in_info {
+        report.field(name, node.keyspace.counters().expired_fields);
+    }
+    let denied = |reason| node.acl.log.count(reason);
+    if manners.info_has_later_fields {
+        let over_query_limit = node.stats.sum(|worker| &worker.query_limit_disconnections);
+        let over_output_limit = node.clients.output_limit_disconnections.load(Relaxed);
+        report.fields(&[
+            ("client_query_buffer_limit_disconnections", over_query_limit),
+            (
+                "client_output_buffer_limit_disconnections",
+                over_output_limit,
+            ),
+            ("acl_access_denied_auth", denied(Reason::Auth)),
+            ("acl_access_denied_cmd", denied(Reason::Command)),
+            ("acl_access_denied_key", denied(Reason::Key)),
+            ("acl_access_denied_channel", denied(Reason::Channel)),
+        ]);
+    }
+    if manners.info_has_valkey_fields {
+        report.field("acl_access_denied_tls_cert", denied(Reason::Certificate));
+        report.field("acl_access_denied_db", denied(Reason::Database));
+    }
+}

@@ -1,0 +1,195 @@
+//! Moving several elements between lists at once: LMOVEM and BLMOVEM. From Redis 8.10.
+
+use super::pop::{drop_elements, parse_end, pop_word};
+use super::push::push_event;
+use crate::command::request::args::Args;
+use crate::command::request::blocking::{self, Block, Nothing, Served};
+use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::forwarding::{Forwarding, Timeout};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::config::special::EventClasses;
+use crate::session::Awaited;
+use eagle_core::store::{End, Kind};
+
+const COMPLEXITY: &str = "O(N) where N is the number of elements moved.";
+const KEYS: &[KeySpec] = &[
+    KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]),
+    KeySpec::index(2, &[KeyFlags::RW, KeyFlags::INSERT]),
+];
+
+/// LMOVEM source destination <LEFT | RIGHT> <LEFT | RIGHT> [<COUNT count | EXACTLY count> <OBO | BULK>] -- moves
+/// elements from one list to another. Returns them in their new order, or null.
+pub(super) const LMOVEM: Command = Command::new(
+    "lmovem",
+    -5,
+    lmovem,
+    Docs::new("list", "8.10.0", "Moves several elements from one list to another and returns them.")
+        .complexity(COMPLEXITY)
+        .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> how-many=[selector=<COUNT count | EXACTLY exactly:integer> ordering=<OBO | BULK>]"),
+)
+.flags(&[Flags::WRITE, Flags::DENYOOM])
+.family(Categories::LIST)
+.keys(KEYS);
+
+fn lmovem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let (source, destination) = (args.word()?, args.word()?);
+    let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
+    if !Batch::parse(ends, args)?.transfer(cx, source, destination)? {
+        cx.out.null_array();
+    }
+    Ok(Flow::Done)
+}
+
+/// BLMOVEM source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout [<COUNT count | EXACTLY count> <OBO | BULK>] --
+/// LMOVEM; waits until there are enough elements. It keeps none from other clients meanwhile.
+pub(super) const BLMOVEM: Command = Command::new(
+    "blmovem",
+    -6,
+    blmovem,
+    Docs::new("list", "8.10.0", "Moves several elements from one list to another, or waits until there are enough.")
+        .complexity(COMPLEXITY)
+        .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:double how-many=[selector=<COUNT count | EXACTLY exactly:integer> ordering=<OBO | BULK>]"),
+)
+.flags(&[Flags::WRITE, Flags::DENYOOM, Flags::BLOCKING])
+.family(Categories::LIST)
+.keys(KEYS)
+.forwarded(Forwarding::Wait(Timeout::At(5)));
+
+fn blmovem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let (source, destination) = (args.word()?, args.word()?);
+    let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
+    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, cx.now_ms)?;
+    let batch = Batch::parse(ends, args)?;
+    if batch.transfer(cx, source, destination)? {
+        return Ok(Flow::Done);
+    }
+    let growth = (batch.count_min > 1).then(|| cx.node.blocked.await_growth());
+    let target: Box<[u8]> = destination.into();
+    cx.block(
+        args.argv(),
+        Block {
+            keys: &[source],
+            awaited: Awaited::kind(Kind::List),
+            deadline_ms,
+            also_locked: &[destination],
+            nothing: Nothing::NullArray,
+            serve: Box::new(move |cx, source| {
+                // Kept for as long as the client waits.
+                let _growth = &growth;
+                Ok(match batch.transfer(cx, source, &target)? {
+                    true => Served::Done,
+                    false => Served::Waits,
+                })
+            }),
+        },
+    )
+}
+
+/// Which elements are moved, and where to.
+#[derive(Clone, Copy, Debug)]
+struct Batch {
+    from: End,
+    to: End,
+    /// With fewer elements in the source, none is moved.
+    count_min: u64,
+    count_max: u64,
+    /// `BULK`: the elements keep their order. Else they are pushed in the order in which they were popped.
+    keeps_order: bool,
+}
+
+impl Batch {
+    fn parse((from, to): (End, End), mut args: Args<'_>) -> Result<Batch, CommandError> {
+        const NO_COUNT: CommandError = CommandError::new("ERR count should be greater than 0");
+        let (mut count, mut is_exact, mut keeps_order) = (1, false, false);
+        if !args.is_empty() {
+            is_exact = args.accept("EXACTLY");
+            if !(is_exact || args.accept("COUNT")) || args.len() != 2 {
+                return Err(errors::SYNTAX);
+            }
+            let given = args.integer_in(1..=i64::MAX, NO_COUNT);
+            count = given.map_err(|_| NO_COUNT)? as u64;
+            keeps_order = args.accept("BULK");
+            if !keeps_order && !args.accept("OBO") {
+                return Err(errors::SYNTAX);
+            }
+        }
+        Ok(Batch {
+            from,
+            to,
+            count_min: if is_exact { count } else { 1 },
+            count_max: count,
+            keeps_order,
+        })
+    }
+
+    /// Moves the elements and replies them. Returns whether there were enough.
+    fn transfer(
+        self,
+        cx: &mut Context<'_>,
+        source: &[u8],
+        destination: &[u8],
+    ) -> Result<bool, CommandError> {
+        let db = cx.db();
+        let list = cx.view.list(db, source)?;
+        let Some(list) = list.filter(|list| list.len() >= self.count_min) else {
+            return Ok(false);
+        };
+        let (len, count) = (list.len(), self.count_max.min(list.len()));
+        let first = match self.from {
+            End::Head => 0,
+            End::Tail => len - count,
+        };
+        let taken = list.iter_from(first).take(count as usize);
+        let mut elements: Vec<Vec<u8>> = taken.map(<[u8]>::to_vec).collect();
+        if self.from == self.to && !self.keeps_order {
+            elements.reverse();
+        }
+        cx.out.array(elements.len());
+        elements.iter().for_each(|element| cx.out.bulk(element));
+        // A list that gets its own elements back is never empty in between, so that it keeps its expiry.
+        let is_in_place = source == destination && self.from == self.to;
+        if is_in_place && count < len {
+            self.pop(cx, source, count)?;
+            push(cx, destination, &elements, self.to)?;
+            cx.notify(EventClasses::LIST, push_event(self.to), destination);
+        } else {
+            let end = match (is_in_place, self.to) {
+                (true, End::Head) | (false, End::Tail) => End::Tail,
+                (true, End::Tail) | (false, End::Head) => End::Head,
+            };
+            push(cx, destination, &elements, end)?;
+            cx.notify(EventClasses::LIST, push_event(self.to), destination);
+            self.pop(cx, source, count)?;
+        }
+        Ok(true)
+    }
+
+    fn pop(self, cx: &mut Context<'_>, key: &[u8], count: u64) -> Result<(), CommandError> {
+        drop_elements(cx, key, self.from, count)?;
+        let mut digits = itoa::Buffer::new();
+        let words = [pop_word(self.from), key, digits.format(count).as_bytes()];
+        cx.effects.instead(cx.session.db, &words);
+        Ok(())
+    }
+}
+
+/// Adds elements at an end, so that they stand in this order. Replicas get a push, which every version knows.
+fn push(
+    cx: &mut Context<'_>,
+    key: &[u8],
+    elements: &[Vec<u8>],
+    end: End,
+) -> Result<(), CommandError> {
+    let db = cx.db();
+    let mut words: Vec<&[u8]> = vec![b"RPUSH", key];
+    words.extend(elements.iter().map(Vec::as_slice));
+    if end == End::Head {
+        words[0] = b"LPUSH";
+        words[2..].reverse();
+    }
+    cx.view.list_push(db, key, &words[2..], end)?;
+    cx.note_grown(key);
+    cx.effects.instead(db, &words);
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! The size of what sets have together: SINTERCARD, and SUNIONCARD and SDIFFCARD of Redis 8.10.
+
+use super::algebra::operands;
+use crate::command::request::args::Args;
+use crate::command::request::context::{Context, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
+};
+use eagle_core::bits::hyperloglog::{self, REGISTERS};
+use eagle_core::store::SetRef;
+use eagle_core::store::set_algebra::{difference, intersection, union};
+
+/// The common part of the rows.
+const fn counting(name: &'static str, handler: Handler, docs: Docs) -> Command {
+    Command::new(name, -3, handler, docs)
+        .flags(&[Flags::READONLY, Flags::MOVABLE_KEYS])
+        .scope(Scope::Keys)
+        .family(Categories::SET)
+        .keys(const { &[KeySpec::key_num(1, &[KeyFlags::RO, KeyFlags::ACCESS])] })
+}
+
+/// SINTERCARD numkeys key [key ...] [LIMIT limit] -- returns how many members are in all sets. Stops counting at the
+/// limit.
+pub(super) const SINTERCARD: Command = counting(
+    "sintercard",
+    sintercard,
+    Docs::new(
+        "set",
+        "7.0.0",
+        "Intersect multiple sets and return the cardinality of the result",
+    )
+    .complexity(
+        "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of \
+         sets.",
+    )
+    .syntax("numkeys key [key ...] [LIMIT limit]"),
+);
+
+fn sintercard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let query = Query::parse(args, false)?;
+    let mut count = 0;
+    intersection(&operands(cx, query.keys)?, query.limit, &mut |_| count += 1);
+    cx.reply_integer(count)
+}
+
+/// SUNIONCARD numkeys key [key ...] [APPROX] [LIMIT limit] -- returns how many members are in any of the sets, at most
+/// the limit. With APPROX it is estimated, as PFCOUNT does, in memory that does not grow with the sets.
+pub(super) const SUNIONCARD: Command = counting(
+    "sunioncard",
+    sunioncard,
+    Docs::new(
+        "set",
+        "8.10.0",
+        "Counts the members that are in any of some sets.",
+    )
+    .complexity(ALL_MEMBERS)
+    .syntax("numkeys key [key ...] [APPROX] [LIMIT limit]"),
+);
+
+fn sunioncard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let query = Query::parse(args, true)?;
+    let sets = operands(cx, query.keys)?;
+    let count = if sets
+        .iter()
+        .flatten()
+        .any(|set| set.len() >= query.limit as u64)
+    {
+        query.limit
+    } else if query.estimates {
+        estimate_union(&sets)
+    } else {
+        union(&sets, 0).len()
+    };
+    cx.reply_integer(count.min(query.limit) as i64)
+}
+
+fn estimate_union(sets: &[Option<SetRef<'_, '_>>]) -> usize {
+    let mut registers = Box::new([0; REGISTERS]);
+    let mut buffer = itoa::Buffer::new();
+    for member in sets.iter().flatten().flat_map(SetRef::iter) {
+        let (register, value) = hyperloglog::register_of(member.as_bytes(&mut buffer));
+        registers[register] = value.max(registers[register]);
+    }
+    hyperloglog::count(&registers) as usize
+}
+
+/// SDIFFCARD numkeys key [key ...] [LIMIT limit] -- returns how many members of the first set are in none of the
+/// others, at most the limit.
+pub(super) const SDIFFCARD: Command = counting(
+    "sdiffcard",
+    sdiffcard,
+    Docs::new(
+        "set",
+        "8.10.0",
+        "Counts the members of a set that are in none of some others.",
+    )
+    .complexity(ALL_MEMBERS)
+    .syntax("numkeys key [key ...] [LIMIT limit]"),
+);
+
+fn sdiffcard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let query = Query::parse(args, false)?;
+    let count = difference(&operands(cx, query.keys)?, 0).len();
+    cx.reply_integer(count.min(query.limit) as i64)
+}
+
+const ALL_MEMBERS: &str = "O(N) where N is the total number of elements in all given sets.";
+
+/// The parsed arguments.
+struct Query<'a> {
+    keys: &'a [&'a [u8]],
+    /// The highest count to reply.
+    limit: usize,
+    /// `APPROX`
+    estimates: bool,
+}
+
+impl<'a> Query<'a> {
+    fn parse(mut args: Args<'a>, may_estimate: bool) -> Result<Query<'a>, CommandError> {
+        const NO_KEYS: CommandError = CommandError::new("ERR numkeys should be greater than 0");
+        const TOO_MANY_KEYS: CommandError =
+            CommandError::new("ERR Number of keys can't be greater than number of args");
+        const NEGATIVE_LIMIT: CommandError = CommandError::new("ERR LIMIT can't be negative");
+        // Redis returns the same error if this is not a number.
+        let numkeys = args.integer().map_err(|_| NO_KEYS)?;
+        let numkeys = usize::try_from(numkeys).ok().filter(|keys| *keys > 0);
+        let numkeys = numkeys.ok_or(NO_KEYS)?;
+        let (keys, options) = args.rest().split_at_checked(numkeys).ok_or(TOO_MANY_KEYS)?;
+        let mut args = Args::new(options, 0);
+        let (mut limit, mut estimates) = (0, false);
+        while !args.is_empty() {
+            if may_estimate && args.accept("APPROX") {
+                estimates = true;
+            } else if args.len() >= 2 && args.accept("LIMIT") {
+                let given = args.integer().map_err(|_| NEGATIVE_LIMIT)?;
+                limit = usize::try_from(given).map_err(|_| NEGATIVE_LIMIT)?;
+            } else {
+                return Err(errors::SYNTAX);
+            }
+        }
+        Ok(Query {
+            keys,
+            limit: if limit == 0 { usize::MAX } else { limit },
+            estimates,
+        })
+    }
+}

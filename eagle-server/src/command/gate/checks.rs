@@ -1,0 +1,234 @@
+//! What each gate checks, once [`admit`](super::admit) has found that it applies. None of this is on the way of a usual
+//! request.
+
+use crate::command::request::Request;
+use crate::command::request::blocking;
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::namespace;
+use crate::command::request::permission;
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::run::batch::Batch;
+use crate::command::run::script;
+use crate::command::service::evict::{Evictor, Room};
+use crate::command::service::follow;
+use crate::command::service::replication::lacks_replicas;
+use crate::config::Permission;
+use crate::node::Node;
+use crate::session::Session;
+use eagle_core::resp::Protocol;
+
+type Checked = Result<(), CommandError>;
+
+/// Refuses commands that could harm the server, unless the configuration allows them.
+#[cold]
+pub(super) fn permitted_by_configuration(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Checked {
+    let security = &batch.config.security;
+    let (name, directive, permission) = match request.is(Traits::DEBUGS) {
+        true => (
+            "DEBUG",
+            "enable-debug-command",
+            security.enable_debug_command,
+        ),
+        false => (
+            "MODULE",
+            "enable-module-command",
+            security.enable_module_command,
+        ),
+    };
+    let allowed = match permission {
+        Permission::Everybody => true,
+        Permission::Nobody => false,
+        Permission::Local => session.info.is_local(),
+    };
+    if allowed {
+        return Ok(());
+    }
+    Err(CommandError::owned(format!(
+        "ERR {name} command not allowed. If the {directive} option is set to \"local\", you can run it from a local \
+         connection, otherwise you need to set this option in the configuration file, and then restart the server."
+    )))
+}
+
+/// For a client that has not logged in.
+#[cold]
+pub(super) fn open_to_all(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+    let open = request.has(Flags::NO_AUTH) || batch.thread.node.acl.default_user().is_open();
+    if open { Ok(()) } else { Err(errors::NO_AUTH) }
+}
+
+#[inline(never)]
+pub(super) fn allowed_in_multi(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+    let (name, is_flagged) = (&request.entry.full_name, request.has(Flags::NO_MULTI));
+    errors::refused_in_multi(name, is_flagged, batch.config.manners()).map_or(Ok(()), Err)
+}
+
+/// Checks the ACL rules of the client's user.
+#[inline(never)]
+pub(super) fn allowed_by_rules(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Checked {
+    let (entry, argv) = (request.entry, request.argv);
+    let Err(denial) = permission::check(session, &batch.config, entry, argv) else {
+        return Ok(());
+    };
+    let (node, context) = (&batch.thread.node, permission::denial_context(session));
+    permission::note_denial(node, session, entry, argv, denial, context, batch.now_ms);
+    Err(permission::refusal(denial, session, &batch.config, entry))
+}
+
+/// Some commands name keys outside of the client's namespace.
+#[inline(never)]
+pub(super) fn within_namespace(request: &Request<'_>) -> Checked {
+    namespace::refusal(request.entry).map_or(Ok(()), Err)
+}
+
+/// `maxmemory`: evicts keys, or refuses commands that need memory. A full pool is detected by the write itself.
+#[inline(never)]
+pub(super) fn memory_within_limit(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Checked {
+    // There was room a moment ago, and eviction waits for slots, which must not happen in a section.
+    if batch.section.is_some() {
+        return Ok(());
+    }
+    // Nothing is evicted from a dataset that is being loaded.
+    if batch.thread.node.loading.is_shown() {
+        return Ok(());
+    }
+    let thread = batch.thread;
+    // While a script on this thread uses the worker, no command that needs memory is served.
+    let Ok(mut worker) = thread.worker.try_borrow_mut() else {
+        return Ok(());
+    };
+    let mut evictor = Evictor {
+        node: &thread.node,
+        worker: &mut worker,
+        candidates: &mut thread.candidates.borrow_mut(),
+        turn: Some(&thread.turn),
+    };
+    let room = evictor.make_room(&batch.config, batch.now_ms);
+    if room == Room::None && denies_oom(session, request) {
+        thread.node.health.maxmemory_refusals.note(batch.now_ms);
+        return Err(errors::OUT_OF_MEMORY);
+    }
+    Ok(())
+}
+
+/// Whether the request needs memory. A transaction's queue does when it grows, whatever the command.
+fn denies_oom(session: &Session, request: &Request<'_>) -> bool {
+    request.has(Flags::DENYOOM) || session.in_multi() && !request.is(Traits::ENDS_QUEUE)
+}
+
+/// Refuses writes while snapshots are configured and fail, or the append-only file fails. Errors in the log alone
+/// might go unnoticed.
+#[cold]
+pub(super) fn on_failing_disk(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+    let persistence = &batch.config.persistence;
+    let node = &batch.thread.node;
+    let is_asked_for = persistence.stop_writes_on_bgsave_error
+        && !persistence.save.is_empty()
+        && node.saving.has_failed();
+    let writes = request.has(Flags::WRITE) || request.is(Traits::PROBES_DISK);
+    if is_asked_for && writes {
+        return Err(errors::SNAPSHOTS_FAIL);
+    }
+    if writes && let Some(error) = node.append_log.failure() {
+        return Err(CommandError::owned(format!(
+            "MISCONF Errors writing to the AOF file: {error}"
+        )));
+    }
+    Ok(())
+}
+
+/// `min-replicas-to-write`: refuses writes that too few replicas would have.
+#[inline(never)]
+pub(super) fn followed_by_enough(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+    if request.has(Flags::WRITE) && lacks_replicas(&batch.thread.node, &batch.config) {
+        return Err(errors::NO_REPLICAS);
+    }
+    Ok(())
+}
+
+/// On a replica: refuses writes, which only its primary may send, and reads of stale data if the configuration says
+/// so.
+#[inline(never)]
+pub(super) fn served_by_replica(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Checked {
+    let node = &batch.thread.node;
+    if request.is(Traits::RUNS_QUEUE) || request.entry.runs_script() {
+        // It may write without saying so. If the cluster has made this node a primary, that must hold before it does.
+        follow::follow_cluster(node);
+    }
+    let (needs_data, writes) = (!request.has(Flags::STALE), request.has(Flags::WRITE));
+    if (writes || request.has(Flags::READONLY) && !session.readonly)
+        && let Some(error) = blocking::redirection(node, &session.info)
+    {
+        return Err(error);
+    }
+    follow::allowed(node, &batch.config, needs_data, writes)
+}
+
+/// A RESP2 client that is subscribed could not tell the replies of most commands from messages.
+#[inline(never)]
+pub(super) fn allowed_among_messages(session: &Session, request: &Request<'_>) -> Checked {
+    let info = &session.info;
+    if !info.subscriptions.any()
+        || info.protocol() == Protocol::Resp3
+        || request.is(Traits::AMONG_MESSAGES)
+    {
+        return Ok(());
+    }
+    Err(CommandError::owned(format!(
+        "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
+         context",
+        request.entry.full_name
+    )))
+}
+
+/// While a dataset is being loaded: refuses commands that need it.
+#[cold]
+pub(super) fn allowed_while_loading(node: &Node, request: &Request<'_>) -> Checked {
+    let is_refused = node.loading.is_aside() && request.has(Flags::NO_ASYNC_LOADING)
+        || node.loading.is_shown() && !request.has(Flags::LOADING);
+    if is_refused {
+        return Err(errors::LOADING);
+    }
+    Ok(())
+}
+
+/// While a slow script runs: only serves commands that may end it.
+#[cold]
+pub(super) fn allowed_while_busy(node: &Node, request: &Request<'_>) -> Checked {
+    if request.has(Flags::ALLOW_BUSY) {
+        return Ok(());
+    }
+    match node.scripts.running.busy() {
+        // The script may come from an append-only file that is being loaded, which clients have not been told of yet.
+        Some(_) if node.loading.is_quiet() && !request.has(Flags::LOADING) => Err(errors::LOADING),
+        Some(kind) => Err(script::busy(kind)),
+        None => Ok(()),
+    }
+}
+
+/// Refuses data commands of a client that is a replica: it gets the data by replication. Also, it is never paused.
+#[cold]
+pub(super) fn kept_from_data(request: &Request<'_>) -> Checked {
+    const OF_DATA: [Flags; 3] = [Flags::WRITE, Flags::READONLY, Flags::MAY_REPLICATE];
+    if OF_DATA.iter().any(|flag| request.has(*flag)) {
+        return Err(CommandError::new(
+            "ERR Replica can't interact with the keyspace",
+        ));
+    }
+    Ok(())
+}

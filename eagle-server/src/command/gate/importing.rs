@@ -1,0 +1,141 @@
+//! The entrance for requests of a node whose slots move here ([`moves`](crate::cluster::moves)).
+//!
+//! They run like those of a primary, but only on keys of these slots. They get no replies: an error ends the import. What goes
+//! back are the messages of CLUSTER SYNCSLOTS.
+
+use crate::cluster::moves::Inbound;
+use crate::command::request::Request;
+use crate::command::request::context::{Flow, Hold};
+use crate::command::request::errors::one_line;
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::request::table::{Entry, Lookup, table};
+use crate::command::run::batch::Batch;
+use crate::command::service::evict::{Evictor, Room};
+use crate::command::service::moves;
+use crate::session::{ReplyMode, Session};
+use eagle_core::resp::Writer;
+
+/// How often the source is told that this node is alive, in milliseconds. It sends something at least as often.
+const ACK_PERIOD_MS: u64 = 500;
+
+const WAIT: Flow = Flow::Paused(Hold {
+    wait_ms: 1,
+    ends_with_client: false,
+});
+
+/// Runs a request of a client that is the connection of an import.
+pub(super) fn run(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    argv: &[&[u8]],
+) -> Flow {
+    let Some(inbound) = session.import.as_deref_mut() else {
+        return Flow::Done;
+    };
+    let entry = match admit(batch, inbound, out, argv) {
+        Ok(Some(entry)) => entry,
+        Ok(None) => return WAIT,
+        Err(why) => return give_up(session, &why),
+    };
+    let mark = out.mark();
+    // With replies on, the request takes the way of any other.
+    session.reply = ReplyMode::On;
+    let flow = super::run(batch, session, out, argv);
+    session.reply = ReplyMode::Off;
+    if let Some(error) = out.since(mark).strip_prefix(b"-") {
+        let (name, error) = (&entry.full_name, one_line(error.trim_ascii_end()));
+        out.truncate(mark);
+        return give_up(
+            session,
+            &format!("Failed to process '{name}' during slot migration: {error}"),
+        );
+    }
+    if !entry.is(Traits::ANSWERS_SOURCE) {
+        out.truncate(mark);
+    }
+    flow
+}
+
+/// The command of a request that may run now; `None` if it must wait.
+fn admit(
+    batch: &mut Batch<'_>,
+    inbound: &mut Inbound,
+    out: &mut Writer,
+    argv: &[&[u8]],
+) -> Result<Option<&'static Entry>, String> {
+    let (thread, job) = (batch.thread, &inbound.job);
+    let cluster = thread.node.cluster.as_ref().ok_or("There is no cluster")?;
+    if job.is_over() || thread.topology(cluster).my_primary().is_some() {
+        return Err("A failover occurred during slot import".to_owned());
+    }
+    if batch.now_ms.abs_diff(inbound.acked_ms) >= ACK_PERIOD_MS {
+        inbound.acked_ms = batch.now_ms;
+        // It may come before the answer to CAPA, so it says the same. Valkey ignores the last word.
+        out.array(4);
+        ["CLUSTER", "SYNCSLOTS", "ACK", moves::CAPABILITY]
+            .iter()
+            .for_each(|word| out.bulk(word));
+        if inbound.is_ready {
+            job.status().heard_ms = batch.now_ms;
+        }
+    }
+    if !inbound.is_ready {
+        if cluster.leftovers().has_any(&job.slots) || !moves::announce(&thread.node, cluster) {
+            return Ok(None);
+        }
+        inbound.is_ready = true;
+    }
+    let Lookup::Found(entry) = table().lookup(argv) else {
+        let name = &argv[0][..argv[0].len().min(64)];
+        return Err(format!(
+            "The source sends the unknown command '{}'",
+            name.escape_ascii()
+        ));
+    };
+    if entry.is(Traits::FRAMES_MOVE) {
+        return Ok(Some(entry));
+    }
+    let slots = Request::with_key(entry, argv, None).slots();
+    let is_inside = !slots.is_empty() && slots.iter().all(|slot| job.slots.contains(*slot));
+    if !is_inside || entry.runs_script() || entry.has(Flags::ADMIN) {
+        let name = &entry.full_name;
+        return Err(format!(
+            "The source sends '{name}', which is not about keys of its slots"
+        ));
+    }
+    if entry.has(Flags::DENYOOM) && !has_room(batch) {
+        return Err("Ran out of memory (OOM) during slot import".to_owned());
+    }
+    Ok(Some(entry))
+}
+
+/// `maxmemory` holds for an import as for clients: keys of this node are evicted if the policy allows it.
+fn has_room(batch: &mut Batch<'_>) -> bool {
+    let (thread, bytes_max) = (batch.thread, batch.config.memory.maxmemory);
+    if bytes_max == 0 || thread.node.bounded_bytes() <= bytes_max {
+        return true;
+    }
+    batch.end_section();
+    batch.end_passed_on();
+    // A slow script of this thread has the worker.
+    let Ok(mut worker) = thread.worker.try_borrow_mut() else {
+        return true;
+    };
+    let mut evictor = Evictor {
+        node: &thread.node,
+        worker: &mut worker,
+        candidates: &mut thread.candidates.borrow_mut(),
+        turn: Some(&thread.turn),
+    };
+    evictor.make_room(&batch.config, batch.now_ms) != Room::None
+}
+
+/// Ends the import, unless it has ended, and closes its connection.
+fn give_up(session: &mut Session, why: &str) -> Flow {
+    if let Some(inbound) = &session.import {
+        inbound.job.fail(why);
+    }
+    session.closing = true;
+    Flow::Done
+}

@@ -1,0 +1,179 @@
+//! Sending a command to the one node that has its keys.
+
+use super::flows::alone;
+use super::lane::{ForwardTarget, Lane, NO_ADDRESS, peer_of};
+use super::{wait, watch};
+use crate::cluster::proxy::{Dialect, ForwardedRequest, NamedScript, encode};
+use crate::cluster::route::{Route, TRY_AGAIN};
+use crate::cluster::{Cluster, Namespace, Topology};
+use crate::command::request::Request;
+use crate::command::request::context::{Flow, Hold};
+use crate::command::request::errors::CommandError;
+use crate::command::request::forwarding::Forwarding;
+use crate::command::request::namespace;
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::run::batch::Batch;
+use crate::command::run::redirect;
+use crate::command::run::routing::{WAIT, dialect, is_on};
+use crate::node::Node;
+use crate::session::Session;
+use eagle_core::resp::Protocol;
+use std::time::Duration;
+
+/// Before a command whose keys are half moved is tried again.
+const TRY_AGAIN_MILLIS: u64 = 10;
+pub(super) const TRY_AGAIN_DELAY: Duration = Duration::from_millis(TRY_AGAIN_MILLIS);
+
+/// How a request that runs a script is to be answered, or a transaction with one. The other node cannot see what the script
+/// will call, so it runs it for the client's user, whom it holds to the user's rules there.
+pub(super) fn dialect_of_script(
+    session: &Session,
+    protocol: Protocol,
+    runs_script: bool,
+) -> Result<Dialect, CommandError> {
+    let usual = dialect(session, protocol);
+    if !runs_script || usual.namespace.is_some() || session.user.is_unrestricted() {
+        return Ok(usual);
+    }
+    let user = Namespace::outside(session.user.name()).ok_or(TOO_MANY_USERS)?;
+    Ok(Dialect {
+        namespace: Some(user),
+        ..usual
+    })
+}
+
+const TOO_MANY_USERS: CommandError =
+    CommandError::new("ERR cluster-routing proxy: scripts of too many users have been forwarded");
+
+/// Whether the client waits for a slot whose keys are half moved, instead of being told TRYAGAIN.
+pub(in crate::command) fn tries_again(
+    batch: &Batch<'_>,
+    session: &Session,
+    decision: Route,
+) -> Option<Flow> {
+    let order = &session.order;
+    if decision != Route::Refused(TRY_AGAIN) || !is_on(&batch.config, session) {
+        order.stop_retrying();
+        return None;
+    }
+    let time_max = Duration::from_millis(batch.config.cluster.cluster_proxy_timeout);
+    let hold = Hold {
+        wait_ms: TRY_AGAIN_MILLIS,
+        ends_with_client: false,
+    };
+    order.may_retry(time_max).then_some(Flow::Paused(hold))
+}
+
+/// Forwards a command with one key, as nearly all are, straight to the node that has its slot; `None` if anything about it takes a
+/// closer look.
+#[inline]
+pub(in crate::command) fn pass_on(
+    cluster: &Cluster,
+    batch: &mut Batch<'_>,
+    session: &Session,
+    protocol: Protocol,
+    request: &Request<'_>,
+) -> Option<Flow> {
+    let (entry, argv) = (request.entry, request.argv);
+    let slot = request.only_key()?.slot();
+    if session.readonly || session.asking || session.is_primary {
+        return None;
+    }
+    let topology = batch.thread.topology(cluster);
+    let owner = topology.owner(slot)?;
+    let is_plain = topology.is_ok() && owner != topology.myself() && !topology.is_open(slot);
+    if !is_plain {
+        return None;
+    }
+    let lane = Lane {
+        peer: peer_of(&topology, owner)?,
+        asking: false,
+        dialect: dialect(session, protocol),
+        version: topology.version(),
+    };
+    // Nothing may wait while slots are locked.
+    batch.end_section();
+    session.order.stop_retrying();
+    if session.order.must_wait(lane.version, lane.dialect) {
+        return Some(WAIT);
+    }
+    let bytes = match session.namespace() {
+        None => encode(argv),
+        namespace => encode(&namespace::said(namespace, entry, argv)),
+    };
+    let is_read = entry.has(Flags::READONLY);
+    Some(lane.send(batch, session, bytes, is_read, |sent| sent))
+}
+
+/// Forwards a command that belongs elsewhere, as `decision` says; an error if it is not to be forwarded.
+pub(in crate::command) fn forward(
+    batch: &Batch<'_>,
+    session: &mut Session,
+    protocol: Protocol,
+    request: &Request<'_>,
+    topology: &Topology,
+    decision: Route,
+) -> Result<Flow, CommandError> {
+    if let Route::Refused(error) = decision {
+        return Err(CommandError::new(error));
+    }
+    let (entry, argv) = (request.entry, request.argv);
+    let forwarding = entry.command.forwarding();
+    if forwarding == Forwarding::Redirect {
+        return Err(redirect::refusal(
+            batch.thread,
+            &session.info,
+            topology,
+            decision,
+        ));
+    }
+    let target = ForwardTarget::of(topology, decision).ok_or(NO_ADDRESS)?;
+    match forwarding {
+        Forwarding::Transaction => {
+            return watch::watch(batch, session, protocol, request, target);
+        }
+        Forwarding::Wait(timeout) => {
+            if let Some(at) = wait::timeout_at_word(timeout, argv) {
+                let waiting = wait::Waiting::new(batch, session, protocol, request, at);
+                return Ok(wait::begin(session, waiting, target));
+            }
+        }
+        Forwarding::Errand => {
+            let waiting = wait::Waiting::errand(batch, session, protocol, request);
+            return Ok(wait::begin(session, waiting, target));
+        }
+        _ => {}
+    }
+    let runs_script = entry.runs_script();
+    let dialect = dialect_of_script(session, protocol, runs_script)?;
+    if session.order.must_wait(topology.version(), dialect) {
+        return Ok(WAIT);
+    }
+    let script = named_script(&batch.thread.node, request);
+    let is_read = entry.has(Flags::READONLY);
+    let shape = |sent: ForwardedRequest| sent.script(script);
+    let lane = Lane {
+        peer: target.peer(),
+        asking: target.asking,
+        dialect,
+        version: topology.version(),
+    };
+    let bytes = encode(&namespace::said(session.namespace(), entry, argv));
+    let flow = lane.send(batch, session, bytes, is_read, shape);
+    Ok(match !is_read && request.routed().count() > 1 {
+        true => alone(flow),
+        false => flow,
+    })
+}
+
+/// The script that a command names by its sha1, if this node knows it.
+fn named_script(node: &Node, request: &Request<'_>) -> Option<NamedScript> {
+    if !request.is(Traits::SCRIPT_BY_SHA) {
+        return None;
+    }
+    let (sha, source) = node.scripts.sources.named(request.argv[1])?;
+    Some(NamedScript {
+        sha,
+        load: encode(&[b"SCRIPT", b"LOAD", source.body()]),
+    })
+}

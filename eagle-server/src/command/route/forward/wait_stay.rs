@@ -1,0 +1,219 @@
+//! One stay of a [waiting](super::wait) client at another node: from sending its command to the end of the wait there.
+
+use super::lane::ForwardTarget;
+use super::wait::{MOVE_GRACE, StayOutcome, Waiting};
+use crate::clock::until_after;
+use crate::cluster::proxy::{
+    Dialect, Fate, ForwardedRequest, Link, Order, Redirection, encode_unblock, failure,
+};
+use crate::cluster::route::UNBOUND;
+use crate::command::request::blocking::Abroad;
+use crate::command::request::spec::Flags;
+use crate::node::Node;
+use crate::session::{Answer, Arrival, Awaited, Waiter};
+use bytes::Bytes;
+use eagle_core::store::Kind;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+impl Waiting {
+    /// Waits at one node.
+    pub(super) async fn stay(&self, target: &ForwardTarget) -> StayOutcome {
+        let node = &*self.thread.node;
+        let config = node.config.snapshot();
+        let time_max = Duration::from_millis(config.cluster.cluster_proxy_timeout);
+        let until = Instant::now() + time_max;
+        let failed = |fate, why: &str| {
+            let is_read = self.entry.has(Flags::READONLY);
+            StayOutcome::Reply(failure(&target.name(), fate, is_read, why))
+        };
+        let in_use_max = config.cluster.cluster_proxy_dedicated_connections as usize;
+        let pool = &self.thread.proxy;
+        let mut link = match pool
+            .take_link(target.peer(), self.dialect, in_use_max, until)
+            .await
+        {
+            Ok(link) => link,
+            Err(error) => return failed(Fate::NotRun, &error.to_string()),
+        };
+        if let Err(why) = link.passes_fence(until).await {
+            pool.give_back(link);
+            return failed(Fate::NotRun, &why);
+        }
+        self.thread.stats.forwards.add(1);
+        // Registered first: what is said from now on is not missed.
+        let mut blocked = self.timeout.map(|_| self.register());
+        let (bytes, mut skipped) = target.prefixed(&self.request());
+        match timeout_at(until, link.send(&bytes)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                self.abandon(link);
+                return failed(Fate::Unknown, &error.to_string());
+            }
+            Err(_) => return failed(Fate::NotRun, "the node did not take it in time"),
+        }
+        // A wait without end still has one at an owner that does not even say that it has begun.
+        let mut limit = self
+            .deadline_ms
+            .map(|deadline_ms| Instant::now() + until_after(deadline_ms) + time_max);
+        let mut told: Option<Bytes> = None;
+        loop {
+            let far = Instant::now() + Duration::from_secs(24 * 3600);
+            tokio::select! {
+                biased;
+                reply = link.receive() => match reply {
+                    Ok(_) if skipped > 0 => skipped -= 1,
+                    Ok(reply) => return self.arrived(target, link, reply, told).await,
+                    Err(error) => {
+                        self.abandon(link);
+                        return match told {
+                            Some(told) if told.starts_with(b"-CLUSTERDOWN") => StayOutcome::Reply(told),
+                            _ => failed(Fate::Unknown, &error.to_string()),
+                        };
+                    }
+                },
+                answer = notice(&mut blocked), if told.is_none() => {
+                    let answer = Bytes::from(answer.reply);
+                    if answer.starts_with(b"-MOVED") {
+                        match self.owner() {
+                            Some(at) if at.peer() == target.peer() => {
+                                blocked = Some(self.register());
+                                continue;
+                            }
+                            _ => limit = Some(Instant::now() + MOVE_GRACE),
+                        }
+                    } else {
+                        // The owner may have served the client in the same moment. It may also be why the cluster is down.
+                        let patience = match answer.starts_with(b"-CLUSTERDOWN") {
+                            true => MOVE_GRACE,
+                            false => time_max,
+                        };
+                        self.unblock(target, &link, Instant::now() + patience);
+                        limit = Some(Instant::now() + patience);
+                    }
+                    told = Some(answer);
+                }
+                () = sleep_until(limit.unwrap_or(far)), if limit.is_some() => {
+                    self.abandon(link);
+                    return match told {
+                        None => failed(Fate::Unknown, "no answer in time"),
+                        Some(told) if told.starts_with(b"-MOVED") => match self.owner() {
+                            Some(owner) => StayOutcome::Sent(owner, told),
+                            None => StayOutcome::Reply(Bytes::from(format!("-{UNBOUND}\r\n"))),
+                        },
+                        Some(told) => StayOutcome::Reply(told),
+                    };
+                }
+            }
+        }
+    }
+
+    /// Drops a link on which the owner has not answered. What changes keys may still run there.
+    fn abandon(&self, link: Link) {
+        if !self.entry.has(Flags::READONLY) {
+            self.thread.proxy.abandon(link);
+        }
+    }
+
+    /// What becomes of the owner's answer. `told` is what ended the wait from here.
+    async fn arrived(
+        &self,
+        target: &ForwardTarget,
+        link: Link,
+        reply: Bytes,
+        told: Option<Bytes>,
+    ) -> StayOutcome {
+        if told.is_none() {
+            self.thread.proxy.give_back(link);
+        } else {
+            // What was sent to end the wait may arrive only now, and would end that of the link's next client.
+            drop(link);
+        }
+        let is_nothing = matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n");
+        match told {
+            Some(told)
+                if !told.starts_with(b"-MOVED")
+                    && (is_nothing || reply.starts_with(b"-UNBLOCKED")) =>
+            {
+                return StayOutcome::Reply(told);
+            }
+            _ => {}
+        }
+        let (host, port, asking) = match Redirection::parse(&reply) {
+            None => return StayOutcome::Reply(reply),
+            Some(Redirection::TryAgain) => return StayOutcome::Sent(target.clone(), reply),
+            Some(Redirection::Moved { host, port }) => (host, port, false),
+            Some(Redirection::Ask { host, port }) => (host, port, true),
+        };
+        let host = if host.is_empty() {
+            target.host.clone()
+        } else {
+            host
+        };
+        StayOutcome::Sent(ForwardTarget { host, port, asking }, reply)
+    }
+
+    /// Has the owner end the wait of the client that `link` is there.
+    fn unblock(&self, target: &ForwardTarget, link: &Link, until: Instant) {
+        let ticket = Arc::new(Order::default()).ticket(0, Dialect::default());
+        let bytes = encode_unblock(link.id());
+        let (request, _) = ForwardedRequest::new(bytes, true, until, Dialect::default(), 0, ticket);
+        self.thread.proxy.submit(target.peer(), request);
+    }
+
+    fn register(&self) -> Registered {
+        let node = self.thread.node.clone();
+        let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
+        let owner = topology.as_ref().and_then(|topology| {
+            let owner = topology.owner(self.slot)?;
+            Some(topology.node(owner).id)
+        });
+        drop(topology);
+        let arrival = Arrival {
+            client: self.client.clone(),
+            db: self.dialect.db,
+            protocol: self.dialect.protocol,
+            awaited: Awaited::kind(Kind::String),
+            task: Box::new(Abroad {
+                slot: self.slot,
+                owner,
+            }),
+            deadline_ms: self.deadline_ms,
+            keys: Vec::new(),
+        };
+        let (waiter, answer) = node.blocked.add(node.keyspace.awaited(), arrival);
+        Registered {
+            node,
+            waiter,
+            answer,
+        }
+    }
+}
+
+/// A place among the blocked clients.
+struct Registered {
+    node: Arc<Node>,
+    waiter: Arc<Waiter>,
+    answer: oneshot::Receiver<Answer>,
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        if let Some(claim) = self.waiter.claim() {
+            claim.leave(&self.node.blocked, self.node.keyspace.awaited());
+        }
+    }
+}
+
+/// What ends the wait from here. May be dropped before it completes and called again.
+async fn notice(registered: &mut Option<Registered>) -> Answer {
+    let Some(registered) = registered else {
+        return std::future::pending().await;
+    };
+    match (&mut registered.answer).await {
+        Ok(answer) => answer,
+        Err(_) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,93 @@
+//! The request of a client whose commands are forwarded (`cluster-routing proxy`): its row says which way it takes.
+
+use super::execute::run_or_send;
+use super::forward;
+use crate::cluster::Cluster;
+use crate::command::request::Request;
+use crate::command::request::context::Flow;
+use crate::command::request::forwarding::{Forwarding, Gather};
+use crate::command::request::spec::Flags;
+use crate::command::run::batch::{Batch, refuse};
+use crate::command::run::routing::WAIT;
+use crate::session::Session;
+use eagle_core::resp::Writer;
+
+/// Runs one command, here or at other nodes.
+#[inline(never)]
+pub(super) fn execute(
+    cluster: &Cluster,
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    let tracked = match forward::track(batch, session, request) {
+        Ok(tracked) => tracked,
+        Err(flow) => return flow,
+    };
+    let flow = by_row(cluster, batch, session, out, request);
+    match tracked {
+        Some(tracked) => tracked.behind(flow),
+        None => flow,
+    }
+}
+
+fn by_row(
+    cluster: &Cluster,
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    let protocol = out.protocol();
+    // `None`: this request takes the loop, like that of any other client.
+    let taken = match request.entry.command.forwarding() {
+        Forwarding::Owner => forward::pass_on(cluster, batch, session, protocol, request).map(Ok),
+        Forwarding::Split { words, merge } => {
+            forward::split(cluster, batch, session, out, request, words, merge).map(Ok)
+        }
+        Forwarding::Whole(gather) | Forwarding::Tally(gather) => {
+            forward::whole(cluster, batch, session, out, request, gather)
+        }
+        Forwarding::Library if session.namespace().is_some() => {
+            forward::whole(cluster, batch, session, out, request, Gather::First)
+        }
+        Forwarding::Listen => forward::listen(batch, session, protocol, request),
+        Forwarding::Events { are_patterns } => {
+            forward::subscribe_to_events(batch, session, protocol, request, are_patterns).map(Ok)
+        }
+        Forwarding::Confirm => forward::confirm(batch, session, protocol, request.argv).map(Ok),
+        Forwarding::Kill => forward::kill(batch, session, protocol, request.argv).map(Ok),
+        // Whether these go elsewhere is decided under the lock.
+        Forwarding::Wait(_)
+        | Forwarding::Errand
+        | Forwarding::Script
+        | Forwarding::Transaction
+        | Forwarding::Redirect
+        | Forwarding::Unlisten
+        | Forwarding::Library
+        | Forwarding::Anywhere
+        | Forwarding::Here => None,
+    };
+    match taken {
+        Some(Ok(flow)) => flow,
+        Some(Err(error)) => {
+            refuse(batch, session, out, Some(request.entry), &error);
+            Flow::Done
+        }
+        // Clients that get the message must find everything the publisher wrote before. Its earlier writes may still
+        // be under way to other nodes.
+        None if request.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE))
+            && session.order.under_way() > 0 =>
+        {
+            WAIT
+        }
+        None => match run_or_send(batch, session, out, request) {
+            Flow::Blocked(blocked) => {
+                let followed = forward::follow(batch, session, protocol, request, *blocked);
+                Flow::Blocked(Box::new(followed))
+            }
+            flow => flow,
+        },
+    }
+}

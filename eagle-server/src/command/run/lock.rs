@@ -1,0 +1,305 @@
+//! Which slots a request needs locked (its [`Plan`]), and locking them.
+
+use super::batch::Batch;
+use super::late_slots;
+use super::section::{self, InRun};
+use crate::command::request::Request;
+use crate::command::request::context::{Flow, Hold, SLOTS_WAIT_MAX};
+use crate::command::request::keys::{self, Slots};
+use crate::command::request::namespace;
+use crate::command::request::spec::{Categories, Flags, Scope, Traits};
+use crate::node::{Node, Thread};
+use crate::session::Session;
+use eagle_core::store::{Access, Locks, RightOfWay, SLOTS, Section, View, Worker};
+use std::cell::RefMut;
+use std::time::{Duration, Instant};
+
+/// The slots that a request locks.
+pub(in crate::command) enum Plan {
+    LockFree,
+    /// The slot of its only key, which it may share with writers of other keys. Nearly all writes have this plan.
+    Slot([u16; 1]),
+    Slots(Slots),
+    All,
+}
+
+impl Plan {
+    /// What a request locks in its first attempt.
+    #[inline]
+    pub(in crate::command) fn of(node: &Node, session: &Session, request: &Request<'_>) -> Plan {
+        match (request.entry.command.scope, request.only_key()) {
+            (Scope::LockFree, Some(_)) => Plan::LockFree,
+            (Scope::Keys, Some(key)) => Plan::Slot([key.slot()]),
+            _ => Plan::of_any(node, session, request),
+        }
+    }
+
+    #[inline(never)]
+    fn of_any(node: &Node, session: &Session, request: &Request<'_>) -> Plan {
+        if let Some(queue) = request.queue() {
+            return Plan::of_transaction(node, session, queue);
+        }
+        // What is about all keys of a namespace sees them at one instant, as on a server of its own.
+        if let Some(slot) = namespace::locked(session.namespace(), request.entry) {
+            return Plan::Slot([slot]);
+        }
+        match request.entry.command.scope {
+            Scope::LockFree => Plan::LockFree,
+            Scope::All => Plan::All,
+            // In a namespace, patterns find keys of the same slot.
+            Scope::Patterns if session.namespace().is_none() && names_patterns(request.argv) => {
+                Plan::All
+            }
+            Scope::Keys | Scope::Patterns => Plan::Slots(request.slots()),
+        }
+    }
+
+    fn of_transaction(node: &Node, session: &Session, queue: &[Request<'_>]) -> Plan {
+        // Outside a cluster a script may touch any key, and a transaction cannot begin again.
+        let is_unbounded =
+            |queued: &Request<'_>| node.cluster.is_none() && queued.entry.runs_script();
+        if queue
+            .iter()
+            .any(|queued| is_unbounded(queued) || locks_all_if_queued(queued))
+        {
+            return Plan::All;
+        }
+        // Reads lock their slots too, as they must see one instant. So do watched keys: of two transactions that
+        // change what the other one watches, the second must find that out.
+        let slots = queue.iter().flat_map(Request::keys).map(|key| key.slot);
+        Plan::Slots(keys::distinct(slots.chain(session.watched.slots())))
+    }
+
+    #[inline]
+    pub(in crate::command) fn is_lock_free(&self) -> bool {
+        matches!(self, Plan::LockFree)
+    }
+
+    /// The slots, unless they are none or all.
+    #[inline]
+    pub(super) fn slots(&self) -> Option<&[u16]> {
+        match self {
+            Plan::Slot(slot) => Some(slot),
+            Plan::Slots(slots) => Some(slots),
+            Plan::LockFree | Plan::All => None,
+        }
+    }
+}
+
+fn locks_all_if_queued(request: &Request<'_>) -> bool {
+    let command = request.entry.command;
+    match command.scope {
+        Scope::Keys => false,
+        Scope::Patterns => names_patterns(request.argv),
+        Scope::All => true,
+        // A read without keys (KEYS, SCAN, DBSIZE) may look anywhere, unless it is about clients or channels.
+        Scope::LockFree => {
+            let looks_at_no_key =
+                command.family.has(Categories::CONNECTION) || command.flags.has(Flags::PUBSUB);
+            request.is(Traits::LOCKS_ALL_IF_QUEUED) || !looks_at_no_key && !request.has_keys()
+        }
+    }
+}
+
+/// Whether BY or GET among the arguments names keys by a pattern.
+pub(super) fn names_patterns(argv: &[&[u8]]) -> bool {
+    argv.windows(2).any(|pair| {
+        let names = pair[0].eq_ignore_ascii_case(b"by") || pair[0].eq_ignore_ascii_case(b"get");
+        names && pair[1].contains(&b'*')
+    })
+}
+
+/// All that a request holds while it runs. It is released in the order of the fields.
+pub(in crate::command) struct Locked<'b> {
+    pub(super) locks: SlotLocks<'b>,
+    pub(super) right_of_way: Option<RightOfWay<'b>>,
+    pub(super) worker: RefMut<'b, Worker>,
+    /// How long a read without a lock waits for a writer.
+    pub(super) wait_max: Duration,
+    /// Its slot, if it may be part of a [run](section).
+    pub(super) slot_in_run: Option<u16>,
+}
+
+pub(super) enum SlotLocks<'b> {
+    Own(Locks<'b>),
+    /// Boxed, as it is passed from request to request.
+    Section(Box<Section<'b>>),
+}
+
+/// Why a request has not got its locks.
+pub(in crate::command) enum NotLocked {
+    /// A slow script runs on this very thread.
+    Busy,
+    /// Another thread holds a slot for long. The request is [put off](PUT_OFF).
+    Held,
+}
+
+/// The request is run again soon. Meanwhile its thread serves other clients.
+pub(in crate::command) const PUT_OFF: Flow = Flow::Paused(Hold {
+    wait_ms: 1,
+    ends_with_client: false,
+});
+
+/// For how long a thread does not wait for slots at all, after it has waited in vain.
+const SLOTS_REST: Duration = Duration::from_millis(50);
+
+/// Locks what `plan` names.
+#[inline(always)]
+pub(in crate::command) fn lock<'b>(
+    batch: &mut Batch<'b>,
+    session: &mut Session,
+    request: &Request<'_>,
+    plan: &Plan,
+) -> Result<Locked<'b>, NotLocked> {
+    let thread: &'b Thread = batch.thread;
+    // A script on this thread has the worker. The commands allowed meanwhile use no keys; the spare worker will do.
+    let worker = match thread.worker.try_borrow_mut() {
+        Ok(worker) => worker,
+        Err(_) if plan.is_lock_free() => thread.spare_worker().borrow_mut(),
+        Err(_) => return Err(NotLocked::Busy),
+    };
+    // A client that waits for the same slot again and again must not delay the others of its thread each time.
+    let wait_max = match thread.slots_held_at.get() {
+        Some(at) if is_resting(thread, at) => Duration::ZERO,
+        _ => SLOTS_WAIT_MAX,
+    };
+    let mut right_of_way = None;
+    if request.is(Traits::USES_VARIABLES) {
+        right_of_way = late_slots::take_right_of_way(batch, wait_max);
+        if right_of_way.is_none() {
+            return Err(waited_in_vain(thread, session, wait_max));
+        }
+    }
+    let slot_in_run = section::slot_in_run(batch, request, plan);
+    let in_run = match slot_in_run {
+        Some(slot) => section::lock(batch, session.db, request, plan, slot, &worker, wait_max),
+        None => {
+            batch.end_section();
+            InRun::No
+        }
+    };
+    let locks = match in_run {
+        InRun::No => lock_alone(batch, session, request, plan, &worker, wait_max),
+        InRun::Locked(locks) => Some(locks),
+        InRun::Held => None,
+    };
+    let Some(locks) = locks else {
+        return Err(waited_in_vain(thread, session, wait_max));
+    };
+    Ok(Locked {
+        locks,
+        right_of_way,
+        worker,
+        wait_max,
+        slot_in_run,
+    })
+}
+
+/// Locks the slots of a request that is not part of a run. `None` if another thread holds one for longer than
+/// `wait_max`.
+#[inline(always)]
+fn lock_alone<'b>(
+    batch: &mut Batch<'b>,
+    session: &Session,
+    request: &Request<'_>,
+    plan: &Plan,
+    worker: &Worker,
+    wait_max: Duration,
+) -> Option<SlotLocks<'b>> {
+    let node: &'b Node = &batch.thread.node;
+    let keyspace = &node.keyspace;
+    let locks = match (plan, request.only_key()) {
+        (Plan::LockFree, key) => {
+            if key.is_none() {
+                batch.look_at_clock(session.db);
+            }
+            return keyspace
+                .try_lock(Access::LockFree, wait_max)
+                .map(SlotLocks::Own);
+        }
+        (Plan::Slot(_), Some(key))
+            if may_share(node, request) && !keyspace.awaited().covers(key.key()) =>
+        {
+            keyspace.try_lock_key(key, wait_max)?
+        }
+        (Plan::Slots(slots), _) if slots.is_empty() && request.is(Traits::MAY_WRITE) => {
+            // A script that declares no keys still locks one slot, so that a thread that locks all slots waits for its
+            // end. Any slot will do. Other clients mostly get another one.
+            let slot = (session.info.id % SLOTS as u64) as u16;
+            keyspace.try_lock(Access::Slots(&[slot]), wait_max)?
+        }
+        _ => keyspace.try_lock(plan.slots().map_or(Access::All, Access::Slots), wait_max)?,
+    };
+    batch.look_at_clock(session.db);
+    // Any client that waits for a key of these slots is known by now: clients start to wait with their keys locked.
+    let may_serve = !keyspace.awaited().is_none() && locks.are_exclusive();
+    Some(match may_serve && request.is(Traits::MAY_WRITE) {
+        true => SlotLocks::Section(Box::new(keyspace.section(locks, worker))),
+        false => SlotLocks::Own(locks),
+    })
+}
+
+/// Whether a command may run while others change other keys of the same slot. It must access no keys but its own, and
+/// running it again must leave no trace.
+#[inline]
+fn may_share(node: &Node, request: &Request<'_>) -> bool {
+    let entry = request.entry;
+    entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
+}
+
+/// Whether the thread has waited in vain only a moment ago, `at`. If not, that is forgotten, so that later requests
+/// read no clock.
+#[cold]
+fn is_resting(thread: &Thread, at: Instant) -> bool {
+    let is_recent = at.elapsed() < SLOTS_REST;
+    if !is_recent {
+        thread.slots_held_at.set(None);
+    }
+    is_recent
+}
+
+#[cold]
+fn waited_in_vain(thread: &Thread, session: &mut Session, wait_max: Duration) -> NotLocked {
+    if !wait_max.is_zero() {
+        thread.slots_held_at.set(Some(Instant::now()));
+    }
+    session.lock_wait.put_off();
+    NotLocked::Held
+}
+
+impl<'b> Locked<'b> {
+    /// Whether nobody else can change any key of the request's slots.
+    pub(in crate::command) fn is_exclusive(&self) -> bool {
+        match &self.locks {
+            SlotLocks::Own(locks) => locks.are_exclusive(),
+            SlotLocks::Section(_) => true,
+        }
+    }
+
+    /// Lets `look` read the keyspace under these locks, which are kept.
+    pub(in crate::command) fn look<T>(
+        mut self,
+        batch: &Batch<'b>,
+        look: impl FnOnce(&View<'_>) -> T,
+    ) -> (Locked<'b>, T) {
+        let node: &'b Node = &batch.thread.node;
+        let (guard, now_ms, wait_max) = (batch.guard, batch.now_ms, self.wait_max);
+        let found;
+        self.locks = match self.locks {
+            SlotLocks::Own(locks) => {
+                let view = node.keyspace.look_with(locks, guard, now_ms, wait_max);
+                found = look(&view);
+                SlotLocks::Own(view.into_locks())
+            }
+            SlotLocks::Section(section) => {
+                found = look(
+                    &node
+                        .keyspace
+                        .look_with(section.lend(), guard, now_ms, wait_max),
+                );
+                SlotLocks::Section(section)
+            }
+        };
+        (self, found)
+    }
+}

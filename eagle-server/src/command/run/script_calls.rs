@@ -1,0 +1,201 @@
+//! What a running script asks of the server: its calls, and a look at the clock from time to time.
+
+use super::invoke::invoke_within;
+use super::script::{REPLICATION_REPLICA, ScriptHost, note_error, told, told_error};
+use crate::command::request::Request;
+use crate::command::request::context::{Flow, reply_error};
+use crate::command::request::errors::CommandError;
+use crate::command::request::namespace as names;
+use crate::command::request::permission;
+use crate::command::request::spec::Flags;
+use crate::command::request::table::{Entry, Lookup, table};
+use crate::script::{Host, Refusal, SlowScript};
+use crate::tracking::Maker;
+use eagle_core::resp::Protocol;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// How often others are served on the thread of a slow script.
+const SERVE_EVERY: Duration = Duration::from_millis(10);
+
+impl ScriptHost<'_, '_> {
+    /// Counts a call that did not run, as the client's own would be.
+    fn refused(&self, entry: Option<&'static Entry>, refusal: &Refusal) {
+        let Refusal::Told(text) = refusal else {
+            return;
+        };
+        if let Some(entry) = entry {
+            self.cx.thread.stats.commands[entry.id].rejected.add(1);
+        }
+        let error = match text.strip_prefix(b"-") {
+            Some(error) => CommandError::quoting(&[error]),
+            None => CommandError::quoting(&[b"ERR ", text]),
+        };
+        note_error(self.cx, &error);
+    }
+
+    fn run(&mut self, call: &Request<'_>, reply: &mut Vec<u8>) {
+        let entry = call.entry;
+        std::mem::swap(self.cx.out, &mut self.scratch);
+        self.cx.entry = entry;
+        self.cx.may_block = false;
+        self.cx.session.in_script = true;
+        let events = self.cx.events.len();
+        let stream = self.cx.stream.mark();
+        // Keys are remembered afterwards where a lock is held, as for commands outside of scripts.
+        let (reads, is_locked) = (entry.has(Flags::READONLY), self.cx.view.may_write());
+        if reads && !is_locked {
+            self.cx.remember_script_read(self.request, call);
+        }
+        let before = self.cx.view.touched().len();
+        let outer = self.cx.session.take_redacted();
+        let flow = invoke_within(self.cx, call);
+        self.cx.session.take_redacted();
+        self.cx.session.put_redacted(outer);
+        if reads && is_locked {
+            self.cx.remember_script_read(self.request, call);
+        }
+        let changes = before..self.cx.view.touched().len();
+        self.cx.events.note_maker(changes, Maker::None);
+        self.cx.session.in_script = false;
+        if let Flow::Later(_) | Flow::Forwarded(_) = flow {
+            let text = "ERR This Redis command is not allowed from script";
+            self.cx.out.clear();
+            reply_error(self.cx.thread, self.cx.out, &CommandError::new(text));
+        }
+        if self.replication & REPLICATION_REPLICA == 0 {
+            self.cx.stream.rewind(&stream);
+        }
+        std::mem::swap(self.cx.out, &mut self.scratch);
+        self.cx.events.put_before_reply(events);
+        self.scratch.move_to(reply);
+    }
+
+    /// What a killed script is told, at the next interruption or when it is about to write.
+    fn killed(&self) -> &'static [u8] {
+        let manners = self.cx.config.manners();
+        match self.script.is_eval {
+            true => manners.script_killed.as_bytes(),
+            false => manners.function_killed.as_bytes(),
+        }
+    }
+
+    /// The script has run for too long: others are told, and it can be killed.
+    fn become_slow(&mut self, elapsed: Duration) {
+        let (name, is_eval) = (&*self.script.name, self.script.is_eval);
+        let command = if is_eval {
+            "SCRIPT KILL"
+        } else {
+            "FUNCTION KILL"
+        };
+        tracing::warn!(
+            "Slow script detected: still in execution after {} milliseconds. You can try killing the script using the \
+             {command} command. Script name is: {name}.",
+            elapsed.as_millis()
+        );
+        let run = SlowScript::new(is_eval, name, self.request.argv, self.started, self.wrote);
+        let run = Arc::new(run);
+        self.cx.node.scripts.running.enter(&run);
+        self.run = Some(run);
+        self.cx.thread.stuck.store(true, Ordering::Release);
+    }
+
+    /// Runs a call that names its keys as they are kept.
+    fn call_kept(&mut self, argv: &[&[u8]], reply: &mut Vec<u8>) -> Result<(), Refusal> {
+        if self.cx.again.is_some() {
+            return Err(Refusal::Stop);
+        }
+        let entry = match self.admit(argv) {
+            Ok(entry) => entry,
+            Err((entry, refusal)) => {
+                self.refused(entry, &refusal);
+                return Err(refusal);
+            }
+        };
+        if entry.has(Flags::WRITE) {
+            if self.run.as_ref().is_some_and(|run| !run.begin_write()) {
+                return told([b"-", self.killed()].concat());
+            }
+            self.wrote = true;
+        }
+        // Mostly its only key is that of the script, which is hashed already.
+        let known = entry.only_key.zip(self.cx.view.known());
+        let mut words: SmallVec<[&[u8]; 6]>;
+        let call = match known.filter(|(place, key)| argv.get(*place) == Some(&key.key())) {
+            None => Request::with_key(entry, argv, None),
+            Some((place, key)) => {
+                // The view recognises a key by the address of its bytes.
+                words = SmallVec::from_slice(argv);
+                words[place] = key.key();
+                Request::with_key(entry, &words, Some(key))
+            }
+        };
+        if let Err(refusal) = self.reach(&call) {
+            self.refused(Some(entry), &refusal);
+            return Err(refusal);
+        }
+        self.run(&call, reply);
+        Ok(())
+    }
+}
+
+impl Host for ScriptHost<'_, '_> {
+    fn call(&mut self, argv: &[&[u8]], reply: &mut Vec<u8>) -> Result<(), Refusal> {
+        let Some(namespace) = self.cx.session.namespace() else {
+            return self.call_kept(argv, reply);
+        };
+        let Lookup::Found(entry) = table().lookup(argv) else {
+            return self.call_kept(argv, reply);
+        };
+        if let Some(error) = names::refusal(entry) {
+            let refusal = told_error::<()>(&error).unwrap_err();
+            self.refused(Some(entry), &refusal);
+            return Err(refusal);
+        }
+        let words = names::kept(namespace, entry, argv);
+        let argv: SmallVec<[&[u8]; 8]> = words.iter().map(|word| &**word).collect();
+        self.call_kept(&argv, reply)
+    }
+
+    fn set_protocol(&mut self, protocol: Protocol) {
+        self.scratch.set_protocol(protocol);
+    }
+
+    fn set_replication(&mut self, flags: u8) {
+        self.replication = flags;
+    }
+
+    fn may_run(&self, argv: &[&[u8]]) -> Option<bool> {
+        let Lookup::Found(entry) = table().lookup(argv) else {
+            return None;
+        };
+        Some(permission::check(self.cx.session, &self.cx.config, entry, argv).is_ok())
+    }
+
+    fn interrupt(&mut self) -> Option<Vec<u8>> {
+        let running = &self.cx.node.scripts.running;
+        if running.is_ending() {
+            self.rollback = true;
+            return Some(b"ERR The server is going down".to_vec());
+        }
+        if let Some(run) = &self.run {
+            if run.is_killed() {
+                tracing::warn!("Lua script killed by user with SCRIPT KILL.");
+                return Some(self.killed().to_vec());
+            }
+            if self.served.elapsed() >= SERVE_EVERY {
+                self.cx.thread.serve_parked();
+                self.served = Instant::now();
+            }
+            return None;
+        }
+        let elapsed = self.started.elapsed();
+        let threshold = self.cx.node.config.load().process.busy_reply_threshold;
+        if threshold > 0 && elapsed >= Duration::from_millis(threshold) {
+            self.become_slow(elapsed);
+        }
+        None
+    }
+}

@@ -1,0 +1,142 @@
+//! The slots of a script's calls: whether they are at this node, and locking those that the script has not declared.
+
+use super::lock::names_patterns;
+use super::script::{ScriptHost, told};
+use super::{late_slots, redirect, routing};
+use crate::cluster::Cluster;
+use crate::cluster::route::{DOWN, DOWN_READ_ONLY, Route};
+use crate::command::request::Request;
+use crate::command::request::context::Again;
+use crate::command::request::namespace as names;
+use crate::command::request::spec::{Categories, Flags, Scope};
+use crate::command::service::moves;
+use crate::script::Refusal;
+use std::sync::Arc;
+
+impl ScriptHost<'_, '_> {
+    /// Locks the slots of a call, if the script may use them at this node.
+    pub(super) fn reach(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
+        if call
+            .only_key()
+            .is_some_and(|key| self.is_served(key.slot()))
+        {
+            self.lock(call)?;
+        } else {
+            self.route(call)?;
+            let could_look = self.covers_routed(call);
+            self.lock(call)?;
+            // A key that the script did not declare may be missing in a slot that is being moved.
+            if !could_look {
+                self.route(call)?;
+            }
+        }
+        self.stay(call)
+    }
+
+    /// Whether the slot is locked, and keys in it are here whatever is done with them.
+    fn is_served(&self, slot: u16) -> bool {
+        let is_settled = |cluster: &Arc<Cluster>| self.cx.thread.topology(cluster).is_settled(slot);
+        self.cx.view.covers(slot) && self.cx.node.cluster.as_ref().is_none_or(is_settled)
+    }
+
+    /// In a cluster: whether the keys are here.
+    fn route(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
+        let Some(cluster) = &self.cx.node.cluster else {
+            return Ok(());
+        };
+        let topology = self.cx.thread.topology(cluster);
+        if routing::covers_all(&self.cx.config, self.cx.session, &topology, call.entry) {
+            return told("Script attempted to run a command that is about the keys of all nodes");
+        }
+        match redirect::decide_call(&topology, self.cx, call) {
+            Route::Here => {}
+            Route::Refused(DOWN_READ_ONLY) => {
+                return told(
+                    "Script attempted to execute a write command while the cluster is down and readonly",
+                );
+            }
+            Route::Refused(DOWN) => {
+                return told("Script attempted to execute a command while the cluster is down");
+            }
+            Route::Moved(slot, _) | Route::Ask(slot, _) if self.may_leave() => {
+                self.cx.again = Some(Again::AtOwnerOf(slot));
+                return Err(Refusal::Stop);
+            }
+            _ => return told("Script attempted to access a non local key in a cluster node"),
+        }
+        Ok(())
+    }
+
+    /// Whether the script may begin anew at another node: it does not say which keys it needs, and its client has commands
+    /// forwarded. So it does the same whichever node is asked.
+    fn may_leave(&self) -> bool {
+        !self.cx.session.in_exec
+            && routing::is_on(&self.cx.config, self.cx.session)
+            && !self.request.has_keys()
+    }
+
+    /// In a cluster: whether the keys, all of one slot, are in the one that the script is at.
+    fn stay(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
+        if self.cx.node.cluster.is_none() || self.cross_slot {
+            return Ok(());
+        }
+        match call.first_slot() {
+            Some(slot) if *self.slot.get_or_insert(slot) != slot => {
+                told("Script attempted to access keys that do not hash to the same slot")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a routing that needs to know which keys are here could look at all of them.
+    fn covers_routed(&self, call: &Request<'_>) -> bool {
+        self.cx.node.cluster.is_none() || call.routed().all(|word| self.cx.view.covers(word.slot))
+    }
+
+    /// Locks what the command needs besides what is locked already.
+    fn lock(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
+        let entry = call.entry;
+        let keyless_read = entry.has(Flags::READONLY)
+            && !entry.command.family.has(Categories::CONNECTION)
+            && !call.has_keys();
+        let names_patterns = entry.command.scope == Scope::Patterns
+            && self.cx.session.namespace().is_none()
+            && names_patterns(call.argv);
+        let needs_all = entry.command.scope == Scope::All
+            || names_patterns
+            || keyless_read
+            || entry.has(Flags::LOOKS_ANYWHERE)
+            || entry.has(Flags::TOUCHES_ARBITRARY_KEYS);
+        let covered = if let Some(home) = names::locked(self.cx.session.namespace(), entry) {
+            self.extend(Some(home))
+        } else if needs_all {
+            self.extend(None)
+        } else if let Some(key) = call.only_key() {
+            self.extend(Some(key.slot()))
+        } else {
+            let slots = call.slots();
+            slots.into_iter().all(|slot| self.extend(Some(slot)))
+        };
+        if covered && let Some(slot) = moves::paused_slot(self.cx.node, call) {
+            if self.cx.session.in_exec {
+                return told(
+                    "-TRYAGAIN A key that the script did not declare is changing its node",
+                );
+            }
+            self.cx.again = Some(Again::AtOwnerOf(slot));
+            return Err(Refusal::Stop);
+        }
+        if covered {
+            return Ok(());
+        }
+        if self.cx.session.in_exec {
+            return told("-TRYAGAIN Another client holds a key that the script did not declare");
+        }
+        self.cx.again = Some(Again::WithAll);
+        Err(Refusal::Stop)
+    }
+
+    fn extend(&mut self, slot: Option<u16>) -> bool {
+        late_slots::extend(self.cx, slot, self.script.has_variables)
+    }
+}

@@ -1,0 +1,74 @@
+//! Running the queue of a transaction, inside the view of its EXEC.
+
+use super::full_pool;
+use super::invoke::invoke_within;
+use crate::acl::DenialContext;
+use crate::command::request::Request;
+use crate::command::request::context::{Again, Context, Flow, reply_error};
+use crate::command::request::errors::CommandError;
+use crate::command::request::permission;
+use crate::command::request::spec::Flags;
+use crate::session::Multi;
+
+/// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
+/// EXEC.
+pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
+    let (node, db, stream) = (cx.node, cx.session.db, cx.stream.mark());
+    let queue = std::mem::take(&mut cx.queue);
+    if !full_pool::may_repeat(queue) {
+        cx.session.discard(&node.watch, node.keyspace.watchers());
+        return run_queue(cx, queue);
+    }
+    cx.session.exec_may_repeat = true;
+    run_queue(cx, queue);
+    cx.session.exec_may_repeat = false;
+    if cx.again == Some(Again::WithRoom) {
+        cx.stream.rewind(&stream);
+        cx.session.select(db);
+        cx.session.multi = Some(multi);
+    } else {
+        cx.session.discard(&node.watch, node.keyspace.watchers());
+    }
+}
+
+/// A command that fails undoes only itself, as in Redis.
+fn run_queue<'a>(cx: &mut Context<'a>, queue: &[Request<'a>]) {
+    cx.out.array(queue.len());
+    let exec = cx.entry;
+    cx.session.in_exec = true;
+    if cx.node.cluster.is_some() {
+        cx.session.exec_slot = queue.iter().find_map(Request::first_slot);
+    }
+    let may_block = std::mem::replace(&mut cx.may_block, false);
+    for request in queue {
+        let (entry, argv) = (request.entry, request.argv);
+        cx.entry = entry;
+        if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {
+            let context = DenialContext::Transaction;
+            permission::note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
+            reply_error(cx.thread, cx.out, &permission::refusal_in_exec(denial));
+            continue;
+        }
+        // The secrets of one are at other positions than those of the next.
+        cx.session.take_redacted();
+        if let Some(key) = request.only_key() {
+            cx.view.know(*key);
+        }
+        // A command that replies later cannot do so from inside a transaction.
+        if let Flow::Later(_) | Flow::Forwarded(_) = invoke_within(cx, request) {
+            let error = CommandError::new("ERR Command not allowed inside a transaction");
+            reply_error(cx.thread, cx.out, &error);
+        }
+        if cx.again == Some(Again::WithRoom) {
+            break;
+        }
+        if entry.has(Flags::ADMIN) {
+            // What CONFIG SET has changed applies to the next command.
+            cx.config = cx.thread.config();
+        }
+    }
+    cx.session.take_redacted();
+    cx.session.in_exec = false;
+    cx.may_block = may_block;
+    cx.entry = exec;
+}

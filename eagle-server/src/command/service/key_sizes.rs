@@ -1,0 +1,116 @@
+//! Counting the keys by type and size, for INFO keysizes: all at once if they are few, or else a few slots at a time.
+//!
+//! A count in steps is of no single instant: a key that changes meanwhile has its old or its new size, and one in a
+//! table that grows meanwhile may be counted twice.
+
+use crate::metrics::key_sizes::{Counts, add};
+use crate::node::{Node, unix_ms};
+use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View, Worker};
+use std::time::{Duration, Instant};
+
+/// How long one step of a count may take. The keyspace thread makes `hz` steps a second.
+const STEP_TIME_MAX: Duration = Duration::from_millis(3);
+/// How many keys are counted with one lock of their slot.
+const KEYS_PER_LOCK: usize = 128;
+
+/// Counts the key of `entry`, whose slot is locked.
+fn count(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, counts: &mut Counts) {
+    let key = entry.key();
+    let (kind, size) = match entry.kind() {
+        Kind::String => (0, view.string_len(db, key)),
+        Kind::List => (
+            1,
+            view.list(db, key).map(|list| list.map(|list| list.len())),
+        ),
+        Kind::Set => (2, view.set(db, key).map(|set| set.map(|set| set.len()))),
+        Kind::Zset => (
+            3,
+            view.zset(db, key).map(|zset| zset.map(|zset| zset.len())),
+        ),
+        Kind::Hash => (
+            4,
+            view.hash(db, key).map(|hash| hash.map(|hash| hash.len())),
+        ),
+        _ => return,
+    };
+    if let Ok(Some(size)) = size {
+        add(counts, db, kind, size);
+    }
+}
+
+/// Counts all keys of a view that has all slots locked. Expired ones count until they are deleted.
+pub(in crate::command) fn count_all(view: &mut View<'_>, databases: usize) -> Counts {
+    let now_ms = view.set_now_ms(0);
+    let mut counts = Counts::new();
+    for db in (0..databases)
+        .map(|db| db as u8)
+        .filter(|db| view.len(*db) > 0)
+    {
+        view.for_each(db, &mut |entry| count(view, db, entry, &mut counts));
+    }
+    view.set_now_ms(now_ms);
+    counts
+}
+
+/// The count that the keyspace thread is making, if it is making one.
+#[derive(Default)]
+pub struct Census(Option<Progress>);
+
+#[derive(Default)]
+struct Progress {
+    counts: Counts,
+    began_at_ms: u64,
+    db: usize,
+    slot: usize,
+    position: u64,
+}
+
+impl Census {
+    /// Goes on with the count, or begins one if somebody has asked.
+    pub fn step(&mut self, node: &Node, worker: &mut Worker) {
+        if self.0.is_none() && node.key_sizes.take_asked() {
+            self.0 = Some(Progress {
+                began_at_ms: unix_ms(),
+                ..Progress::default()
+            });
+        }
+        if let Some(done) = self.0.take_if(|progress| progress.advance(node, worker)) {
+            node.key_sizes.publish(done.counts, done.began_at_ms);
+        }
+    }
+}
+
+impl Progress {
+    /// Counts for a while. Returns whether all keys are counted.
+    fn advance(&mut self, node: &Node, worker: &mut Worker) -> bool {
+        let (keyspace, started) = (&node.keyspace, Instant::now());
+        let guard = keyspace.pin();
+        while self.db < node.config.load().databases() {
+            let db = self.db as u8;
+            let has_keys = |slot: &usize| keyspace.slot_len(db, *slot as u16) > 0;
+            let filled = (keyspace.len(db) > 0).then(|| (self.slot..SLOTS).find(has_keys));
+            let Some(slot) = filled.flatten() else {
+                (self.db, self.slot, self.position) = (self.db + 1, 0, 0);
+                continue;
+            };
+            if slot != self.slot {
+                (self.slot, self.position) = (slot, 0);
+            }
+            let slots = [slot as u16];
+            let left = STEP_TIME_MAX.saturating_sub(started.elapsed());
+            let Some(view) = keyspace.try_view(worker, &guard, Access::Slots(&slots), 0, left)
+            else {
+                return false;
+            };
+            let visit = &mut |entry: &KeyInfo<'_>, _| count(&view, db, entry, &mut self.counts);
+            match view.scan_slot(db, slots[0], self.position, KEYS_PER_LOCK, visit) {
+                Some(next) => self.position = next,
+                None => (self.slot, self.position) = (slot + 1, 0),
+            }
+            if left.is_zero() {
+                return false;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,298 @@
+//! One attempt to export slots: one connection to the target, from ESTABLISH to the grant.
+
+use super::begin::keep;
+use super::copier::{Copier, STEP_BYTES};
+use super::link::{Link, call_with_slots, silence};
+use super::outgoing::Outgoing;
+use super::{CAPABILITY, Failure, pause};
+use crate::cluster::Cluster;
+use crate::cluster::moves::{Job, Phase};
+use crate::cluster::state::NOT_NOW;
+use crate::node::{Node, unix_ms};
+use crate::persist::pace::Pace;
+use eagle_core::resp::Reply;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// The most bytes that may wait for the target.
+const UNSENT_BYTES_MAX: usize = 1 << 30;
+
+/// How often the target is told that this node is alive.
+const ACK_PERIOD: Duration = Duration::from_secs(1);
+
+/// The socket is looked at after this time, even if there is little to send.
+const EXCHANGE_PERIOD: Duration = Duration::from_millis(5);
+
+/// The shortest and the longest sleep while there is nothing to do.
+const REST: (Duration, Duration) = (Duration::from_micros(50), Duration::from_millis(2));
+
+/// The target has caught up if it answers within this time. Else it is asked again, but not more often than this.
+const LAG_MAX: Duration = Duration::from_millis(2);
+const PROBES_MAX: usize = 16;
+
+/// What the target has said.
+#[derive(Default)]
+struct Heard {
+    anything: bool,
+    /// It is an EagleDB.
+    capability: bool,
+    pause: bool,
+    probe: bool,
+    failover: bool,
+}
+
+pub(super) struct Attempt<'a> {
+    node: &'a Node,
+    cluster: &'a Arc<Cluster>,
+    job: &'a Job,
+    link: Link<'a>,
+    out: Outgoing,
+    copier: Copier<'a>,
+    heard: Heard,
+    heard_at: Instant,
+    acked_at: Instant,
+    exchanged_at: Instant,
+    pace: Pace,
+    /// When the pause began.
+    paused_at: Option<Instant>,
+}
+
+impl<'a> Attempt<'a> {
+    /// Connects to the target, and has it begin the import.
+    pub fn begin(
+        node: &'a Node,
+        cluster: &'a Arc<Cluster>,
+        job: &'a Job,
+    ) -> Result<Attempt<'a>, Failure> {
+        let mut link = Link::open(node, job)?;
+        let myself = cluster.look(|state| state.my_id());
+        let words: [&[u8]; 6] = [
+            b"SYNCSLOTS",
+            b"ESTABLISH",
+            b"SOURCE",
+            myself.as_bytes(),
+            b"NAME",
+            job.name.as_bytes(),
+        ];
+        call_with_slots(&mut link, &words, &[]).map_err(|failure| match failure {
+            Failure::Lasting(why) => {
+                Failure::Lasting(format!("Received error during handshake to target: {why}"))
+            }
+            other => other,
+        })?;
+        let mut status = job.status();
+        status.retries += u32::from(!status.message.is_empty());
+        status.started_ms = unix_ms();
+        drop(status);
+        let mut out = Outgoing::default();
+        out.say(&["CAPA", CAPABILITY]);
+        out.say(&["ACK"]);
+        node.follow_ring();
+        let now = Instant::now();
+        Ok(Attempt {
+            node,
+            cluster,
+            job,
+            link,
+            out,
+            copier: Copier::new(node, &job.slots),
+            heard: Heard::default(),
+            heard_at: now,
+            acked_at: now,
+            exchanged_at: now,
+            pace: Pace::new(),
+            paused_at: None,
+        })
+    }
+
+    /// Sends the slots and grants them. Returns the connection then.
+    pub fn run(mut self) -> Result<Link<'a>, Failure> {
+        match self.send_all().and_then(|()| self.grant()) {
+            Ok(()) => Ok(self.link),
+            // Valkey does not tell whether another attempt is of use, and makes none itself.
+            Err(Failure::Passing(why)) if self.heard.anything && !self.heard.capability => {
+                Err(Failure::Lasting(why))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Sends all keys, until their writers wait and the target asks for the slots.
+    fn send_all(&mut self) -> Result<(), Failure> {
+        self.job.advance(Phase::Snapshot);
+        if !self.copier.sees_changes() {
+            tracing::warn!(
+                "{}: without a log ring, writers of its slots wait until its end",
+                self.job
+            );
+            self.pause()?;
+        }
+        while self.copier.is_walking() {
+            self.step()?;
+        }
+        self.catch_up()?;
+        self.out.say(&["SNAPSHOT-EOF"]);
+        self.job.advance(Phase::Streaming);
+        self.work_until(|this| this.heard.pause)?;
+        self.job.advance(Phase::Ready);
+        self.work_until(|this| !this.cluster.jobs.prevents_pause.load(Relaxed))?;
+        self.catch_up()?;
+        for _ in 0..PROBES_MAX {
+            if !self.heard.capability || self.probe()? <= LAG_MAX {
+                break;
+            }
+        }
+        self.pause()?;
+        self.job.advance(Phase::Paused);
+        self.copier.read_changes(&mut self.out)?;
+        while !self.copier.is_idle() {
+            self.step()?;
+        }
+        self.copier.stop();
+        self.out.say(&["PAUSED"]);
+        let config = self.node.config.snapshot();
+        let timeout_ms = config.cluster.cluster_slot_migration_write_pause_timeout;
+        let began = Instant::now();
+        self.work_until(|this| {
+            this.heard.failover || began.elapsed().as_millis() > timeout_ms.into()
+        })?;
+        match self.heard.failover {
+            true => Ok(()),
+            false => Err(Failure::Passing(
+                "Timed out before streaming completed".into(),
+            )),
+        }
+    }
+
+    /// Sends the keys that changes have left to be sent again. Writers may leave more meanwhile, so this stops at some point.
+    fn catch_up(&mut self) -> Result<(), Failure> {
+        let mut steps = self.copier.stale_keys();
+        while self.copier.is_in_value() || steps > 0 && !self.copier.is_idle() {
+            steps -= usize::from(!self.copier.is_in_value());
+            self.step()?;
+        }
+        self.work_until(|this| this.out.unsent().is_empty() && !this.copier.is_in_value())
+    }
+
+    /// How long the target needs for all that was sent to it.
+    fn probe(&mut self) -> Result<Duration, Failure> {
+        let began = Instant::now();
+        self.heard.probe = false;
+        self.out.say(&["PROBE"]);
+        self.work_until(|this| this.heard.probe && !this.copier.is_in_value())?;
+        Ok(began.elapsed())
+    }
+
+    fn pause(&mut self) -> Result<(), Failure> {
+        while self.paused_at.is_none() {
+            if pause::begin(self.node, self.cluster, self.job) {
+                self.paused_at = Some(Instant::now());
+            } else {
+                self.exchange()?;
+                std::thread::sleep(REST.1);
+            }
+        }
+        Ok(())
+    }
+
+    fn grant(&mut self) -> Result<(), Failure> {
+        let job = self.job;
+        let paused = self.paused_at.map_or(Duration::ZERO, |at| at.elapsed());
+        job.status().paused_ms = paused.as_millis() as u64;
+        let granted = self
+            .cluster
+            .act(|state, _| job.advance_if(Phase::Granted, || state.grant_move(job.name)));
+        match granted.ok_or(Failure::Stopped)? {
+            Ok(()) => keep(self.node, self.cluster),
+            Err(NOT_NOW) => return Err(Failure::Passing(NOT_NOW.into())),
+            Err(why) => return Err(Failure::Lasting(why.into())),
+        }
+        // The target has read all before it, so the socket takes it. If not, the target gives up, which is found out later.
+        self.out.say(&["FAILOVER-GRANTED"]);
+        let _ = self.link.send(&mut self.out);
+        Ok(())
+    }
+
+    /// Prepares some keys, once the target has room for them.
+    fn step(&mut self) -> Result<(), Failure> {
+        let mut rest = REST.0;
+        while self.out.unsent().len() >= STEP_BYTES
+            || self.exchanged_at.elapsed() >= EXCHANGE_PERIOD
+        {
+            if !self.exchange()? && self.out.unsent().len() >= STEP_BYTES {
+                std::thread::sleep(rest);
+                rest = (rest * 2).min(REST.1);
+            }
+        }
+        self.pace.give_way();
+        self.copier.step(&mut self.out)
+    }
+
+    /// Sends the changes of the slots as they come, until `is_done`.
+    fn work_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), Failure> {
+        let began = Instant::now();
+        loop {
+            self.exchange()?;
+            if is_done(self) {
+                return Ok(());
+            }
+            match self.copier.is_idle() {
+                true => std::thread::sleep((began.elapsed() / 8).clamp(REST.0, REST.1)),
+                false => self.step()?,
+            }
+        }
+    }
+
+    /// Takes the changes from the log ring, sends, and listens. Returns whether the socket took anything.
+    fn exchange(&mut self) -> Result<bool, Failure> {
+        if self.job.is_over() || self.node.shutdown.is_requested() {
+            return Err(Failure::Stopped);
+        }
+        self.exchanged_at = Instant::now();
+        self.copier.read_changes(&mut self.out)?;
+        if self.acked_at.elapsed() >= ACK_PERIOD {
+            self.acked_at = self.exchanged_at;
+            self.out.say(&["ACK"]);
+        }
+        while let Some(message) = self.link.receive()? {
+            self.hear(&message)?;
+        }
+        let has_sent = self.link.send(&mut self.out)?;
+        let unsent = self.out.unsent().len();
+        self.job.status().unsent_bytes = unsent as u64;
+        if unsent > UNSENT_BYTES_MAX {
+            return Err(Failure::Passing(
+                "The target is slower than the writers of the slots".into(),
+            ));
+        }
+        let timeout_s = self.node.config.load().replication.repl_timeout;
+        match self.heard_at.elapsed().as_secs() > timeout_s.into() {
+            true => Err(silence()),
+            false => Ok(has_sent),
+        }
+    }
+
+    /// Takes a message of the target: `CLUSTER SYNCSLOTS word ...`.
+    fn hear(&mut self, message: &Reply) -> Result<(), Failure> {
+        let unexpected = || Failure::Lasting("Unexpected state machine transition".into());
+        let Reply::Array(words) = message else {
+            return Err(unexpected());
+        };
+        let [_, _, Reply::Bulk(word), rest @ ..] = &words[..] else {
+            return Err(unexpected());
+        };
+        (self.heard.anything, self.heard_at) = (true, Instant::now());
+        self.job.status().heard_ms = unix_ms();
+        match (&word.to_ascii_uppercase()[..], self.job.phase()) {
+            (b"ACK" | b"CAPA", _) => {
+                self.heard.capability |= rest.contains(&Reply::Bulk(CAPABILITY.into()))
+            }
+            (b"PROBE", _) => self.heard.probe = true,
+            (b"REQUEST-PAUSE", Phase::Streaming) => self.heard.pause = true,
+            (b"REQUEST-FAILOVER", Phase::Paused) => self.heard.failover = true,
+            _ => return Err(unexpected()),
+        }
+        Ok(())
+    }
+}

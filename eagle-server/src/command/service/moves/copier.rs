@@ -1,0 +1,374 @@
+//! Turning some slots into requests that make the same keys on the target, while writers go on.
+//!
+//! There is no snapshot: nothing is kept for the copy, and no writer does any work for it. A walk sends the keys as they are,
+//! slot by slot, and the log ring tells what has changed since. What becomes of a change depends on its keys:
+//!
+//! ```text
+//!   in slots that the walk has not reached        it is dropped: the walk will find its result
+//!   all sent, and in slots that the walk has left it is sent as it is
+//!   else                                          it is dropped, and the keys that it changed are *stale*: they are sent again
+//! ```
+//!
+//! Each step locks one slot, reads the ring to its head, and then reads keys. So every change of a key comes either before the
+//! key is read, or is seen after it was sent. A step is short, as large values go in [pieces](super::pieces).
+
+use super::Failure;
+use super::changes::{Change, Changes};
+use super::outgoing::Outgoing;
+use super::pause::LOCK_WAIT_MAX;
+use super::pieces::Pieces;
+use crate::cluster::SlotSet;
+use crate::cluster::migrate::SlotClaim;
+use crate::command::request::keys::{self, KeyRef};
+use crate::command::request::spec::{KeyFlags, Scope};
+use crate::node::Node;
+use crate::persist::aof::requests::write_key;
+use crate::propagation::request;
+use eagle_core::store::{Access, DATABASES_MAX, KeyInfo, Kind, StoreError, View, key_slot};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A step ends when it has made about so many bytes of requests.
+pub(super) const STEP_BYTES: usize = 64 << 10;
+
+/// Stale keys are sent before the walk goes on if their names take more than this.
+const STALE_BYTES_HIGH: usize = 1 << 20;
+
+/// The attempt fails if they take more than this.
+const STALE_BYTES_MAX: usize = 1 << 30;
+
+/// A large value is begun so often while it may change. If its changes cannot be followed, writers of its slot then wait.
+const FREE_STARTS: u32 = 2;
+
+pub(super) struct Copier<'a> {
+    node: &'a Node,
+    changes: Option<Changes>,
+    progress: Progress,
+}
+
+/// What the target has.
+struct Progress {
+    /// Slots that the walk has not finished.
+    ahead: VecDeque<u16>,
+    /// The database and position in the first of them, if the walk has begun it.
+    inside: Option<(u8, u64)>,
+    /// Slots that the walk has finished.
+    walked: SlotSet,
+    /// By slot and database. No set is empty.
+    stale: BTreeMap<(u16, u8), BTreeSet<Box<[u8]>>>,
+    stale_bytes: usize,
+    /// The stale key that is being sent in pieces.
+    large: Option<Large>,
+    databases: u8,
+}
+
+struct Large {
+    slot: u16,
+    db: u8,
+    key: Box<[u8]>,
+    /// `None` if it must be begun (again).
+    pieces: Option<Pieces>,
+    starts: u32,
+    hold: Option<SlotClaim>,
+}
+
+impl<'a> Copier<'a> {
+    pub fn new(node: &'a Node, slots: &SlotSet) -> Copier<'a> {
+        Copier {
+            node,
+            changes: Changes::open(&node.keyspace),
+            progress: Progress {
+                ahead: slots.iter().collect(),
+                inside: None,
+                walked: SlotSet::new(),
+                stale: BTreeMap::new(),
+                stale_bytes: 0,
+                large: None,
+                databases: node.config.load().databases() as u8,
+            },
+        }
+    }
+
+    /// Whether there is a log ring. If not, the keys must not change.
+    pub fn sees_changes(&self) -> bool {
+        self.changes.is_some()
+    }
+
+    /// Reads no more changes.
+    pub fn stop(&mut self) {
+        self.changes = None;
+    }
+
+    pub fn is_walking(&self) -> bool {
+        !self.progress.ahead.is_empty()
+    }
+
+    /// Whether a large value is partly sent.
+    pub fn is_in_value(&self) -> bool {
+        self.progress.large.is_some()
+    }
+
+    /// Whether the requests so far make all keys, as far as their changes were read.
+    pub fn is_idle(&self) -> bool {
+        !self.is_walking() && self.progress.stale.is_empty()
+    }
+
+    pub fn stale_keys(&self) -> usize {
+        self.progress.stale.values().map(BTreeSet::len).sum()
+    }
+
+    /// Deals with all changes so far.
+    pub fn read_changes(&mut self, out: &mut Outgoing) -> Result<(), Failure> {
+        if let Some(changes) = &mut self.changes {
+            changes.read(&self.node.keyspace, |change| {
+                self.progress.follow(change, out)
+            })?;
+        }
+        match self.progress.stale_bytes > STALE_BYTES_MAX {
+            true => Err(Failure::Passing(
+                "Keys change faster than they can be sent".into(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes the requests for some keys of one slot, unless others have that locked.
+    pub fn step(&mut self, out: &mut Outgoing) -> Result<(), Failure> {
+        let (node, stale) = (self.node, self.progress.next_stale());
+        let Some(slot) = stale
+            .map(|(slot, _)| slot)
+            .or(self.progress.ahead.front().copied())
+        else {
+            return Ok(());
+        };
+        // Most of them are read before others have to wait for it.
+        self.read_changes(out)?;
+        let Some(locks) = node
+            .keyspace
+            .try_lock(Access::Slots(&[slot]), LOCK_WAIT_MAX)
+        else {
+            return Ok(());
+        };
+        self.read_changes(out)?;
+        // At time 0 nothing has expired: the target deletes a key when the stream says so, as a replica does.
+        let guard = node.keyspace.pin();
+        let view = node.keyspace.look_with(locks, &guard, 0, LOCK_WAIT_MAX);
+        let bytes_max = out.unsent().len() + STEP_BYTES;
+        let done = match stale {
+            Some(place) => self.progress.resend(node, &view, place, out, bytes_max),
+            None => self.progress.walk(&view, slot, out, bytes_max),
+        };
+        done.map_err(|error| Failure::Lasting(format!("A key cannot be read: {error}")))
+    }
+}
+
+impl Progress {
+    /// The slot that the walk has begun and not finished.
+    fn walking(&self) -> Option<u16> {
+        self.inside.and(self.ahead.front().copied())
+    }
+
+    /// The slot and database whose stale keys are to be sent now, if any.
+    fn next_stale(&self) -> Option<(u16, u8)> {
+        if let Some(large) = &self.large {
+            return Some((large.slot, large.db));
+        }
+        let is_due = self.ahead.is_empty() || self.stale_bytes > STALE_BYTES_HIGH;
+        let first = self.stale.keys().next().copied();
+        first.filter(|(slot, _)| is_due && self.walked.contains(*slot))
+    }
+
+    fn is_stale(&self, slot: u16, db: u8, key: &[u8]) -> bool {
+        let keys = self.stale.get(&(slot, db));
+        keys.is_some_and(|keys| keys.contains(key))
+    }
+
+    fn mark_stale(&mut self, slot: u16, db: u8, key: &[u8]) {
+        if !self.is_stale(slot, db, key) {
+            self.stale.entry((slot, db)).or_default().insert(key.into());
+            self.stale_bytes += name_bytes(key);
+        } else if let Some(large) = self.large.as_mut().filter(|large| large.is(db, key)) {
+            large.pieces = None;
+        }
+    }
+
+    fn mark_sent(&mut self, place: (u16, u8), key: &[u8]) {
+        if let Some(keys) = self.stale.get_mut(&place) {
+            keys.remove(key);
+            self.stale_bytes -= name_bytes(key);
+            if keys.is_empty() {
+                self.stale.remove(&place);
+            }
+        }
+    }
+
+    /// Sends a change, or notes what it has made stale.
+    fn follow(&mut self, change: &Change<'_>, out: &mut Outgoing) {
+        let Change {
+            db, entry, argv, ..
+        } = *change;
+        let keys = keys::find(entry, argv);
+        let placed = |key: &KeyRef| (key_slot(argv[key.position]), argv[key.position]);
+        // These also use keys that they do not name: of another database, or by a pattern.
+        let crosses_databases = matches!(entry.command.name, "move" | "copy");
+        let names_all = !crosses_databases && entry.command.scope != Scope::Patterns;
+        let is_sent = |(slot, key)| self.walked.contains(slot) && !self.is_stale(slot, db, key);
+        if names_all && !keys.is_empty() && keys.iter().map(placed).all(is_sent) {
+            return out.of(db).extend_from_slice(change.bytes);
+        }
+        if let ([key], true, Some(large)) = (&keys[..], names_all, &mut self.large)
+            && large.is(db, argv[key.position])
+            && let Some(pieces) = &mut large.pieces
+            && pieces.follow(change, out)
+        {
+            return;
+        }
+        let changed = keys.iter().filter(|key| !key.flags.has(KeyFlags::RO));
+        for (slot, key) in changed.map(placed) {
+            if self.walked.contains(slot) || self.walking() == Some(slot) {
+                match crosses_databases {
+                    true => (0..self.databases).for_each(|db| self.mark_stale(slot, db, key)),
+                    false => self.mark_stale(slot, db, key),
+                }
+            }
+        }
+    }
+
+    /// Goes on with the walk through `slot`, which is locked.
+    fn walk(
+        &mut self,
+        view: &View<'_>,
+        slot: u16,
+        out: &mut Outgoing,
+        bytes_max: usize,
+    ) -> Result<(), StoreError> {
+        /// Keys to look at in one step, also if they are left for later.
+        const KEYS_MAX: usize = 1024;
+        // A table that has shrunk since the last step shows some keys again.
+        let may_repeat = self.inside.is_some();
+        let (mut db, mut position) = self.inside.take().unwrap_or_default();
+        let (mut entries, mut count) = (Vec::new(), 0);
+        while usize::from(db) < DATABASES_MAX {
+            if view.len(db) == 0 {
+                (db, position) = (db + 1, 0);
+                continue;
+            }
+            if out.unsent().len() >= bytes_max || count >= KEYS_MAX {
+                self.inside = Some((db, position));
+                return Ok(());
+            }
+            let next = view.scan_slot(db, slot, position, 1, &mut |entry, _| entries.push(*entry));
+            count += entries.len();
+            for entry in entries.drain(..) {
+                if view.is_bulky(db, entry.key()) {
+                    self.mark_stale(slot, db, entry.key());
+                } else if !self.is_stale(slot, db, entry.key()) {
+                    write_whole(view, db, &entry, may_repeat, out)?;
+                }
+            }
+            (db, position) = next.map_or((db + 1, 0), |position| (db, position));
+        }
+        self.ahead.pop_front();
+        self.walked.insert(slot);
+        Ok(())
+    }
+
+    /// Sends stale keys of one slot, which is locked, and one database.
+    fn resend(
+        &mut self,
+        node: &Node,
+        view: &View<'_>,
+        (slot, db): (u16, u8),
+        out: &mut Outgoing,
+        bytes_max: usize,
+    ) -> Result<(), StoreError> {
+        loop {
+            let first = || self.stale.get(&(slot, db))?.first().cloned();
+            let fresh = |key| Large {
+                slot,
+                db,
+                key,
+                pieces: None,
+                starts: 0,
+                hold: None,
+            };
+            let Some(mut large) = self.large.take().or_else(|| first().map(fresh)) else {
+                return Ok(());
+            };
+            if !large.send(node, view, out)? {
+                self.large = Some(large);
+                return Ok(());
+            }
+            self.mark_sent((slot, db), &large.key);
+            if out.unsent().len() >= bytes_max {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl Large {
+    fn is(&self, db: u8, key: &[u8]) -> bool {
+        self.db == db && *self.key == *key
+    }
+
+    /// Sends the next piece of the value, or all of it if it is small. Returns whether the target has the key now.
+    fn send(
+        &mut self,
+        node: &Node,
+        view: &View<'_>,
+        out: &mut Outgoing,
+    ) -> Result<bool, StoreError> {
+        let (db, key) = (self.db, &*self.key);
+        let Some(entry) = view.find(db, key) else {
+            request(out.of(db), &[b"UNLINK", key]);
+            return Ok(true);
+        };
+        let mut pieces = match self
+            .pieces
+            .take()
+            .filter(|pieces| pieces.fits(view, db, &entry))
+        {
+            Some(pieces) => pieces,
+            None => {
+                let Some(pieces) = Pieces::of(entry.kind()).filter(|_| view.is_bulky(db, key))
+                else {
+                    return write_whole(view, db, &entry, true, out).map(|()| true);
+                };
+                self.starts += 1;
+                if self.starts > FREE_STARTS && !node.slots_in_transfer.any_of(&[self.slot]) {
+                    self.hold = Some(node.slots_in_transfer.hold(&[self.slot]));
+                }
+                request(out.of(db), &[b"UNLINK", key]);
+                pieces
+            }
+        };
+        let is_whole = pieces.send(view, db, key, out.of(db))?;
+        if let Some(at_ms) = entry.ttl_at().filter(|_| is_whole) {
+            request(
+                out.of(db),
+                &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()],
+            );
+        }
+        self.pieces = Some(pieces);
+        Ok(is_whole)
+    }
+}
+
+/// Sends a key in one go. If it `replaces`, the target may have one of that name.
+fn write_whole(
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
+    replaces: bool,
+    out: &mut Outgoing,
+) -> Result<(), StoreError> {
+    if replaces && entry.kind() != Kind::String {
+        request(out.of(db), &[b"UNLINK", entry.key()]);
+    }
+    write_key(out.of(db), view, db, entry)
+}
+
+/// The memory that the name of a stale key takes.
+fn name_bytes(key: &[u8]) -> usize {
+    key.len() + 48
+}

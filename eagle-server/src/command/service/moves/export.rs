@@ -1,0 +1,149 @@
+//! A job of the source: attempts until one reaches the grant, and then what becomes of the slots.
+
+use super::attempt::Attempt;
+use super::begin::{end_in, keep};
+use super::link::{Link, rest};
+use super::{Failure, pause};
+use crate::cluster::Cluster;
+use crate::cluster::moves::{Job, Phase};
+use crate::cluster::state::{Handover, NOT_NOW};
+use crate::node::{Node, unix_ms};
+use eagle_core::resp::Reply;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The most attempts that reach the target. Each sends all keys again.
+const ATTEMPTS_MAX: u32 = 10;
+
+/// How often to look whether the granted slots have left.
+const LOOK: Duration = Duration::from_millis(1);
+
+/// How long to wait for that before the target is asked, and asked again.
+const QUESTION_PERIOD: Duration = Duration::from_millis(200);
+
+/// Works on the job until it has ended, or the server shuts down.
+pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
+    let (mut attempts, mut reached_at) = (0, Instant::now());
+    while !job.is_over() && !node.shutdown.is_requested() {
+        let outcome = match job.phase() {
+            Phase::Granted => settle(node, cluster, job, None),
+            _ if !cluster.topology().is_ok() => Err(Failure::Passing(NOT_NOW.to_owned())),
+            _ => Attempt::begin(node, cluster, job).and_then(|attempt| {
+                attempts += 1;
+                let outcome = attempt
+                    .run()
+                    .and_then(|link| settle(node, cluster, job, Some(link)));
+                reached_at = Instant::now();
+                outcome
+            }),
+        };
+        // Slots that are granted stay paused if the server shuts down.
+        while job.phase() != Phase::Granted && !pause::end(node, cluster, job) {
+            std::thread::sleep(LOOK);
+        }
+        let patience_s = node.config.load().replication.repl_timeout;
+        let may_retry =
+            attempts < ATTEMPTS_MAX && reached_at.elapsed().as_secs() < patience_s.into();
+        match outcome {
+            Ok(()) | Err(Failure::Stopped) => {}
+            Err(Failure::Passing(why)) if may_retry => retry(job, why),
+            Err(Failure::Passing(why) | Failure::Lasting(why)) => drop(job.fail(&why)),
+        }
+    }
+}
+
+fn retry(job: &Job, why: String) {
+    job.advance(Phase::Connecting);
+    let mut status = job.status();
+    if !job.is_over() && status.message != why {
+        tracing::warn!("{job} will be tried again: {why}");
+        status.message = why;
+    }
+    drop(status);
+    rest();
+}
+
+/// Waits until it is known whether the target has taken the slots. `link` is the connection by which they were granted: it stays
+/// open for a while, as the target gives up when it is closed.
+fn settle(
+    node: &Node,
+    cluster: &Arc<Cluster>,
+    job: &Job,
+    mut link: Option<Link<'_>>,
+) -> Result<(), Failure> {
+    let (began, mut asked_at, mut ended_ms) = (Instant::now(), Instant::now(), None);
+    let paused_ms = job.status().paused_ms;
+    let mut is_told = false;
+    loop {
+        job.status().paused_ms = paused_ms + began.elapsed().as_millis() as u64;
+        let handover = cluster.act(|state, now_ms| {
+            let handover = state.settle_move(job.name, ended_ms, now_ms);
+            match handover {
+                Handover::Open => {}
+                Handover::Done => job.advance(Phase::Success),
+                Handover::Lost | Handover::TakenBack => job.advance(Phase::Connecting),
+            }
+            end_in(state, cluster);
+            handover
+        });
+        if handover != Handover::Open {
+            // Before any key changes again: a restart must not find the grant, which the target might still take.
+            keep(node, cluster);
+        }
+        match handover {
+            Handover::Open => {}
+            Handover::Done => return Ok(()),
+            Handover::Lost => {
+                return Err(Failure::Lasting(
+                    "Slots are no longer owned by myself".into(),
+                ));
+            }
+            Handover::TakenBack => {
+                return Err(Failure::Passing("The target did not take the slots".into()));
+            }
+        }
+        if node.shutdown.is_requested() {
+            return Err(Failure::Stopped);
+        }
+        let config = node.config.snapshot();
+        let timeout_ms = config.cluster.cluster_slot_migration_write_pause_timeout;
+        if began.elapsed() > Duration::from_millis(timeout_ms) && !is_told {
+            tracing::warn!(
+                "{job}: writers wait until it is known whether the target has taken the slots"
+            );
+            is_told = true;
+            drop(link.take());
+        }
+        if ended_ms.is_none() && asked_at.elapsed() >= QUESTION_PERIOD {
+            ended_ms = has_ended_there(node, job).then(unix_ms);
+            asked_at = Instant::now();
+        }
+        // Slower as time goes by: it may be long.
+        std::thread::sleep((began.elapsed() / 8).clamp(LOOK, 20 * LOOK));
+    }
+}
+
+/// Whether the target says that it does not work on this move. EagleDB and Valkey both answer the question.
+fn has_ended_there(node: &Node, job: &Job) -> bool {
+    const ENDS: [&[u8]; 4] = [b"failed", b"cancelled", b"cleaning-up", b"success"];
+    let question: [&[u8]; 2] = [b"CLUSTER", b"GETSLOTMIGRATIONS"];
+    let answer = Link::open(node, job).and_then(|mut link| link.call(&question));
+    let Ok(Reply::Array(jobs)) = answer else {
+        return false;
+    };
+    let mut named = jobs
+        .iter()
+        .filter(|one| field(one, "name") == Some(&job.name.as_bytes()[..]));
+    named.all(|one| field(one, "state").is_some_and(|state| ENDS.contains(&state)))
+}
+
+/// A text in a map, as RESP2 has it.
+fn field<'r>(map: &'r Reply, name: &str) -> Option<&'r [u8]> {
+    let Reply::Array(items) = map else {
+        return None;
+    };
+    items.chunks(2).find_map(|pair| match pair {
+        [Reply::Bulk(key), Reply::Bulk(value)] if key == name.as_bytes() => Some(&value[..]),
+        _ => None,
+    })
+}

@@ -1,0 +1,81 @@
+//! What a primary may send that this server does not have: data of modules, commands of later versions, databases with
+//! high numbers.
+//!
+//! To leave it out and go on would give a replica that looks well and has other data. To ask again every second would
+//! make the primary write one snapshot after the other. So the link stays down, and the log and the health report say why:
+//!
+//! | where it is | what the replica has | when it asks again |
+//! |---|---|---|
+//! | in the stream | all before it, and nothing of its transaction | when the operator says so |
+//! | in a snapshot | what a failed synchronisation leaves | after a pause that doubles each time |
+
+use crate::command::request::args::parse_integer;
+use crate::command::request::table::{Lookup, table};
+use crate::config::Config;
+use crate::persist::rdb::cursor::Cursor;
+use crate::persist::rdb::{DecodeError, dump};
+use crate::repl::tells_of_slots;
+use std::time::Duration;
+
+/// The longest pause between two snapshots that cannot be loaded.
+const REST_MAX: Duration = Duration::from_secs(3600);
+
+/// The commands that say where others belong. A primary may send them whatever `rename-command` says here.
+const FRAME: [&str; 5] = ["multi", "exec", "select", "ping", "replconf"];
+
+/// At most this many bytes of a name are shown.
+const NAME_BYTES_MAX: usize = 40;
+
+/// The name of what this server lacks for a request of its primary, if it lacks something.
+pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
+    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    let shown = |word: &[u8]| {
+        word[..word.len().min(NAME_BYTES_MAX)]
+            .escape_ascii()
+            .to_string()
+    };
+    let found = match table().lookup(argv) {
+        Lookup::Unknown if FRAME.iter().any(|name| is(argv[0], name)) => {
+            table().lookup_written(argv)
+        }
+        found => found,
+    };
+    match (found, argv) {
+        // Without arguments it names no data. Redis's own tests send such a command, and expect the link to last.
+        (Lookup::Unknown, [_]) => None,
+        (Lookup::Unknown, [name, ..]) => Some(format!("the command '{}'", shown(name))),
+        (Lookup::UnknownSubcommand(_), [name, sub, ..]) if !tells_of_slots(argv) => {
+            Some(format!("the command '{} {}'", shown(name), shown(sub)))
+        }
+        (_, [name, db]) if is(name, "select") => {
+            let db = usize::try_from(parse_integer(db).ok()?).ok()?;
+            (db >= config.databases()).then(|| format!("the database {db}"))
+        }
+        (_, [name, _, _, payload, ..]) if is(name, "restore") || is(name, "restore-asking") => {
+            match dump::read_kind(&mut Cursor::new(payload)) {
+                Err(error @ DecodeError::Module(_)) => Some(error.to_string()),
+                _ => None,
+            }
+        }
+        (_, [name, _, rest @ ..]) if is(name, "xadd") => {
+            // The options end at the ID of the entry. A threshold may look like one.
+            let mut words = rest.iter();
+            while let Some(word) = words.next() {
+                if is(word, "idmp") || is(word, "idmpauto") {
+                    return Some(format!("XADD with {}", shown(word)));
+                } else if is(word, "maxlen") || is(word, "minid") || is(word, "limit") {
+                    words.find(|word| !matches!(**word, b"=" | b"~"));
+                } else if !word.first().is_some_and(u8::is_ascii_alphabetic) {
+                    break;
+                }
+            }
+            None
+        }
+        _ => None,
+    }
+}
+
+/// The pause after so many snapshots in a row that could not be loaded.
+pub(super) fn rest(snapshots: u32) -> Duration {
+    Duration::from_millis(500 << snapshots.min(16)).min(REST_MAX)
+}

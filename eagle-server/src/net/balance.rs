@@ -1,0 +1,317 @@
+//! Decides which workers have parked connections. It reads no clock and touches no connection.
+//!
+//! One thread that finds many clients ready at once takes less processor time for each than several threads that find
+//! few. So at first one group has all parked connections. A worker reports its [`Load`] after each window in which it has
+//! served anybody, and one of three things may follow:
+//!
+//! | when | what |
+//! |---|---|
+//! | it is saturated, not hindered, and another worker has time | *split*: some of its clients go there |
+//! | it and another one are busy so little that one could do both | *merge*: one gets the clients of both |
+//! | it and another one wait for locks or cores, and do little more than one would | merge, and no split for a while |
+//!
+//! So a split is a trial. It is undone if the clients want the same slot, or if there is no core for the second thread.
+
+/// How long a worker measures before it reports.
+pub(super) const WINDOW_NS: u64 = 20_000_000;
+
+/// After a step, reports of the two workers are ignored for this long: connections are still moving.
+const SETTLE_NS: u64 = WINDOW_NS * 3 / 2;
+
+/// A worker that has not reported for this long is idle, unless it is stalled.
+const STALE_NS: u64 = 4 * WINDOW_NS;
+
+/// A worker that is busy for this share of the time is saturated.
+const SATURATED: f32 = 0.85;
+
+/// A worker that is busy for less takes clients of a saturated one; two that are so together merge.
+const HAS_TIME: f32 = 0.6;
+
+/// Waiting for locks or cores for this share of the time counts as being hindered.
+pub(super) const HINDERED: f32 = 0.2;
+
+/// Two hindered workers merge if they do less than the work of so many. It is well above 1, since the same requests take
+/// more time on two threads.
+const WORTH_TWO: f32 = 1.4;
+
+/// The time without a split after one that was of no use. It doubles each time, up to the longest.
+const PAUSE_NS_MIN: u64 = 200_000_000;
+const PAUSE_NS_MAX: u64 = 3_200_000_000;
+
+/// What a worker has done in a window. The numbers are shares of that time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    /// It had something to do.
+    pub(super) busy: f32,
+    /// It ran on a core, and did not wait for a lock.
+    pub(super) worked: f32,
+    /// It waited for a lock or a core.
+    pub(super) hindered: f32,
+    /// It served more than one client.
+    pub(super) has_several: bool,
+}
+
+/// The load of a worker that is not to be given anything.
+const FULL: Load = Load {
+    busy: 1.0,
+    worked: 1.0,
+    hindered: 0.0,
+    has_several: false,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The worker that has reported gives one in so many of its clients to worker `to`.
+    Split { to: usize, one_in: u32 },
+    /// Worker `from` gives all its clients to worker `to`.
+    Merge { from: usize, to: usize },
+}
+
+/// The last reports of all workers.
+pub(super) struct Balance(Vec<Report>);
+
+#[derive(Clone, Default)]
+struct Report {
+    load: Load,
+    at_ns: u64,
+    /// The worker's group is in use.
+    is_open: bool,
+    settles_at_ns: u64,
+    /// It does not split before this time, which ends a pause of `pause_ns`.
+    splits_at_ns: u64,
+    pause_ns: u64,
+}
+
+impl Balance {
+    /// For `count` workers, of which the first has all connections.
+    pub(super) fn new(count: usize) -> Balance {
+        let mut reports = vec![Report::default(); count];
+        reports[0].is_open = true;
+        Balance(reports)
+    }
+
+    /// Takes the report of worker `own`. The step that it returns counts as made.
+    pub(super) fn report(
+        &mut self,
+        own: usize,
+        load: Load,
+        now_ns: u64,
+        is_stalled: impl Fn(usize) -> bool,
+    ) -> Option<Step> {
+        let report = &mut self.0[own];
+        if now_ns < report.settles_at_ns {
+            return None;
+        }
+        (report.load, report.at_ns) = (load, now_ns);
+        if !report.is_open {
+            return None;
+        }
+        let others: Vec<(usize, Load)> = (0..self.0.len())
+            .filter(|other| *other != own && !is_stalled(*other))
+            .map(|other| (other, self.0[other].load_at(now_ns)))
+            .collect();
+        self.merge(own, &others, now_ns)
+            .or_else(|| self.split(own, &others, now_ns))
+    }
+
+    fn merge(&mut self, own: usize, others: &[(usize, Load)], now_ns: u64) -> Option<Step> {
+        let load = self.0[own].load;
+        let is_light = |other: &Load| load.busy + other.busy < HAS_TIME;
+        let is_futile = |other: &Load| {
+            load.hindered + other.hindered >= HINDERED && load.worked + other.worked < WORTH_TWO
+        };
+        let mut open = others.iter().filter(|(other, _)| {
+            let report = &self.0[*other];
+            report.is_open && now_ns >= report.settles_at_ns
+        });
+        let light = open.clone().find(|(_, other)| is_light(other));
+        let (other, _) = *light.or_else(|| open.find(|(_, other)| is_futile(other)))?;
+        // So the first group is never closed.
+        let (from, to) = (own.max(other), own.min(other));
+        self.0[from].is_open = false;
+        if light.is_none() {
+            self.0[to].pause(now_ns);
+        }
+        self.settle([from, to], now_ns);
+        Some(Step::Merge { from, to })
+    }
+
+    fn split(&mut self, own: usize, others: &[(usize, Load)], now_ns: u64) -> Option<Step> {
+        let Report {
+            load, splits_at_ns, ..
+        } = self.0[own];
+        let wants_help = load.busy >= SATURATED && load.has_several && load.hindered < HINDERED;
+        if !wants_help || now_ns < splits_at_ns {
+            return None;
+        }
+        // Groups that are in use are filled first.
+        let rank =
+            |(other, load): &&(usize, Load)| (!self.0[*other].is_open, (load.busy * 10.0) as u32);
+        let with_time = others.iter().filter(|(_, load)| load.busy < HAS_TIME);
+        let (to, other) = *with_time.min_by_key(rank)?;
+        self.0[to].is_open = true;
+        self.settle([own, to], now_ns);
+        // Half of the difference.
+        let one_in = (2.0 * load.busy / (load.busy - other.busy)).round() as u32;
+        Some(Step::Split { to, one_in })
+    }
+
+    /// Keeps two workers out of other steps until they have reported what this one has led to.
+    fn settle(&mut self, workers: [usize; 2], now_ns: u64) {
+        for worker in workers {
+            let report = &mut self.0[worker];
+            (report.load, report.at_ns) = (FULL, now_ns);
+            report.settles_at_ns = now_ns + SETTLE_NS;
+        }
+    }
+}
+
+impl Report {
+    fn load_at(&self, now_ns: u64) -> Load {
+        match now_ns.saturating_sub(self.at_ns) < STALE_NS {
+            true => self.load,
+            false => Load::default(),
+        }
+    }
+
+    /// Begins a time without splits. It is longer than the last one, unless that is long ago.
+    fn pause(&mut self, now_ns: u64) {
+        let is_again = now_ns < self.splits_at_ns + PAUSE_NS_MAX;
+        let longer = if is_again { 2 * self.pause_ns } else { 0 };
+        self.pause_ns = longer.clamp(PAUSE_NS_MIN, PAUSE_NS_MAX);
+        self.splits_at_ns = now_ns + self.pause_ns;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    /// A simulated machine. Its clients ask for the work of `demand` threads.
+    struct Machine {
+        balance: Balance,
+        /// The share of the clients that each worker has.
+        shares: Vec<f32>,
+        now_ns: u64,
+        demand: f32,
+        /// The most work that all threads together can do, for lack of cores or because of one lock.
+        capacity: f32,
+    }
+
+    impl Machine {
+        fn new(workers: usize, demand: f32, capacity: f32) -> Machine {
+            let mut shares = vec![0.0; workers];
+            shares[0] = 1.0;
+            Machine {
+                balance: Balance::new(workers),
+                shares,
+                now_ns: 100 * SECOND,
+                demand,
+                capacity,
+            }
+        }
+
+        fn threads(&self) -> usize {
+            self.shares.iter().filter(|share| **share > 0.0).count()
+        }
+
+        fn busy(&self) -> Vec<f32> {
+            let busy = |share: &f32| (share * self.demand).min(1.0);
+            self.shares.iter().map(busy).collect()
+        }
+
+        fn work(&self) -> f32 {
+            self.busy().iter().sum::<f32>().min(self.capacity)
+        }
+
+        /// Returns the mean number of threads in use.
+        fn run(&mut self, time_ns: u64) -> f32 {
+            let (windows, mut threads) = (time_ns / WINDOW_NS, 0);
+            for _ in 0..windows {
+                self.now_ns += WINDOW_NS;
+                let busy = self.busy();
+                let speed = self.work() / busy.iter().sum::<f32>();
+                for (own, busy) in busy.into_iter().enumerate().filter(|(_, busy)| *busy > 0.0) {
+                    let load = Load {
+                        busy,
+                        worked: busy * speed,
+                        hindered: busy * (1.0 - speed),
+                        has_several: true,
+                    };
+                    let step = self.balance.report(own, load, self.now_ns, |_| false);
+                    step.into_iter().for_each(|step| self.make(own, step));
+                }
+                threads += self.threads();
+            }
+            threads as f32 / windows as f32
+        }
+
+        fn make(&mut self, own: usize, step: Step) {
+            let (from, to, part) = match step {
+                Step::Split { to, one_in } => (own, to, 1.0 / one_in as f32),
+                Step::Merge { from, to } => (from, to, 1.0),
+            };
+            let moved = self.shares[from] * part;
+            self.shares[from] -= moved;
+            self.shares[to] += moved;
+        }
+    }
+
+    #[test]
+    fn one_thread_serves_while_it_keeps_up() {
+        assert_eq!(Machine::new(64, 0.8, 64.0).run(10 * SECOND), 1.0);
+    }
+
+    #[test]
+    fn threads_follow_the_demand_up_and_down() {
+        for workers in [2, 16, 64] {
+            let mut machine = Machine::new(workers, 1000.0, 1000.0);
+            machine.run(SECOND / 2);
+            assert_eq!(machine.threads(), workers);
+            machine.demand = workers as f32 / 8.0;
+            machine.run(2 * SECOND);
+            assert!(machine.work() >= 0.99 * machine.demand, "{workers}");
+            assert!(machine.threads() <= workers / 2, "{workers}");
+            machine.demand = 0.3;
+            machine.run(SECOND);
+            assert_eq!(machine.threads(), 1);
+        }
+    }
+
+    #[test]
+    fn clients_of_one_lock_end_up_on_one_thread() {
+        for workers in [2, 16, 64] {
+            let mut machine = Machine::new(workers, 1000.0, 1000.0);
+            machine.run(SECOND);
+            machine.capacity = 1.2;
+            machine.run(10 * SECOND);
+            let threads = machine.run(60 * SECOND);
+            assert!(threads < 1.05, "{threads} of {workers}");
+            machine.capacity = 1000.0;
+            machine.run(PAUSE_NS_MAX + SECOND);
+            assert_eq!(machine.threads(), workers);
+        }
+    }
+
+    #[test]
+    fn the_cores_that_are_there_are_used() {
+        let mut machine = Machine::new(64, 1000.0, 12.0);
+        machine.run(10 * SECOND);
+        let threads = machine.run(10 * SECOND);
+        assert!((12.0..24.0).contains(&threads), "{threads}");
+    }
+
+    #[test]
+    fn nothing_goes_to_a_stalled_worker_and_one_client_is_not_split() {
+        let mut balance = Balance::new(3);
+        assert_eq!(balance.report(0, FULL, SECOND, |_| false), None);
+        let crowded = Load {
+            has_several: true,
+            ..FULL
+        };
+        let step = balance.report(0, crowded, SECOND, |other| other == 1);
+        assert_eq!(step, Some(Step::Split { to: 2, one_in: 2 }));
+    }
+}

@@ -1,0 +1,122 @@
+//! How other threads notice that a worker is held up, without asking it all the time.
+//!
+//! The worker notes the time before each turn of a connection, and sets a timer back before that goes off. So a worker
+//! that keeps going wakes nobody. The timer goes off once when the worker stops: because it is idle, or stalled.
+
+use rustix::time::{
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
+    timerfd_create, timerfd_settime,
+};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A worker is stalled when one turn has taken this long.
+pub(super) const STALL_NS: u64 = 1_000_000;
+
+/// The same while it often waits for a core. Then most long turns are such waits, and another thread would get no core
+/// either.
+const CROWDED_STALL_NS: u64 = 10 * STALL_NS;
+
+/// The timer is set back at most this often. So it goes off up to this much after the worker has become stalled.
+const RESET_NS: u64 = 500_000;
+
+const IDLE: u64 = u64::MAX;
+
+/// The monotonic clock, in nanoseconds.
+#[inline]
+pub(super) fn now_ns() -> u64 {
+    nanos(clock_gettime(ClockId::Monotonic))
+}
+
+#[inline]
+pub(super) fn nanos(time: Timespec) -> u64 {
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+/// It has cache lines of its own, as its worker writes it for each turn.
+#[repr(align(128))]
+pub(super) struct Heartbeat {
+    timer: OwnedFd,
+    /// When the present turn began, or `IDLE`.
+    since_ns: AtomicU64,
+    /// `STALL_NS` or `CROWDED_STALL_NS`.
+    stall_ns: AtomicU64,
+    /// When the timer was last set. Only the worker uses it.
+    set_at_ns: AtomicU64,
+}
+
+impl Heartbeat {
+    pub(super) fn new() -> io::Result<Heartbeat> {
+        let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
+        Ok(Heartbeat {
+            timer: timerfd_create(TimerfdClockId::Monotonic, flags)?,
+            since_ns: AtomicU64::new(IDLE),
+            stall_ns: AtomicU64::new(STALL_NS),
+            set_at_ns: AtomicU64::new(0),
+        })
+    }
+
+    /// The worker begins something new.
+    #[inline]
+    pub(super) fn beat(&self, now_ns: u64) {
+        self.since_ns.store(now_ns, Relaxed);
+        if now_ns - self.set_at_ns.load(Relaxed) >= RESET_NS {
+            self.set_timer(now_ns);
+        }
+    }
+
+    /// The worker says whether it has often waited for a core lately. Call it right after a beat.
+    pub(super) fn note_crowding(&self, is_crowded: bool, now_ns: u64) {
+        let stall_ns = if is_crowded {
+            CROWDED_STALL_NS
+        } else {
+            STALL_NS
+        };
+        if self.stall_ns.swap(stall_ns, Relaxed) != stall_ns {
+            self.set_timer(now_ns);
+        }
+    }
+
+    fn set_timer(&self, now_ns: u64) {
+        self.set_at_ns.store(now_ns, Relaxed);
+        let time = |nanos: u64| Timespec {
+            tv_sec: 0,
+            tv_nsec: nanos as _,
+        };
+        let once = Itimerspec {
+            it_interval: time(0),
+            it_value: time(self.stall_ns.load(Relaxed) + RESET_NS),
+        };
+        // It fails only for arguments that are not valid.
+        let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
+    }
+
+    /// The worker waits for something to do.
+    #[inline]
+    pub(super) fn rest(&self) {
+        self.since_ns.store(IDLE, Relaxed);
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.since_ns.load(Relaxed) == IDLE
+    }
+
+    pub(super) fn is_stalled(&self, now_ns: u64) -> bool {
+        now_ns.saturating_sub(self.since_ns.load(Relaxed)) >= self.stall_ns.load(Relaxed)
+    }
+
+    /// Takes note that the timer has gone off. Ask [`Heartbeat::is_stalled`] afterwards, with a new time.
+    pub(super) fn acknowledge(&self) {
+        // It fails if the worker has set the timer again meanwhile.
+        let _ = rustix::io::read(&self.timer, &mut [0; 8]);
+    }
+}
+
+/// It is readable when the timer has gone off.
+impl AsFd for Heartbeat {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.timer.as_fd()
+    }
+}

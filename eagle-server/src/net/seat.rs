@@ -1,0 +1,192 @@
+//! A worker's own view of its [`Team`]: it keeps its heartbeat going, measures its load, and knows where its parked
+//! connections are to go.
+
+use super::balance::{HINDERED, Load, Step, WINDOW_NS};
+use super::group::{Group, Place};
+use super::heartbeat::{nanos, now_ns};
+use super::team::{Member, Team};
+use crate::spare_time;
+use eagle_core::sync::waiting::waited_ns;
+use rustix::time::{ClockId, clock_gettime};
+use std::cell::Cell;
+use std::sync::Arc;
+
+/// A worker that is busy for less than this share of a window does not ask the system how long it has waited for a core.
+const BUSY_LITTLE: f32 = 0.1;
+
+pub(super) struct Seat {
+    pub(super) member: Arc<Member>,
+    /// The team, and the worker's number in it. The spare worker has none.
+    team: Option<(Arc<Team>, usize)>,
+    is_on_demand: bool,
+    /// Up to when the worker's time is counted in `busy_ns`.
+    counted_to_ns: Cell<u64>,
+    /// Of the present window: how long the worker was busy, and how often it went from one client to another.
+    busy_ns: Cell<u64>,
+    switches: Cell<u32>,
+    last_client: Cell<u64>,
+    window_began: Cell<Clocks>,
+    /// Set for one window.
+    split: Cell<Option<Split>>,
+}
+
+/// The clocks of a thread at one moment, in nanoseconds.
+#[derive(Clone, Copy, Default)]
+struct Clocks {
+    wall: u64,
+    processor: u64,
+    waited_for_locks: u64,
+    waited_for_core: Option<u64>,
+}
+
+/// One in so many of the connections that are served go to another worker.
+#[derive(Clone, Copy)]
+struct Split {
+    /// No other split has the same.
+    number: u64,
+    to: usize,
+    one_in: u32,
+    /// How many connections it has decided about.
+    seen: u32,
+}
+
+impl Seat {
+    pub(super) fn new(member: Arc<Member>, team: Option<(Arc<Team>, usize)>) -> Seat {
+        Seat {
+            member,
+            is_on_demand: team.as_ref().is_some_and(|(team, _)| team.is_on_demand()),
+            team,
+            counted_to_ns: Cell::new(0),
+            busy_ns: Cell::new(0),
+            switches: Cell::new(0),
+            last_client: Cell::new(0),
+            window_began: Cell::default(),
+            split: Cell::new(None),
+        }
+    }
+
+    pub(super) fn team(&self) -> Option<&Team> {
+        self.team.as_ref().map(|(team, _)| &**team)
+    }
+
+    /// Whether parked connections go from worker to worker.
+    pub(super) fn is_on_demand(&self) -> bool {
+        self.is_on_demand
+    }
+
+    /// Whether another worker serves this one's parked connections while this one is stalled.
+    pub(super) fn has_relief(&self) -> bool {
+        let free = self.team().and_then(|team| team.free_member(now_ns()));
+        self.is_on_demand && free.is_some_and(|free| !Arc::ptr_eq(free, &self.member))
+    }
+
+    /// Runs `work`, which is all that the worker does between two waits.
+    pub(super) fn while_busy<T>(&self, work: impl FnOnce() -> T) -> T {
+        if !self.is_on_demand {
+            return work();
+        }
+        let began = now_ns();
+        self.counted_to_ns.set(began);
+        self.member.heartbeat.beat(began);
+        let outcome = work();
+        self.member.heartbeat.rest();
+        self.count_busy(now_ns());
+        outcome
+    }
+
+    fn count_busy(&self, now_ns: u64) {
+        let more = now_ns - self.counted_to_ns.replace(now_ns);
+        self.busy_ns.set(self.busy_ns.get() + more);
+    }
+
+    /// The worker begins to serve the client with this id.
+    #[inline]
+    pub(super) fn begin_turn(&self, client: u64) {
+        if !self.is_on_demand {
+            return;
+        }
+        let now = now_ns();
+        self.member.heartbeat.beat(now);
+        let has_switched = self.last_client.replace(client) != client;
+        self.switches
+            .set(self.switches.get() + u32::from(has_switched));
+        if now - self.window_began.get().wall >= WINDOW_NS {
+            self.end_window(now);
+        }
+    }
+
+    /// Reports the load of the window that has ended, and begins the next.
+    #[cold]
+    fn end_window(&self, now_ns: u64) {
+        let Some((team, index)) = &self.team else {
+            return;
+        };
+        self.count_busy(now_ns);
+        let began = self.window_began.get();
+        let share = |nanos: u64| nanos as f32 / (now_ns - began.wall) as f32;
+        let busy = share(self.busy_ns.take());
+        let waited = (busy >= BUSY_LITTLE).then(spare_time::waited).flatten();
+        let ended = Clocks {
+            wall: now_ns,
+            processor: nanos(clock_gettime(ClockId::ThreadCPUTime)),
+            waited_for_locks: waited_ns(),
+            waited_for_core: waited.map(|waited| waited.as_nanos() as u64),
+        };
+        self.window_began.set(ended);
+        let for_locks = share(ended.waited_for_locks - began.waited_for_locks);
+        let for_core = (ended.waited_for_core.zip(began.waited_for_core))
+            .map_or(0.0, |(now, before)| share(now.saturating_sub(before)));
+        let heartbeat = &self.member.heartbeat;
+        heartbeat.note_crowding(for_core >= HINDERED, now_ns);
+        let load = Load {
+            busy,
+            // Waiting for a lock begins with spinning, which takes processor time.
+            worked: share(ended.processor - began.processor).min(busy - for_locks),
+            hindered: for_locks + for_core,
+            has_several: self.switches.take() > 1,
+        };
+        self.split.set(match team.report(*index, load, now_ns) {
+            Some(Step::Split { to, one_in }) => Some(Split {
+                number: now_ns,
+                to,
+                one_in,
+                seen: 0,
+            }),
+            Some(Step::Merge { .. }) | None => None,
+        });
+    }
+
+    /// The group in which this worker parks connections.
+    pub(super) fn parking_group(&self) -> &Arc<Group> {
+        match &self.team {
+            Some((team, index)) => &team.members()[team.heir_of(*index)].group,
+            None => &self.member.group,
+        }
+    }
+
+    /// The group that a connection is to move to after its visit, if any.
+    #[inline]
+    pub(super) fn other_group_for(&self, place: &Place) -> Option<&Arc<Group>> {
+        let (team, index) = self.team.as_ref()?;
+        let (heir, split) = (team.heir_of(*index), self.split.get());
+        // Connections that it serves for a stalled worker stay with that one.
+        if (heir == *index && split.is_none()) || !place.is_in(&self.member.group) {
+            return None;
+        }
+        let to = match split {
+            Some(split) if heir == *index => self.choose(split, place)?,
+            _ => heir,
+        };
+        Some(&team.members()[to].group)
+    }
+
+    /// The worker that `split` gives a connection to, if any. It decides only once about each.
+    fn choose(&self, mut split: Split, place: &Place) -> Option<usize> {
+        if !place.is_new_to(split.number) {
+            return None;
+        }
+        split.seen += 1;
+        self.split.set(Some(split));
+        split.seen.is_multiple_of(split.one_in).then_some(split.to)
+    }
+}

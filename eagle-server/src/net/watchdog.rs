@@ -1,0 +1,78 @@
+//! The thread that gives the work of a stalled worker to the others.
+//!
+//! It sleeps until the timer of a [heartbeat](super::heartbeat) goes off. While a worker is stalled, the watchdog waits
+//! for that worker's sockets in its place, and queues what is ready for a worker that is free. The connections stay in
+//! their group, so nothing has to be undone when the slow command ends.
+//!
+//! It keeps no state: each round begins by asking who is stalled. A wrong answer does no harm, as any worker may serve any
+//! parked connection.
+
+use super::heartbeat::{STALL_NS, now_ns};
+use super::team::Team;
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+/// The longest wait while a worker is stalled. No event tells that it goes on, or that another one has become free.
+const LOOK: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: STALL_NS as _,
+};
+
+/// Its thread ends when it is dropped.
+pub(super) struct Watchdog {
+    /// An `eventfd` that ends the thread.
+    stop: Arc<OwnedFd>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Watchdog {
+    pub(super) fn start(team: Arc<Team>) -> io::Result<Watchdog> {
+        let stop = Arc::new(eventfd(0, EventfdFlags::CLOEXEC)?);
+        let stopped = stop.clone();
+        let thread = std::thread::Builder::new().name("watchdog".to_owned());
+        let thread = Some(thread.spawn(move || watch(&team, &stopped))?);
+        Ok(Watchdog { stop, thread })
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        let is_told = rustix::io::write(&self.stop, &1u64.to_ne_bytes()).is_ok();
+        if let Some(thread) = self.thread.take().filter(|_| is_told) {
+            let _ = thread.join();
+        }
+    }
+}
+
+fn watch(team: &Team, stop: &OwnedFd) {
+    let (mut events, mut watched) = (Vec::new(), Vec::new());
+    let members = team.members();
+    loop {
+        watched.clear();
+        watched.push(PollFd::new(stop, PollFlags::IN));
+        let timers = members.iter().map(|member| &member.heartbeat);
+        watched.extend(timers.map(|timer| PollFd::new(timer, PollFlags::IN)));
+        let (now, mut timeout) = (now_ns(), None);
+        for stalled in members.iter().filter(|one| one.heartbeat.is_stalled(now)) {
+            timeout = Some(&LOOK);
+            if let Some(free) = team.free_member(now) {
+                free.group.queue(stalled.group.take_work(&mut events));
+                team.reassign_arrivals(stalled);
+                watched.push(PollFd::new(&*stalled.group, PollFlags::IN));
+            }
+        }
+        // After a signal, or for lack of memory, it just looks again.
+        let _ = poll(&mut watched, timeout);
+        if !watched[0].revents().is_empty() {
+            return;
+        }
+        for (member, timer) in members.iter().zip(&watched[1..]) {
+            if !timer.revents().is_empty() {
+                member.heartbeat.acknowledge();
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Arrays, as Redis 8.8 writes them.
+//!
+//! ```text
+//! count . 0, or 1 and the index inserted at last . for each element: index, form, value
+//!
+//! form 0, 3   string; 3 for one of at most 7 bytes
+//!      1      i64, little endian: the value is its digits
+//!      2      f64, little endian: the value is its shortest digits, with `.0` behind those of a whole number
+//! ```
+
+use std::borrow::Cow;
+
+use eagle_core::store::{ArrayElement, ArrayRef, StoreError, Ttl, View};
+
+use super::cursor::Cursor;
+use super::string::{self, Compression};
+use super::{DecodeError, double, integer, length};
+
+/// The type byte.
+pub const ARRAY: u8 = 28;
+
+const STRING: u64 = 0;
+const INTEGER: u64 = 1;
+const DOUBLE: u64 = 2;
+const SHORT_STRING: u64 = 3;
+
+const SHORT_BYTES_MAX: usize = 7;
+/// Redis keeps integers in 62 bits.
+const INTEGERS: std::ops::Range<i64> = -(1 << 61)..1 << 61;
+
+/// A decoded array.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ArrayImage<'a> {
+    /// At least one; the indexes ascend.
+    elements: Vec<(u64, Cow<'a, [u8]>)>,
+    next_index: u64,
+}
+
+impl ArrayImage<'_> {
+    /// Stores the array at `key`, replacing whatever that holds.
+    pub fn store(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+        ttl: Ttl,
+    ) -> Result<(), StoreError> {
+        let elements = self
+            .elements
+            .iter()
+            .map(|(index, value)| (*index, &value[..]));
+        let elements: Vec<ArrayElement<'_>> = elements.collect();
+        view.set_array(db, key, &elements, self.next_index, ttl)
+    }
+}
+
+/// Appends an array with its type byte. Doubles are written as the strings that they are here.
+pub fn write(out: &mut Vec<u8>, array: &ArrayRef<'_>, compression: Compression) {
+    out.push(ARRAY);
+    length::write(out, array.count());
+    let last = array.next_index().checked_sub(1);
+    length::write(out, last.is_some().into());
+    last.into_iter().for_each(|last| length::write(out, last));
+    for (index, value) in array.iter() {
+        length::write(out, index);
+        if let Some(number) = integer::canonical(value).filter(|number| INTEGERS.contains(number)) {
+            length::write(out, INTEGER);
+            out.extend_from_slice(&number.to_le_bytes());
+        } else {
+            let is_short = value.len() <= SHORT_BYTES_MAX;
+            length::write(out, if is_short { SHORT_STRING } else { STRING });
+            string::write(out, value, compression);
+        }
+    }
+}
+
+/// Reads an array behind its type byte.
+pub fn read<'a>(cursor: &mut Cursor<'a>) -> Result<ArrayImage<'a>, DecodeError> {
+    const ELEMENT_BYTES_MIN: usize = 3;
+    let count = length::read_count(cursor, ELEMENT_BYTES_MIN)?;
+    let next_index = match length::read_plain(cursor)? {
+        0 => 0,
+        // The highest number stands for none.
+        1 => length::read_plain(cursor)?.wrapping_add(1),
+        _ => return Err(DecodeError::Corrupt("array with an unknown flag")),
+    };
+    // Grows as elements are read: one in memory is much larger than the shortest one in the input.
+    let mut elements: Vec<(u64, Cow<'a, [u8]>)> = Vec::new();
+    for _ in 0..count {
+        let index = length::read_plain(cursor)?;
+        if index == u64::MAX || elements.last().is_some_and(|last| last.0 >= index) {
+            return Err(DecodeError::Corrupt(
+                "array with an index out of order or range",
+            ));
+        }
+        let value = match length::read_plain(cursor)? {
+            STRING | SHORT_STRING => string::read(cursor)?,
+            INTEGER => integer::text(i64::from_le_bytes(cursor.array()?)).into(),
+            DOUBLE => double_text(double::read_binary(cursor)?)
+                .into_bytes()
+                .into(),
+            _ => return Err(DecodeError::Corrupt("array element of an unknown form")),
+        };
+        elements.push((index, value));
+    }
+    match elements.is_empty() {
+        true => Err(DecodeError::EmptyCollection),
+        false => Ok(ArrayImage {
+            elements,
+            next_index,
+        }),
+    }
+}
+
+fn double_text(number: f64) -> String {
+    match number.fract() == 0.0 {
+        true => format!("{number:.1}"),
+        false => number.to_string(),
+    }
+}
+
+/// The double that Redis keeps in the place of a value: one of 62 bits that it would print as this very text.
+pub fn double_of(value: &[u8]) -> Option<f64> {
+    const TEXT_BYTES_MAX: usize = 32;
+    let text = str::from_utf8(value)
+        .ok()
+        .filter(|text| text.len() <= TEXT_BYTES_MAX)?;
+    let (_, decimals) = text.split_once('.')?;
+    let number: f64 = text.parse().ok()?;
+    // Other numbers are printed with an exponent.
+    let is_plain = decimals.len() < 7 || (1e-3..1e4).contains(&number.abs());
+    (number.to_bits().is_multiple_of(4) && is_plain && double_text(number) == text)
+        .then_some(number)
+}

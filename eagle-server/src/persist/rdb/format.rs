@@ -1,0 +1,168 @@
+//! What the reader of a file, a payload or a replication stream can take.
+//!
+//! | version | readers | what came with it |
+//! |---|---|---|
+//! | 10 | Redis 7.0 | |
+//! | 11 | Redis 7.2, Valkey 7.2 to 8.1 | packed sets, the active time of consumers |
+//! | 12 | Redis 7.4 to 8.4 | hashes with expiring fields |
+//! | 13 | Redis 8.6 | idempotent producers of streams, metadata of keys |
+//! | 14 | Redis 8.8 | entries given back by XNACK, arrays |
+//! | 80 | Valkey 9 | hashes with expiring fields, in another form; it has nothing of 12 to 79 |
+
+use super::array::ARRAY;
+use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY};
+use super::value::{SET_LISTPACK, STREAM_3, STREAM_4, STREAM_5};
+use super::{VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY};
+
+/// The format to write for a reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Format {
+    /// The RDB version.
+    pub version: u16,
+    /// The reader knows nothing but this version, so what has no form in it is left out. Otherwise such a value is
+    /// written in the form of a version that has it.
+    pub is_limit: bool,
+}
+
+impl Format {
+    /// For files and payloads that are kept: no key and no expiry is left out.
+    pub const fn whole(version: u16) -> Format {
+        Format {
+            version,
+            is_limit: false,
+        }
+    }
+
+    /// For a server that reads this version and no later one.
+    pub const fn limited(version: u16) -> Format {
+        Format {
+            version,
+            is_limit: true,
+        }
+    }
+
+    /// Whether a server of this version reads what has the version `other`.
+    pub fn reads(self, other: u16) -> bool {
+        match self.version {
+            VERSION_VALKEY => other <= VERSION_ACTIVE || other == VERSION_VALKEY,
+            own => other <= own,
+        }
+    }
+
+    /// Whether a server of this version knows a type byte.
+    pub fn knows(self, kind: u8) -> bool {
+        self.reads(version_of(kind))
+    }
+
+    /// Whether fields of hashes keep their expiry.
+    pub fn keeps_field_expiry(self) -> bool {
+        !self.is_limit || self.version >= VERSION_TIMED
+    }
+
+    /// Why a value with this type byte must be left out, if it must.
+    pub fn lack_of(self, kind: u8) -> Option<Lack> {
+        (self.is_limit && !self.knows(kind)).then(|| Lack::of(kind))
+    }
+
+    /// The first bytes of a file.
+    pub fn signature(self) -> String {
+        match self.version {
+            VERSION_VALKEY => format!("VALKEY{VERSION_VALKEY:03}"),
+            version => format!("REDIS{version:04}"),
+        }
+    }
+
+    /// The note (AUX field) by which a server of this version says that it wrote a file, and its value.
+    pub fn author(self) -> (&'static str, &'static str) {
+        match self.version {
+            VERSION_VALKEY => ("valkey-ver", "9.1.2"),
+            VERSION_MAX => ("redis-ver", "8.8.0"),
+            VERSION_TIMED => ("redis-ver", "8.0.6"),
+            VERSION_ACTIVE => ("redis-ver", "7.2.4"),
+            _ => ("redis-ver", "7.0.15"),
+        }
+    }
+}
+
+/// The first version that has a type byte, where that still matters.
+pub(super) fn version_of(kind: u8) -> u16 {
+    match kind {
+        SET_LISTPACK | STREAM_3 => VERSION_ACTIVE,
+        HASH_TIMED | HASH_LISTPACK_TIMED => VERSION_TIMED,
+        STREAM_4 => 13,
+        STREAM_5 | ARRAY => 14,
+        HASH_TIMED_VALKEY => VERSION_VALKEY,
+        _ => VERSION,
+    }
+}
+
+/// Which versions are read (directive `rdb-version-check`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Versions {
+    /// Those of both families that existed when this was written.
+    Known,
+    /// Later ones too, as long as they have only known types and records.
+    Any,
+}
+
+impl Versions {
+    pub(super) fn include(self, version: u16) -> bool {
+        self == Versions::Any || version <= VERSION_MAX || version == VERSION_VALKEY
+    }
+}
+
+/// Something that a reader has no form for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lack {
+    /// The hash can be sent without it.
+    FieldExpiry,
+    /// The state that XNACK gives a pending entry. The stream can be sent without it.
+    GivenBack,
+    /// Values of this type cannot be sent at all.
+    Type(&'static str),
+}
+
+impl Lack {
+    pub const ARRAYS: Lack = Lack::Type("arrays");
+
+    /// What a reader lacks that does not know this type byte, and has no other form for the value.
+    pub(super) fn of(kind: u8) -> Lack {
+        match kind {
+            HASH_TIMED | HASH_LISTPACK_TIMED | HASH_TIMED_VALKEY => Lack::FieldExpiry,
+            ARRAY => Lack::ARRAYS,
+            _ => Lack::Type("values of later versions"),
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Lack::FieldExpiry => "the expiry of hash fields",
+            Lack::GivenBack => "XNACK",
+            Lack::Type(name) => name,
+        }
+    }
+}
+
+/// What was left out of a snapshot or a stream for replicas.
+#[derive(Debug, Default)]
+pub struct LeftOut(Vec<Lack>);
+
+impl LeftOut {
+    /// Writes a line to the log, unless the same was left out before.
+    pub fn note(&mut self, lack: Lack, format: Format) {
+        if self.0.contains(&lack) {
+            return;
+        }
+        self.0.push(lack);
+        let outcome = match lack {
+            Lack::FieldExpiry => "It gets the fields, and their deletion when they expire",
+            Lack::GivenBack => "There such entries stay with their consumer",
+            Lack::Type(_) => "It does not get these keys",
+        };
+        tracing::warn!(
+            "Left out for a replica that reads RDB version {}: {}. {outcome}. If it is a later Redis, set repl-oldest-redis",
+            format.version,
+            lack.name()
+        );
+    }
+}

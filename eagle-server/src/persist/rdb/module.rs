@@ -1,0 +1,73 @@
+//! Data of modules, which EagleDB does not have. They are recognised, so that they can be refused by name.
+//!
+//! ```text
+//! 6, 7   a value: ID of its type, tagged values
+//! 247    data outside the keys: ID of a type, tagged values
+//! 243    before a key, since Redis 8.6: count, (u32 class, tagged values)
+//!
+//! ID              nine letters of six bits, above ten bits for a version
+//! class           four letters of six bits, five bits for a version, three for flags
+//! tagged values   (1 or 2, number | 3, four bytes | 4, eight bytes | 5, string) ... 0
+//! ```
+
+use super::cursor::Cursor;
+use super::{DecodeError, length, string};
+
+/// The type bytes of values.
+pub(super) const TYPES: [u8; 2] = [6, 7];
+/// Data outside the keys.
+pub(super) const AUX: u8 = 247;
+/// What modules have attached to the next key. Valkey has another record with this number.
+pub(super) const KEY_META: u8 = 243;
+
+const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// The name in the ID of a type.
+pub(super) fn name(id: u64) -> String {
+    let letter = |place: u32| char::from(LETTERS[(id >> (10 + 6 * place)) as usize % 64]);
+    (0..9).rev().map(letter).collect()
+}
+
+/// What users call the type with this name, in brackets after a space; empty if that is not known.
+pub(super) fn explained(name: &str) -> &'static str {
+    match name {
+        "vectorset" => " (vector sets)",
+        "ReJSON-RL" => " (JSON)",
+        "ft_index0" | "ft_invidx" | "ft_tagidx" | "Vk-Search" => " (search)",
+        "MBbloom--" | "bloomfltr" => " (Bloom filters)",
+        "MBbloomCF" => " (cuckoo filters)",
+        "TSDB-TYPE" => " (time series)",
+        _ => "",
+    }
+}
+
+/// Reads what follows [`KEY_META`]. Fails unless its modules allow readers to ignore all of it.
+pub(super) fn skip_key_meta(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
+    const MAY_BE_IGNORED: u32 = 1;
+    const CLASS_BYTES_MIN: usize = 5;
+    /// The letters `META-`, which come before those of a class in its full name.
+    const PREFIX: [u64; 5] = [12, 4, 19, 0, 62];
+    for _ in 0..length::read_count(cursor, CLASS_BYTES_MIN)? {
+        let class = u32::from_le_bytes(cursor.array()?);
+        if class & MAY_BE_IGNORED == 0 {
+            let prefix = PREFIX.iter().fold(0, |id, letter| (id << 6) | letter);
+            let id = ((prefix << 24) | u64::from(class >> 8)) << 10;
+            return Err(DecodeError::Module(id));
+        }
+        skip_tagged(cursor)?;
+    }
+    Ok(())
+}
+
+fn skip_tagged(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
+    loop {
+        match length::read_plain(cursor)? {
+            0 => return Ok(()),
+            1 | 2 => length::read_number(cursor).map(drop)?,
+            3 => cursor.take(4).map(drop)?,
+            4 => cursor.take(8).map(drop)?,
+            5 => string::read(cursor).map(drop)?,
+            _ => return Err(DecodeError::Corrupt("value of a module without a tag")),
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The log ring as one replica reads it: byte for byte, or [recoded](super::recode) for a server of another kind. Both
+//! have the same positions.
+
+use super::recode::{DoesNotFit, Recoder};
+use crate::config::topic::OldestRedis;
+use crate::persist::rdb::{
+    Format, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY,
+};
+use crate::session::ReplicaOffer;
+use eagle_core::store::{Lapped, RingReader};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::Waker;
+
+/// Bytes to recode at once.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The RDB version that a replica reads at most, by what it has said; `None` if it takes everything.
+///
+/// Valkey says its version since 8.0. Redis says none, but since 8.0 it offers a second connection for the snapshot,
+/// unless that is switched off. All others are taken for the oldest that the operator has.
+pub fn limit_of(offer: &ReplicaOffer, oldest: OldestRedis) -> Option<u16> {
+    match (offer.valkey_major, oldest) {
+        _ if offer.is_eagledb => None,
+        (Some(9..), _) => Some(VERSION_VALKEY),
+        (Some(_), _) => Some(VERSION_ACTIVE),
+        (None, OldestRedis::Redis88) => Some(VERSION_MAX),
+        (None, OldestRedis::Redis70) if !offer.is_redis_8 => Some(VERSION),
+        (None, _) => Some(VERSION_TIMED),
+    }
+}
+
+/// The position before which a recoded stream cannot be continued, as a request there did not fit.
+#[derive(Clone, Default)]
+pub struct Barrier(Arc<AtomicU64>);
+
+impl Barrier {
+    /// Whether it lies between `position` and `head`.
+    pub fn is_between(&self, position: u64, head: u64) -> bool {
+        let at = self.0.load(Relaxed);
+        position < at && at <= head
+    }
+}
+
+/// What it takes to recode the stream for one replica.
+pub(super) struct Recoding {
+    recoder: Recoder,
+    barrier: Barrier,
+    piece: Vec<u8>,
+    /// Recoded bytes, and how many of them were read.
+    ready: Vec<u8>,
+    taken: usize,
+    has_failed: bool,
+}
+
+impl Recoding {
+    pub fn new(format: Format, barrier: &Barrier) -> Box<Recoding> {
+        Box::new(Recoding {
+            recoder: Recoder::new(format),
+            barrier: barrier.clone(),
+            piece: vec![0; PIECE_BYTES],
+            ready: Vec::new(),
+            taken: 0,
+            has_failed: false,
+        })
+    }
+
+    fn read(&mut self, ring: &mut RingReader, into: &mut [u8]) -> Result<usize, Lapped> {
+        let mut filled = 0;
+        loop {
+            let len = (self.ready.len() - self.taken).min(into.len() - filled);
+            into[filled..filled + len].copy_from_slice(&self.ready[self.taken..self.taken + len]);
+            self.taken += len;
+            filled += len;
+            if self.has_failed && filled == 0 {
+                return Err(Lapped);
+            }
+            if self.has_failed || filled == into.len() || !self.refill(ring)? {
+                return Ok(filled);
+            }
+        }
+    }
+
+    /// Recodes the next piece of the ring. Returns whether there was one.
+    fn refill(&mut self, ring: &mut RingReader) -> Result<bool, Lapped> {
+        self.ready.clear();
+        self.ready.shrink_to(2 * PIECE_BYTES);
+        self.taken = 0;
+        let len = ring.read(&mut self.piece)?;
+        if let Err(DoesNotFit) = self.recoder.recode(&self.piece[..len], &mut self.ready) {
+            tracing::warn!(
+                "A request in the stream is too short for the form that a replica of another version needs. That replica \
+                 is disconnected, and gets a snapshot"
+            );
+            self.barrier.0.store(ring.position(), Relaxed);
+            self.has_failed = true;
+        }
+        Ok(len > 0)
+    }
+}
+
+/// A reader of the stream, with the methods of the ring's own.
+pub(super) struct Source {
+    pub ring: RingReader,
+    pub recoding: Option<Box<Recoding>>,
+}
+
+impl Source {
+    /// Bytes that have left the ring, and were not read from here.
+    fn kept_bytes(&self) -> u64 {
+        let kept = |own: &Recoding| own.ready.len() - own.taken + own.recoder.held_bytes();
+        self.recoding.as_deref().map_or(0, kept) as u64
+    }
+
+    /// Whether a read has a result without the ring.
+    fn is_ready(&self) -> bool {
+        let recoding = self.recoding.as_deref();
+        recoding.is_some_and(|own| own.has_failed || own.taken < own.ready.len())
+    }
+
+    pub fn position(&self) -> u64 {
+        self.ring.position() - self.kept_bytes()
+    }
+
+    pub fn behind(&self) -> (u64, u64) {
+        let (behind, room) = self.ring.behind();
+        (behind + self.kept_bytes(), room)
+    }
+
+    pub fn has_more(&self) -> bool {
+        self.is_ready() || self.ring.has_more()
+    }
+
+    pub fn poll(&self, waker: &Waker) -> bool {
+        self.is_ready() || self.ring.poll(waker)
+    }
+
+    pub fn read(&mut self, into: &mut [u8]) -> Result<usize, Lapped> {
+        match &mut self.recoding {
+            None => self.ring.read(into),
+            Some(recoding) => recoding.read(&mut self.ring, into),
+        }
+    }
+}

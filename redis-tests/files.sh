@@ -1,0 +1,125 @@
+# Sourced by run.sh: runs the files of a suite, one at a time, and judges each.
+
+# run_suite MODE FILE LOG OPTION...: one run of one file, its output in LOG.
+run_suite() {
+  local mode=$1 file=$2 log=$3 options=() tags=-slow
+  shift 3
+  if [[ $mode == internal || $mode == tls ]]; then
+    # The suite itself listens on one of the 32 ports before those of its servers.
+    local port=$((port_base + 600 + 75 * ${part:-0})) ports=43
+    # --name value for a server is --config name value for the suite, which writes it to a file as it is.
+    read -ra options <<<"${server_options//--/--config }"
+    [[ $mode != tls ]] || port=$((port_base + 1130)) ports=69 options+=(--tls)
+    (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --clients 1 --single "$file" \
+      --durable --timeout 600 --baseport "$port" --portcount $ports \
+      "${options[@]}" "$@") >"$log" 2>&1 ||
+      echo "runtest ended with $?" >>"$log"
+    return
+  fi
+  [[ $mode == cluster ]] && options=(--cluster-mode)
+  [[ $mode == nodebug ]] && tags+=' -needs:debug'
+  start_server "$mode"
+  (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --host 127.0.0.1 --port "$port" \
+    --single "$file" --tags "$tags" --durable --timeout 600 --baseport $((port + 40)) --portcount 20 \
+    "${options[@]}" "$@") >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
+  stop_server
+}
+
+# report_line MODE FILE PASSED FAILED SKIPPED REFERENCE VERDICT
+report_line() {
+  printf '%-14s %-30s %5d %7d %8d %7d  %s\n' "$@"
+  echo "$1 $3 $4 $5 $6" >>.work/log/totals
+}
+
+count() { grep -c "^\[$1\]" "$2" || true; }
+
+# long_tests MODE FILE: the tests that this run leaves to --all (long.txt).
+long_tests() {
+  [[ $whole == yes ]] || sed -n "s|^$1 $2 ||p" long.txt
+}
+
+# run_file MODE FILE COUNT: prints one line; fails when a test fails or a skip is stale.
+run_file() {
+  local mode=$1 file=$2 reference=$3
+  local log=.work/log/$mode/${file//\//.} list=skip/$file.txt skips=() only=() skip long stale=0
+  [[ -z ${version_of[$mode]-} ]] || list=skip/$mode/$file.txt
+  long=$(long_tests "$mode" "$file")
+  while IFS= read -r skip; do
+    [[ -z $skip ]] || skips+=(--skiptest "$skip")
+  done <<<"$long"
+  if [[ $skipping == yes && -f $list ]]; then
+    while IFS= read -r skip; do
+      case $skip in
+        "$mode: "* | "${mode/nodebug/standalone}: "* | "${mode/tls/internal}: "*) skip=${skip#*: } ;;
+        'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'internal: '* | 'tls: '*) continue ;;
+      esac
+      skips+=(--skiptest "${skip#'~ '}")
+      [[ $skip == '~ '* ]] || grep -qxF -- "$skip" <<<"$long" || only+=(--only "$skip")
+    done < <(grep -v '^#' "$list" | grep .)
+  fi
+  run_suite "$mode" "$file" "$PWD/$log" "${skips[@]}"
+  if ((${#only[@]})); then
+    run_suite "$mode" "$file" "$PWD/$log.skipped" "${only[@]}"
+    stale=$(count ok "$log.skipped")
+  fi
+  local ok err skipped verdict=ok
+  ok=$(count ok "$log") err=$(count '\(err\|exception\|TIMEOUT\)' "$log") skipped=$(count skip "$log")
+  if ((err || stale)) || ! grep -q 'The End' "$log" || grep -q 'the server died' "$log"; then
+    verdict=FAILED
+  fi
+  report_line "$mode" "$file" "$ok" "$err" "$skipped" "$reference" $verdict
+  [[ $verdict == ok ]] && return
+  grep -A12 '^\[\(err\|exception\|TIMEOUT\)\]' "$log" || tail -5 "$log"
+  ((stale == 0)) || sed -n 's/^\[ok\]/stale skip, it passes/p' "$log.skipped"
+  return 1
+}
+
+# tls_reference FILE INTERNAL: what files.txt would say of a file in mode tls.
+tls_reference() {
+  awk -v file="$1" -v other="$2" '$1 == file { own = $2 } END { print own ? own : other == "-" ? "-" : "*" other }' tls.txt
+}
+
+# is_named FILE: whether a file is to be run.
+is_named() {
+  if ((${#files[@]})); then
+    [[ " ${files[*]} " == *" ${1#'*'} "* ]]
+  else
+    [[ $1 != '*'* ]]
+  fi
+}
+
+# part_of FILE: internal mode takes longest, so it runs as four parts at the same time.
+part_of() {
+  case $1 in
+    unit/type/* | unit/sort | unit/dump) echo 0 ;;
+    unit/*) echo 1 ;;
+    integration/replication* | integration/psync*) echo 2 ;;
+    *) echo 3 ;;
+  esac
+}
+
+# run_mode MODE [PART]: the files of a mode of the suite of 7.0, or those of one part.
+run_mode() {
+  local mode=$1 part=${2:-} failed=0 file standalone nodebug cluster namespace internal tls reference
+  local tree=$PWD/.work/$mode$part
+  mkdir -p ".work/log/$mode"
+  # Each run has its own tree, as it clears that tree's temporary folder.
+  [[ -d $tree ]] || cp -a .work/redis-7.0.15 "$tree"
+  [[ $mode != internal && $mode != tls ]] || install_server "$tree"
+  [[ $mode != tls ]] || make_certificates "$tree"
+  # shellcheck disable=SC2034 # one of them is read by its name
+  while read -r file standalone nodebug cluster namespace internal server_options; do
+    is_named "$file" || continue
+    file=${file#'*'}
+    [[ $mode != tls ]] || tls=$(tls_reference "$file" "$internal")
+    reference=${!mode}
+    [[ -z $part || $part == "$(part_of "$file")" ]] || continue
+    # They are EagleDB's own.
+    ! is_reference || server_options=
+    [[ $reference != - ]] || continue
+    [[ $reference != '*'* || $whole == yes ]] || continue
+    reference=${reference#'*'}
+    run_file "$mode" "$file" "$reference" || failed=1
+  done < <(grep -v '^#' files.txt)
+  return $failed
+}

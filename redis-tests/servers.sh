@@ -1,0 +1,97 @@
+# Sourced by run.sh: the servers under test.
+
+# is_reference: whether the server under test is a Redis or a Valkey, which has none of EagleDB's own options.
+is_reference() { [[ ${binary##*/} == redis-server* || ${binary##*/} == valkey-server* ]]; }
+
+# start_server MODE: one fresh server per file, so that a crash costs one file only.
+start_server() {
+  dir=$(mktemp -d) port=$port_base
+  local cluster=no allowed=yes
+  [[ $1 == cluster ]] && cluster=yes port=$((port_base + 300))
+  [[ $1 == nodebug ]] && allowed=no port=$((port_base + 900))
+  port=$((port + ${port_of_later[$1]-0}))
+  : >"$log.server"
+  # As a shell reads them: '""' is an empty value.
+  local server_args=()
+  eval "server_args=($server_options)"
+  if [[ $1 == namespace ]]; then
+    start_nodes "${server_args[@]}"
+    return
+  fi
+  "$binary" --port "$port" --bind 127.0.0.1 --dir "$dir" --save "" --cluster-enabled $cluster \
+    --enable-protected-configs $allowed --enable-debug-command $allowed --enable-module-command $allowed \
+    "${server_args[@]}" >"$log.server" 2>&1 &
+  server=$!
+  # A minute, as the machine may be busy with the other modes.
+  for _ in {1..1200}; do
+    grep -q 'Ready to accept connections' "$log.server" && break
+    sleep 0.05
+  done
+  if [[ $1 == cluster ]]; then
+    redis-cli -p "$port" cluster addslotsrange 0 16383 >/dev/null
+    await_cluster "$port"
+  fi
+}
+
+await_cluster() {
+  for _ in {1..1200}; do
+    redis-cli -p "$1" cluster info | grep -q cluster_state:ok && break
+    sleep 0.05
+  done
+}
+
+# start_nodes OPTION...: three nodes on which every client lives in a namespace. Its slot is the last one's, and the suite
+# talks to the first.
+start_nodes() {
+  local node addresses=()
+  server=
+  port=$((port_base + 1200))
+  for node in {0..2}; do
+    mkdir "$dir/$node"
+    "$binary" --port $((port + node)) --bind 127.0.0.1 --dir "$dir/$node" --save "" --cluster-enabled yes \
+      --cluster-databases 16 --user-namespaces default=suite --enable-protected-configs yes --enable-debug-command yes \
+      "$@" >>"$log.server" 2>&1 &
+    server+=" $!"
+    addresses+=("127.0.0.1:$((port + node))")
+  done
+  for _ in {1..1200}; do
+    (($(grep -c 'Ready to accept connections' "$log.server") == 3)) && break
+    sleep 0.05
+  done
+  redis-cli --cluster create "${addresses[@]}" --cluster-yes >>"$log.server" 2>&1 || true
+  for node in {0..2}; do
+    await_cluster $((port + node))
+  done
+}
+
+stop_server() {
+  local process
+  for process in $server; do
+    kill -9 "$process" 2>/dev/null || echo "the server died" >>"$log"
+    wait "$process" 2>/dev/null || true
+  done
+  rm -rf "$dir"
+}
+
+# The server under test takes the place of redis-server in the source tree; it must be a real file, as
+# the suite looks at the name and the number of the process. The tools are the distribution's.
+install_server() {
+  local tool
+  cp --remove-destination "$(command -v "$binary")" "$1/src/redis-server"
+  for tool in redis-cli redis-benchmark redis-check-aof redis-check-rdb; do
+    ln -sf "$(command -v $tool)" "$1/src/"
+  done
+  # A sentinel is a redis-server of that name.
+  ln -sf "$(command -v redis-server)" "$1/src/redis-sentinel"
+}
+
+# make_certificates TREE: by Redis's own script. It keeps the files that it finds; left to itself it takes a minute for two.
+make_certificates() {
+  mkdir -p "$1/tests/tls"
+  (
+    cd "$1"
+    [[ -f tests/tls/ca.key ]] || openssl genrsa -out tests/tls/ca.key 2048
+    openssl genpkey -genparam -algorithm DH -pkeyopt group:ffdhe2048 -out tests/tls/redis.dh
+    bash utils/gen-test-certs.sh
+  ) >"$1/tests/tls/log" 2>&1
+}

@@ -1,0 +1,303 @@
+//! Atomic slot migration between EagleDB nodes. `tests/bench/moves.py` tries it with Valkey.
+
+use eagledb_tests::{Client, Cluster, Launch, Reply, RoutedClient, wait_for, wait_until};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The slots that move: the first node has them, and keys with the tag `{b}` are among them.
+const RANGE: [&str; 2] = ["0", "4000"];
+
+fn cluster() -> Cluster {
+    let launch = Launch::eagledb().option("cluster-databases", "2");
+    Cluster::create(vec![launch; 3]).without_failures()
+}
+
+fn run(client: &mut Client, line: &str) -> Reply {
+    client.call(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn at(cluster: &Cluster, node: usize, line: &str) -> Reply {
+    run(&mut cluster.nodes[node].client(), line)
+}
+
+fn begin(cluster: &Cluster, from: usize, to: usize) {
+    let (range, to) = (RANGE.join(" "), cluster.id(to));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {to}");
+    at(cluster, from, &line).ok();
+}
+
+/// A field of the newest migration of a node.
+fn field(cluster: &Cluster, node: usize, name: &str) -> String {
+    let jobs = at(cluster, node, "CLUSTER GETSLOTMIGRATIONS");
+    let pairs = jobs.items().first().map_or(&[][..], Reply::items);
+    let pair = pairs.chunks(2).find(|pair| pair[0].text() == name);
+    pair.map_or_else(String::new, |pair| pair[1].text())
+}
+
+#[track_caller]
+fn wait_state(cluster: &Cluster, node: usize, state: &str) {
+    wait_until(state, PATIENCE, || field(cluster, node, "state") == state);
+}
+
+fn wait_no_keys(cluster: &Cluster, node: usize) {
+    wait_until("the keys to be deleted", PATIENCE, || {
+        at(cluster, node, "CLUSTER COUNTKEYSINSLOT 3300").int() == 0
+    });
+}
+
+fn fill(cluster: &Cluster, keys: usize) {
+    let set = |number| vec!["SET".to_owned(), format!("{{b}}{number}"), "v".to_owned()];
+    let sets: Vec<_> = (0..keys).map(set).collect();
+    let replies = cluster.nodes[0].client().pipeline(&sets);
+    replies.iter().for_each(Reply::ok);
+}
+
+/// Runs `work` while `write` is called again and again with a growing number.
+fn beside(mut write: impl FnMut(usize) + Send, work: impl FnOnce()) {
+    struct Stop<'s>(&'s AtomicBool);
+    impl Drop for Stop<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Relaxed);
+        }
+    }
+    let stop = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            (0..)
+                .take_while(|_| !stop.load(Relaxed))
+                .for_each(&mut write)
+        });
+        let _stop = Stop(&stop);
+        work();
+    });
+}
+
+/// The same changes go to keys that move and to keys that stay. Large values are changed while they are sent.
+#[test]
+fn values_of_every_type_arrive_whole_while_they_change() {
+    const NAMES: [&str; 8] = [
+        "string", "list", "set", "zset", "hash", "stream", "small", "ranks",
+    ];
+    const FILL: &str = "local tag = KEYS[1] redis.call('SETRANGE', tag .. 'string', 3000000, 'x') \
+        for i = 1, 8000 do local long = i .. string.rep('.', 40) \
+        redis.call('RPUSH', tag .. 'list', long) redis.call('SADD', tag .. 'set', i .. 'm') \
+        redis.call('ZADD', tag .. 'zset', i, i .. 'm') redis.call('ZADD', tag .. 'ranks', i, long) \
+        redis.call('HSET', tag .. 'hash', i .. 'm', long) redis.call('XADD', tag .. 'stream', i .. '-1', 'f', 'v') end \
+        redis.call('HSET', tag .. 'hash', 'timed', 1) \
+        redis.call('HPEXPIREAT', tag .. 'hash', '19999999999999', 'FIELDS', 1, 'timed') \
+        redis.call('XGROUP', 'CREATE', tag .. 'stream', 'g', 0) redis.call('PEXPIREAT', tag .. 'set', 19999999999999)";
+    let cluster = cluster();
+    let mut client = cluster.client();
+    for (node, tag) in [(0, "{b}"), (2, "{a}")] {
+        let filled = cluster.nodes[node].client().call(&["EVAL", FILL, "1", tag]);
+        assert!(filled.is_nil(), "{filled:?}");
+    }
+    let mut other = cluster.nodes[0].client();
+    run(&mut other, "SELECT 1").ok();
+    run(&mut other, "SET {b}other 1 PXAT 19999999999999").ok();
+    let write = |turn: usize| {
+        let (n, id) = (turn * 7919 % 8000 + 1, turn + 9000);
+        for line in [
+            format!("SETRANGE #string {} {turn}", n * 300),
+            format!("APPEND #string {turn}"),
+            format!("LPUSH #list {turn} {turn}"),
+            format!("RPUSH #list {turn}"),
+            format!("{} #list", ["LPOP", "RPOP"][turn % 2]),
+            "LTRIM #list 1 -2".to_owned(),
+            format!("SREM #set {n}m"),
+            format!("SADD #set {turn}"),
+            format!("ZINCRBY #zset 0.5 {n}m"),
+            format!("ZREMRANGEBYSCORE #zset {turn} {turn}"),
+            "ZPOPMIN #ranks".to_owned(),
+            format!("HDEL #hash {n}m"),
+            format!("HINCRBY #hash counter{} 1", turn % 5),
+            "HPEXPIREAT #hash 19999999999999 FIELDS 1 counter0".to_owned(),
+            format!("XADD #stream MAXLEN 7000 {id}-1 f v"),
+            format!("XDEL #stream {n}-1"),
+            "INCR #small".to_owned(),
+        ] {
+            let replies = ["{b}", "{a}"].map(|tag| {
+                let line = line.replace('#', tag);
+                let words: Vec<&str> = line.split(' ').collect();
+                client.call(&words).expect("the owner answers")
+            });
+            assert_eq!(
+                (replies[0].error(), &replies[0]),
+                (None, &replies[1]),
+                "{line}"
+            );
+        }
+    };
+    beside(write, || {
+        begin(&cluster, 0, 1);
+        wait_state(&cluster, 0, "success");
+    });
+    for name in NAMES {
+        let digest = |node, tag| at(&cluster, node, &format!("DEBUG DIGEST-VALUE {tag}{name}"));
+        assert_eq!(digest(1, "{b}"), digest(2, "{a}"), "{name}");
+    }
+    let expiry = at(&cluster, 1, "HPEXPIRETIME {b}hash FIELDS 1 timed");
+    assert_eq!(expiry.items()[0].int(), 19_999_999_999_999);
+    assert_eq!(at(&cluster, 1, "XINFO GROUPS {b}stream").items().len(), 1);
+    let mut other = cluster.nodes[1].client();
+    run(&mut other, "SELECT 1").ok();
+    assert_eq!(
+        run(&mut other, "PEXPIRETIME {b}other").int(),
+        19_999_999_999_999
+    );
+    assert_eq!(at(&cluster, 0, "DBSIZE").int(), 0);
+    wait_no_keys(&cluster, 0);
+}
+
+#[test]
+fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
+    let mut cluster = cluster();
+    let replica = cluster.add_replica(Launch::eagledb().option("cluster-databases", "2"), 1);
+    fill(&cluster, 1500);
+    at(&cluster, 0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
+    let wait_hidden = || {
+        wait_state(&cluster, 0, "waiting-to-pause");
+        for node in [1, replica] {
+            wait_until("the keys", PATIENCE, || {
+                at(&cluster, node, "CLUSTER COUNTKEYSINSLOT 3300").int() == 1500
+            });
+            assert_eq!(at(&cluster, node, "DBSIZE").int(), 0);
+            assert!(at(&cluster, node, "KEYS *").items().is_empty());
+            assert!(at(&cluster, node, "SCAN 0").items()[1].items().is_empty());
+            assert!(at(&cluster, node, "RANDOMKEY").is_nil());
+        }
+    };
+    begin(&cluster, 0, 1);
+    wait_hidden();
+    let refused = at(&cluster, 1, "CLUSTER SETSLOT 9000 STABLE").expect_error();
+    assert_eq!(refused, "ERR Slot import in progress.");
+    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").ok();
+    assert_eq!(field(&cluster, 0, "state"), "cancelled");
+    wait_no_keys(&cluster, 1);
+    wait_no_keys(&cluster, replica);
+
+    begin(&cluster, 0, 1);
+    wait_hidden();
+    at(&cluster, 1, "FLUSHALL").ok();
+    wait_state(&cluster, 0, "failed");
+    assert!(field(&cluster, 0, "message").ends_with("Data was flushed"));
+
+    begin(&cluster, 0, 1);
+    wait_hidden();
+    at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").ok();
+    wait_state(&cluster, 0, "failed");
+    wait_no_keys(&cluster, replica);
+    assert_eq!(at(&cluster, 0, "DBSIZE").int(), 1500);
+}
+
+/// Each side is killed before the pause, and between the grant and the claim.
+#[test]
+fn a_move_goes_on_after_kill_9_and_loses_no_write() {
+    let mut cluster = cluster();
+    fill(&cluster, 500);
+    let seed = cluster.nodes[2].port();
+    let (acknowledged, unknown) = (AtomicI64::new(0), AtomicI64::new(0));
+    let mut client = RoutedClient::new(seed);
+    let write = |_| {
+        match client.call(&["INCR", "{b}counter"]) {
+            Ok(Reply::Int(value)) => {
+                let before = acknowledged.swap(value, Relaxed);
+                let most = before + 1 + unknown.swap(0, Relaxed);
+                assert!(before < value && value <= most, "{before}, then {value}");
+            }
+            _ => drop(unknown.fetch_add(1, Relaxed)),
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    };
+    beside(write, || {
+        let cases = [(true, true), (true, false), (false, true), (false, false)];
+        for (turn, (is_granted, kills_source)) in cases.into_iter().enumerate() {
+            let (from, to) = (turn % 2, 1 - turn % 2);
+            let (holder, switch, state) = match is_granted {
+                true => (to, "PREVENT-FAILOVER", "failover-granted"),
+                false => (from, "PREVENT-PAUSE", "waiting-to-pause"),
+            };
+            at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 1")).ok();
+            begin(&cluster, from, to);
+            wait_state(&cluster, holder, state);
+            let killed = if kills_source { from } else { to };
+            cluster.nodes[killed].kill9();
+            if holder != killed {
+                at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 0")).ok();
+            }
+            cluster.nodes[killed].set_option("cluster-node-timeout", "60000");
+            cluster.nodes[killed].start();
+            wait_until("the slots to move", PATIENCE, || {
+                at(&cluster, to, "EXISTS {b}0").error().is_none()
+            });
+            cluster.wait_agreed();
+            let before = acknowledged.load(Relaxed);
+            wait_until("a write", PATIENCE, || acknowledged.load(Relaxed) > before);
+            assert_eq!(at(&cluster, to, "DBSIZE").int(), 501);
+            wait_no_keys(&cluster, from);
+        }
+    });
+    cluster.check();
+}
+
+#[test]
+fn a_script_cannot_change_granted_keys_that_it_did_not_declare() {
+    let cluster = cluster();
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").ok();
+    begin(&cluster, 0, 1);
+    wait_state(&cluster, 1, "failover-granted");
+    // Slot 5061 stays.
+    at(&cluster, 0, "SET bar 1").ok();
+    let mut writer = cluster.nodes[0].client();
+    let script = ["EVAL", "return redis.call('SET', '{b}', 1)", "0"];
+    writer.send(&script).expect("sent");
+    let has_run = writer.has_reply_within(Duration::from_millis(100));
+    assert!(!has_run.expect("connected"));
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").ok();
+    assert!(writer.receive().expect("a reply").error().is_some());
+}
+
+#[test]
+fn the_target_fetches_slots_as_redis_8_does() {
+    let cluster = cluster();
+    fill(&cluster, 100);
+    for (node, line, error) in [
+        (
+            0,
+            "IMPORT 0 10",
+            "this node is already the owner of the slot range",
+        ),
+        (
+            1,
+            "IMPORT 5 3",
+            "start slot number 5 is greater than end slot number 3",
+        ),
+        (
+            1,
+            "IMPORT 0 16383",
+            "slots belong to different source nodes",
+        ),
+        (1, "IMPORT 0 10 5 20", "Slot 5 specified multiple times"),
+        (1, "STATUS foo", "unknown argument"),
+    ] {
+        let reply = at(&cluster, node, &format!("CLUSTER MIGRATION {line}"));
+        assert_eq!(reply.expect_error(), format!("ERR {error}"));
+    }
+    let id = at(&cluster, 1, "CLUSTER MIGRATION IMPORT 3000 4000 7 7").text();
+    let task = wait_for("the import", PATIENCE, || {
+        let tasks = at(&cluster, 1, &format!("CLUSTER MIGRATION STATUS ID {id}"));
+        let task = tasks.items()[0].items().to_vec();
+        (task[11].text() == "completed").then_some(task)
+    });
+    assert_eq!(
+        (task[3].text(), task[9].text()),
+        ("7-7 3000-4000".into(), "import".into())
+    );
+    assert_eq!(at(&cluster, 1, "CLUSTER MIGRATION CANCEL ALL").int(), 0);
+    assert_eq!(at(&cluster, 1, "DBSIZE").int(), 100);
+    at(&cluster, 1, "CLUSTER FLUSHSLOT 3300 ASYNC").ok();
+    assert_eq!(at(&cluster, 1, "DBSIZE").int(), 0);
+    at(&cluster, 1, "CLUSTER SETSLOT 3300 STABLE TIMEOUT 10").ok();
+}

@@ -1,0 +1,64 @@
+//! SHUTDOWN SAFE and FAILOVER, and WAITAOF for writes that other nodes took.
+
+use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::{Cluster, Kind, Launch, wait_until};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A key of the first of three nodes, and one of the last.
+const FIRST: &str = "bar";
+const LAST: &str = "foo";
+
+#[test]
+fn a_primary_hands_its_slots_over_before_it_ends() {
+    // The cluster would not notice the end by itself while the test lasts.
+    let mut cluster = Cluster::of(&[Kind::EagleDb, Kind::Redis, Kind::EagleDb]).without_failures();
+    let heir = cluster.add_replica(Launch::redis(), 0);
+    wait_linked(&cluster.nodes[heir]);
+    let mut client = cluster.nodes[0].client();
+    client.call(&["SET", FIRST, "kept"]).ok();
+    let refusal = client.call(&["SHUTDOWN", "SAFE"]).expect_error();
+    assert_eq!(refusal, "ERR Errors trying to SHUTDOWN. Check logs.");
+    client
+        .call(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"])
+        .ok();
+    assert!(cluster.nodes[0].stop().success());
+    let mut client = cluster.nodes[heir].client();
+    wait_until("the replica to serve the slots", LONG, || {
+        client.call(&["GET", FIRST]).error().is_none()
+    });
+    assert_eq!(client.call(&["GET", FIRST]).text(), "kept");
+}
+
+#[test]
+fn waitaof_asks_the_node_that_took_the_write() {
+    let cluster = Cluster::forwarding();
+    let (mut client, mut owner) = (cluster.nodes[0].client(), cluster.nodes[2].client());
+    client.call(&["SET", LAST, "1"]).ok();
+    let refusal = client.call(&["WAITAOF", "1", "0", "0"]).expect_error();
+    assert!(refusal.contains("appendonly is disabled"), "{refusal}");
+    owner
+        .call(&["CONFIG", "SET", "appendfsync", "no", "appendonly", "yes"])
+        .ok();
+    let in_base = client.call(&["WAITAOF", "1", "0", "20000"]);
+    assert_eq!(in_base.items()[0].int(), 1);
+    client.call(&["INCR", LAST]);
+    let unsynced = client.call(&["WAITAOF", "1", "0", "50"]);
+    assert_eq!(unsynced.items()[0].int(), 0);
+    owner
+        .call(&["CONFIG", "SET", "appendfsync", "everysec"])
+        .ok();
+    // The owner's files never have all that it has written.
+    let is_over = AtomicBool::new(false);
+    let reply = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                owner.call(&["INCR", LAST]);
+            }
+        });
+        client.call(&["INCR", LAST]);
+        let reply = client.try_call(&["WAITAOF", "1", "0", "20000"]);
+        is_over.store(true, Ordering::Relaxed);
+        reply
+    });
+    assert_eq!(reply.unwrap().items()[0].int(), 1);
+}

@@ -1,0 +1,236 @@
+//! Threads join when there is work (`worker-assignment on-demand`): a slow command holds up no other client, clients do not
+//! notice that they change threads, and an idle server is idle. Also the processors that threads run on.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use eagledb_tests::{Certificates, Client, Launch, Reply, Server, wait_until};
+use rustix::process::Signal;
+use rustix::thread::{CpuSet, sched_getaffinity};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+const ENDLESS: &str = "redis.log(redis.LOG_WARNING, 'has begun') while true do end";
+
+/// Two threads, and scripts that never count as slow.
+fn launch() -> Launch {
+    Launch::eagledb()
+        .option("worker-threads", "2")
+        .option("busy-reply-threshold", "0")
+}
+
+/// Clients that the server knows.
+fn clients<const COUNT: usize>(server: &Server) -> [Client; COUNT] {
+    std::array::from_fn(|_| {
+        let mut client = server.client();
+        client.call(&["PING"]);
+        client
+    })
+}
+
+fn send(client: &mut Client, request: &[&str]) {
+    client.send(request).unwrap();
+    client.flush().unwrap();
+}
+
+fn begin_endless(server: &Server, client: &mut Client, key: &str) {
+    let begun = || server.log().matches("has begun").count();
+    let before = begun();
+    send(client, &["EVAL", ENDLESS, "1", key]);
+    wait_until("the script to begin", PATIENCE, || begun() > before);
+}
+
+/// The folders in `/proc` of the server's threads whose names begin with one of `names`.
+fn threads(server: &Server, names: &[&str]) -> Vec<PathBuf> {
+    let all = std::fs::read_dir(format!("/proc/{}/task", server.pid().as_raw_nonzero()));
+    let is_meant = |folder: &PathBuf| {
+        let name = std::fs::read_to_string(folder.join("comm")).unwrap_or_default();
+        names.iter().any(|start| name.starts_with(start))
+    };
+    let folders = all.unwrap().map(|entry| entry.unwrap().path());
+    folders.filter(is_meant).collect()
+}
+
+/// The same line of the `status` of each of those threads.
+fn status(server: &Server, names: &[&str], field: &str) -> Vec<String> {
+    let read = |folder: PathBuf| {
+        let text = std::fs::read_to_string(folder.join("status")).unwrap();
+        let line = text.lines().find_map(|line| line.strip_prefix(field));
+        line.expect("the kernel shows it").trim().to_owned()
+    };
+    threads(server, names).into_iter().map(read).collect()
+}
+
+#[test]
+fn a_script_that_never_ends_holds_up_no_other_client() {
+    let certificates = Certificates::make();
+    for launch in [launch(), launch().tls(&certificates)] {
+        let launch = launch.option("client-output-buffer-limit", "pubsub 1kb 0 0");
+        let server = launch.start();
+        let [mut runs, mut writes, mut listens, mut waits, mut is_killed] = clients(&server);
+        listens.call(&["SUBSCRIBE", "news"]);
+        is_killed.call(&["SUBSCRIBE", "flood"]);
+        begin_endless(&server, &mut runs, "a");
+
+        writes.call(&["SET", "b", "1"]).ok();
+        assert_eq!(writes.call(&["PUBLISH", "news", "hello"]), Reply::Int(1));
+        assert_eq!(listens.message(), ["message", "news", "hello"]);
+        send(&mut waits, &["BLPOP", "c", "0"]);
+        wait_until("the client to block", PATIENCE, || {
+            writes.info("blocked_clients") == "1"
+        });
+        writes.call(&["RPUSH", "c", "job"]);
+        assert_eq!(waits.message(), ["c", "job"]);
+        // Not by CLIENT KILL, which waits for all slots.
+        writes.call(&["PUBLISH", "flood", &"x".repeat(20_000)]);
+        let end = is_killed.receive().expect_err("it is closed").kind();
+        assert!(![ErrorKind::WouldBlock, ErrorKind::TimedOut].contains(&end));
+        // One of two in a row would have gone to the thread of the script.
+        for mut new in clients::<2>(&server) {
+            assert_eq!(new.call(&["GET", "b"]).text(), "1");
+        }
+    }
+}
+
+/// The thread finds three clients ready at once. When the script begins, the reply to the first is not sent yet, and the
+/// request of the last is not read yet.
+#[test]
+fn what_a_thread_had_begun_before_a_script_is_done_by_another() {
+    let with_disk = launch()
+        .option("appendonly", "yes")
+        .option("appendfsync", "always");
+    for launch in [launch(), with_disk] {
+        let server = launch.start();
+        let [mut before, mut runs, mut behind] = clients(&server);
+        server.signal(Signal::STOP);
+        wait_until("the workers to stop", PATIENCE, || {
+            let states = status(&server, &["worker"], "State:");
+            states.iter().all(|state| state.starts_with('T'))
+        });
+        send(&mut before, &["INCR", "b"]);
+        send(&mut runs, &["EVAL", ENDLESS, "1", "a"]);
+        send(&mut behind, &["INCR", "c"]);
+        server.signal(Signal::CONT);
+        assert_eq!(before.receive().unwrap(), Reply::Int(1));
+        assert_eq!(behind.receive().unwrap(), Reply::Int(1));
+    }
+}
+
+#[test]
+fn scripts_on_all_threads_can_be_killed_by_a_client_from_before() {
+    let server = launch().option("busy-reply-threshold", "300").start();
+    let [mut first, mut second, mut kills] = clients(&server);
+    // If the machine delays the second one for long, it is refused instead.
+    send(&mut first, &["EVAL", ENDLESS, "1", "a"]);
+    send(&mut second, &["EVAL", ENDLESS, "1", "b"]);
+    wait_until("a script to count as slow", PATIENCE, || {
+        let error = kills.call(&["PING"]).error();
+        error.is_some_and(|error| error.starts_with("BUSY"))
+    });
+    // Only scripts that count as slow are killed.
+    for mut client in [first, second] {
+        wait_until("the script to end", PATIENCE, || {
+            kills.call(&["SCRIPT", "KILL"]);
+            client.has_reply_within(Duration::from_millis(10)).unwrap()
+        });
+        client.receive().unwrap().expect_error();
+    }
+}
+
+/// Scripts of some milliseconds keep stalling the threads. Blocking commands and long replies take connections to their
+/// tasks, and to other threads.
+#[test]
+fn replies_and_messages_keep_their_order_while_clients_change_threads() {
+    const WRITERS: usize = 6;
+    const ROUNDS: usize = 120;
+    const DEPTH: usize = 5;
+    let server = launch().option("worker-threads", "3").start();
+    let [mut listens] = clients(&server);
+    listens.call(&["SUBSCRIBE", "news"]);
+    let long = "x".repeat(100_000);
+    let is_over = AtomicBool::new(false);
+    let write = |writer: usize| {
+        let (mut client, name) = (server.client(), writer.to_string());
+        for round in 0..ROUNDS {
+            let numbers = round * DEPTH + 1..=(round + 1) * DEPTH;
+            for number in numbers.clone() {
+                client.send(&["INCR", &name]).unwrap();
+                let message = format!("{writer} {number}");
+                client.send(&["PUBLISH", "news", &message]).unwrap();
+            }
+            client.flush().unwrap();
+            for number in numbers {
+                assert_eq!(client.receive().unwrap(), Reply::Int(number as i64));
+                assert_eq!(client.receive().unwrap(), Reply::Int(1));
+            }
+            match round % (2 + 3 * writer) {
+                0 => assert!(client.call(&["BLPOP", "none", "0.001"]).is_nil()),
+                1 => assert!(client.call(&["ECHO", &long]).text() == long),
+                _ => {}
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut client = server.client();
+            // The bound ends it if the test fails.
+            for _ in (0..2000).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                client.call(&["EVAL", "for i = 1, 500000 do end", "1", "slow"]);
+            }
+        });
+        for writer in 0..WRITERS {
+            scope.spawn(move || write(writer));
+        }
+        let mut last = [0; WRITERS];
+        for _ in 0..WRITERS * ROUNDS * DEPTH {
+            let message = listens.message();
+            let (writer, number) = message[2].split_once(' ').unwrap();
+            let last = &mut last[writer.parse::<usize>().unwrap()];
+            *last += 1;
+            assert_eq!(number, last.to_string());
+        }
+        is_over.store(true, Ordering::Relaxed);
+    });
+}
+
+#[test]
+fn the_threads_of_an_idle_server_sleep() {
+    let server = launch().start();
+    let [mut client, _idle] = clients(&server);
+    client.call(&["EVAL", "for i = 1, 3000000 do end", "0"]);
+    let names = ["worker", "watchdog"];
+    assert_eq!(threads(&server, &names).len(), 3);
+    wait_until("all of them to sleep through a while", PATIENCE, || {
+        let wakes = || status(&server, &names, "voluntary_ctxt_switches:");
+        let before = wakes();
+        assert!(!client.has_reply_within(Duration::from_millis(250)).unwrap());
+        let states = status(&server, &names, "State:");
+        wakes() == before && states.iter().all(|state| state.starts_with('S'))
+    });
+}
+
+#[test]
+fn threads_run_on_the_processors_that_are_named() {
+    let allowed = sched_getaffinity(None).unwrap();
+    let mut numbers = (0..CpuSet::MAX_CPU).filter(|number| allowed.is_set(*number));
+    let first = numbers.next().expect("this runs somewhere").to_string();
+    let last = numbers.next_back().map_or(first.clone(), |n| n.to_string());
+    let server = Launch::eagledb()
+        .option("server-cpulist", &first)
+        .option("bio_cpulist", &last)
+        .option("bgsave_cpulist", "one,two")
+        .option("aof_rewrite_cpulist", "1023")
+        .start();
+    clients::<1>(&server);
+    let processors = |name| status(&server, &[name], "Cpus_allowed_list:");
+    // One worker for each processor.
+    assert_eq!(processors("worker"), [first]);
+    wait_until("the keyspace thread to move", PATIENCE, || {
+        processors("keyspace") == [last.as_str()]
+    });
+    let log = server.log();
+    assert!(log.contains("'bgsave_cpulist one,two' has no effect: it is not a list"));
+    assert!(log.contains("'aof_rewrite_cpulist 1023' has no effect: the system allows none"));
+}

@@ -1,0 +1,288 @@
+//! Each reader of a file, a payload or the replication stream gets what it can take.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+
+use eagledb_tests::replicas::{LONG, follow, number, wait_linked, wait_online};
+use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+
+use crate::other_writers::{assert_streams, restore, restore_streams};
+
+const LATER_MS: &str = "4000000000000";
+
+/// DUMP of Valkey 9.1: a hash with the field f, and the field g that expires at [`LATER_MS`].
+const OF_VALKEY: &[u8] = b"\x16\x02\x01f\x01a\xff\xff\xff\xff\xff\xff\xff\xff\x01g\x01b\0@\x94R\xa3\x03\0\0P\0\xe9\x86\x8d\x92\xea\x17\xdb\x8f";
+
+fn call(client: &mut Client, line: &str) -> Reply {
+    let reply = client.call(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(reply.error(), None, "{line}");
+    reply
+}
+
+fn at_once() -> Launch {
+    Launch::eagledb().option("repl-diskless-sync-delay", "0")
+}
+
+/// Makes the hash of [`OF_VALKEY`].
+fn timed_hash(client: &mut Client, key: &str) {
+    call(client, &format!("HSET {key} f a g b"));
+    call(client, &format!("HPEXPIREAT {key} {LATER_MS} FIELDS 1 g"));
+}
+
+fn dumped(client: &mut Client, key: &str) -> Vec<u8> {
+    client.call(&["DUMP", key]).bytes().unwrap().to_vec()
+}
+
+#[test]
+fn files_and_payloads_have_the_version_of_the_dialect() {
+    for (dialect, signature, forms) in [
+        ("redis-7.0", b"REDIS0010", [(0, 10), (19, 10), (25, 12)]),
+        ("redis-8.0", b"REDIS0012", [(0, 12), (21, 12), (25, 12)]),
+        ("valkey-9.1", b"VALKEY080", [(0, 80), (21, 80), (22, 80)]),
+    ] {
+        let server = Launch::eagledb().option("dialect", dialect).start();
+        let mut client = server.client();
+        call(&mut client, "SET string v");
+        call(&mut client, "XADD stream 1-1 a b");
+        call(&mut client, "XGROUP CREATE stream g 0");
+        call(&mut client, "XREADGROUP GROUP g c STREAMS stream >");
+        timed_hash(&mut client, "hash");
+        let payloads = ["string", "stream", "hash"].map(|key| dumped(&mut client, key));
+        let form = |payload: &Vec<u8>| (payload[0], payload[payload.len() - 10]);
+        assert_eq!(payloads.each_ref().map(form), forms, "{dialect}");
+        assert_eq!(payloads[2] == OF_VALKEY, dialect == "valkey-9.1");
+        let digest = call(&mut client, "DEBUG DIGEST").text();
+        call(&mut client, "DEBUG RELOAD");
+        assert_eq!(call(&mut client, "DEBUG DIGEST").text(), digest);
+        let file = fs::read(server.dir().join("dump.rdb")).unwrap();
+        assert!(file.starts_with(signature), "{dialect}");
+    }
+}
+
+/// Writes with all that Redis 7.0 lacks.
+fn write_later_things(client: &mut Client) {
+    let (fields, long) = ("FIELDS 1 f", "x".repeat(100_000));
+    timed_hash(client, "stream");
+    call(client, &format!("HSETEX plain {fields} 1"));
+    call(
+        client,
+        &format!("HSETEX fields FNX EX 1000 {fields} {long}"),
+    );
+    call(client, "MULTI");
+    call(client, "INCR counter");
+    call(client, &format!("HSETEX float EX 1000 {fields} 1"));
+    call(client, "HINCRBYFLOAT float f 0.5");
+    call(client, "HPERSIST stream FIELDS 1 g");
+    call(client, "EXEC");
+    call(client, "HSET short f 1");
+    call(client, "HPEXPIRE short 50 FIELDS 1 f");
+    restore(client, "valkey", OF_VALKEY).ok();
+    // Packed, it is much shorter than in any other form.
+    for field in 0..50 {
+        call(
+            client,
+            &format!("HSETEX packed PXAT {LATER_MS} FIELDS 1 a-long-name-{field} value"),
+        );
+    }
+    let payload = dumped(client, "packed");
+    restore(client, "restored", &payload).ok();
+    restore_streams(client);
+    wait_until("the fields to expire", LONG, || {
+        call(client, "HGETALL short").items().is_empty()
+    });
+}
+
+fn fields(client: &mut Client, key: &str) -> Vec<String> {
+    let all = client.call(&["HGETALL", key]);
+    let pair = |pair: &[Reply]| format!("{}={}", pair[0].text(), pair[1].text());
+    let mut pairs: Vec<String> = all.items().chunks(2).map(pair).collect();
+    pairs.sort();
+    pairs
+}
+
+#[test]
+fn redis_7_0_follows_whatever_is_stored_and_has_the_same_offsets() {
+    let primary = at_once().start();
+    let mut client = primary.client();
+    timed_hash(&mut client, "snapshot");
+    let old = Launch::redis()
+        .option("propagation-error-behavior", "panic")
+        .start();
+    let own = Launch::eagledb().start();
+    follow(&old, &primary);
+    wait_online(&primary);
+    follow(&own, &primary);
+    write_later_things(&mut client);
+    call(&mut client, "CLIENT KILL TYPE replica");
+    call(&mut client, "HSETEX last EX 1000 FIELDS 1 f v");
+    wait_until("both to have everything", LONG, || {
+        call(&mut client, "WAIT 2 100").int() == 2
+    });
+    let (mut theirs, mut ours) = (old.client(), own.client());
+    for key in "snapshot stream plain fields float short valkey packed restored last".split(' ') {
+        assert_eq!(fields(&mut theirs, key), fields(&mut client, key), "{key}");
+    }
+    assert_eq!(call(&mut theirs, "GET counter").text(), "1");
+    assert_streams(&mut theirs);
+    let digests = [&mut ours, &mut client].map(|side| call(side, "DEBUG DIGEST").text());
+    assert_eq!(digests[0], digests[1]);
+    assert_eq!(number(&mut client, "sync_full"), 2);
+    assert_eq!(number(&mut theirs, "unexpected_error_replies"), 0);
+    // Once for the snapshot, and once for each connection.
+    let log = primary.log();
+    assert_eq!(log.matches("the expiry of hash fields").count(), 3, "{log}");
+
+    // It takes over, and the others go on from their own offsets.
+    call(
+        &mut client,
+        &format!("FAILOVER TO 127.0.0.1 {}", old.port()),
+    );
+    wait_until("the handover", LONG, || theirs.info("role") == "master");
+    wait_linked(&primary);
+    assert_eq!(number(&mut theirs, "sync_full"), 0);
+}
+
+#[test]
+fn arrays_are_left_out_by_name_for_a_replica_without_them() {
+    // DUMP of Redis 8.8: an array with one element.
+    const ARRAY: &[u8] = b"\x1c\x01\0\0\x03\x01x\x0e\0\xadV\x8e\x03\x97b\x8e\x9c";
+    let primary = at_once().start();
+    let old = Launch::redis()
+        .option("propagation-error-behavior", "panic")
+        .start();
+    follow(&old, &primary);
+    let mut client = primary.client();
+    call(&mut client, "SET replaced 1");
+    let words = ["DEBUG", "REPLICATE", "RESTORE", "replaced", "0"].map(str::as_bytes);
+    client
+        .call(&[&words[..], &[ARRAY, b"REPLACE"]].concat())
+        .ok();
+    // Requests of each length, around those that need another stand-in.
+    for len in (1..10).chain(80..100) {
+        let value = "v".repeat(len);
+        call(&mut client, &format!("DEBUG REPLICATE ARSET a 0 {value}"));
+    }
+    call(&mut client, "SET last 1");
+    wait_until("the replica to have everything", LONG, || {
+        call(&mut client, "WAIT 1 100").int() == 1
+    });
+    let keys = old.client().call(&["KEYS", "*"]);
+    assert_eq!(
+        keys.items().iter().map(Reply::text).collect::<Vec<_>>(),
+        ["last"]
+    );
+    assert_eq!(primary.log().matches("version 10: arrays").count(), 1);
+}
+
+/// Plays a replica that says `options`. Returns the snapshot, and the connection with the stream after it.
+fn join(primary: &Server, options: &str) -> (Vec<u8>, BufReader<TcpStream>) {
+    let link = TcpStream::connect(primary.address()).unwrap();
+    link.set_read_timeout(Some(LONG)).unwrap();
+    let mut link = BufReader::new(link);
+    let mut line = String::new();
+    let mut ask = |request: &str, awaited: char| {
+        write!(link.get_mut(), "{request}\r\n").unwrap();
+        line.clear();
+        while !line.starts_with(awaited) {
+            line.clear();
+            assert_ne!(link.read_line(&mut line).unwrap(), 0);
+            assert!(!line.starts_with('-'), "{line}");
+        }
+    };
+    ask(&format!("REPLCONF {options}"), '+');
+    ask("PSYNC ? -1", '$');
+    let mut snapshot = vec![0; line[1..].trim().parse().unwrap()];
+    link.read_exact(&mut snapshot).unwrap();
+    (snapshot, link)
+}
+
+#[test]
+fn a_replica_gets_the_version_that_its_handshake_shows() {
+    let primary = at_once().start();
+    let mut client = primary.client();
+    timed_hash(&mut client, "hash");
+    let payload = dumped(&mut client, "hash");
+    for (oldest, options, signature, kind, restored) in [
+        ("7.0", "capa psync2", b"REDIS0010", 16, (4, 10)),
+        ("7.0", "version 8.1.3", b"REDIS0011", 16, (4, 11)),
+        ("7.0", "capa rdb-channel-repl", b"REDIS0012", 25, (25, 12)),
+        ("7.0", "version 9.1.2", b"VALKEY080", 22, (22, 80)),
+        (
+            "7.0",
+            "capa eagledb version 9.1.0",
+            b"REDIS0012",
+            25,
+            (25, 12),
+        ),
+        ("8.0", "capa psync2", b"REDIS0012", 25, (25, 12)),
+        ("8.8", "capa rdb-channel-repl", b"REDIS0014", 25, (25, 12)),
+    ] {
+        call(
+            &mut client,
+            &format!("CONFIG SET repl-oldest-redis {oldest}"),
+        );
+        let (snapshot, mut stream) = join(&primary, options);
+        assert!(snapshot.starts_with(signature), "{options}");
+        let key = snapshot.windows(6).find(|key| key.ends_with(b"\x04hash"));
+        assert_eq!(key.unwrap()[0], kind, "{options}");
+        restore(&mut client, "hash", &payload).ok();
+        let mut requests = std::iter::repeat_with(|| Reply::read(&mut stream).unwrap());
+        let request = requests.find(|request| request.items().len() > 3).unwrap();
+        let sent = request.items()[3].bytes().unwrap();
+        assert_eq!((sent[0], sent[sent.len() - 10]), restored, "{options}");
+    }
+}
+
+/// Here the payload is written while no replica needs room in it.
+#[test]
+fn a_payload_without_room_for_an_older_form_costs_one_snapshot() {
+    let primary = at_once().start();
+    let mut client = primary.client();
+    let old = Launch::redis().start();
+    follow(&old, &primary);
+    let mut theirs = old.client();
+    call(&mut theirs, "REPLICAOF 127.0.0.1 0");
+    wait_until("the replica to be gone", LONG, || {
+        number(&mut client, "connected_slaves") == 0
+    });
+    for field in 0..50 {
+        call(
+            &mut client,
+            &format!("HSETEX packed PXAT {LATER_MS} FIELDS 1 a-long-name-{field} value"),
+        );
+    }
+    let payload = dumped(&mut client, "packed");
+    restore(&mut client, "restored", &payload).ok();
+    call(
+        &mut theirs,
+        &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
+    );
+    wait_until("the key to arrive", LONG, || {
+        theirs.call(&["HLEN", "restored"]) == client.call(&["HLEN", "restored"])
+    });
+    assert_eq!(number(&mut client, "sync_full"), 2);
+}
+
+#[test]
+fn migrate_finds_the_form_that_redis_7_0_takes_or_names_what_it_lacks() {
+    let (source, target) = (Launch::eagledb().start(), Launch::redis().start());
+    let mut client = source.client();
+    let port = target.port().to_string();
+    // The second time, the connection knows what is refused.
+    for _ in 0..2 {
+        restore_streams(&mut client);
+        timed_hash(&mut client, "hash");
+        let line = format!("MIGRATE 127.0.0.1 {port}  0 20000 REPLACE KEYS given hash produced");
+        let text = client
+            .call(&line.split(' ').collect::<Vec<_>>())
+            .expect_error();
+        assert_eq!(
+            text,
+            "ERR Target instance cannot take the key 'hash': it does not have the expiry of hash fields"
+        );
+        assert_streams(&mut target.client());
+        assert_eq!(call(&mut client, "KEYS *").items().len(), 1);
+    }
+    assert_eq!(target.client().info("errorstat_ERR"), "count=4");
+}
