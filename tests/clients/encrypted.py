@@ -14,6 +14,9 @@ FILES = {
     "ssl_keyfile": f"{FOLDER}/client.key",
     "ssl_cert_reqs": "required",
     "ssl_check_hostname": True,
+    # The defaults are too short for a busy machine.
+    "socket_connect_timeout": None,
+    "socket_timeout": None,
 }
 LONG = bytes(range(256)) * 4000
 

@@ -5,6 +5,7 @@ use super::endpoint::{Announced, Audience, Endpoint, PreferredEndpoint};
 use super::{Entrance, NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, SlotSet};
 use crate::config::client_networks::ClientNetwork;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// The slot has no owner.
 const NO_OWNER: u16 = u16::MAX;
@@ -40,6 +41,8 @@ pub struct TopologyNode {
 #[derive(Clone, Debug)]
 pub struct Topology {
     version: u64,
+    /// See [`Topology::routes`].
+    routes: u64,
     ok: bool,
     tls_cluster: bool,
     preferred_endpoint: PreferredEndpoint,
@@ -60,6 +63,33 @@ impl Topology {
     /// Increases with every change. Replies cached for a version are valid as long as it stays the same.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// A digest of where requests for each slot go. Unlike the version, it stays when names, flags or replicas change: then
+    /// the requests of a client need not wait for those that were forwarded before.
+    pub fn routes(&self) -> u64 {
+        self.routes
+    }
+
+    fn find_routes(&self) -> u64 {
+        let mut digest = DefaultHasher::new();
+        let address = |index: u16| {
+            let node = self.nodes.get(usize::from(index))?;
+            Some((node.id, node.ip.as_str(), node.port))
+        };
+        for run in self.owners.chunk_by(|a, b| a == b) {
+            (run.len(), address(run[0])).hash(&mut digest);
+        }
+        for open in [&self.migrating_to, &self.importing_from] {
+            open.len().hash(&mut digest);
+            for (slot, index) in open {
+                (slot, address(index.0)).hash(&mut digest);
+            }
+        }
+        // A replica serves reads of its primary's slots.
+        let primary = self.my_primary().and_then(|index| address(index.0));
+        (self.ok, primary).hash(&mut digest);
+        digest.finish()
     }
 
     /// Whether `cluster_state` is ok.
@@ -235,6 +265,7 @@ impl TopologyBuilder {
         Self {
             topology: Topology {
                 version: 0,
+                routes: 0,
                 ok: false,
                 tls_cluster: false,
                 preferred_endpoint: PreferredEndpoint::Ip,
@@ -298,6 +329,7 @@ impl TopologyBuilder {
             ..self.topology
         };
         topology.serving = topology.find_serving();
+        topology.routes = topology.find_routes();
         if ok {
             let is_mine = |slot: &u16| topology.is_mine(*slot);
             topology.settled = (0..SLOT_COUNT).filter(is_mine).collect();

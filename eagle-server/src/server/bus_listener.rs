@@ -34,9 +34,10 @@ impl cluster::Listener for ClientsOf {
                 .keyspace
                 .try_lock(Access::All, Duration::ZERO)
                 .is_some();
-        let is_incomplete = link
-            .as_ref()
-            .is_some_and(|link| link.phase() == LinkPhase::Sync);
+        // It serves its old copy until it begins to load the new one.
+        let is_incomplete = link.as_ref().is_some_and(|link| {
+            link.phase() == LinkPhase::Sync && (node.loading.is_shown() || !link.has_old_copy())
+        });
         cluster::ReplicationView {
             // For other nodes, a replica with offset 0 is one that is still loading.
             offset: match is_incomplete {

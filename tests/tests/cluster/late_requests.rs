@@ -24,6 +24,8 @@ impl Broken {
             Launch::eagledb()
                 .option("cluster-routing", "proxy")
                 .option("cluster-proxy-timeout", TIME_MAX_MS)
+                // A client that changed its thread would take a connection that the line does not hold.
+                .on_all_threads()
         };
         let owner = match kind {
             Kind::EagleDb => proxy(),

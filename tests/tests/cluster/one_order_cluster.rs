@@ -26,6 +26,30 @@ fn pipelines_and_reads_by_way_of_other_nodes_see_one_instant() {
     found.check(&site);
 }
 
+/// News of the cluster that leave each slot where it is must not part a packet.
+#[test]
+fn pipelines_stay_whole_while_nodes_change_their_names() {
+    let site = Site::forwarding();
+    let is_over = AtomicBool::new(false);
+    let found = thread::scope(|scope| {
+        let (mut nodes, is_over) = ([(); 3].map(|()| site.client()), &is_over);
+        scope.spawn(move || {
+            let names = ["one", "other"].into_iter().cycle();
+            for name in names.take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                for node in &mut nodes {
+                    node.call(&["CONFIG", "SET", "cluster-announce-hostname", name])
+                        .ok();
+                }
+            }
+        });
+        let found = scope.spawn(|| one_order::mixed_pipelines(&site, tries() / 2));
+        let found = found.join();
+        is_over.store(true, Ordering::Relaxed);
+        found.expect("it got replies")
+    });
+    found.check(&site);
+}
+
 /// Each of these is sent in one packet. Its replies must not be errors, and all values in one reply must be equal.
 const PACKETS: [&[&str]; 6] = [
     &["MSET {foo}0 VALUE {foo}9 VALUE", "GET {foo}5"],

@@ -200,6 +200,7 @@ fn protocol_errors_are_the_same() {
 /// Commands that also take arguments of later versions. The server's conformance test lists the differences.
 const EXTENDED: &[&str] = &[
     "bgsave",
+    "cluster|replicate",
     "geosearch",
     "geosearchstore",
     "hscan",

@@ -70,6 +70,8 @@ fn comparable(script: &LuaScript, reply: &Reply) -> String {
         other => format!("{other:?}"),
     };
     replace_each(&mut text, "0x", "(address)", |c| c.is_ascii_hexdigit());
+    // Later versions have added it to cjson.
+    text = text.replace(r#"\"decode_array_with_array_mt\"=function: (address),"#, "");
     if script.is_in_coroutine() {
         replace_each(&mut text, "user_script:", "", |c| {
             c.is_ascii_digit() || c == ':' || c == ' '

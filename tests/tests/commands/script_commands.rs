@@ -28,6 +28,9 @@ fn fill(client: &mut Client) {
     }
 }
 
+/// Arguments that later versions have added. They are a syntax error on 7.0.15.
+const LATER_WORDS: [&str; 3] = [" IFEQ", " CLAIM", " DELREF"];
+
 /// Calls a command from a script. Returns the first word of the error, if there is one.
 fn call(client: &mut Client, command: &[Vec<u8>]) -> Option<String> {
     let head = ["EVAL", SCRIPT, "1", "foo"].map(|word| word.as_bytes().to_vec());
@@ -60,9 +63,8 @@ fn scripts_may_call_commands_on_data_of_every_kind() {
             Some(call(&mut client, &command))
         });
         assert_no_panic(&servers[0]);
-        // Arguments added in later versions are a syntax error on 7.0.15.
         if let [Some(ours), Some(theirs)] = errors
-            && !case.text.contains("IFEQ")
+            && !LATER_WORDS.iter().any(|word| case.text.contains(word))
         {
             assert_eq!(ours, theirs, "{}", case.text);
         }

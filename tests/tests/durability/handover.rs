@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use eagledb_tests::replicas::{LONG, assert_same, fill, follow, generate, number, wait_online};
-use eagledb_tests::{Client, Kind, Launch, Server, wait_until};
+use eagledb_tests::{Client, Kind, Launch, Server, wait_for, wait_until};
 
 fn is_primary(client: &mut Client) -> bool {
     client.info("role") == "master"
@@ -41,6 +41,16 @@ fn a_primary_and_its_replica_change_places() {
     }
 }
 
+/// The reply to a command that is sent again if the connection ends: Sentinel disconnects the clients of servers that it
+/// reconfigures.
+fn insist(server: &Server, words: &[&str]) -> String {
+    wait_for("a reply", LONG, || server.client().try_call(words).ok()).text()
+}
+
+fn replication_of(server: &Server) -> String {
+    insist(server, &["INFO", "replication"])
+}
+
 #[test]
 fn sentinels_find_a_dead_primary_and_bring_it_back() {
     let quickly = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
@@ -66,12 +76,9 @@ fn sentinels_find_a_dead_primary_and_bring_it_back() {
     assert_same(&primary, &replicas[0]);
     assert_same(&primary, &replicas[1]);
     primary.kill9();
-    // Connect anew each time, because Sentinel disconnects the clients of servers that it reconfigures.
     let primaries = || {
-        let clients = replicas.iter().map(Server::client);
-        clients
-            .filter_map(|mut client| is_primary(&mut client).then_some(()))
-            .count()
+        let is_primary = |server: &&Server| replication_of(server).contains("role:master");
+        replicas.iter().filter(is_primary).count()
     };
     wait_until("a replica to take over", LONG, || primaries() == 1);
     primary.start();
@@ -79,13 +86,10 @@ fn sentinels_find_a_dead_primary_and_bring_it_back() {
     wait_until(
         "the old primary to follow",
         Duration::from_secs(120),
-        || {
-            let mut client = primary.client();
-            !is_primary(&mut client) && client.info("master_link_status") == "up"
-        },
+        || replication_of(&primary).contains("master_link_status:up"),
     );
     for server in replicas.iter().chain([&primary]) {
-        assert_eq!(server.client().call(&["GET", "key"]).text(), "value");
+        assert_eq!(insist(server, &["GET", "key"]), "value");
     }
     assert_eq!(primaries(), 1);
 }

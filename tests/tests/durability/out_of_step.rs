@@ -113,6 +113,11 @@ fn fall_out_of_step(kind: Kind, ways: &[&str]) -> Server {
         let mut client = server.client();
         let what = format!("{kind:?} after {garbage:?}");
         assert_eq!(client.call(&["EXISTS", &key]).int(), 1, "{what}");
+        if kind == Kind::EagleDb {
+            wait_until("the log to tell why", LONG, || {
+                server.log().matches("is out of step with it").count() == number + 1
+            });
+        }
         if kind == Kind::EagleDb && number == 0 {
             // It must not continue after a restart either.
             server.kill9();
@@ -145,10 +150,6 @@ fn anything_but_a_request_ends_the_link_and_the_history() {
     ];
     let server = fall_out_of_step(Kind::EagleDb, &ways);
     let log = server.log();
-    let lines = log
-        .lines()
-        .filter(|line| line.contains("is out of step with it"));
-    assert_eq!(lines.count(), ways.len(), "{log}");
     assert!(log.contains("there is no request at offset"), "{log}");
 }
 

@@ -151,12 +151,14 @@ fn a_primary_of_7_0_takes_the_longer_acknowledgement() {
     let (primary, replica) = (logging(Kind::Redis, "no"), logging(Kind::EagleDb, "always"));
     follow_with_base(&replica, &primary);
     let mut client = primary.client();
+    // It does not know `REPLCONF version`, by which a replica asks Valkey for its own format.
+    let errors = client.info("total_error_replies");
     for _ in 0..3 {
         client.call(&["INCR", "n"]);
         assert_eq!(client.call(&["WAIT", "1", FOREVER]).int(), 1);
     }
     assert_same(&primary, &replica);
-    assert_eq!(client.info("total_error_replies"), "0");
+    assert_eq!(client.info("total_error_replies"), errors);
 }
 
 #[test]

@@ -19,7 +19,7 @@ pub struct Order {
     parts: AtomicCell<Option<bool>>,
     /// A pending request was redirected or is being repeated.
     disturbed: AtomicCell<bool>,
-    /// The topology version and connection settings by which the pending requests were routed.
+    /// The routes of the topology and the connection settings by which the pending requests were routed.
     routed_by: AtomicCell<(u64, Dialect)>,
     /// Until when the next command is repeated, while only some of its keys have moved.
     retried_until: AtomicCell<Option<Instant>>,
@@ -37,10 +37,10 @@ impl Order {
         self.under_way.load()
     }
 
-    /// Whether the next command, routed by this topology version, could overtake an earlier one and so must wait.
-    pub fn must_wait(&self, topology_version: u64, dialect: Dialect) -> bool {
+    /// Whether the next command, sent by these routes, could overtake an earlier one and so must wait.
+    pub fn must_wait(&self, routes: u64, dialect: Dialect) -> bool {
         self.under_way.load() > 0
-            && (self.disturbed.load() || self.routed_by.load() != (topology_version, dialect))
+            && (self.disturbed.load() || self.routed_by.load() != (routes, dialect))
     }
 
     /// Whether to repeat the next command, because only some of its keys have moved. That is done for `time_max` at
@@ -127,8 +127,8 @@ impl Order {
     }
 
     /// Counts a request of the present command as pending until the ticket is dropped.
-    pub fn ticket(self: &Arc<Order>, topology_version: u64, dialect: Dialect) -> Ticket {
-        self.routed_by.store((topology_version, dialect));
+    pub fn ticket(self: &Arc<Order>, routes: u64, dialect: Dialect) -> Ticket {
+        self.routed_by.store((routes, dialect));
         self.under_way.store(self.under_way.load() + 1);
         Ticket {
             order: self.clone(),

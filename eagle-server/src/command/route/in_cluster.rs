@@ -23,7 +23,7 @@ use eagle_core::resp::{Mark, Writer};
 #[inline]
 pub(super) fn would_overtake(topology: &Topology, session: &Session, out: &Writer) -> bool {
     let order = &session.order;
-    order.under_way() > 0 && order.must_wait(topology.version(), dialect(session, out.protocol()))
+    order.under_way() > 0 && order.must_wait(topology.routes(), dialect(session, out.protocol()))
 }
 
 /// Whether a request certainly runs here.

@@ -44,7 +44,7 @@ topic! {
     debug_context: String = String::new(), "debug-context", TEXT, HIDDEN, INERT, LATER;
     /// Scripts never have `getfenv`, `setfenv` and `newproxy`, by which one could change what others see, or not be killed.
     lua_enable_insecure_api: bool = false,
-        "lua-enable-insecure-api" | "lua-enable-deprecated-api", YesNo, HIDDEN, PROTECTED, INERT, LATER;
+        "lua-enable-insecure-api", YesNo, HIDDEN, PROTECTED, INERT, LATER;
     /// Pieces of a list are never compressed.
     list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX), INERT;
     /// Keys are agreed on elliptic curves only.

@@ -143,6 +143,11 @@ impl Link {
         }
     }
 
+    /// Whether this node has the whole data of its primary as they were at some time, also while a snapshot arrives.
+    pub fn has_old_copy(&self) -> bool {
+        self.copy_until_s.load(Relaxed) != 0
+    }
+
     /// Marks the copy as incomplete: it is being replaced by a snapshot that may never arrive completely.
     pub fn drop_copy(&self) {
         self.copy_until_s.store(0, Relaxed);

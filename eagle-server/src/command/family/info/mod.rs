@@ -199,7 +199,9 @@ mod tests {
         assert_eq!(names(&[b"nosuch"]), [""; 0]);
         let all = names(&[b"All", b"server"]);
         assert!(all.contains(&"latencystats") && !all.contains(&"pool"));
-        assert_eq!(names(&[b"all", b"everything"]).len(), SECTIONS.len());
+        let everything = names(&[b"all", b"everything"]);
+        assert_eq!(everything.len(), SECTIONS.len() - 1);
+        assert!(!everything.contains(&KEY_SIZES) && names(&[b"keysizes"]) == [KEY_SIZES]);
         assert_eq!(
             names(&[b"default", b"pool"]).len(),
             names(&[b"default"]).len() + 1

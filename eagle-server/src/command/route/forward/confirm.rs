@@ -150,7 +150,7 @@ impl Asker {
                     peer: Peer { host, port: *port },
                     asking: false,
                     dialect: dialect(&self.session, self.protocol),
-                    version: 0,
+                    routes: 0,
                 };
                 let batch = Batch::new(&self.thread, &guard);
                 lane.send(&batch, &self.session, encode(words), true, |request| {

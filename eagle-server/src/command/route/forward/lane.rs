@@ -77,8 +77,8 @@ pub(super) struct Lane<'p> {
     /// The slot is on its way there.
     pub(super) asking: bool,
     pub(super) dialect: Dialect,
-    /// Of the topology that leads there.
-    pub(super) version: u64,
+    /// [`Topology::routes`] of the topology that leads there.
+    pub(super) routes: u64,
 }
 
 impl Lane<'_> {
@@ -121,7 +121,7 @@ impl Lane<'_> {
             Instant::now() + Duration::from_millis(config.cluster_proxy_timeout),
             self.dialect,
             number,
-            session.order.ticket(self.version, self.dialect),
+            session.order.ticket(self.routes, self.dialect),
         );
         let request = shape(request).asking(self.asking);
         thread.proxy.submit(peer, request);

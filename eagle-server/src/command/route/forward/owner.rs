@@ -89,12 +89,12 @@ pub(in crate::command) fn pass_on(
         peer: peer_of(&topology, owner)?,
         asking: false,
         dialect: dialect(session, protocol),
-        version: topology.version(),
+        routes: topology.routes(),
     };
     // Nothing may wait while slots are locked.
     batch.end_section();
     session.order.stop_retrying();
-    if session.order.must_wait(lane.version, lane.dialect) {
+    if session.order.must_wait(lane.routes, lane.dialect) {
         return Some(WAIT);
     }
     let bytes = match session.namespace() {
@@ -146,7 +146,7 @@ pub(in crate::command) fn forward(
     }
     let runs_script = entry.runs_script();
     let dialect = dialect_of_script(session, protocol, runs_script)?;
-    if session.order.must_wait(topology.version(), dialect) {
+    if session.order.must_wait(topology.routes(), dialect) {
         return Ok(WAIT);
     }
     let script = named_script(&batch.thread.node, request);
@@ -156,7 +156,7 @@ pub(in crate::command) fn forward(
         peer: target.peer(),
         asking: target.asking,
         dialect,
-        version: topology.version(),
+        routes: topology.routes(),
     };
     let bytes = encode(&namespace::said(session.namespace(), entry, argv));
     let flow = lane.send(batch, session, bytes, is_read, shape);

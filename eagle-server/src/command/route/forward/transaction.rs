@@ -245,14 +245,14 @@ fn send(
         let Some(target) = target else {
             return ExecOutcome::Here;
         };
-        if session.order.must_wait(topology.version(), dialect) {
+        if session.order.must_wait(topology.routes(), dialect) {
             return ExecOutcome::Wait;
         }
         let lane = Lane {
             peer: target.peer(),
             asking: target.asking,
             dialect,
-            version: topology.version(),
+            routes: topology.routes(),
         };
         let shape = |request: ForwardedRequest| request.transaction(commands.len());
         let flow = lane.send(batch, session, bytes, is_read, shape);

@@ -214,8 +214,8 @@ impl Asker<'_, '_> {
         requests: &[&Request<'_>],
     ) -> Result<NodeReplies, CommandError> {
         let dialect = dialect(self.session, self.protocol);
-        let version = self.topology.version();
-        if self.session.order.must_wait(version, dialect) {
+        let routes = self.topology.routes();
+        if self.session.order.must_wait(routes, dialect) {
             return Ok(NodeReplies::Paused(WAIT));
         }
         let is_here = |node: &NodeIndex| *node == self.topology.myself();
@@ -225,7 +225,7 @@ impl Asker<'_, '_> {
                 peer: peer_of(self.topology, *node).ok_or(NO_ADDRESS)?,
                 asking: false,
                 dialect,
-                version,
+                routes,
             };
             if !lane.has_room(self.batch, self.session) {
                 return Ok(NodeReplies::Paused(WAIT));
