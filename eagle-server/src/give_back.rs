@@ -15,7 +15,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// While other threads need the processor, use one part in this many of the time.
 const DUTY: u32 = 4;
 
-/// When most of at least this many clients have left, much of the heap can be released.
+/// When half of at least this many clients have left, much of the heap can be released; and so with each half of the rest.
 const CROWD_MIN: usize = 1000;
 
 /// The same once idle clients have released so much.
@@ -24,16 +24,18 @@ const BUFFER_BYTES_MIN: u64 = 16 << 20;
 /// Releases free memory until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
     let mut spare = SpareTime::default();
-    let mut clients_most = 0;
+    let mut release_below = 0;
     let (mut released, mut given_back) = (0, 0);
     while !stop.load(Ordering::Acquire) {
         std::thread::sleep(PERIOD);
         node.keyspace.survey();
         node.keyspace.fill_reserve();
         let clients = node.clients.len();
-        clients_most = clients.max(clients_most);
-        if clients_most >= CROWD_MIN && clients < clients_most / 2 {
-            clients_most = clients;
+        if clients >= CROWD_MIN {
+            release_below = release_below.max(clients / 2);
+        }
+        if clients < release_below {
+            release_below = clients / 2;
             give_back_heap();
         }
         // Those that were told a moment ago may still have theirs.

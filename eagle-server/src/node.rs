@@ -606,3 +606,7 @@ pub fn login(config: &Config) -> Login {
         connector: None,
     }
 }
+
+// As released versions name it.
+#[doc(hidden)]
+pub use OwnInvalidations as Told;

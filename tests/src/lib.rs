@@ -57,3 +57,8 @@ pub fn number_from_env(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().expect("a number"))
 }
+
+/// Whether `EAGLEDB_ALL=1` asks for all combinations, where a test by default takes those that show something new.
+pub fn wants_all() -> bool {
+    number_from_env("EAGLEDB_ALL").is_some_and(|value| value != 0)
+}

@@ -38,3 +38,7 @@ pub use rule_error::RuleError;
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::User;
 pub use users::Acl;
+
+// As released versions name it.
+#[doc(hidden)]
+pub use {log::DenialContext as Place, selector::AccessRequest as Request};

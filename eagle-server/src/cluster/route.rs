@@ -193,6 +193,10 @@ pub fn redirection_for(topology: &Topology, route: Route, client: Entrance) -> O
     Some(format!("{word} {slot} {host}:{port}"))
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use RoutedCommand as Request;
+
 #[cfg(test)]
 mod tests {
     use super::*;

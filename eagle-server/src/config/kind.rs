@@ -452,6 +452,10 @@ pub fn memory_words(bytes: u64) -> String {
     bytes.to_string()
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use ValueSyntax as Kind;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -147,6 +147,10 @@ fn histogram(totals: &CommandTotals) -> Histogram {
     histogram
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use MetricKind as Kind;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -156,6 +156,10 @@ impl Drop for LoadGuard<'_> {
     }
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use LoadGuard as Turn;
+
 #[cfg(test)]
 mod tests {
     use super::*;

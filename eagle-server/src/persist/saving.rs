@@ -275,6 +275,10 @@ impl Drop for SaveGuard<'_> {
     }
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use SaveGuard as Turn;
+
 #[cfg(test)]
 mod tests {
     use super::*;

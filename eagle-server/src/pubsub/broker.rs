@@ -69,6 +69,12 @@ impl Broker {
         self.channels.len() == 0 && self.pattern_count() == 0
     }
 
+    /// As released versions name `lock`.
+    #[doc(hidden)]
+    pub fn turn(&self) -> PublishGuard<'_> {
+        self.lock()
+    }
+
     /// Waits for the right to publish.
     pub fn lock(&self) -> PublishGuard<'_> {
         PublishGuard {

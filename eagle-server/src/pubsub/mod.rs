@@ -7,3 +7,7 @@ mod message;
 pub use broker::{Broker, PublishGuard, Receipt};
 pub use events::{EventChannel, KeyEvent, RemoteListeners, events_meant};
 pub use message::{Confirmation, Topic};
+
+// As released versions name it.
+#[doc(hidden)]
+pub use broker::PublishGuard as Turn;

@@ -5,6 +5,7 @@
 
 use super::error::ScriptError;
 use super::host::{self, Host};
+use super::library::OwnJson;
 use super::state::{self, InterpreterState, Registered};
 use super::{ReplyErrors, Shared, convert, library, raise, sandbox};
 use bstr::BStr;
@@ -147,7 +148,11 @@ impl Engine {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let options = LuaOptions::new().catch_rust_panics(false);
         let lua = Lua::new_with(libraries, options)?;
-        InterpreterState::install(&lua, shared.manners);
+        let json = match mode {
+            Mode::Eval => OwnJson::new(shared.json_of_scripts.clone(), shared.sources.generation()),
+            Mode::Functions => OwnJson::new(shared.json_of_functions.clone(), 0),
+        };
+        InterpreterState::install(&lua, shared.manners, json);
         let next = lua.globals().get("next")?;
         let loadstring = lua.globals().get("loadstring")?;
         let sandbox = sandbox::make(&lua, mode)?;
@@ -287,7 +292,9 @@ impl Engine {
         given: Given<'_>,
         host: &mut (dyn Host + '_),
     ) -> Finished {
+        InterpreterState::of(&self.lua).json.take();
         let outcome = self.call(function, given, host);
+        InterpreterState::of(&self.lua).json.give_back();
         let finished = match outcome {
             Ok((true, value)) => Finished::Returned(Returned {
                 value,

@@ -183,6 +183,12 @@ impl Registry {
         drop(old);
     }
 
+    /// Whether any library has variables.
+    pub fn have_variables(&self) -> bool {
+        let libraries = self.libraries.read();
+        libraries.iter().any(|library| library.has_variables)
+    }
+
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }

@@ -31,6 +31,7 @@ mod state;
 mod variables;
 
 use crate::config::{Config, Manners};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 pub use convert::ReplyErrors;
@@ -55,6 +56,8 @@ pub struct Shared {
     pub unrestricted: AtomicBool,
     /// The memory used by all interpreters.
     pub memory: engine::Memory,
+    json_of_scripts: Arc<library::NodeJson>,
+    json_of_functions: Arc<library::NodeJson>,
 }
 
 impl Default for Shared {
@@ -74,6 +77,8 @@ impl Shared {
             running: Running::default(),
             unrestricted: AtomicBool::default(),
             memory: engine::Memory::default(),
+            json_of_scripts: Arc::default(),
+            json_of_functions: Arc::default(),
         }
     }
 
@@ -87,3 +92,7 @@ impl Shared {
 
 /// The Redis version of the default dialect.
 pub const REDIS_VERSION: &str = crate::config::command_line::REDIS_VERSION;
+
+// As released versions name it.
+#[doc(hidden)]
+pub use running::SlowScript as Run;

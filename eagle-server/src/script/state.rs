@@ -5,7 +5,7 @@
 
 use super::functions::Function;
 use super::host;
-use super::library::Random;
+use super::library::{OwnJson, Random};
 use super::raise::Raised;
 use crate::config::Manners;
 use mlua::{AppDataRef, Error, HookTriggers, Lua, RegistryKey, VmState};
@@ -20,6 +20,7 @@ const STEPS: u32 = 100_000;
 pub(super) struct InterpreterState {
     pub(super) manners: &'static Manners,
     pub(super) random: Random,
+    pub(super) json: OwnJson,
     loading: RefCell<Option<Loading>>,
     /// Set if the script must end, whatever errors it catches.
     stopping: RefCell<Option<Raised>>,
@@ -40,10 +41,11 @@ pub(super) struct Registered {
 
 impl InterpreterState {
     /// Gives a new interpreter its state.
-    pub(super) fn install(lua: &Lua, manners: &'static Manners) {
+    pub(super) fn install(lua: &Lua, manners: &'static Manners, json: OwnJson) {
         lua.set_app_data(InterpreterState {
             manners,
             random: Random::new(),
+            json,
             loading: RefCell::default(),
             stopping: RefCell::default(),
         });

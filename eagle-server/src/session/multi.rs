@@ -82,6 +82,11 @@ impl Multi {
         &self.queue
     }
 
+    /// The queue, unless a reader still shares it.
+    pub fn into_queue(self) -> Vec<Queued> {
+        Arc::into_inner(self.queue).unwrap_or_default()
+    }
+
     /// The queue, for a reader that also changes the session.
     pub fn shared_queue(&self) -> Arc<Vec<Queued>> {
         self.queue.clone()

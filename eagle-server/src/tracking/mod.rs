@@ -346,6 +346,10 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     (to.send)(addressee, out.take());
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use turn_changes::TurnChanges as Turn;
+
 #[cfg(test)]
 mod tests {
     use super::*;

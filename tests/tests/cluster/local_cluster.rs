@@ -126,8 +126,13 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
     let local = LocalCluster::start(dir.path(), base, &[]);
     let status = admin::run(&["cluster", "status", "--port", &port]).success();
     assert!(status.starts_with("cluster_state:ok, 16384 of 16384 slots served"));
-    let nodes = |role: &str| status.lines().filter(|line| line.contains(role)).count();
-    assert_eq!((nodes(" primary "), nodes(" replica ")), (3, 3), "{status}");
+    // Warnings may follow the table.
+    let rows = status.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        words.next()?.starts_with("127.").then(|| words.next())?
+    });
+    let nodes = |role: &str| rows.clone().filter(|said| *said == role).count();
+    assert_eq!((nodes("primary"), nodes("replica")), (3, 3), "{status}");
     wait_until("the killed node to follow", LONG, || {
         let mut client = Client::connect(base).unwrap();
         client.info("role") == "slave" && client.info("master_link_status") == "up"

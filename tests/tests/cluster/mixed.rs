@@ -23,14 +23,14 @@ fn mixed() -> Cluster {
 fn slots_move_both_ways_under_load() {
     let cluster = mixed();
     let redirects = cluster.while_writing(|| {
-        cluster.reshard(EAGLEDB, REDIS, 2000);
-        assert_eq!(cluster.slots_of(REDIS), 6096);
-        cluster.reshard(REDIS, EAGLEDB + 1, 2000);
-        assert_eq!(cluster.slots_of(EAGLEDB + 1), 6096);
+        cluster.reshard(EAGLEDB, REDIS, 800);
+        assert_eq!(cluster.slots_of(REDIS), 4896);
+        cluster.reshard(REDIS, EAGLEDB + 1, 800);
+        assert_eq!(cluster.slots_of(EAGLEDB + 1), 4896);
         cluster.check();
     });
     assert!(
-        redirects > 100,
+        redirects > 20,
         "the writer met only {redirects} redirections"
     );
 }

@@ -70,24 +70,26 @@ fn reshard_and_rebalance_under_a_live_writer() {
     let mut cluster = Cluster::of(&[Kind::EagleDb; 3]);
     cluster.add_master(Launch::eagledb());
     cluster.while_writing(|| {
-        cluster.reshard(0, 1, 1000);
-        assert_eq!(cluster.slots_of(1), 6462);
+        cluster.reshard(0, 1, 300);
+        assert_eq!(cluster.slots_of(1), 5762);
         cluster
             .manage(&[
                 "rebalance",
                 &cluster.nodes[0].address(),
                 "--cluster-use-empty-masters",
+                "--cluster-weight",
+                &format!("{}=0.2", cluster.id(3)),
             ])
             .success();
         // As after a reshard: because of a late heartbeat, a third node may briefly give a slot to its old owner.
         cluster.wait_agreed();
         cluster.check();
     });
-    for index in 0..4 {
+    for (index, share) in [5120, 5120, 5120, 1024].into_iter().enumerate() {
         let slots = cluster.slots_of(index);
         assert!(
-            (4014..=4178).contains(&slots),
-            "node {index} owns {slots} slots, not about 4096"
+            slots.abs_diff(share) <= share / 50,
+            "node {index} owns {slots} slots, not about {share}"
         );
     }
 }

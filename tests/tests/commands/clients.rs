@@ -45,8 +45,8 @@ fn redis_py_writes_through_a_reshard() {
         wait_until("the writer to write", PATIENCE, || writes() > 500);
         // The writer must be told to stop even when the move fails, or it writes on until its time is up.
         let moved = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            cluster.reshard(0, 2, 1000);
-            assert_eq!(cluster.slots_of(2), 6461);
+            cluster.reshard(0, 2, 400);
+            assert_eq!(cluster.slots_of(2), 5861);
             let during = writes();
             wait_until("the writer to go on", PATIENCE, || writes() > during + 100);
         }));

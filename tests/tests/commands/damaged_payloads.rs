@@ -2,14 +2,15 @@
 //! value.
 //!
 //! Payloads of each type and encoding are changed at every position (for long ones near both ends): a bit is flipped,
-//! a byte removed or inserted, the rest cut off, or the type changed. The checksum is always correct.
+//! a byte removed or inserted, the rest cut off, or the type changed. The checksum is always correct. Without `EAGLEDB_ALL=1`,
+//! each position gets a third of these changes, and its neighbours the others.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use eagledb_tests::differential::payloads::{self, sealed};
 use eagledb_tests::differential::{default_settings, is_unsound};
-use eagledb_tests::{Client, Launch, Reply, Server};
+use eagledb_tests::{Client, Launch, Reply, Server, wants_all};
 
 /// How many positions are changed at each end of a payload.
 const PLACES: usize = 100;
@@ -161,17 +162,18 @@ fn asked_of(key: &str) -> [Vec<&str>; 3] {
 /// All payloads that differ from this one by a single change.
 fn damaged(body: &[u8]) -> BTreeSet<Vec<u8>> {
     let mut all = BTreeSet::new();
-    let len = body.len();
+    let (len, is_whole) = (body.len(), wants_all());
     let places = (0..len).filter(|at| *at < PLACES || len - at <= PLACES);
     for at in places {
-        for bit in 0..8 {
+        let is_taken = |number: &usize| is_whole || (at + number).is_multiple_of(3);
+        for bit in (0..8).filter(is_taken) {
             let mut other = body.to_vec();
             other[at] ^= 1 << bit;
             all.insert(other);
         }
-        for byte in BETWEEN {
+        for number in (0..BETWEEN.len()).filter(is_taken) {
             let mut other = body.to_vec();
-            other.insert(at, byte);
+            other.insert(at, BETWEEN[number]);
             all.insert(other);
         }
         let mut other = body.to_vec();

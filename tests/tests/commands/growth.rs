@@ -9,7 +9,7 @@
 //!   EAGLEDB_GROWTH_SIZE=2000 tests/run.sh one growth:: --nocapture
 //! ```
 //!
-//! `EAGLEDB_GROWTH` selects the cases that contain this text.
+//! `EAGLEDB_GROWTH` selects the cases that contain this text. With that or with `EAGLEDB_ALL=1`, each is repeated in both ways.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use eagledb_tests::growing::{Case, cases};
 use eagledb_tests::steps::Counted;
-use eagledb_tests::{Client, Launch, Reply, Server, memory, number_from_env};
+use eagledb_tests::{Client, Launch, Reply, Server, memory, number_from_env, wants_all};
 
 /// Size of the work in the first run.
 const FEW: usize = 200;
@@ -32,7 +32,11 @@ const GROWTH_MAX: f64 = 15.0;
 const NOISE: u64 = 50_000;
 
 /// Servers that are measured at the same time. Reading a count is mostly waiting.
-const SERVERS: usize = 10;
+const SERVERS: usize = 4;
+
+/// One case in so many is repeated in a script, the others in a transaction. Both have their commands change one view, so they
+/// differ only in what does not depend on the command.
+const IN_SCRIPT_ONE_IN: usize = 8;
 
 /// How the work of a case is increased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,10 +83,12 @@ impl Way {
 }
 
 /// A connection to an empty server.
-fn client(server: &Server) -> Client {
+fn client(server: &Server, case: &Case) -> Client {
     let mut client = server.client();
     client.call(&["FLUSHALL"]).ok();
-    client.call(&["SCRIPT", "FLUSH"]).ok();
+    if case.text.contains("SCRIPT") || case.text.contains("EVAL") {
+        client.call(&["SCRIPT", "FLUSH"]).ok();
+    }
     // The first script after SCRIPT FLUSH creates a Lua interpreter.
     client.call(&["EVAL", "return 1", "0"]).int();
     for user in client.call(&["ACL", "USERS"]).items() {
@@ -111,7 +117,7 @@ fn run(client: &mut Client, way: Way, case: &Case, request: &[Vec<u8>]) -> bool 
 
 /// The number of steps for work of size `n`.
 fn steps(counted: &Counted, way: Way, case: &Case, n: usize) -> Option<u64> {
-    let mut client = client(&counted.server);
+    let mut client = client(&counted.server, case);
     let request = way.request(case, &mut client, n)?;
     let before = counted.steps();
     run(&mut client, way, case, &request).then(|| counted.steps() - before)
@@ -136,14 +142,26 @@ fn picked_cases() -> Vec<Case> {
     cases
 }
 
+/// The cases with the ways in which each is run.
+fn tasks(cases: &[Case]) -> Vec<(Way, &Case)> {
+    let is_whole = wants_all() || std::env::var_os("EAGLEDB_GROWTH").is_some();
+    let is_taken = |way, number: usize| match way {
+        Way::Larger => true,
+        Way::Transaction => is_whole || !number.is_multiple_of(IN_SCRIPT_ONE_IN),
+        Way::Script => is_whole || number.is_multiple_of(IN_SCRIPT_ONE_IN),
+    };
+    let of = |way| {
+        let numbered = cases.iter().enumerate();
+        numbered.filter_map(move |(number, case)| is_taken(way, number).then_some((way, case)))
+    };
+    Way::ALL.into_iter().flat_map(of).collect()
+}
+
 #[test]
 fn steps_grow_with_what_there_is_to_do() {
     let few = number_from_env("EAGLEDB_GROWTH_SIZE").map_or(FEW, |size| size as usize);
     let cases = picked_cases();
-    let tasks: Vec<(Way, &Case)> = Way::ALL
-        .into_iter()
-        .flat_map(|way| cases.iter().map(move |case| (way, case)))
-        .collect();
+    let tasks = tasks(&cases);
     let (next, steep) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|threads| {
         for _ in 0..SERVERS.min(tasks.len()) {
@@ -191,18 +209,16 @@ fn memory_grows_with_what_there_is_to_do() {
         .start();
     let cases = picked_cases();
     let mut large = Vec::new();
-    for way in Way::ALL {
-        for case in &cases {
-            let mut client = client(&server);
-            let Some(request) = way.request(case, &mut client, THINGS) else {
-                continue;
-            };
-            let bytes = memory::growth(&server, || {
-                run(&mut client, way, case, &request);
-            }) / THINGS;
-            if bytes > BYTES_MAX {
-                large.push(format!("{bytes} {way:?}: {}", case.text));
-            }
+    for (way, case) in tasks(&cases) {
+        let mut client = client(&server, case);
+        let Some(request) = way.request(case, &mut client, THINGS) else {
+            continue;
+        };
+        let bytes = memory::growth(&server, || {
+            run(&mut client, way, case, &request);
+        }) / THINGS;
+        if bytes > BYTES_MAX {
+            large.push(format!("{bytes} {way:?}: {}", case.text));
         }
     }
     assert!(large.is_empty(), "bytes a thing:\n{}", large.join("\n"));

@@ -187,3 +187,24 @@ fn the_least_recently_used_eval_script_is_evicted_for_all_threads() {
         assert_eq!(clients[1].call(&["EVALSHA", &sha, "0"]).text(), "idle");
     }
 }
+
+#[test]
+fn settings_of_cjson_hold_on_every_thread_until_scripts_are_flushed() {
+    let launch = Launch::eagledb().option("worker-threads", "3");
+    let server = launch.on_all_threads().start();
+    let mut clients = [(); 3].map(|()| server.client());
+    let all_encode = |clients: &mut [Client], expected: &str| {
+        for client in clients {
+            let reply = client.call(&["EVAL", "return cjson.encode(1234)", "0"]);
+            assert_eq!(reply.text(), expected);
+        }
+    };
+    all_encode(&mut clients, "1234");
+    for (at, digits, expected) in [(0, "2", "1.2e+03"), (1, "1", "1e+03"), (0, "2", "1.2e+03")] {
+        let set = "return cjson.encode_number_precision(ARGV[1])";
+        clients[at].call(&["EVAL", set, "0", digits]).int();
+        all_encode(&mut clients, expected);
+    }
+    clients[2].call(&["SCRIPT", "FLUSH"]).ok();
+    all_encode(&mut clients, "1234");
+}

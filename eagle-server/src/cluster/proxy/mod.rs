@@ -73,3 +73,7 @@ pub use order::{Order, Ticket};
 pub use pool::{Peer, Pool, ProxyShared};
 pub use redirection::Redirection;
 pub use relay::{Address, Channel, Held, Host, Owner, Relay, Subject};
+
+// As released versions name it.
+#[doc(hidden)]
+pub use forwarded_request::ForwardedRequest as Request;

@@ -101,6 +101,10 @@ fn move_single(place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
     sync_folder(&place.single())
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use FoundFiles as Found;
+
 #[cfg(test)]
 mod tests {
     use super::*;

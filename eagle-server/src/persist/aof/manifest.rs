@@ -392,6 +392,10 @@ impl Manifest {
     }
 }
 
+// As released versions name it.
+#[doc(hidden)]
+pub use AofPlace as Place;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -59,3 +59,7 @@ pub use rewrite::Job;
 pub use found_files::FoundFiles;
 pub use left_at::{leave, leave_late};
 pub use manifest::{AofPlace, Manifest, ManifestError, Part};
+
+// As released versions name it.
+#[doc(hidden)]
+pub use {found_files as found, found_files::FoundFiles as Found, manifest::AofPlace as Place};

@@ -138,3 +138,7 @@ impl fmt::Display for ReadError {
 }
 
 impl std::error::Error for ReadError {}
+
+// As released versions name it.
+#[doc(hidden)]
+pub use FileAuthor as Writer;

@@ -158,3 +158,7 @@ impl<W: Write> RdbWriter<W> {
         written
     }
 }
+
+// As released versions name it.
+#[doc(hidden)]
+pub use RdbWriter as Writer;

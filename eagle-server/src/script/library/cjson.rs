@@ -21,6 +21,7 @@ pub(super) enum InvalidNumbers {
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
 
 /// The settings of one module table.
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Settings {
     pub(super) sparse_convert: Cell<bool>,
     /// An array is too sparse if it is more than this many times longer than its number of elements; 0 allows all.
@@ -52,6 +53,36 @@ impl Default for Settings {
             marks_arrays: Cell::new(false),
             keep_buffer: Cell::new(true),
         }
+    }
+}
+
+impl Settings {
+    /// Takes the values of `other`.
+    pub(super) fn set(&self, other: &Settings) {
+        let Settings {
+            sparse_convert,
+            sparse_ratio,
+            sparse_safe,
+            encode_depth_max,
+            decode_depth_max,
+            encode_invalid_numbers,
+            decode_invalid_numbers,
+            precision,
+            marks_arrays,
+            keep_buffer,
+        } = other;
+        self.sparse_convert.set(sparse_convert.get());
+        self.sparse_ratio.set(sparse_ratio.get());
+        self.sparse_safe.set(sparse_safe.get());
+        self.encode_depth_max.set(encode_depth_max.get());
+        self.decode_depth_max.set(decode_depth_max.get());
+        self.encode_invalid_numbers
+            .set(encode_invalid_numbers.get());
+        self.decode_invalid_numbers
+            .set(decode_invalid_numbers.get());
+        self.precision.set(precision.get());
+        self.marks_arrays.set(marks_arrays.get());
+        self.keep_buffer.set(keep_buffer.get());
     }
 }
 
@@ -105,13 +136,16 @@ const FUNCTIONS: &[(&str, Function)] = &[
         arguments_max(args, 1)?;
         switch(args, 1, &settings.marks_arrays)?.into_lua_multi(lua)
     }),
-    ("new", |lua, _, _| library(lua)?.into_lua_multi(lua)),
+    ("new", |lua, _, _| {
+        library(lua, &Arc::default())?.into_lua_multi(lua)
+    }),
 ];
 
-/// Creates a module table with its own settings.
-pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
-    // The interpreter may move to another thread.
-    let settings = Arc::new(ReentrantMutex::new(Settings::default()));
+/// The settings as a module's functions hold them. The interpreter may move to another thread.
+pub(super) type HeldSettings = Arc<ReentrantMutex<Settings>>;
+
+/// Creates a module table with these settings.
+pub(super) fn library(lua: &Lua, settings: &HeldSettings) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     for (name, function) in FUNCTIONS {
         let (name, function, settings) = (*name, *function, settings.clone());

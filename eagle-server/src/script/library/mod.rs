@@ -6,12 +6,14 @@ mod cjson;
 mod cmsgpack;
 mod json_decode;
 mod json_encode;
+mod json_settings;
 mod random;
 mod redis;
 mod register;
 mod structs;
 
 pub(super) use args::{Arguments, as_number, as_string, to_integer};
+pub(super) use json_settings::{NodeJson, OwnJson};
 pub(super) use random::Random;
 pub(super) use redis::{api, loading};
 
@@ -53,7 +55,8 @@ pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
     libraries.raw_set("bit", bit::library(lua)?)?;
     libraries.raw_set("struct", structs::library(lua)?)?;
     libraries.raw_set("cmsgpack", cmsgpack::library(lua)?)?;
-    libraries.raw_set("cjson", cjson::library(lua)?)?;
+    let settings = InterpreterState::of(lua).json.settings.clone();
+    libraries.raw_set("cjson", cjson::library(lua, &settings)?)?;
     if InterpreterState::of(lua).manners.scripts_have_clock {
         libraries.raw_set("os", os(lua)?)?;
     }
