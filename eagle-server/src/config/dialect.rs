@@ -143,6 +143,10 @@ differences! {
     request_syntax: Syntax = [Syntax::Redis, Syntax::Redis, Syntax::Valkey];
     /// Commands that abort a transaction, besides those with the flag `no_multi`.
     also_refused_in_multi: &'static [&'static str] = [&[], &[], &["multi", "watch", "client|reply"]];
+    /// Above `maxmemory` a transaction queues the commands that need no memory. Otherwise it queues none.
+    queues_above_maxmemory: bool = [false, true, true];
+    /// The error of ACL LOAD and ACL SAVE without `aclfile` does not name Redis.
+    acl_file_error_is_plain: bool = [false, false, true];
     /// The error for a command that may not be part of a transaction names it.
     names_command_refused_in_multi: bool = [false, false, true];
     /// Messages that a client causes for itself follow the whole reply. Otherwise they may stand before it.
@@ -204,6 +208,8 @@ differences! {
         "Unknown Redis command called from script",
         "Unknown command called from script",
     ];
+    /// An unknown subcommand gets the error that a client would get instead.
+    script_calls_name_subcommand: bool = [false, false, true];
     /// It calls one with too few or too many arguments.
     script_calls_wrong_arity: &'static str = [
         "Wrong number of args calling Redis command from script",
@@ -363,6 +369,8 @@ differences! {
 
     /// CLUSTER INFO also counts the nodes that are suspected or have failed.
     counts_failed_nodes: bool = [false, false, true];
+    /// CLUSTER KEYSLOT answers outside of a cluster too.
+    keyslot_without_cluster: bool = [false, false, true];
     /// CLUSTER SHARDS has the `id` of each shard.
     names_shards: bool = [false, false, true];
 }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | it is saturated, not hindered, and another worker has time | *split*: some of its clients go there |
 //! | it and another one are busy so little that one could do both | *merge*: one gets the clients of both |
-//! | it and another one wait for locks or cores, and do little more than one would | merge, and no split for a while |
+//! | it and another one wait for locks or cores, and again and again do little more than one would | merge, and no split for a while |
 //!
 //! So a split is a trial. It is undone if the clients want the same slot, or if there is no core for the second thread.
 
@@ -30,9 +30,15 @@ const HAS_TIME: f32 = 0.6;
 /// Waiting for locks or cores for this share of the time counts as being hindered.
 pub(super) const HINDERED: f32 = 0.2;
 
-/// Two hindered workers merge if they do less than the work of so many. It is well above 1, since the same requests take
-/// more time on two threads.
-const WORTH_TWO: f32 = 1.4;
+/// Two workers that wait for each other's locks merge if they do less than the work of so many. It is well above 1, since
+/// the same requests take more time when their data go from core to core.
+const WORTH_TWO_WITH_LOCKS: f32 = 1.4;
+
+/// The same for two that only wait for cores: what they get more than one is gained.
+const WORTH_TWO: f32 = 1.1;
+
+/// They merge when a worker has found so in this many windows in a row. A single one is often disturbed by other processes.
+const FUTILE_WINDOWS: u32 = 3;
 
 /// The time without a split after one that was of no use. It doubles each time, up to the longest.
 const PAUSE_NS_MIN: u64 = 200_000_000;
@@ -47,6 +53,8 @@ pub(super) struct Load {
     pub(super) worked: f32,
     /// It waited for a lock or a core.
     pub(super) hindered: f32,
+    /// The part of that in which it waited for a lock.
+    pub(super) locked_out: f32,
     /// It served more than one client.
     pub(super) has_several: bool,
 }
@@ -56,6 +64,7 @@ const FULL: Load = Load {
     busy: 1.0,
     worked: 1.0,
     hindered: 0.0,
+    locked_out: 0.0,
     has_several: false,
 };
 
@@ -80,6 +89,8 @@ struct Report {
     /// It does not split before this time, which ends a pause of `pause_ns`.
     splits_at_ns: u64,
     pause_ns: u64,
+    /// In how many of its last windows it and another worker did little more than one.
+    futile_windows: u32,
 }
 
 impl Balance {
@@ -118,14 +129,21 @@ impl Balance {
         let load = self.0[own].load;
         let is_light = |other: &Load| load.busy + other.busy < HAS_TIME;
         let is_futile = |other: &Load| {
-            load.hindered + other.hindered >= HINDERED && load.worked + other.worked < WORTH_TWO
+            let worth = match load.locked_out + other.locked_out >= HINDERED / 2.0 {
+                true => WORTH_TWO_WITH_LOCKS,
+                false => WORTH_TWO,
+            };
+            load.hindered + other.hindered >= HINDERED && load.worked + other.worked < worth
         };
         let mut open = others.iter().filter(|(other, _)| {
             let report = &self.0[*other];
             report.is_open && now_ns >= report.settles_at_ns
         });
         let light = open.clone().find(|(_, other)| is_light(other));
-        let (other, _) = *light.or_else(|| open.find(|(_, other)| is_futile(other)))?;
+        let futile = open.find(|(_, other)| is_futile(other));
+        let windows = &mut self.0[own].futile_windows;
+        *windows = futile.map_or(0, |_| *windows + 1);
+        let (other, _) = *light.or(futile.filter(|_| *windows >= FUTILE_WINDOWS))?;
         // So the first group is never closed.
         let (from, to) = (own.max(other), own.min(other));
         self.0[from].is_open = false;
@@ -162,6 +180,7 @@ impl Balance {
             let report = &mut self.0[worker];
             (report.load, report.at_ns) = (FULL, now_ns);
             report.settles_at_ns = now_ns + SETTLE_NS;
+            report.futile_windows = 0;
         }
     }
 }
@@ -198,6 +217,7 @@ mod tests {
         demand: f32,
         /// The most work that all threads together can do, for lack of cores or because of one lock.
         capacity: f32,
+        is_one_lock: bool,
     }
 
     impl Machine {
@@ -210,6 +230,7 @@ mod tests {
                 now_ns: 100 * SECOND,
                 demand,
                 capacity,
+                is_one_lock: false,
             }
         }
 
@@ -234,10 +255,12 @@ mod tests {
                 let busy = self.busy();
                 let speed = self.work() / busy.iter().sum::<f32>();
                 for (own, busy) in busy.into_iter().enumerate().filter(|(_, busy)| *busy > 0.0) {
+                    let hindered = busy * (1.0 - speed);
                     let load = Load {
                         busy,
                         worked: busy * speed,
-                        hindered: busy * (1.0 - speed),
+                        hindered,
+                        locked_out: if self.is_one_lock { hindered } else { 0.0 },
                         has_several: true,
                     };
                     let step = self.balance.report(own, load, self.now_ns, |_| false);
@@ -285,10 +308,10 @@ mod tests {
         for workers in [2, 16, 64] {
             let mut machine = Machine::new(workers, 1000.0, 1000.0);
             machine.run(SECOND);
-            machine.capacity = 1.2;
+            (machine.capacity, machine.is_one_lock) = (1.2, true);
             machine.run(10 * SECOND);
             let threads = machine.run(60 * SECOND);
-            assert!(threads < 1.05, "{threads} of {workers}");
+            assert!(threads < 1.07, "{threads} of {workers}");
             machine.capacity = 1000.0;
             machine.run(PAUSE_NS_MAX + SECOND);
             assert_eq!(machine.threads(), workers);
@@ -301,6 +324,14 @@ mod tests {
         machine.run(10 * SECOND);
         let threads = machine.run(10 * SECOND);
         assert!((12.0..24.0).contains(&threads), "{threads}");
+    }
+
+    #[test]
+    fn a_part_of_a_second_core_is_used_and_next_to_nothing_is_not() {
+        assert!(Machine::new(2, 1000.0, 1.3).run(10 * SECOND) > 1.95);
+        let mut machine = Machine::new(2, 1000.0, 1.02);
+        machine.run(10 * SECOND);
+        assert!(machine.run(60 * SECOND) < 1.07);
     }
 
     #[test]

@@ -143,6 +143,7 @@ impl Seat {
             // Waiting for a lock begins with spinning, which takes processor time.
             worked: share(ended.processor - began.processor).min(busy - for_locks),
             hindered: for_locks + for_core,
+            locked_out: for_locks,
             has_several: self.switches.take() > 1,
         };
         self.split.set(match team.report(*index, load, now_ns) {

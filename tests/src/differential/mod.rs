@@ -32,6 +32,7 @@ mod explain;
 mod families;
 mod generate;
 mod grammar;
+mod known;
 mod lag;
 mod later;
 mod lua;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::grammar::Rule;
+use super::known::is_known;
 use super::later::{BOTH, VALKEY};
 use super::run::Step;
 use crate::{Launch, Reply};
@@ -107,6 +108,7 @@ impl Reference {
     /// - Later servers refuse some spellings of a score or of the end of a range that `strtod` reads: hexadecimal ones,
     ///   those out of range, those after a space. EagleDB reads them in every dialect.
     /// - LSET of later servers cuts a huge index to 32 bits if the list is short, and sets a wrong element.
+    /// - What `known.rs` lists.
     pub(super) fn explains<'s>(
         self,
         steps: impl Iterator<Item = &'s Step>,
@@ -122,6 +124,11 @@ impl Reference {
                 && words.any(|word| word == b"lpos")
                 && words.any(|word| word == b"-9223372036854775808");
         }
+        let words: Vec<Vec<u8>> = words.collect();
+        if is_known(self, &words, ours, theirs) {
+            return true;
+        }
+        let mut words = words.into_iter();
         let is_odd = |word: Vec<u8>| is_odd_number(&String::from_utf8_lossy(&word));
         let sets_outside = says(ours, "index out of range") && !says(theirs, "index out of range");
         if sets_outside {

@@ -90,6 +90,14 @@ const SCRIPTS: &[(&str, [&str; 3])] = &[
         ],
     ),
     (
+        "return redis.pcall('CONFIG', 'NOSUCH')",
+        [
+            "ERR Unknown Redis command called from script",
+            "ERR Unknown Redis command called from script",
+            "ERR unknown subcommand 'NOSUCH'. Try CONFIG HELP.",
+        ],
+    ),
+    (
         "#!LUA\nreturn 'ran'",
         [
             "ERR Unexpected engine in script shebang: #!LUA",

@@ -130,8 +130,9 @@ fn expire_at(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
         .find(db, key)
         .is_some_and(|entry| condition.allows(entry.ttl_at(), at_ms));
     if allowed {
-        match u64::try_from(at_ms) {
-            Ok(at_ms) if !cx.is_past(at_ms) => {
+        // Where expired keys are kept, as in `import-mode`, a time before 1970 is the earliest that a key can have.
+        match at_ms.max(1).unsigned_abs() {
+            at_ms if !cx.is_past(at_ms) => {
                 cx.view.set_ttl(db, key, Some(at_ms))?;
                 if unit != Unit::UnixMillis {
                     let mut digits = itoa::Buffer::new();

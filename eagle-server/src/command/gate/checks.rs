@@ -115,16 +115,17 @@ pub(super) fn memory_within_limit(
         turn: Some(&thread.turn),
     };
     let room = evictor.make_room(&batch.config, batch.now_ms);
-    if room == Room::None && denies_oom(session, request) {
+    if room == Room::None && denies_oom(batch, session, request) {
         thread.node.health.maxmemory_refusals.note(batch.now_ms);
         return Err(errors::OUT_OF_MEMORY);
     }
     Ok(())
 }
 
-/// Whether the request needs memory. A transaction's queue does when it grows, whatever the command.
-fn denies_oom(session: &Session, request: &Request<'_>) -> bool {
-    request.has(Flags::DENYOOM) || session.in_multi() && !request.is(Traits::ENDS_QUEUE)
+/// Whether the request needs memory. In Redis 7.0 a transaction's queue does when it grows, whatever the command.
+fn denies_oom(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
+    let is_queued = session.in_multi() && !request.is(Traits::ENDS_QUEUE);
+    request.has(Flags::DENYOOM) || is_queued && !batch.config.manners().queues_above_maxmemory
 }
 
 /// Refuses writes while snapshots are configured and fail, or the append-only file fails. Errors in the log alone

@@ -11,7 +11,7 @@ use crate::acl::DenialContext;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::CommandError;
+use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
@@ -263,8 +263,13 @@ impl ScriptHost<'_, '_> {
     ) -> Result<&'static Entry, (Option<&'static Entry>, Refusal)> {
         let refuse = |entry, text: &str| Err((entry, Refusal::Told(text.as_bytes().to_vec())));
         let manners = self.cx.config.manners();
-        let Lookup::Found(entry) = table().lookup(argv) else {
-            return refuse(None, manners.script_calls_unknown);
+        let entry = match table().lookup(argv) {
+            Lookup::Found(entry) => entry,
+            Lookup::UnknownSubcommand(container) if manners.script_calls_name_subcommand => {
+                let error = errors::unknown_subcommand(&container.full_name, argv[1]);
+                return Err((None, told_error::<()>(&error).unwrap_err()));
+            }
+            _ => return refuse(None, manners.script_calls_unknown),
         };
         let some = Some(entry);
         if !entry.command.accepts(argv.len()) {
@@ -297,16 +302,16 @@ impl ScriptHost<'_, '_> {
             && follow::is_read_only(cx.node, &cx.config)
             && !cx.session.is_primary
         {
-            let error = told_error::<()>(&crate::command::request::errors::READ_ONLY);
+            let error = told_error::<()>(&errors::READ_ONLY);
             return Err((some, error.unwrap_err()));
         }
         if entry.has(Flags::WRITE) && !cx.session.is_primary && lacks_replicas(cx.node, &cx.config)
         {
-            let error = told_error::<()>(&crate::command::request::errors::NO_REPLICAS);
+            let error = told_error::<()>(&errors::NO_REPLICAS);
             return Err((some, error.unwrap_err()));
         }
         if self.out_of_memory && !self.wrote && entry.has(Flags::DENYOOM) {
-            let error = told_error::<()>(&crate::command::request::errors::OUT_OF_MEMORY);
+            let error = told_error::<()>(&errors::OUT_OF_MEMORY);
             return Err((some, error.unwrap_err()));
         }
         Ok(entry)

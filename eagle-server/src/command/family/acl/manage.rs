@@ -140,11 +140,17 @@ fn end_connections(cx: &mut Context<'_>, gone: &[Arc<Identity>]) {
     }
 }
 
-const NO_FILE: CommandError = CommandError::new(
-    "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
-     command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store \
-     users in the Redis configuration.",
-);
+fn no_file(cx: &Context<'_>) -> CommandError {
+    let name = match cx.config.manners().acl_file_error_is_plain {
+        true => "",
+        false => "Redis ",
+    };
+    CommandError::owned(format!(
+        "ERR This {name}instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
+         command and then issue a CONFIG REWRITE (assuming you have a {name}configuration file set) in order to store \
+         users in the {name}configuration."
+    ))
+}
 
 /// ACL LOAD -- replaces all users by those of the ACL file, or changes nothing if that has errors. Clients stay
 /// connected if their user does, and may still hear all that they have subscribed to.
@@ -163,7 +169,7 @@ pub(super) const LOAD: Command = admin(
 fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let file = &cx.config.security.aclfile;
     if file.is_empty() {
-        return Err(NO_FILE);
+        return Err(no_file(cx));
     }
     if !args.is_empty() {
         return Err(wrong_subcommand(&args));
@@ -207,7 +213,7 @@ pub(super) const SAVE: Command = admin(
 fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let file = &cx.config.security.aclfile;
     if file.is_empty() {
-        return Err(NO_FILE);
+        return Err(no_file(cx));
     }
     if let Err(error) = cx.node.acl.save(file) {
         tracing::warn!("Writing ACL file for ACL SAVE: {error}");

@@ -315,7 +315,9 @@ pub(super) const KEYSLOT: Command = report(
 );
 
 fn keyslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    cluster(cx)?;
+    if !cx.config.manners().keyslot_without_cluster {
+        cluster(cx)?;
+    }
     cx.reply_integer(key_slot(args.word()?).into())
 }
 

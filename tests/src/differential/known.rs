@@ -1,0 +1,70 @@
+//! Where EagleDB is known to answer otherwise than Redis 8.0 or Valkey 9.1. `eagle-server/docs/dialects.md` tells users of them.
+
+use super::reference::Reference;
+use crate::Reply;
+
+/// A difference is known if the request has all of `words`, and the two replies contain these texts.
+struct Known {
+    only_valkey: bool,
+    words: &'static [&'static str],
+    ours: &'static str,
+    theirs: &'static str,
+}
+
+const fn both(words: &'static [&'static str], ours: &'static str, theirs: &'static str) -> Known {
+    Known {
+        only_valkey: false,
+        words,
+        ours,
+        theirs,
+    }
+}
+
+const fn valkey(words: &'static [&'static str], ours: &'static str, theirs: &'static str) -> Known {
+    Known {
+        only_valkey: true,
+        ..both(words, ours, theirs)
+    }
+}
+
+const KNOWN: &[Known] = &[
+    // HELP has the lines of 7.0, with what has been added here.
+    both(&["help"], "ubcommands are", "ubcommands are"),
+    // A request with two faults gets the error for the other one.
+    both(&["command"], "command|getkeys", ""),
+    both(&["debug", "object"], "", "Try DEBUG HELP"),
+    valkey(&[], "not allowed from read-only scripts", "OOM command"),
+    // Lua is no module here, and there is no other engine.
+    valkey(&["module", "list"], "", "lua"),
+    valkey(&["script", "debug"], "script|debug", ""),
+    valkey(
+        &["function", "load"],
+        "Error registering functions",
+        "-ERR ",
+    ),
+    // More is allowed here.
+    valkey(&["maxmemory-samples"], "", "between 1 and 64"),
+    // Valkey does not look whether a script's string is a number, and its scripts get maps in another order.
+    valkey(&["object", "encoding"], "int", "an encoding"),
+    valkey(&["lcs", "idx"], "table", "table"),
+    // Keys that have expired and are still there count for its digest, and it may draw one.
+    valkey(&["debug", "digest"], "", ""),
+    valkey(&["randomkey"], "", ""),
+];
+
+/// Whether the replies to a request with these `words`, in lower case, differ in a known way.
+pub(super) fn is_known(
+    reference: Reference,
+    words: &[Vec<u8>],
+    ours: &Reply,
+    theirs: &Reply,
+) -> bool {
+    let (ours, theirs) = (format!("{ours:?}"), format!("{theirs:?}"));
+    let has = |wanted: &&str| words.iter().any(|word| word == wanted.as_bytes());
+    KNOWN.iter().any(|known| {
+        (reference == Reference::Valkey91 || !known.only_valkey)
+            && known.words.iter().all(has)
+            && ours.contains(known.ours)
+            && theirs.contains(known.theirs)
+    })
+}
