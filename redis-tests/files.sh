@@ -38,6 +38,13 @@ long_tests() {
   [[ $whole == yes ]] || sed -n "s|^$1 $2 ||p" long.txt
 }
 
+# timed NAME COMMAND...: notes in .work/log/times how many seconds it takes, of the processor and by the clock.
+timed() {
+  local TIMEFORMAT="%1U %1S %1R $1"
+  shift
+  { time "$@" 2>&4; } 4>&2 2>>.work/log/times
+}
+
 # run_file MODE FILE COUNT: prints one line; fails when a test fails or a skip is stale.
 run_file() {
   local mode=$1 file=$2 reference=$3
@@ -119,7 +126,7 @@ run_mode() {
     [[ $reference != - ]] || continue
     [[ $reference != '*'* || $whole == yes ]] || continue
     reference=${reference#'*'}
-    run_file "$mode" "$file" "$reference" || failed=1
+    timed "$mode $file" run_file "$mode" "$file" "$reference" || failed=1
   done < <(grep -v '^#' files.txt)
   return $failed
 }

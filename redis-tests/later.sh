@@ -28,7 +28,7 @@ run_later() {
   while read -r file passed _ server_options <&3; do
     server_options="--dialect $mode $server_options"
     ! is_reference || server_options=
-    run_file "$mode" "$file" "${passed/#-/0}" || failed=1
+    timed "$mode $file" run_file "$mode" "$file" "${passed/#-/0}" || failed=1
   done 3<<<"$lines"
   return $failed
 }

@@ -70,7 +70,7 @@ await() {
 }
 
 printf '%-14s %-30s %5s %7s %8s %7s\n' mode file ok failed skipped listed
-mkdir -p .work/log && : >.work/log/totals
+mkdir -p .work/log && : >.work/log/totals && : >.work/log/times
 jobs=() failed=0
 for lane in "${lanes[@]}"; do
   run_lane "$lane" &
@@ -81,7 +81,7 @@ await
 for mode in "${modes[@]}"; do
   [[ -n ${suite_of[$mode]-} ]] || continue
   for run in $(runs_of "$mode"); do
-    { run_units "$mode" "$run" || { echo "$mode: once more, as a busy machine may be the cause" && run_units "$mode" "$run"; }; } &
+    { timed "$mode $run" run_units "$mode" "$run" || { echo "$mode: once more, as a busy machine may be the cause" && run_units "$mode" "$run"; }; } &
     jobs+=($!)
   done
 done

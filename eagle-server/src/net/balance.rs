@@ -34,11 +34,12 @@ pub(super) const HINDERED: f32 = 0.2;
 /// the same requests take more time when their data go from core to core.
 const WORTH_TWO_WITH_LOCKS: f32 = 1.4;
 
-/// The same for two that only wait for cores: what they get more than one is gained.
-const WORTH_TWO: f32 = 1.1;
+/// The same for two that only wait for cores: one alone would wait too, so all that they get beyond a core is gained.
+const WORTH_TWO: f32 = 1.0;
 
-/// They merge when a worker has found so in this many windows in a row. A single one is often disturbed by other processes.
-const FUTILE_WINDOWS: u32 = 3;
+/// A worker merges when it has found a reason in this many windows in a row. A single one may have been disturbed by other
+/// processes, or be the pause before a burst.
+const MERGE_WINDOWS: u32 = 3;
 
 /// The time without a split after one that was of no use. It doubles each time, up to the longest.
 const PAUSE_NS_MIN: u64 = 200_000_000;
@@ -89,8 +90,8 @@ struct Report {
     /// It does not split before this time, which ends a pause of `pause_ns`.
     splits_at_ns: u64,
     pause_ns: u64,
-    /// In how many of its last windows it and another worker did little more than one.
-    futile_windows: u32,
+    /// In how many of its last windows it has found a reason to merge.
+    merge_windows: u32,
 }
 
 impl Balance {
@@ -140,10 +141,10 @@ impl Balance {
             report.is_open && now_ns >= report.settles_at_ns
         });
         let light = open.clone().find(|(_, other)| is_light(other));
-        let futile = open.find(|(_, other)| is_futile(other));
-        let windows = &mut self.0[own].futile_windows;
-        *windows = futile.map_or(0, |_| *windows + 1);
-        let (other, _) = *light.or(futile.filter(|_| *windows >= FUTILE_WINDOWS))?;
+        let found = light.or_else(|| open.find(|(_, other)| is_futile(other)));
+        let windows = &mut self.0[own].merge_windows;
+        *windows = found.map_or(0, |_| *windows + 1);
+        let (other, _) = *found.filter(|_| *windows >= MERGE_WINDOWS)?;
         // So the first group is never closed.
         let (from, to) = (own.max(other), own.min(other));
         self.0[from].is_open = false;
@@ -180,7 +181,7 @@ impl Balance {
             let report = &mut self.0[worker];
             (report.load, report.at_ns) = (FULL, now_ns);
             report.settles_at_ns = now_ns + SETTLE_NS;
-            report.futile_windows = 0;
+            report.merge_windows = 0;
         }
     }
 }
@@ -327,9 +328,9 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_second_core_is_used_and_next_to_nothing_is_not() {
+    fn a_part_of_a_second_core_is_used_and_one_core_is_not_shared() {
         assert!(Machine::new(2, 1000.0, 1.3).run(10 * SECOND) > 1.95);
-        let mut machine = Machine::new(2, 1000.0, 1.02);
+        let mut machine = Machine::new(2, 1000.0, 0.95);
         machine.run(10 * SECOND);
         assert!(machine.run(60 * SECOND) < 1.07);
     }
