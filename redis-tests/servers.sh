@@ -41,7 +41,7 @@ await_cluster() {
 }
 
 # start_nodes OPTION...: three nodes on which every client lives in a namespace. Its slot is the last one's, and the suite
-# talks to the first.
+# talks to the first. They have a minute of patience with each other, as the machine may be busy.
 start_nodes() {
   local node addresses=()
   server=
@@ -50,7 +50,7 @@ start_nodes() {
     mkdir "$dir/$node"
     "$binary" --port $((port + node)) --bind 127.0.0.1 --dir "$dir/$node" --save "" --cluster-enabled yes \
       --cluster-databases 16 --user-namespaces default=suite --enable-protected-configs yes --enable-debug-command yes \
-      "$@" >>"$log.server" 2>&1 &
+      --cluster-proxy-timeout 60000 --cluster-node-timeout 60000 "$@" >>"$log.server" 2>&1 &
     server+=" $!"
     addresses+=("127.0.0.1:$((port + node))")
   done

@@ -2,11 +2,12 @@
 # one before it left. units.txt says which units share a run.
 
 declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
-# What the servers of a run are told besides:
+# What the servers of a run are told besides, with '|' between lines:
 # - a short log of changes: units change so much that a replica should need a snapshot, and wait for that. By default it
 #   would need none;
-# - no pool: the unit waits for a server that loads its data for long after a restart.
-declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""')
+# - no pool: the unit waits for a server that loads its data for long after a restart. It stops that server right after
+#   BGSAVE, so the server saves as it ends.
+declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""|shutdown-on-sigterm save')
 # For all units of one run; those of the standard run take less than five minutes.
 units_seconds_max=600
 ((${#modes[@]} != 1)) && [[ $units_tls == no ]] || units_seconds_max=1500
@@ -63,7 +64,7 @@ prepare_instances() {
   sed -e "s/^set ::redis_base_port .*/set ::redis_base_port $first/" \
     -e "s/^set ::sentinel_base_port .*/set ::sentinel_base_port $((first + 40))/" \
     -e 's/^set ::redis_port_count .*/set ::redis_port_count 40/' \
-    -e "/puts \$cfg \"logfile log.txt\"/a puts \$cfg {bind 127.0.0.1}; if {\$type eq {redis}} {puts \$cfg {$directive}}" \
+    -e "/puts \$cfg \"logfile log.txt\"/a puts \$cfg {bind 127.0.0.1}; if {\$type eq {redis}} {puts \$cfg [join [split {$directive} |] [format %c 10]]}" \
     .work/redis-7.0.15/tests/instances.tcl >"$1/tests/instances.tcl"
   # Sentinels are told of a primary that is not there.
   sed "s/^\(sentinel monitor setmaster\) .*/\1 127.0.0.1 $((first + 59)) 2/" \

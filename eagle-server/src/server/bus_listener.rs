@@ -34,13 +34,15 @@ impl cluster::Listener for ClientsOf {
                 .keyspace
                 .try_lock(Access::All, Duration::ZERO)
                 .is_some();
-        // It serves its old copy until it begins to load the new one.
-        let is_incomplete = link.as_ref().is_some_and(|link| {
-            link.phase() == LinkPhase::Sync && (node.loading.is_shown() || !link.has_old_copy())
+        // A replica serves its old copy, if it has one, until it begins to load the new one.
+        let is_incomplete = link.as_ref().is_some_and(|link| match link.phase() {
+            LinkPhase::Connected => false,
+            LinkPhase::Sync if node.loading.is_shown() => true,
+            _ => !link.has_old_copy(),
         });
         cluster::ReplicationView {
             // For other nodes, a replica with offset 0 is one that is still loading.
-            offset: match is_incomplete {
+            offset: match is_incomplete || node.following.awaits_other_data() {
                 true => 0,
                 false => node.keyspace.ring_head(),
             },

@@ -104,3 +104,26 @@ fn redis_cli_makes_a_cluster_with_spares() {
         }
     }
 }
+
+/// What a node has counted while it was a primary says nothing about the data of the one that it is to follow.
+#[test]
+fn clients_are_not_sent_to_a_new_replica_before_it_has_the_data() {
+    let mut cluster = Cluster::of(&[Kind::EagleDb; 3]);
+    let new = cluster.add_master(Launch::eagledb().option("appendonly", "yes"));
+    let (id, mut primary) = (cluster.id(new), cluster.nodes[0].client());
+    let mut replica = cluster.nodes[new].client();
+    replica.call(&["FLUSHALL"]).ok();
+    replica.call(&["CONFIG", "SET", "masterauth", "wrong"]).ok();
+    replica.call(&["CLUSTER", "REPLICATE", &cluster.id(0)]).ok();
+    wait_until("the replica to be known", LONG, || {
+        cluster.flags(0, &id).contains("slave")
+    });
+    let mut slots = cluster.nodes[0].client();
+    let mut is_listed = || format!("{:?}", slots.call(&["CLUSTER", "SLOTS"])).contains(&id);
+    assert!(!is_listed());
+    replica.call(&["CONFIG", "SET", "masterauth", ""]).ok();
+    wait_until("the replica to be listed", LONG, || {
+        primary.call(&["INCR", "bar"]).int();
+        is_listed()
+    });
+}

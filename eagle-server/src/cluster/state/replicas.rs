@@ -93,6 +93,8 @@ impl ClusterState {
         }
         if !has_my_data {
             self.set_copies(SlotSet::new());
+            // By any other offset, clients would be sent here before the data are.
+            self.replication.offset = 0;
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();

@@ -55,6 +55,8 @@ pub struct Link {
     /// While the stream is interrupted: until when this node's copy was up to date, in Unix seconds; 0 if the copy is
     /// incomplete, [`UNKNOWN_S`] if nobody knows.
     copy_until_s: AtomicU64,
+    /// The primary has gone on from the data that this node had, perhaps as the primary before it.
+    keeps_copy: bool,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
     /// What the primary has that this server cannot take, while that keeps the link down.
@@ -68,7 +70,12 @@ pub struct Link {
 }
 
 impl Link {
-    fn to(primary: PrimaryAddress, copy_until_s: u64, arrivals: Arc<Arrivals>) -> Link {
+    fn to(
+        primary: PrimaryAddress,
+        copy_until_s: u64,
+        keeps_copy: bool,
+        arrivals: Arc<Arrivals>,
+    ) -> Link {
         Link {
             primary,
             has_ended: Arc::default(),
@@ -76,6 +83,7 @@ impl Link {
             socket: Mutex::default(),
             down_since_s: AtomicU64::new(0),
             copy_until_s: AtomicU64::new(copy_until_s),
+            keeps_copy,
             heard_at_s: AtomicU64::new(0),
             obstacle: Mutex::default(),
             arrivals,
@@ -143,9 +151,9 @@ impl Link {
         }
     }
 
-    /// Whether this node has the whole data of its primary as they were at some time, also while a snapshot arrives.
+    /// Whether this node's data, until it loads a snapshot, are those of its primary at some earlier time.
     pub fn has_old_copy(&self) -> bool {
-        self.copy_until_s.load(Relaxed) != 0
+        self.keeps_copy || self.copy_until_s.load(Relaxed) != 0
     }
 
     /// Marks the copy as incomplete: it is being replaced by a snapshot that may never arrive completely.
@@ -248,17 +256,27 @@ impl Following {
     pub fn follow(&self, primary: PrimaryAddress, keeps_copy: bool) -> Arc<Link> {
         let before = self.link().filter(|_| keeps_copy);
         let copy_until_s = before.map_or(0, |before| before.copied_until_s());
-        self.follow_with(primary, copy_until_s)
+        self.follow_with(primary, copy_until_s, keeps_copy)
     }
 
     /// Follows `primary` when the node starts. `has_copy`: it has stored a complete copy of a primary's data.
     pub fn follow_again(&self, primary: PrimaryAddress, has_copy: bool) -> Arc<Link> {
-        self.follow_with(primary, if has_copy { UNKNOWN_S } else { 0 })
+        self.follow_with(primary, if has_copy { UNKNOWN_S } else { 0 }, has_copy)
     }
 
-    fn follow_with(&self, primary: PrimaryAddress, copy_until_s: u64) -> Arc<Link> {
+    fn follow_with(
+        &self,
+        primary: PrimaryAddress,
+        copy_until_s: u64,
+        keeps_copy: bool,
+    ) -> Arc<Link> {
         let mut current = self.link.lock();
-        let link = Arc::new(Link::to(primary, copy_until_s, self.arrivals.clone()));
+        let link = Arc::new(Link::to(
+            primary,
+            copy_until_s,
+            keeps_copy,
+            self.arrivals.clone(),
+        ));
         if let Some(before) = current.replace(link.clone()) {
             before.end();
         }
@@ -295,6 +313,12 @@ impl Following {
     #[inline]
     pub fn is_recast(&self) -> bool {
         self.is_recast.load(Relaxed)
+    }
+
+    /// Whether that role is to follow a primary that has other data than this node.
+    pub fn awaits_other_data(&self) -> bool {
+        let recast = self.recast.lock();
+        (recast.as_ref()).is_some_and(|to| to.primary.is_some() && !to.keeps_copy)
     }
 
     /// Takes the role out. The caller takes it on, with all slots locked, and then calls [`Self::end_recast`].
