@@ -47,9 +47,6 @@ const KNOWN: &[Known] = &[
     // Valkey does not look whether a script's string is a number, and its scripts get maps in another order.
     valkey(&["object", "encoding"], "int", "an encoding"),
     valkey(&["lcs", "idx"], "table", "table"),
-    // Keys that have expired and are still there count for its digest, and it may draw one.
-    valkey(&["debug", "digest"], "", ""),
-    valkey(&["randomkey"], "", ""),
 ];
 
 /// Whether the replies to a request with these `words`, in lower case, differ in a known way.
