@@ -18,11 +18,12 @@ use crate::config::Config;
 use crate::defrag::{self, Defragmenter};
 use crate::eviction::Candidates;
 use crate::give_back;
+use crate::memory_bound;
 use crate::node::Node;
 use crate::read_ahead;
 use crate::session::ClientKind;
 use crate::spare_time::SpareTime;
-use eagle_core::store::{View, Worker};
+use eagle_core::store::{Passing, View, Worker};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -195,10 +196,6 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let mut background = Background {
-            stop: Arc::new(AtomicBool::new(false)),
-            threads: Vec::new(),
-        };
         let jobs: [(&str, Job); 5] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
@@ -206,7 +203,23 @@ impl Background {
             ("moves", moves::watch),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
-        for (name, run) in jobs {
+        Background::of(node, &jobs)
+    }
+
+    /// Starts the thread of [`memory_bound`], which is needed while a file is loaded already.
+    pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
+        Background::of(
+            node,
+            &[("memory", |node, stop| memory_bound::run(node, stop))],
+        )
+    }
+
+    fn of(node: &Arc<Node>, jobs: &[(&str, Job)]) -> std::io::Result<Background> {
+        let mut background = Background {
+            stop: Arc::new(AtomicBool::new(false)),
+            threads: Vec::new(),
+        };
+        for &(name, run) in jobs {
             let (node, stop) = (node.clone(), background.stop.clone());
             let thread = std::thread::Builder::new().name(name.into());
             match thread.spawn(Work::Background.pinned(move || run(&node, &stop))) {
@@ -223,6 +236,7 @@ impl Background {
     pub fn join(self) {
         self.stop.store(true, Ordering::Release);
         for thread in self.threads {
+            thread.thread().unpark();
             let _ = thread.join();
         }
     }
@@ -252,6 +266,8 @@ fn stand_back(node: &Node, stop: &AtomicBool) {
 
 fn run(node: &Arc<Node>, stop: &AtomicBool) {
     stand_back(node, stop);
+    // No key is hot because this thread has looked at it.
+    let _passing = Passing::begin();
     let mut worker = node.keyspace.worker();
     let mut candidates = Candidates::default();
     let mut indexed = false;

@@ -10,13 +10,16 @@
 //! Without `activedefrag`, the same is done when at least a sixth of the data's size has been wasted for some
 //! seconds. It then uses little time, or more while the processor is idle. INFO does not show this.
 //!
+//! While the pool is [paged](crate::paging), a walk would read all of it, and writes need slabs with room. So single slabs
+//! are emptied, and only while nothing is written. A walk is left for when a third of the pages is wasted.
+//!
 //! When the pool runs out of pages and [only a walk](crate::command::headroom) can free some, it runs at full speed.
 
 use crate::command::headroom::{self, WALK_SHARE};
 use crate::config::Config;
 use crate::node::{Node, unix_ms};
 use crate::spare_time::SpareTime;
-use eagle_core::store::{DefragCursor, Worker};
+use eagle_core::store::{DefragCursor, Emptied, Worker};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -37,6 +40,7 @@ const IDLE_PERCENT: u32 = 60;
 /// for at least this time.
 const WASTE_BYTES_MIN: u64 = 16 << 20;
 const WASTE_SHARE: u64 = 6;
+const PAGED_WASTE_SHARE: u64 = 2;
 const WASTE_TIME: Duration = Duration::from_secs(2);
 
 /// The state of defragmentation in the background thread.
@@ -53,6 +57,8 @@ pub struct Defragmenter {
     /// sparsely used.
     has_asked: bool,
     urgent: Option<Urgent>,
+    /// The count of changes at the last round.
+    changes: u64,
 }
 
 /// A walk that writes depend on.
@@ -79,7 +85,12 @@ impl Defragmenter {
         let usage = node.keyspace.usage();
         let lasting_waste = &node.pressure.walk.lasting_waste;
         lasting_waste.fetch_min(usage.pages.saturating_sub(usage.used), Relaxed);
+        let is_idle = std::mem::replace(&mut self.changes, node.changes()) == node.changes();
+        if node.paging.is_on() && is_idle && self.cursor.is_none() && pack(node, worker, period) {
+            return;
+        }
         let percent = match is_quiet {
+            _ if node.paging.is_on() && !is_wasteful(node, PAGED_WASTE_SHARE) => None,
             true => self.wastes_much(node).then_some(QUIET_PERCENT),
             false => share(&config, node),
         };
@@ -206,9 +217,7 @@ impl Defragmenter {
 
     /// Whether much memory has been wasted for a while.
     fn wastes_much(&mut self, node: &Node) -> bool {
-        let usage = node.keyspace.usage();
-        let waste = usage.pages.saturating_sub(usage.used);
-        if waste < WASTE_BYTES_MIN.max(usage.used / WASTE_SHARE) {
+        if !is_wasteful(node, WASTE_SHARE) {
             self.wastes_since = None;
             return false;
         }
@@ -258,6 +267,25 @@ impl Defragmenter {
             self.rests_until = Some(Instant::now() + REST);
         }
     }
+}
+
+/// Whether the waste is at least one part in `share` of the data.
+fn is_wasteful(node: &Node, share: u64) -> bool {
+    let usage = node.keyspace.usage();
+    usage.pages.saturating_sub(usage.used) >= WASTE_BYTES_MIN.max(usage.used / share)
+}
+
+/// Empties single slabs for a part of `period`, if much is wasted. Returns whether it has emptied any.
+fn pack(node: &Node, worker: &mut Worker, period: Duration) -> bool {
+    let (started, mut has_emptied) = (Instant::now(), false);
+    while started.elapsed() < period * IDLE_PERCENT / 100 && is_wasteful(node, WASTE_SHARE) {
+        match node.keyspace.empty_slab(worker) {
+            Emptied::One => has_emptied = true,
+            Emptied::NotThis => {}
+            Emptied::LeftToWalk | Emptied::Nothing => break,
+        }
+    }
+    has_emptied
 }
 
 /// Whether writes depend on a walk.

@@ -18,6 +18,7 @@ use crate::metrics::{
     Counter, ErrorStats, KeySizes, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats,
     WorkerStats,
 };
+use crate::paging::Paging;
 use crate::persist::aof::{AofPlace, AppendLog, Manifest};
 use crate::persist::{Loading, Saving};
 use crate::pressure::{self, Pressure};
@@ -141,6 +142,8 @@ pub struct Node {
     pub pool_full_at_ms: AtomicU64,
     /// The search for free pages of the pool.
     pub pressure: Pressure,
+    /// Reads from the disk, while the pool is larger than its memory.
+    pub paging: Paging,
     /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
     pub evicting: AtomicBool,
     /// The time up to which clients were told of expired keys.

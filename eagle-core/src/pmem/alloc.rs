@@ -14,6 +14,7 @@
 //! Lock order: class lists, then the locks of the space. No other lock is taken under these.
 
 mod drain;
+mod paged;
 
 pub use drain::{SparseSlab, Sparsest};
 
@@ -96,6 +97,8 @@ pub struct Heap {
     space: Space,
     classes: Box<[Mutex<ClassLists>]>,
     slabs: SlabTable,
+    /// By class: with this many free blocks, a slab is worth allocating from.
+    ready: [AtomicU32; class::CLASSES],
     /// Pages of the slabs owned by lanes.
     held: AtomicU32,
     /// Bytes that were allocated at the last start: runs, and slabs. A slab counts as full until it is indexed.
@@ -158,6 +161,7 @@ impl Heap {
             space: Space::new(map, mapped, pages_max, reach),
             classes: (0..class::CLASSES).map(|_| Mutex::default()).collect(),
             slabs: SlabTable::new(u64::from(reach.max(mapped))),
+            ready: TABLE.map(|shape| AtomicU32::new(shape.ready)),
             held: AtomicU32::new(0),
             found_bytes: AtomicI64::new(found),
             index_end: frontier,
@@ -234,19 +238,23 @@ impl Heap {
     /// Finds a slab with free blocks for a lane: a `Ready` one, else a new one, else any. When pages get scarce, and
     /// for work that is to free some, a new one comes last.
     fn own_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
-        if let Some(page) = self.own_listed(class, SlabState::Ready) {
-            return Ok(page);
-        }
         let room = self.space.gauge.headroom();
-        if (draw != Draw::Nothing || room.free < 2 * room.margin())
-            && let Some(page) = self.own_listed(class, SlabState::Thin)
-        {
+        let is_scarce = draw != Draw::Nothing || room.free < 2 * room.margin();
+        let ready = match self.medium.pager() {
+            Some(pager) => self.own_read(pager, class),
+            None => self.own_listed(class, SlabState::Ready),
+        };
+        let any = || {
+            let mut states = [SlabState::Ready, SlabState::Thin].into_iter();
+            states.find_map(|state| self.own_listed(class, state))
+        };
+        if let Some(page) = ready.or_else(|| is_scarce.then(any)?) {
             return Ok(page);
         }
         match self.new_slab(class, draw) {
             Ok(page) => return Ok(page),
             Err(OutOfSpace) => {
-                if let Some(page) = self.own_listed(class, SlabState::Thin) {
+                if let Some(page) = any() {
                     return Ok(page);
                 }
             }
@@ -275,6 +283,9 @@ impl Heap {
     fn new_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
         let shape = &TABLE[usize::from(class)];
         let page = self.take_pages(shape.pages, draw)?;
+        if let Some(pager) = self.medium.pager() {
+            self.read_slab(pager, class, page);
+        }
         let start = self.geometry.page(page);
         let header_bytes = 8 + shape.bitmap_words() * 8;
         // SAFETY: the pages were just taken, nobody else knows them.
@@ -321,13 +332,18 @@ impl Heap {
                 return;
             }
             SlabState::Draining => return,
-            _ if free >= shape.ready => SlabState::Ready,
+            _ if free >= self.ready_blocks(class) => SlabState::Ready,
             _ if free > 0 => SlabState::Thin,
             _ => SlabState::Full,
         };
         if state != slab.state() {
             lists.set_state(&self.slabs, page, slab, state);
         }
+    }
+
+    #[inline]
+    fn ready_blocks(&self, class: u8) -> u32 {
+        self.ready[usize::from(class)].load(Ordering::Relaxed)
     }
 
     fn set_entry(&self, page: u32, entry: PageEntry) {
@@ -491,7 +507,7 @@ impl Heap {
         let class = slab.class();
         let shape = &TABLE[usize::from(class)];
         let free = slab.give_one(index, bit);
-        if [1, shape.ready, shape.blocks].contains(&(free as u32)) {
+        if [1, self.ready_blocks(class), shape.blocks].contains(&(free as u32)) {
             self.settle_given(class, head);
         }
     }
@@ -534,6 +550,7 @@ impl Heap {
     /// Indexes up to `slabs_max` of the slabs found at the start. Returns `true` when none is left.
     pub fn index_step(&self, slabs_max: usize) -> bool {
         let mut next = self.indexed.lock();
+        self.read_bitmaps(*next..self.index_end, slabs_max);
         let mut slabs = 0;
         while *next < self.index_end && slabs < slabs_max {
             let page = *next;

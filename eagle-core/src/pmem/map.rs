@@ -9,6 +9,8 @@
 //! up to 64 KiB on ARM. So all pages that overlap a range are allocated, but only pages that are entirely within it
 //! are discarded.
 
+mod cache;
+
 use super::{MediumKind, dax, faults};
 use crate::process::SyncErrors;
 use rustix::{

@@ -15,14 +15,17 @@
 use super::{
     MediumKind, Offset, dax,
     map::Mapping,
+    paging::{Pager, Paging, PagingCounts},
     sim::{Part, Recorder},
 };
 use crate::sync::prefetch;
+use parking_lot::Mutex;
 #[cfg(test)]
 use std::panic::Location;
 use std::{
     ptr,
-    sync::atomic::{AtomicU64, Ordering, compiler_fence},
+    sync::OnceLock,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence},
 };
 
 /// The purpose of a flush or fence. The simulator can leave out all those of one site, to prove that the crash tests
@@ -75,6 +78,13 @@ pub struct Medium {
     map: Mapping,
     /// Bytes that may be accessed. Only grows.
     end: AtomicU64,
+    /// Bytes that may be accessed without more ado: all of them, or none while the pool is paged.
+    plain_end: AtomicU64,
+    is_paging: AtomicBool,
+    /// Held while any of the three above changes.
+    changing: Mutex<()>,
+    /// Made when it is first turned on.
+    paging: OnceLock<Box<Paging>>,
     mode: Mode,
     recorder: Option<Recorder>,
 }
@@ -82,6 +92,7 @@ pub struct Medium {
 impl Medium {
     /// Wraps a mapping whose first `end` bytes are accessible.
     pub fn new(map: Mapping, end: u64) -> Medium {
+        assert!(end.is_multiple_of(8), "a medium has whole words");
         let mode = match map.kind() {
             MediumKind::Dax => Mode::Dax(dax::WriteBack::detect()),
             _ => Mode::Coherent,
@@ -89,6 +100,10 @@ impl Medium {
         Medium {
             map,
             end: AtomicU64::new(end),
+            plain_end: AtomicU64::new(end),
+            is_paging: AtomicBool::new(false),
+            changing: Mutex::new(()),
+            paging: OnceLock::new(),
             mode,
             recorder: None,
         }
@@ -124,38 +139,105 @@ impl Medium {
 
     /// Raises the accessible end after the mapping has grown.
     pub fn raise_end(&self, end: u64) {
+        assert!(end.is_multiple_of(8), "a medium has whole words");
+        let _alone = self.changing.lock();
         self.end.store(end, Ordering::Release);
+        if !self.is_paging.load(Ordering::Relaxed) {
+            self.plain_end.store(end, Ordering::Release);
+        }
     }
 
+    /// Turns [paging](super::paging) on or off. Returns whether it is on.
+    pub fn set_paging(&self, is_wanted: bool) -> bool {
+        let _alone = self.changing.lock();
+        let is_on = is_wanted && self.kind() == MediumKind::File;
+        if is_on {
+            self.paging.get_or_init(|| Box::new(Paging::new(&self.map)));
+        }
+        self.is_paging.store(is_on, Ordering::Relaxed);
+        let plain_end = if is_on { 0 } else { self.end() };
+        self.plain_end.store(plain_end, Ordering::Release);
+        is_on
+    }
+
+    /// The pager, while the pool is paged.
+    #[inline]
+    pub fn pager(&self) -> Option<Pager<'_>> {
+        let is_paging = self.is_paging.load(Ordering::Relaxed);
+        is_paging.then(|| self.last_pager())?
+    }
+
+    /// The pager, if the pool was ever paged.
+    #[inline]
+    pub fn last_pager(&self) -> Option<Pager<'_>> {
+        Some(self.paging.get()?.of(&self.map, self.end()))
+    }
+
+    pub fn paging_counts(&self) -> PagingCounts {
+        let counts = self.paging.get().map(|paging| paging.counts());
+        counts.unwrap_or_default()
+    }
+
+    /// Panics unless a range is accessible.
+    #[inline]
+    fn check_bounds(&self, at: Offset, len: usize) {
+        let end = self.end();
+        assert!(
+            at.raw() <= end && len as u64 <= end - at.raw(),
+            "pool access out of bounds: {len} bytes at {at:?}, pool ends at {end:#x}"
+        );
+    }
+
+    /// Comes before an access that is not plain: the pool is paged, or the range is out of bounds.
     #[cold]
     #[inline(never)]
-    fn out_of_bounds(&self, at: Offset, len: usize) -> ! {
-        panic!(
-            "pool access out of bounds: {len} bytes at {at:?}, pool ends at {:#x}",
-            self.end()
-        );
+    fn prepare_access(&self, at: Offset, len: usize) {
+        self.check_bounds(at, len);
+        if let Some(pager) = self.pager() {
+            pager.note_access(at.raw(), len as u64);
+        }
     }
 
     #[inline]
     fn range(&self, at: Offset, len: usize) -> *mut u8 {
-        let end = self.end.load(Ordering::Relaxed);
+        let end = self.plain_end.load(Ordering::Relaxed);
         if at.raw() > end || len as u64 > end - at.raw() {
-            self.out_of_bounds(at, len);
+            self.prepare_access(at, len);
         }
-        // SAFETY: `at` is within the mapping: `end` never exceeds the mapped bytes.
+        // SAFETY: `at` is within the mapping: neither end ever exceeds the mapped bytes.
         unsafe { self.map.base().add(at.raw() as usize) }
     }
 
     #[inline]
     fn word(&self, at: Offset) -> &AtomicU64 {
-        let at_ptr = self.range(at, 8);
+        if at.raw() >= self.plain_end.load(Ordering::Relaxed) {
+            self.prepare_access(at, 8);
+        }
+        // SAFETY: it begins in bounds (above).
+        unsafe { self.word_unchecked(at) }
+    }
+
+    /// # Safety
+    /// `at` is below the end, which is a multiple of eight.
+    #[inline]
+    unsafe fn word_unchecked(&self, at: Offset) -> &AtomicU64 {
         assert!(
             at.raw().is_multiple_of(8),
             "pool word access is not aligned: {at:?}"
         );
-        // SAFETY: in bounds (above), aligned (the base is page aligned), and the mapping lives
-        // as long as `self`. Words that may be shared are accessed as atomics only.
-        unsafe { AtomicU64::from_ptr(at_ptr.cast()) }
+        // SAFETY: aligned (the base is page aligned), hence wholly in bounds (promised by the caller), and the mapping
+        // lives as long as `self`. Words that may be shared are accessed as atomics only.
+        unsafe { AtomicU64::from_ptr(self.map.base().add(at.raw() as usize).cast()) }
+    }
+
+    /// Loads a word, which does not count as a use of its page. Any offset is allowed: where there is no word, it is 0.
+    #[inline]
+    pub fn peek(&self, at: Offset) -> u64 {
+        if at.raw() >= self.end() || !at.raw().is_multiple_of(8) {
+            return 0;
+        }
+        // SAFETY: it begins in bounds (above).
+        unsafe { self.word_unchecked(at) }.load(Ordering::Acquire)
     }
 
     /// Adjacent words. Their bounds are checked once for all.
@@ -218,13 +300,24 @@ impl Medium {
     /// No other thread accesses the range during the call.
     #[inline]
     pub unsafe fn write_owned(&self, at: Offset, bytes: &[u8]) {
-        let start = self.range(at, bytes.len());
-        if bytes.len() < LONG_BYTES_MIN || !self.map.write(at.raw(), bytes) {
+        if bytes.len() < LONG_BYTES_MIN || !self.write_long(at, bytes) {
+            let start = self.range(at, bytes.len());
             // SAFETY: in bounds (above), unshared (promised by the caller), and `bytes` is not pool
             // memory of the same range, because it is borrowed.
             unsafe { copy(bytes.as_ptr(), start, bytes.len()) };
         }
         self.record(at, bytes.len());
+    }
+
+    /// Writes by a system call, for which no page has to be read first. Returns whether that worked.
+    #[cold]
+    fn write_long(&self, at: Offset, bytes: &[u8]) -> bool {
+        self.check_bounds(at, bytes.len());
+        let is_written = self.map.write(at.raw(), bytes);
+        if let Some(pager) = self.pager().filter(|_| is_written) {
+            pager.note_written(at.raw(), bytes.len() as u64);
+        }
+        is_written
     }
 
     /// Writes pieces, one after the other, to memory that only the caller can reach. Returns their total length.
@@ -238,8 +331,8 @@ impl Medium {
         pieces: [&[u8]; N],
     ) -> usize {
         let len = pieces.iter().map(|piece| piece.len()).sum();
-        let mut to = self.range(at, len);
         if len >= LONG_BYTES_MIN {
+            self.check_bounds(at, len);
             let mut at = at;
             for piece in pieces {
                 // SAFETY: the caller's promise.
@@ -248,6 +341,7 @@ impl Medium {
             }
             return len;
         }
+        let mut to = self.range(at, len);
         for piece in pieces {
             // SAFETY: all pieces together are in bounds (above; slices are too short for the sum to
             // wrap), unshared (promised by the caller), and borrowed, hence not this range.

@@ -5,6 +5,7 @@
 //!
 //! - `map` reserves addresses and maps the file; `medium` is the only access to what is mapped. `dax` and `sim` are
 //!   two special kinds of medium: persistent memory, and a simulation for crash tests.
+//! - `paging` keeps only a part of a file in memory.
 //! - `layout`, `superblock` and `class` say where things are; `file_id` tells a pool's file from copies.
 //! - `log` is the undo log of a lane.
 //! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table;
@@ -38,7 +39,9 @@ mod medium;
 mod note;
 mod open;
 mod page_walk;
+mod paged_pool;
 mod pages;
+mod paging;
 mod pool;
 mod ptr;
 mod recovery;
@@ -68,6 +71,7 @@ pub use lane::Lane;
 pub use layout::{NOTE_WORDS, RING_LABEL, RING_LABEL_BYTES};
 pub use medium::Site;
 pub use open::{OpenReport, PoolOptions, addressable, quarantine, set_aside};
+pub use paging::{Lacking, Pager, PagingCounts, Passing, Swept, Worth};
 pub use pool::{MediumKind, Pool, Usage};
 pub use ptr::{GRANULE, GRANULE_BITS, Offset};
 pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};

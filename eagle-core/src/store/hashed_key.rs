@@ -83,6 +83,12 @@ struct Address {
 }
 
 impl HashedKeys {
+    /// The slots and hashes of the keys that have not been taken yet.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (u16, Hash)> {
+        let waiting = self.keys.iter().skip(self.next);
+        waiting.map(|key| (key.slot, key.hash))
+    }
+
     /// Forgets all keys.
     #[inline]
     pub fn clear(&mut self) {

@@ -76,6 +76,7 @@ pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
 pub use keys::sample::Among;
 pub use keyspace::interest::Interest;
+pub use keyspace::paged::Need;
 pub use keyspace::prefetch::{Intent, PREFETCH_MAX};
 pub use keyspace::section::Section;
 pub use keyspace::{Counters, Guard, Keyspace, Settings, Usage, Worker};
@@ -108,8 +109,8 @@ pub use zset::range::{LexBound, LexRange, ScoreRange};
 pub use zset::read::{ZsetIter, ZsetRef};
 
 pub use crate::pmem::{
-    Headroom, Lack, Lapped, NOTE_WORDS, OutOfSpace, RING_LABEL_BYTES, RingReader, RingRecord,
-    RingState,
+    Headroom, Lack, Lacking, Lapped, NOTE_WORDS, OutOfSpace, Pager, PagingCounts, Passing,
+    RING_LABEL_BYTES, RingReader, RingRecord, RingState, Swept,
 };
 
 // The names that released versions have, for programs that link this crate.

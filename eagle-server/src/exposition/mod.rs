@@ -3,6 +3,7 @@
 mod durability;
 mod health;
 mod page;
+mod paging;
 mod replication;
 mod tls;
 
@@ -354,6 +355,7 @@ const SHARING: &[Total] = &[
 ];
 
 fn pool(page: &mut Exposition, node: &Node) {
+    paging::paging(page, node);
     let (report, took) = &node.opened;
     page.facts(
         "eagledb_pool_info",

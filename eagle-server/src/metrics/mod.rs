@@ -1,6 +1,7 @@
 //! Statistics: totals, per-command counters, the slow log, latency events.
 
 mod bounded;
+mod cgroup;
 mod defrag;
 mod distribution;
 mod errorstats;

@@ -3,6 +3,7 @@
 //! Everything is read from `/proc`. Values that cannot be read are shown as zero: an incomplete report is better than
 //! none.
 
+use super::cgroup::{self, number_behind};
 use std::time::Duration;
 
 /// CPU time used so far.
@@ -40,25 +41,9 @@ pub fn machine_bytes() -> u64 {
 
 /// Memory that this process can still get, in bytes: of the machine, or less if its container has a limit.
 pub fn available_bytes() -> Option<u64> {
-    let read = |path: &str| std::fs::read_to_string(path).ok();
-    let machine = number_behind(&read("/proc/meminfo")?, "MemAvailable:")? * 1024;
-    let container = || {
-        // Without a limit the file says "max". Cached files count for the limit, but give way.
-        let limit: u64 = read("/sys/fs/cgroup/memory.max")?.trim().parse().ok()?;
-        let stat = read("/sys/fs/cgroup/memory.stat")?;
-        let held = number_behind(&stat, "anon")? + number_behind(&stat, "shmem")?;
-        Some(limit.saturating_sub(held))
-    };
-    Some(container().map_or(machine, |left| left.min(machine)))
-}
-
-/// The second word of the line whose first word is `name`.
-fn number_behind(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut words = line.split_ascii_whitespace();
-        words.next().filter(|first| *first == name)?;
-        words.next()?.parse().ok()
-    })
+    let machine = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let machine = number_behind(&machine, "MemAvailable:")? * 1024;
+    Some(cgroup::available_bytes().map_or(machine, |left| left.min(machine)))
 }
 
 fn times_in(path: &str) -> CpuTimes {

@@ -110,6 +110,8 @@ pub(super) enum Progress {
     /// Replies must be written first.
     OutputFull,
     Paused(Hold),
+    /// The next request waits for pages of the pool. An alert tells that they are there, so no task is needed.
+    OnDisk(Hold),
     Later(Pin<Box<dyn Future<Output = Vec<u8>>>>),
     Blocked(Box<Blocked>),
     /// The client is a replica from now on.

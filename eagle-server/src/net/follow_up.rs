@@ -48,7 +48,7 @@ impl Connection {
                 self.feed(stream, feed).await;
                 Next::End
             }
-            Progress::Paused(hold) => self.wait_paused(stream, hold).await,
+            Progress::Paused(hold) | Progress::OnDisk(hold) => self.wait_paused(stream, hold).await,
             Progress::Later(reply) => self.wait_for_reply(stream, reply).await,
             Progress::Blocked(blocked) => self.wait_blocked(stream, blocked).await,
         }

@@ -17,6 +17,9 @@ use zeroize::Zeroize;
 /// How often one connection is read before others get their turn.
 const READS_MAX: usize = 4;
 
+/// With more bytes of requests behind one that waits for the disk, a task is needed, which does not read on.
+const WAITING_BYTES_MAX: usize = 256 * 1024;
+
 /// Replies up to this length are sent directly from `out`, and never exceed an output limit.
 const REPLY_BYTES_MAX: usize = 16 * 1024;
 
@@ -43,8 +46,8 @@ impl Connection {
     ) -> Served {
         match visit.cause {
             Cause::Bytes => self.serve_requests(batch, socket, false, room),
-            Cause::Alert => self.serve_alert(socket, &visit.place),
-            Cause::Unknown => match self.serve_alert(socket, &visit.place) {
+            Cause::Alert => self.serve_alerts(batch, socket, &visit.place, room),
+            Cause::Unknown => match self.serve_alerts(batch, socket, &visit.place, room) {
                 Served::Idle => self.serve_requests(batch, socket, true, room),
                 other => other,
             },
@@ -53,7 +56,31 @@ impl Connection {
 
     /// Whether something may have to be sent or logged before a connection that has ended is closed.
     pub(super) fn has_last_words(&self) -> bool {
-        !self.out.is_empty() || self.session.info.outbox.bytes() > 0 || self.tls.is_some()
+        !self.out.is_empty()
+            || self.session.info.outbox.bytes() > 0
+            || self.tls.is_some()
+            || self.has_stepped_aside()
+    }
+
+    /// Whether the first request in the read buffer has waited for the disk, and has not run yet.
+    fn has_stepped_aside(&self) -> bool {
+        self.session.disk_rounds.get() > 0 && !self.input.is_empty()
+    }
+
+    /// Acts on the client's alert, and runs its requests if their pages have come. Several alerts may wake it only once.
+    fn serve_alerts(
+        &mut self,
+        batch: &mut Batch<'_>,
+        socket: &Socket,
+        place: &Arc<Place>,
+        room: &Room,
+    ) -> Served {
+        match self.serve_alert(socket, place) {
+            Served::Idle if self.has_stepped_aside() && !self.session.info.waits_for_disk() => {
+                self.serve_input(batch, socket, room)
+            }
+            served => served,
+        }
     }
 
     /// Acts on the client's alert, if it has one. The next one wakes `place` again.
@@ -68,7 +95,7 @@ impl Connection {
                 self.give_back_input();
                 true
             }
-            Poll::Pending => true,
+            Poll::Ready(Alert::Pages) | Poll::Pending => true,
         };
         if is_idle {
             Served::Idle
@@ -93,36 +120,8 @@ impl Connection {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Served::Idle,
                 Ok(_) | Err(_) => return Served::Ended,
             };
-            self.collect_mail();
-            batch.renew();
-            let progress = self.process_in(batch);
-            if std::mem::take(&mut self.has_wiped) {
-                let mut bytes = room.take();
-                bytes.as_mut_slice().zeroize();
-                room.set(bytes);
-            }
-            match progress {
-                Progress::Drained { room } if room <= READ_BYTES => {}
-                Progress::Drained { .. } => return Served::Unfinished,
-                progress => {
-                    // End the turn now, before other connections of the thread end theirs.
-                    self.end_turn(&progress);
-                    self.unfinished = Some(UnfinishedWork {
-                        progress,
-                        has_ended_turn: true,
-                    });
-                    return Served::Unfinished;
-                }
-            }
-            self.thread.end_turn();
-            if !self.reply_now(socket) {
+            if self.serve_input(batch, socket, room) != Served::Idle {
                 return Served::Unfinished;
-            }
-            self.shrink_input();
-            if self.input_size == 0 {
-                // The buffer was released for its size, not because the connection is idle.
-                self.make_room(READ_BYTES);
-                self.note_sizes();
             }
             // If the read returned less than it could, the socket is empty: `epoll` will report what comes next.
             let is_drained = match &self.tls {
@@ -135,6 +134,44 @@ impl Connection {
             }
         }
         Served::Unfinished
+    }
+
+    /// Runs the requests in the read buffer, and replies.
+    #[inline(always)]
+    fn serve_input(&mut self, batch: &mut Batch<'_>, socket: &Socket, room: &Room) -> Served {
+        self.collect_mail();
+        batch.renew();
+        let progress = self.process_in(batch);
+        if std::mem::take(&mut self.has_wiped) {
+            let mut bytes = room.take();
+            bytes.as_mut_slice().zeroize();
+            room.set(bytes);
+        }
+        match progress {
+            Progress::Drained { room } if room <= READ_BYTES => {}
+            Progress::OnDisk(_) if self.input.len() <= WAITING_BYTES_MAX => {}
+            Progress::Drained { .. } => return Served::Unfinished,
+            progress => {
+                // End the turn now, before other connections of the thread end theirs.
+                self.end_turn(&progress);
+                self.unfinished = Some(UnfinishedWork {
+                    progress,
+                    has_ended_turn: true,
+                });
+                return Served::Unfinished;
+            }
+        }
+        self.thread.end_turn();
+        if !self.reply_now(socket) {
+            return Served::Unfinished;
+        }
+        self.shrink_input();
+        if self.input_size == 0 {
+            // The buffer was released for its size, not because the connection is idle.
+            self.make_room(READ_BYTES);
+            self.note_sizes();
+        }
+        Served::Idle
     }
 
     /// Reads what has arrived. Returns the number of bytes.

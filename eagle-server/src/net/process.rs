@@ -85,7 +85,10 @@ impl Connection {
             if let Flow::Paused(hold) = flow {
                 batch.counted = None;
                 self.requests.put_back(consumed);
-                return Progress::Paused(hold);
+                return match batch.awaits_disk.take() {
+                    true => Progress::OnDisk(hold),
+                    false => Progress::Paused(hold),
+                };
             }
             if batch.counted.is_some() {
                 self.count_for_slot(batch, &flow, consumed);

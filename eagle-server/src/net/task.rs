@@ -302,7 +302,7 @@ impl Connection {
                 // It has been silent for seconds.
                 waits.calm = CALM_WAITS_MIN;
             }
-            Event::Alert(Alert::Mail) => {}
+            Event::Alert(Alert::Mail | Alert::Pages) => {}
             Event::Other(()) => waits.calm = 0,
             Event::Sent(count) => self.count_sent(count),
             Event::Read(count) => self.count_read(count),

@@ -151,7 +151,7 @@ pub(super) fn fill(
     incremental_fsync: bool,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
 ) -> io::Result<Draft> {
-    let out = Staged::new(draft, incremental_fsync);
+    let out = Staged::new(draft, incremental_fsync, keyspace.is_paging());
     let pause = |out: &mut Staged| Ok(out.take_out());
     stream(keyspace, form, progress, out, at_cut, pause)?.finish()
 }

@@ -28,6 +28,8 @@ struct Written {
     draft: Draft,
     syncs: bool,
     unsynced: u64,
+    /// What is synced is dropped from memory.
+    forgets: bool,
     /// An empty buffer, kept for reuse.
     spare: Vec<u8>,
 }
@@ -40,23 +42,28 @@ impl Written {
     }
 
     fn sync_if_due(&mut self) -> io::Result<()> {
-        if self.syncs && self.unsynced >= FSYNC_BYTES {
+        if (self.syncs || self.forgets) && self.unsynced >= FSYNC_BYTES {
             self.unsynced = 0;
             disk::sync_data(self.draft.file())?;
+            if self.forgets {
+                disk::forget(self.draft.file());
+            }
         }
         Ok(())
     }
 }
 
 impl Staged {
-    /// Starts to write a temporary file. `syncs`: sync it every few megabytes.
-    pub(super) fn new(draft: Draft, syncs: bool) -> Staged {
+    /// Starts to write a temporary file. `syncs`: sync it every few megabytes. `forgets`: also drop it from memory then,
+    /// where it would push out pages of the pool.
+    pub(super) fn new(draft: Draft, syncs: bool, forgets: bool) -> Staged {
         Staged {
             waiting: Vec::new(),
             file: Arc::new(Mutex::new(Written {
                 draft,
                 syncs,
                 unsynced: 0,
+                forgets,
                 spare: Vec::new(),
             })),
         }
@@ -119,7 +126,7 @@ mod tests {
         let folder = folder();
         let path = folder.path().join("file");
         let draft = Draft::create(folder.path().join("draft"), &path, 0o600).unwrap();
-        let mut staged = Staged::new(draft, true);
+        let mut staged = Staged::new(draft, true, true);
         let (mut expected, mut pauses) = (Vec::new(), 0);
         for round in 0..40_u8 {
             let len = match round % 10 {

@@ -88,6 +88,7 @@ impl Node {
             dirty: Default::default(),
             pool_full_at_ms: Default::default(),
             pressure: Default::default(),
+            paging: Default::default(),
             evicting: false.into(),
             expiry_clock: Default::default(),
             expire_cycle_us: Default::default(),

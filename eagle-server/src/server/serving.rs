@@ -28,6 +28,8 @@ pub(super) async fn serve_until_shutdown(
     let settings = node.config.snapshot();
     let pool = Pool::start(node, worker_count(&settings))
         .map_err(|error| format!("Can't start the workers: {error}"))?;
+    let memory = cron::Background::keep_memory(node)
+        .map_err(|error| format!("Can't start the memory thread: {error}"))?;
     tracing::warn!("Server initialized");
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(cron::clients(node.clone()));
@@ -97,6 +99,7 @@ pub(super) async fn serve_until_shutdown(
     // No thread is left that could start another snapshot or change anything.
     node.saving.join();
     node.append_log.close();
+    memory.join();
     outcome
 }
 

@@ -96,6 +96,8 @@ pub struct Session {
     pub demand: Option<Demand>,
     /// What it has waited for, while it runs again.
     pub granted: Option<Demand>,
+    /// How often the present request has stepped aside for the disk.
+    pub disk_rounds: Cell<u8>,
     /// A script is running commands.
     pub in_script: bool,
     /// What TIME has told the running script, as the time since the Unix epoch.
@@ -168,6 +170,7 @@ impl Session {
             exec_may_repeat: false,
             demand: None,
             granted: None,
+            disk_rounds: Cell::new(0),
             in_script: false,
             script_time: None,
             caching_said: false,

@@ -107,6 +107,9 @@ pub struct ClientInfo {
     over_soft_limit_since_s: AtomicU64,
     /// Release the read buffer: the client has been idle.
     trim: AtomicBool,
+    /// Its present request waits for pages of the pool; and they have come, but it has not been alerted yet.
+    waits_for_disk: AtomicBool,
+    has_pages: AtomicBool,
     pub(super) share: Share,
     /// Ends the client's WAIT (or another wait that is not for a key).
     wait: Mutex<Option<oneshot::Sender<WaitEnd>>>,
@@ -143,6 +146,8 @@ pub enum Alert {
     Mail,
     /// Release the read buffer.
     Trim,
+    /// The pages that its request has waited for are in memory.
+    Pages,
 }
 
 /// Output that never counts against the limits: Redis keeps as much in a client's fixed buffer.
@@ -200,6 +205,8 @@ impl ClientInfo {
             backlog_bytes: AtomicU64::new(0),
             over_soft_limit_since_s: AtomicU64::new(0),
             trim: AtomicBool::new(false),
+            waits_for_disk: AtomicBool::new(false),
+            has_pages: AtomicBool::new(false),
             share: Share::default(),
             wait: Mutex::default(),
             ends_after_reply: AtomicBool::new(false),
@@ -399,6 +406,8 @@ impl ClientInfo {
             Some(Alert::Mail)
         } else if self.trim.load(RELAXED) && self.trim.swap(false, RELAXED) {
             Some(Alert::Trim)
+        } else if self.has_pages.load(RELAXED) && self.has_pages.swap(false, Ordering::Acquire) {
+            Some(Alert::Pages)
         } else {
             None
         }
@@ -407,6 +416,22 @@ impl ClientInfo {
     /// Asks the connection to release its read buffer if that is empty.
     pub fn trim(&self) {
         self.trim.store(true, RELAXED);
+        self.outbox.wake();
+    }
+
+    /// Its present request waits for pages of the pool from now on.
+    pub fn begin_disk_wait(&self) {
+        self.waits_for_disk.store(true, RELAXED);
+    }
+
+    pub fn waits_for_disk(&self) -> bool {
+        self.waits_for_disk.load(Ordering::Acquire)
+    }
+
+    /// Alerts the connection that the pages are there.
+    pub fn end_disk_wait(&self) {
+        self.waits_for_disk.store(false, Ordering::Release);
+        self.has_pages.store(true, Ordering::Release);
         self.outbox.wake();
     }
 

@@ -7,6 +7,7 @@
 use super::record::{self, Change, SyncTarget};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::num::NonZeroU64;
 use std::path::Path;
 
 /// Creates a file with `options`.
@@ -39,6 +40,16 @@ pub fn create_folder(path: &Path) -> io::Result<()> {
 #[track_caller]
 pub fn sync_data(file: &File) -> io::Result<()> {
     record::sync(SyncTarget::File(file), || file.sync_data())
+}
+
+/// Drops a file that was just synced from the system's cache, but for its end, to which more will be appended.
+pub fn forget(file: &File) {
+    /// No page of the system is larger.
+    const END_BYTES: u64 = 64 << 10;
+    let len = file.metadata().map_or(0, |found| found.len());
+    if let Some(len) = NonZeroU64::new(len / END_BYTES * END_BYTES) {
+        let _ = rustix::fs::fadvise(file, 0, Some(len), rustix::fs::Advice::DontNeed);
+    }
 }
 
 /// Syncs a file's content and all metadata (fsync).

@@ -33,6 +33,7 @@ pub const CRATES: [Layers; 2] = [
                 "cron",
                 "defrag",
                 "give_back",
+                "memory_bound",
                 "opening",
                 "read_ahead",
                 "reconfigure",
@@ -44,7 +45,8 @@ pub const CRATES: [Layers; 2] = [
             &["command"],
             &["node"],
             &[
-                "cluster", "persist", "pubsub", "repl", "script", "session", "socket", "tracking",
+                "cluster", "paging", "persist", "pubsub", "repl", "script", "session", "socket",
+                "tracking",
             ],
             &["acl"],
             &["affinity", "oom_score", "proc_title"],

@@ -31,6 +31,7 @@ mod operations;
 mod other_readers;
 mod other_writers;
 mod out_of_step;
+mod paging;
 mod pure_cache;
 mod replica_append_only;
 mod replication;

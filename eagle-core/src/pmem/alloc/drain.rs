@@ -174,6 +174,10 @@ impl Heap {
             }
         }
         self.drain(&mut lists, class, page);
+        drop(lists);
+        if let Some(pager) = self.medium.pager() {
+            self.read_slab(pager, class, page);
+        }
         Some(SparseSlab {
             blocks,
             block_bytes: u64::from(shape.block_bytes),

@@ -144,6 +144,12 @@ impl Blob {
         }
     }
 
+    /// Whether the entry that begins with this word has only the offset of a header for its value.
+    pub(in crate::store) fn refers_on(header: u64) -> bool {
+        let code = (header >> 27) as u8 & 7;
+        code == Encoding::Hashtable.code() || code == Encoding::Quicklist.code()
+    }
+
     /// The key.
     #[inline]
     pub(in crate::store) fn key<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {

@@ -103,4 +103,11 @@ impl Words for Reader<'_> {
     fn key_hash(&self, record: Record) -> Hash {
         self.hasher.hash(Blob::of(self, record).key(self))
     }
+
+    #[inline]
+    fn will_read(&self, records: impl Iterator<Item = Record>) {
+        if self.pool.is_paging() {
+            records.for_each(|record| self.pool.read_head(Offset::from_raw(record.blob())));
+        }
+    }
 }

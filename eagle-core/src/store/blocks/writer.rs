@@ -221,6 +221,10 @@ impl Words for PoolWriter<'_, '_> {
     fn key_hash(&self, record: Record) -> Hash {
         self.reader().key_hash(record)
     }
+
+    fn will_read(&self, records: impl Iterator<Item = Record>) {
+        self.reader().will_read(records);
+    }
 }
 
 impl WordsMut for PoolWriter<'_, '_> {

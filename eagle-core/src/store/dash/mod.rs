@@ -74,6 +74,9 @@ pub(crate) trait Words {
 
     /// The hash of the key that the blob of a record carries.
     fn key_hash(&self, record: Record) -> Hash;
+
+    /// A hint that the blobs of these records are about to be read.
+    fn will_read(&self, _records: impl Iterator<Item = Record>) {}
 }
 
 /// What a writer needs of the medium. The caller holds the lock of the table and undoes everything if a call

@@ -27,33 +27,50 @@ pub(super) fn groups(node: NodeRef) -> impl Iterator<Item = Group> {
     })
 }
 
-/// Calls `visit` with the records of a group that `which` selects.
+/// Calls `visit` with the records of a group that `which` selects. It will read the blobs of those that `is_read`.
 fn visit_group<W: Words>(
     words: &W,
     group: Group,
     which: Option<Which>,
+    is_read: impl Fn(Record) -> bool,
     visit: &mut impl FnMut(Record),
 ) {
     let ctl = group.ctl(words);
-    let mut set = which.map_or(group.shape.allocated(ctl), |which| {
+    let set = which.map_or(group.shape.allocated(ctl), |which| {
         which.select(group.shape, ctl)
     });
-    while set != 0 {
-        let i = set.trailing_zeros();
+    words.will_read(records(words, group, set).filter(|record| is_read(*record)));
+    records(words, group, set).for_each(visit);
+}
+
+/// The records of a group whose bits are in `set`, as far as they are still in use.
+#[inline]
+fn records<W: Words>(words: &W, group: Group, mut set: u32) -> impl Iterator<Item = Record> {
+    let numbers = std::iter::from_fn(move || {
+        let i = (set != 0).then(|| set.trailing_zeros())?;
         set &= set - 1;
-        if let Some(record) = group.record(words, i) {
-            visit(record);
-        }
-    }
+        Some(i)
+    });
+    numbers.filter_map(move |i| group.record(words, i))
 }
 
 /// Calls `visit` with every record, in hash order of the buckets; stops early when it answers `false`.
 pub(crate) fn for_each<W: Words>(words: &W, root: NodeRef, visit: &mut impl FnMut(Record) -> bool) {
+    for_each_reading(words, root, |_| true, visit);
+}
+
+/// The same for a `visit` that reads only the blobs of the records that `is_read`.
+pub(crate) fn for_each_reading<W: Words>(
+    words: &W,
+    root: NodeRef,
+    is_read: impl Fn(Record) -> bool,
+    visit: &mut impl FnMut(Record) -> bool,
+) {
     let mut more = true;
     let mut node_visit = |node: NodeRef| {
         for group in groups(node) {
             if more {
-                visit_group(words, group, None, &mut |record| {
+                visit_group(words, group, None, &is_read, &mut |record| {
                     more = more && visit(record)
                 });
             }
@@ -97,9 +114,9 @@ pub(crate) fn scan<W: Words>(
     }
     let homes = Homes::of(node, position);
     let native = homes.foreign.map(|_| Which::Native);
-    visit_group(words, homes.native, native, visit);
+    visit_group(words, homes.native, native, |_| true, visit);
     if let Some(next) = homes.foreign {
-        visit_group(words, next, Some(Which::Foreign), visit);
+        visit_group(words, next, Some(Which::Foreign), |_| true, visit);
     }
     let bits = match node.form() {
         Form::Buckets { log2 } => node.depth() + log2,
@@ -145,7 +162,7 @@ pub(crate) fn random<W: Words>(
         }
     }
     let mut first = None;
-    for_each(words, root, &mut |record| {
+    for_each_reading(words, root, |_| false, &mut |record| {
         first = Some(record);
         false
     });
@@ -191,7 +208,9 @@ fn drop_node<M: WordsMut>(
     }
     let mut records = Vec::new();
     for group in groups(node) {
-        visit_group(words, group, None, &mut |record| records.push(record));
+        visit_group(words, group, None, |_| true, &mut |record| {
+            records.push(record)
+        });
     }
     for record in records {
         drop_record(words, record)?;

@@ -75,7 +75,7 @@ impl Keyspace {
         }
         let table = NodeRef::from_raw(reader.load(root::slot_at(array, slot)));
         let (mut seen, mut due) = (0, Vec::new());
-        walk::for_each(&reader, table, &mut |record| {
+        walk::for_each_reading(&reader, table, has_ttl, &mut |record| {
             if has_ttl(record) {
                 seen += 1;
                 if let Some(key) = due_key(&reader, record, now_ms) {

@@ -61,7 +61,7 @@ impl View<'_> {
             node = NodeRef::from_raw(reader.load(node.word_at(reader.hasher.hash(key))));
         }
         let mut records = 0;
-        walk::for_each(&reader, node, &mut |_| {
+        walk::for_each_reading(&reader, node, |_| false, &mut |_| {
             records += 1;
             true
         });

@@ -84,7 +84,7 @@ impl<'a> View<'a> {
                     .or_else(|| {
                         // Few keys of the slot have an expiry: list them.
                         let mut volatile: Vec<Record> = Vec::new();
-                        walk::for_each(reader, table, &mut |record| {
+                        walk::for_each_reading(reader, table, |_| false, &mut |record| {
                             if has_ttl(record) {
                                 volatile.push(record);
                             }

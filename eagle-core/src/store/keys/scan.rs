@@ -11,6 +11,7 @@
 
 use std::ops::Range;
 
+use crate::pmem::Passing;
 use crate::store::blocks::{Blob, Reader, entry_of};
 use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{NodeRef, Record};
@@ -131,6 +132,7 @@ impl<'a> View<'a> {
 
     /// The records of one bucket, and the position after it.
     fn scan_step(&self, db: u8, slot: u16, position: u64) -> (Vec<Record>, Option<u64>) {
+        let _passing = Passing::begin();
         let (found, _) = self.read(slot, |reader| {
             let mut records = Vec::new();
             let table = self.table(reader, db, slot);
@@ -148,6 +150,7 @@ impl<'a> View<'a> {
         keys_max: usize,
         visit: &mut dyn FnMut(&KeyInfo<'a>),
     ) {
+        let _passing = Passing::begin();
         let (records, _) = self.read(slot, |reader| {
             let mut records = Vec::new();
             walk::for_each(reader, self.table(reader, db, slot), &mut |record| {
@@ -233,7 +236,7 @@ impl<'a> View<'a> {
 
     /// Visits the entries of records, with whether each is alive.
     fn visit(&self, records: &[Record], visit: &mut dyn FnMut(&KeyInfo<'a>, bool)) {
-        let reader = self.reader();
+        let (_passing, reader) = (Passing::begin(), self.reader());
         for &record in records {
             let entry = self.entry(&reader, record);
             visit(&entry, !self.is_expired(&entry));

@@ -5,6 +5,7 @@ mod hidden;
 pub(super) mod interest;
 mod layout;
 mod locking;
+pub(super) mod paged;
 pub(super) mod prefetch;
 mod ring;
 mod room;

@@ -140,6 +140,10 @@ impl Keyspace {
                 members.push((chains.len() - 1, member));
             }
         }
+        // It would wait for the disk, for one key after the other.
+        if self.is_paging() {
+            return;
+        }
         // With members given, these will change, and the keys are only read.
         let of_keys = if members.is_empty() {
             intent
@@ -156,7 +160,7 @@ impl Keyspace {
     #[inline(never)]
     fn prefetch_wave(&self, intent: Intent, guard: &Guard, db: u8, keys: &[HashedKey<'_>]) {
         let reader = self.reader(guard);
-        let Some(array) = self.array(&reader, db) else {
+        let Some(array) = self.array(&reader, db).filter(|_| !self.is_paging()) else {
             return;
         };
         let mut chains = Chains::new();

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Keyspace;
+use crate::pmem::Passing;
 use crate::store::blocks::{Blob, Pending, Reader, entry_of};
 use crate::store::dash::hash::{Hash, POSITION_BITS};
 use crate::store::dash::layout::NodeRef;
@@ -128,6 +129,15 @@ impl SnapshotRun {
         self.sink.take_keys(&cut, db, entries);
     }
 
+    /// Brings the next buckets of a slot into memory, if the pool is paged. The slot need not be locked.
+    pub(in crate::store) fn fetch(&self, keyspace: &Keyspace, slot: u16, buckets: usize) {
+        let at = self.progress[usize::from(slot)].load(Relaxed);
+        if at != DONE && keyspace.is_paging() {
+            let array = self.arrays[(at >> POSITION_BITS) as usize];
+            keyspace.fetch_buckets(array, slot, at & ((1 << POSITION_BITS) - 1), buckets);
+        }
+    }
+
     /// Hands over the next bucket of a slot; whether there is more. The caller has locked the slot.
     pub(in crate::store) fn advance(
         &self,
@@ -141,6 +151,7 @@ impl SnapshotRun {
         if at == DONE {
             return false;
         }
+        let _passing = Passing::begin();
         let (db, position) = ((at >> POSITION_BITS) as u8, at & ((1 << POSITION_BITS) - 1));
         let reader = Reader {
             pending,

@@ -193,6 +193,9 @@ impl Snapshot<'_> {
     ) -> Option<bool> {
         let mut buckets = 0;
         while let Some(slot) = self.next_slot() {
+            // Before the lock, so that no writer waits for the disk.
+            let left = buckets_max.saturating_sub(buckets);
+            self.run.fetch(self.keyspace, slot, left);
             let guard = self.keyspace.pin();
             let (slots, wanted) = (self.keyspace.slots(), [slot]);
             let _lock = match wait_max {

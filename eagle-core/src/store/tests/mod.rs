@@ -16,6 +16,7 @@ mod lists;
 mod model;
 mod mutation;
 mod mutation_scenarios;
+mod paged;
 mod sets;
 mod sharing;
 mod snapshot;

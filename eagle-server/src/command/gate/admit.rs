@@ -2,7 +2,7 @@
 //!
 //! A gate that does not apply costs one test. What a gate does if it applies is in [`checks`].
 
-use super::{checks, headroom, young_script};
+use super::{checks, disk, headroom, young_script};
 use crate::cluster::route::Route;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 /// Why a request does not run now.
 pub(super) enum Stop {
     Refuse(CommandError),
-    /// Clients are paused, or a script has just begun: try the same request again later.
+    /// Clients are paused, a script has just begun, or the data are on the disk: try the same request again later.
     Wait(Flow),
 }
 
@@ -45,7 +45,16 @@ pub(super) fn admit(
             return Err(Stop::Wait(flow));
         }
     }
-    pause(batch, session, request).map_or(Ok(()), |flow| Err(Stop::Wait(flow)))
+    if let Some(flow) = pause(batch, session, request) {
+        return Err(Stop::Wait(flow));
+    }
+    if batch.thread.node.paging.is_on()
+        && !session.is_primary
+        && let Some(flow) = disk::wait(batch, session, request)
+    {
+        return Err(Stop::Wait(flow));
+    }
+    Ok(())
 }
 
 /// The gates for all requests. Order matters: a client learns only of the first reason, and must learn nothing about

@@ -3,6 +3,7 @@
 mod admit;
 mod ahead;
 mod checks;
+pub(super) mod disk;
 mod headroom;
 mod importing;
 mod multi;

@@ -45,6 +45,8 @@ pub struct Batch<'a> {
     passed_since: Option<Moment>,
     /// Set if the request that has just run counts for a slot. Its connection takes it.
     pub counted: Option<Counted>,
+    /// Set if the request that was just put off waits for pages of the pool. Its connection takes it.
+    pub awaits_disk: Cell<bool>,
     /// How long the requests have worked for free pages of the pool.
     pub(in crate::command) made_room_for: Cell<Duration>,
     /// What a request has to tell others. Emptied for each request, and kept here to reuse the memory.
@@ -80,6 +82,7 @@ impl<'a> Batch<'a> {
             passed_on: None,
             passed_since: None,
             counted: None,
+            awaits_disk: Cell::new(false),
             made_room_for: Cell::default(),
             effects: Effects::default(),
             stream: Stream::default(),

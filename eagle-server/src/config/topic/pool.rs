@@ -42,6 +42,9 @@ topic! {
     /// The largest size of the pool. The file is sparse and the mapping is only reserved, so a limit above the size
     /// of the disk costs nothing; 0 means as much as the disk holds.
     pool_size: u64 = 0, "pool-size", memory(0, LONG_MAX), IMMUTABLE, OWN;
+    /// How much of the pool may be in memory; the rest is read from the disk when it is needed. 0 means what the machine or
+    /// the container has available, less a margin.
+    pool_memory: u64 = 0, "pool-memory", memory(0, LONG_MAX), OWN;
     /// Keep the replication stream in the pool.
     pool_log: PoolLog = PoolLog::Auto, "pool-log", OneOf, OWN;
     /// How much of the stream to keep at least; never less than `repl-backlog-size`.

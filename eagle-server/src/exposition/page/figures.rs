@@ -5,6 +5,7 @@ use crate::metrics::health::{Level, Measured};
 use crate::metrics::timeline::{self, Figures};
 use crate::metrics::{BUCKETS, CommandTotals, bucket_bound_us};
 use crate::node::Node;
+use crate::paging;
 use crate::repl::Phase;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,6 +20,8 @@ pub(super) struct Latest {
     pub figures: Figures,
     /// Those that ran in the last minute.
     pub commands: Vec<CommandUse>,
+    /// Set while the pool is larger than its memory.
+    pub disk: Option<DiskUse>,
 }
 
 impl Default for Latest {
@@ -26,6 +29,7 @@ impl Default for Latest {
         Latest {
             figures: timeline::names().map(|_| f32::NAN),
             commands: Vec::new(),
+            disk: None,
         }
     }
 }
@@ -39,11 +43,20 @@ pub(super) struct CommandUse {
     p99: f32,
 }
 
+/// Bytes that are only on the disk; how many requests wait for it, and for how many seconds each.
+#[derive(Clone, Serialize)]
+pub(super) struct DiskUse {
+    cold: u64,
+    waits_per_s: f32,
+    wait: f32,
+}
+
 /// The counters at one time.
 struct Reading {
     at: Instant,
     errors: u64,
     evictions: u64,
+    paging: paging::Figures,
     /// Only those that were ever called.
     commands: BTreeMap<&'static str, CommandTotals>,
 }
@@ -57,6 +70,7 @@ impl Reading {
             at: Instant::now(),
             errors: node.stats.sum(|worker| &worker.error_replies),
             evictions: node.stats.evicted_keys.value(),
+            paging: node.paging.figures(&node.keyspace),
             commands: commands.collect(),
         }
     }
@@ -136,11 +150,21 @@ impl Meter {
                 p99: quantile_s(&added.buckets, 0.99),
             });
         let commands = commands.collect();
+        let waits = now.paging.waits - last.paging.waits;
+        let disk = now.paging.is_on.then(|| DiskUse {
+            cold: now.paging.cold_bytes,
+            waits_per_s: rate(waits, last),
+            wait: (now.paging.wait_ns - last.paging.wait_ns) as f32 / waits.max(1) as f32 / 1e9,
+        });
         if self.readings.len() == READINGS_MAX {
             self.readings.pop_front();
         }
         self.readings.push_back(now);
-        Latest { figures, commands }
+        Latest {
+            figures,
+            commands,
+            disk,
+        }
     }
 }
 

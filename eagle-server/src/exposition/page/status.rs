@@ -80,6 +80,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
         "memory_bound": memory_limit(node, &measured).1,
         "figures": figures,
         "commands": latest.commands,
+        "disk": latest.disk,
         "cluster": cluster,
         "replicas": replicas(node),
         "shows_keys": shows_keys,

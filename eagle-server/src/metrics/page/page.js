@@ -3,7 +3,7 @@
 import { showTimeline } from "./charts.js";
 import { parseNodes, showCluster } from "./cluster.js";
 import { showTables } from "./tables.js";
-import { age, capital, clock, counted, element, fill, find, say } from "./text.js";
+import { age, bytes, capital, clock, count, counted, element, fill, find, say, seconds } from "./text.js";
 
 const EVERY_MS = 2000;
 const PATIENCE_MS = 5000;
@@ -77,12 +77,18 @@ function showGone() {
   showVerdict("critical", "No answer from the server", last ? [finding("critical", words, last.status.now_s, now)] : []);
 }
 
+function onDisk({ cold, waits_per_s, wait }) {
+  const reads = waits_per_s > 0 ? `, ${count(waits_per_s)} reads a second of ${seconds(wait)} each` : "";
+  return `${bytes(cold)} only on disk${reads}`;
+}
+
 function showHead({ node, version, now_s }, nodes) {
   const me = nodes.find((other) => other.isMe && !other.address.startsWith("node "));
   find("name").textContent = me?.address ?? (node.port ? `${location.hostname}:${node.port}` : location.hostname);
   const facts = [
     node.primary ? `Replica of ${node.primary}` : "Primary",
     counted(node.keys, "key"),
+    ...(node.disk ? [onDisk(node.disk)] : []),
     `up ${age(node.uptime_s)}`,
     node.snapshot_at_s === null ? "no snapshot" : `snapshot ${age(now_s - node.snapshot_at_s)} ago`,
     `version ${version}`,

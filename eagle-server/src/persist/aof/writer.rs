@@ -19,6 +19,7 @@ use super::requests;
 use crate::config::special::os_error_text;
 use crate::config::topic::Fsync;
 use crate::propagation::label;
+use crate::whole_file::disk;
 use eagle_core::store::{Lapped, RingReader};
 use std::io;
 use std::sync::Arc;
@@ -353,8 +354,12 @@ impl AofWriter<'_> {
     fn begin_sync(&mut self, file: Arc<GrowingFile>, bytes: u64, position: u64) {
         let (waker, synced) = (self.waker.clone(), file.clone());
         let thread = std::thread::Builder::new().name("append-sync".to_owned());
+        let forgets = self.log.keyspace.is_paging();
         let spawned = thread.spawn(move || {
             let outcome = synced.sync();
+            if forgets && outcome.is_ok() {
+                disk::forget(synced.file());
+            }
             waker.wake();
             outcome
         });

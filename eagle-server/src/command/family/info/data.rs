@@ -324,4 +324,16 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("lock_waits", stats.sum(|w| &w.lock_waits)),
         ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
     ]);
+    let paging = cx.node.paging.figures(&cx.node.keyspace);
+    report.fields(&[
+        ("pool_paging", u64::from(paging.is_on)),
+        ("pool_memory_max_bytes", paging.bytes_max),
+        ("pool_memory_bytes", paging.resident_bytes),
+        ("pool_cold_bytes", paging.cold_bytes),
+        ("pool_pages_read", paging.pages_read),
+        ("pool_pages_stalled", paging.pages_stalled),
+        ("pool_pages_dropped", paging.pages_dropped),
+        ("pool_disk_waits", paging.waits),
+        ("pool_disk_wait_usec", paging.wait_ns / 1000),
+    ]);
 }

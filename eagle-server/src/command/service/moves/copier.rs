@@ -24,7 +24,9 @@ use crate::command::request::spec::{KeyFlags, Scope};
 use crate::node::Node;
 use crate::persist::aof::requests::write_key;
 use crate::propagation::request;
-use eagle_core::store::{Access, DATABASES_MAX, KeyInfo, Kind, StoreError, View, key_slot};
+use eagle_core::store::{
+    Access, DATABASES_MAX, KeyInfo, Kind, Passing, StoreError, View, key_slot,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A step ends when it has made about so many bytes of requests.
@@ -133,6 +135,7 @@ impl<'a> Copier<'a> {
 
     /// Makes the requests for some keys of one slot, unless others have that locked.
     pub fn step(&mut self, out: &mut Outgoing) -> Result<(), Failure> {
+        let _passing = Passing::begin();
         let (node, stale) = (self.node, self.progress.next_stale());
         let Some(slot) = stale
             .map(|(slot, _)| slot)

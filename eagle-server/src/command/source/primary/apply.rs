@@ -7,7 +7,7 @@
 //! If something else than a request arrives, this node is [out of step](super::framing). Nothing after that can be
 //! trusted, so the connection ends with [`ErrorKind::InvalidData`], and the history with it.
 
-use crate::command::gate::run;
+use crate::command::gate::{disk, run};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
@@ -179,8 +179,11 @@ impl<'t> Applier<'t> {
         *batch.stream.carried() = self.carried.take();
         let mut done = 0;
         let mut outcome = Ok(false);
-        for _ in 0..BATCH_MAX {
+        for index in 0..BATCH_MAX {
             let input = &wire.bytes()[done..];
+            if index % disk::STREAM_AHEAD == 0 && node.paging.is_on() {
+                disk::read_for_stream(&batch, self.session.db, input);
+            }
             match self.next(&mut batch, input) {
                 Ok(Some(consumed)) => done += consumed,
                 Ok(None) => {

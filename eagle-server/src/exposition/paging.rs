@@ -1,0 +1,56 @@
+//! Metrics of a pool that is larger than its memory.
+
+use crate::metrics::export::{Exposition, MetricKind};
+use crate::node::Node;
+
+pub(super) fn paging(page: &mut Exposition, node: &Node) {
+    let figures = node.paging.figures(&node.keyspace);
+    for (name, help, bytes) in [
+        (
+            "eagledb_pool_memory_max_bytes",
+            "How much of the pool may be in memory; 0 if there is no bound.",
+            figures.bytes_max,
+        ),
+        (
+            "eagledb_pool_memory_bytes",
+            "Pool space that is in memory.",
+            figures.resident_bytes,
+        ),
+        (
+            "eagledb_pool_cold_bytes",
+            "Pool space that is only on the disk.",
+            figures.cold_bytes,
+        ),
+    ] {
+        page.value(MetricKind::Gauge, name, help, bytes as f64);
+    }
+    for (name, help, count) in [
+        (
+            "eagledb_pool_pages_read_total",
+            "Pages of the system that were brought into memory while the pool was larger than that.",
+            figures.pages_read as f64,
+        ),
+        (
+            "eagledb_pool_pages_stalled_total",
+            "Those of them for which a whole thread had to wait.",
+            figures.pages_stalled as f64,
+        ),
+        (
+            "eagledb_pool_pages_dropped_total",
+            "Pages of the system that were dropped from memory.",
+            figures.pages_dropped as f64,
+        ),
+        (
+            "eagledb_pool_disk_waits_total",
+            "How often a request stepped aside until its data were read.",
+            figures.waits as f64,
+        ),
+        (
+            "eagledb_pool_disk_wait_seconds_total",
+            "How long those requests waited.",
+            figures.wait_ns as f64 / 1e9,
+        ),
+    ] {
+        page.value(MetricKind::Counter, name, help, count);
+    }
+}

@@ -1,0 +1,185 @@
+//! Keeps the part of the pool that is in memory within `pool-memory`: turns paging on when the pool outgrows that, and
+//! drops cold pages. This has its own thread, so that no client waits while room is made.
+
+use crate::affinity::Work;
+use crate::metrics::process;
+use crate::node::Node;
+use crate::reconfigure::worker_count;
+use eagle_core::pmem::MediumKind;
+use eagle_core::text::human_bytes::human_bytes;
+use std::sync::atomic::{AtomicBool, Ordering, Ordering::Relaxed};
+use std::thread::{self, Scope};
+use std::time::{Duration, Instant};
+
+/// Time between two looks at the pool's size, and between two at the machine's memory.
+const PERIOD: Duration = Duration::from_millis(100);
+const MEMORY_PERIOD: Duration = Duration::from_secs(1);
+
+/// The rest while pages come in, and while the disk writes those that are to go.
+const SHORT_REST: Duration = Duration::from_millis(2);
+
+/// The least bound: of the directive, and without it.
+const BYTES_MIN: u64 = 4 << 20;
+const DEFAULT_BYTES_MIN: u64 = 32 << 20;
+
+/// Without the directive, one part in this many of the available memory is left for buffers and the kernel, within these limits.
+const MARGIN_SHARE: u64 = 10;
+const MARGIN_BYTES: (u64, u64) = (24 << 20, 2 << 30);
+
+/// Sweeps begin one part in this many below the bound.
+const LEAD_SHARE: u64 = 16;
+
+/// If no page could be dropped for so long, it is of no use that writes wait.
+const STUCK: Duration = Duration::from_secs(1);
+
+/// How much of the pool may be in memory. `None` if the pool cannot be paged, or nothing is known of the memory.
+pub fn bytes_max(node: &Node) -> Option<u64> {
+    if node.opened.0.medium != MediumKind::File {
+        return None;
+    }
+    match node.config.load().pool.pool_memory {
+        0 => process::available_bytes().map(default_bytes_max),
+        bytes => Some(bytes.max(BYTES_MIN)),
+    }
+}
+
+fn default_bytes_max(available: u64) -> u64 {
+    let margin = (available / MARGIN_SHARE).clamp(MARGIN_BYTES.0, MARGIN_BYTES.1);
+    available.saturating_sub(margin).max(DEFAULT_BYTES_MIN)
+}
+
+/// Keeps the bound until `stop` is set.
+pub fn run(node: &Node, stop: &AtomicBool) {
+    thread::scope(|scope| {
+        let mut keeper = Keeper::new(node);
+        while !stop.load(Ordering::Acquire) {
+            keeper.follow_bound(scope);
+            thread::park_timeout(keeper.step());
+        }
+        node.paging.close();
+    });
+}
+
+struct Keeper<'n> {
+    node: &'n Node,
+    readers: usize,
+    looked_at: Option<Instant>,
+    /// When the bound was found out, and the directive at that time.
+    measured: Option<(Instant, u64)>,
+    /// Paging has just begun, and the marks do not tell yet what is in memory.
+    is_surveying: bool,
+    dropped_at: Instant,
+    /// Pages read at the last step, and the rest after it.
+    read: u64,
+    rest: Duration,
+}
+
+impl<'n> Keeper<'n> {
+    fn new(node: &'n Node) -> Keeper<'n> {
+        Keeper {
+            node,
+            readers: 0,
+            looked_at: None,
+            measured: None,
+            is_surveying: false,
+            dropped_at: Instant::now(),
+            read: 0,
+            rest: SHORT_REST,
+        }
+    }
+
+    /// Turns paging on or off, as the sizes of the pool and of the memory ask for.
+    fn follow_bound<'s>(&mut self, scope: &'s Scope<'s, 'n>) {
+        if self.looked_at.is_some_and(|at| at.elapsed() < PERIOD) {
+            return;
+        }
+        self.looked_at = Some(Instant::now());
+        let (keyspace, paging) = (&self.node.keyspace, &self.node.paging);
+        let directive = self.node.config.load().pool.pool_memory;
+        let is_recent =
+            |(at, was): (Instant, u64)| was == directive && at.elapsed() < MEMORY_PERIOD;
+        if !self.measured.is_some_and(is_recent) {
+            self.measured = Some((Instant::now(), directive));
+            paging
+                .bytes_max
+                .store(bytes_max(self.node).unwrap_or(0), Relaxed);
+        }
+        let (bound, pool) = (paging.bytes_max.load(Relaxed), keyspace.usage().pages);
+        let is_on = keyspace.is_paging();
+        // Not at the same size, or it would go on and off with each key.
+        let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };
+        let (pool, bound) = (human_bytes(pool), human_bytes(bound));
+        if is_wanted && !is_on && self.start_readers(scope) {
+            self.is_surveying = keyspace.set_paging(true);
+            tracing::info!(
+                "The pool has {pool}, and {bound} of it may be in memory. The rest is read from the disk when it is needed"
+            );
+        } else if is_on && !is_wanted {
+            paging.is_on.store(false, Relaxed);
+            paging.is_behind.store(false, Relaxed);
+            keyspace.set_paging(false);
+            tracing::info!("The pool has {pool}, and fits into memory again");
+        } else if let Some(pager) = keyspace.pager().filter(|_| paging.is_on()) {
+            pager.check_step();
+        }
+    }
+
+    /// Starts the threads that read for clients, unless they run. Returns whether there is any.
+    fn start_readers<'s>(&mut self, scope: &'s Scope<'s, 'n>) -> bool {
+        let node = self.node;
+        for _ in self.readers..worker_count(&node.config.load()).clamp(2, 8) {
+            let reader = thread::Builder::new().name("reader".to_owned());
+            let read = Work::Background.pinned(move || node.paging.read(&node.keyspace));
+            self.readers += usize::from(reader.spawn_scoped(scope, read).is_ok());
+        }
+        self.readers > 0
+    }
+
+    /// Drops some pages if there are too many. Returns how long to rest.
+    fn step(&mut self) -> Duration {
+        let (keyspace, paging) = (&self.node.keyspace, &self.node.paging);
+        let Some(pager) = keyspace.pager().filter(|_| keyspace.is_paging()) else {
+            return PERIOD;
+        };
+        if self.is_surveying {
+            self.is_surveying = !pager.check_step();
+            paging.is_on.store(!self.is_surveying, Relaxed);
+            self.dropped_at = Instant::now();
+            return Duration::ZERO;
+        }
+        let (bound, resident) = (paging.bytes_max.load(Relaxed), pager.resident_bytes());
+        let is_stuck = self.dropped_at.elapsed() > STUCK;
+        paging
+            .is_behind
+            .store(resident > bound && !is_stuck, Relaxed);
+        if resident <= bound - bound / LEAD_SHARE {
+            let read = keyspace.paging_counts().read;
+            self.rest = match std::mem::replace(&mut self.read, read) == read {
+                true => PERIOD.min(2 * self.rest),
+                false => SHORT_REST,
+            };
+            self.dropped_at = Instant::now();
+            return self.rest;
+        }
+        let swept = pager.sweep_step(bound);
+        if swept.dropped > 0 {
+            self.dropped_at = Instant::now();
+        }
+        match swept.refused > swept.dropped {
+            _ if is_stuck => PERIOD / 10,
+            true if swept.is_again => SHORT_REST,
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_leaves_a_margin() {
+        let megabytes = [0, 100, 500, 10_000, 100_000].map(|mb| default_bytes_max(mb << 20) >> 20);
+        assert_eq!(megabytes, [32, 76, 450, 9000, 97_952]);
+    }
+}

@@ -1,0 +1,126 @@
+//! The limit that control groups set to the memory of this process, in a container or a unit of systemd.
+
+use std::path::{Path, PathBuf};
+
+/// The files and figures of one version of control groups.
+struct Version {
+    /// Below the root of all control groups.
+    mount: &'static str,
+    limits: &'static [&'static str],
+    /// Lines of `memory.stat`: what counts for the limit, and does not give way as cached files do.
+    held: &'static [&'static str],
+    /// A file with more of that.
+    held_by_kernel: Option<&'static str>,
+}
+
+const FIRST: Version = Version {
+    mount: "memory",
+    limits: &["memory.limit_in_bytes"],
+    held: &["total_rss", "total_shmem"],
+    held_by_kernel: Some("memory.kmem.usage_in_bytes"),
+};
+
+const SECOND: Version = Version {
+    mount: "",
+    limits: &["memory.max", "memory.high"],
+    held: &["anon", "shmem", "kernel", "sock"],
+    held_by_kernel: None,
+};
+
+/// The first version shows about 2^63 if there is no limit, the second a word.
+const LIMIT_MAX: u64 = 1 << 62;
+
+/// The least that any group of this process has left, in bytes; `None` if none has a limit.
+pub fn available_bytes() -> Option<u64> {
+    let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    available_below(Path::new("/sys/fs/cgroup"), &membership)
+}
+
+fn available_below(root: &Path, membership: &str) -> Option<u64> {
+    let groups = membership.lines().filter_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let version = match controllers {
+            "" => &SECOND,
+            _ if controllers.split(',').any(|name| name == "memory") => &FIRST,
+            _ => return None,
+        };
+        // In a container the path may be that on the host, and the container's own group the root.
+        let above = Path::new(path.trim_start_matches('/')).ancestors();
+        let folders = above.map(|group| root.join(version.mount).join(group));
+        folders.filter_map(|folder| left_in(&folder, version)).min()
+    });
+    groups.min()
+}
+
+fn left_in(folder: &Path, version: &Version) -> Option<u64> {
+    let read = |path: PathBuf| std::fs::read_to_string(path).ok();
+    let number = |name: &str| read(folder.join(name))?.trim().parse::<u64>().ok();
+    let limits = version.limits.iter().filter_map(|name| number(name));
+    let limit = limits.min().filter(|limit| *limit < LIMIT_MAX)?;
+    let stat = read(folder.join("memory.stat"))?;
+    let held = version.held.iter().map(|name| number_behind(&stat, name));
+    let held: u64 = held
+        .chain([version.held_by_kernel.and_then(number)])
+        .flatten()
+        .sum();
+    Some(limit.saturating_sub(held))
+}
+
+/// The second word of the line whose first word is `name`.
+pub(super) fn number_behind(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| {
+        let mut words = line.split_ascii_whitespace();
+        words.next().filter(|first| *first == name)?;
+        words.next()?.parse().ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn available(membership: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in files {
+            let path = root.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        available_below(root.path(), membership)
+    }
+
+    #[test]
+    fn the_tightest_group_above_a_unit_counts() {
+        let stat = "anon_thp 9\nanon 100\nfile 5000\nkernel 20\nshmem 3\n";
+        let files = [
+            ("a.slice/memory.max", "1000\n"),
+            ("a.slice/memory.stat", stat),
+            ("a.slice/b.service/memory.max", "max\n"),
+            ("a.slice/b.service/memory.high", "2000\n"),
+            ("a.slice/b.service/memory.stat", stat),
+        ];
+        assert_eq!(available("0::/a.slice/b.service\n", &files), Some(877));
+        assert_eq!(
+            available("0::/a.slice/b.service\n", &files[2..]),
+            Some(1877)
+        );
+        assert_eq!(available("0::/other\n", &files), None);
+    }
+
+    #[test]
+    fn a_container_of_the_first_version_has_its_group_at_the_root() {
+        let membership = "5:cpu:/docker/1\n4:memory:/docker/1\n0::/\n";
+        let files = |limit| {
+            [
+                ("memory/memory.limit_in_bytes", limit),
+                ("memory/memory.kmem.usage_in_bytes", "7\n"),
+                (
+                    "memory/memory.stat",
+                    "rss 1\ntotal_rss 100\ntotal_cache 800\n",
+                ),
+            ]
+        };
+        assert_eq!(available(membership, &files("1000\n")), Some(893));
+        assert_eq!(available(membership, &files("9223372036854771712\n")), None);
+    }
+}

@@ -1,0 +1,150 @@
+//! A server with more data than memory: it stays within `pool-memory`, and clients see nothing but a delay. Where the
+//! temporary folder is in memory itself, nothing can be paged, and these tests end at once.
+
+use std::time::Duration;
+
+use eagledb_tests::replicas::{assert_same, digest, fill, follow, generate, number};
+use eagledb_tests::server::check_pool;
+use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+
+const LONG: Duration = Duration::from_secs(120);
+const MEMORY_BYTES: u64 = 4 << 20;
+/// Five times the memory. Each value has pages of its own.
+const KEYS: usize = 2500;
+const VALUE_BYTES: usize = 8000;
+
+fn key(number: usize) -> String {
+    format!("cold:{number}")
+}
+
+fn value(number: usize, version: usize) -> String {
+    format!("{number:04}.{version:02},").repeat(VALUE_BYTES / 8)
+}
+
+fn launch() -> Launch {
+    let launch = Launch::eagledb().on_all_threads();
+    launch.option("pool-memory", &MEMORY_BYTES.to_string())
+}
+
+fn write_all(client: &mut Client, version: usize) {
+    for first in (0..KEYS).step_by(50) {
+        let set = |number| vec!["SET".to_owned(), key(number), value(number, version)];
+        let sets: Vec<_> = (first..first + 50).map(set).collect();
+        client.pipeline(&sets).iter().for_each(Reply::ok);
+    }
+}
+
+fn read_all(client: &mut Client, version: usize) {
+    for first in (0..KEYS).step_by(50) {
+        let get = |number| vec!["GET".to_owned(), key(number)];
+        let replies = client.pipeline(&Vec::from_iter((first..first + 50).map(get)));
+        for (number, reply) in (first..).zip(replies) {
+            assert!(reply.text() == value(number, version), "key {number}");
+        }
+    }
+}
+
+/// Waits until the server says that it is within its bound, and the system agrees.
+fn wait_within_bound(server: &Server) {
+    let mut client = server.client();
+    let mapped = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/smaps", server.pid().as_raw_pid()));
+        let status = status.expect("it runs");
+        let of_pool = status.split(".pool\n").skip(1);
+        let resident = of_pool.filter_map(|text| text.split_once("Rss:")?.1.split_whitespace().next());
+        1024 * resident.map(|kb| kb.parse::<u64>().unwrap()).sum::<u64>()
+    };
+    wait_until("the pool to be within its bound", LONG, || {
+        client.info("pool_paging") == "1"
+            && number(&mut client, "pool_memory_bytes") <= MEMORY_BYTES
+            && mapped() <= MEMORY_BYTES
+    });
+}
+
+/// A server most of whose keys are only on the disk.
+fn cold_server() -> Option<Server> {
+    let server = launch().start();
+    let mut client = server.client();
+    (client.info("pool_medium") == "file").then_some(())?;
+    write_all(&mut client, 0);
+    wait_within_bound(&server);
+    Some(server)
+}
+
+#[test]
+fn cold_keys_are_read_aside_and_survive_kill_9() {
+    let Some(mut server) = cold_server() else {
+        return;
+    };
+    let mut client = server.client();
+    assert!(number(&mut client, "pool_cold_bytes") > 3 * MEMORY_BYTES);
+    let counts = |client: &mut Client| ["pool_pages_read", "pool_pages_stalled"].map(|name| number(client, name));
+    let before = counts(&mut client);
+    read_all(&mut client, 0);
+    let after = counts(&mut client);
+    let (read, stalled) = (after[0] - before[0], after[1] - before[1]);
+    assert!(read > KEYS as u64 && stalled < read / 4, "{stalled} of {read}");
+    assert!(number(&mut client, "pool_disk_waits") > 0);
+    write_all(&mut client, 1);
+    server.kill9();
+    check_pool(&server.pool_path().unwrap());
+    server.start();
+    wait_within_bound(&server);
+    let mut client = server.client();
+    read_all(&mut client, 1);
+    client.call(&["CONFIG", "SET", "pool-memory", "1gb"]).ok();
+    wait_until("paging to end", LONG, || client.info("pool_paging") == "0");
+    read_all(&mut client, 1);
+}
+
+#[test]
+fn a_request_that_waits_for_the_disk_keeps_its_place() {
+    let Some(server) = cold_server() else {
+        return;
+    };
+    // Requests of a client that has left still run, and its replies are sent.
+    for number in (0..KEYS).step_by(50) {
+        let mut client = server.client();
+        client.call(&["PING"]);
+        client.send(&["APPEND", &key(number), "!"]).unwrap();
+        client.send(&["STRLEN", &key(number + 1)]).unwrap();
+        client.send(&["STRLEN", &key(number)]).unwrap();
+        assert_eq!(client.finish(), b":8001\r\n:8000\r\n:8001\r\n");
+    }
+    // One wake-up may be for a message and for the pages.
+    let (mut subscriber, mut publisher) = (server.client(), server.client());
+    subscriber.call(&["HELLO", "3"]);
+    subscriber.call(&["SUBSCRIBE", "news"]);
+    for number in (10..KEYS).step_by(25) {
+        subscriber.send(&["STRLEN", &key(number)]).unwrap();
+        subscriber.flush().unwrap();
+        publisher.call(&["PUBLISH", "news", "x"]);
+        let both = [(); 2].map(|()| subscriber.receive().unwrap());
+        assert!(both.contains(&Reply::Int(8000)), "{both:?}");
+    }
+    // These need more than all the memory at once.
+    let mut client = server.client();
+    let words = |name: &str| [name.to_owned()].into_iter().chain((0..KEYS).map(key));
+    assert_eq!(client.call(&Vec::from_iter(words("EXISTS"))).int(), KEYS as i64);
+    client.call(&["MULTI"]).ok();
+    client.call(&Vec::from_iter(words("DEL")));
+    assert_eq!(client.call(&["EXEC"]).items(), [Reply::Int(KEYS as i64)]);
+}
+
+#[test]
+fn all_types_are_replicated_and_saved_from_the_disk() {
+    let Some(primary) = cold_server() else {
+        return;
+    };
+    fill(&primary);
+    let replica = launch().start();
+    follow(&replica, &primary);
+    write_all(&mut primary.client(), 1);
+    assert_same(&primary, &replica);
+    wait_within_bound(&replica);
+    let before = digest(&primary);
+    primary.client().call(&["DEBUG", "RELOAD"]).ok();
+    assert_eq!(digest(&primary), before);
+    generate(&primary, 34, 500);
+    assert_same(&primary, &replica);
+}
