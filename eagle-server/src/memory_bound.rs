@@ -4,6 +4,7 @@
 use crate::affinity::Work;
 use crate::metrics::process;
 use crate::node::Node;
+use crate::persist::pace::Pace;
 use crate::reconfigure::worker_count;
 use eagle_core::pmem::MediumKind;
 use eagle_core::text::human_bytes::human_bytes;
@@ -72,6 +73,7 @@ struct Keeper<'n> {
     /// Pages read at the last step, and the rest after it.
     read: u64,
     rest: Duration,
+    pace: Pace,
 }
 
 impl<'n> Keeper<'n> {
@@ -85,6 +87,7 @@ impl<'n> Keeper<'n> {
             dropped_at: Instant::now(),
             read: 0,
             rest: SHORT_REST,
+            pace: Pace::new(),
         }
     }
 
@@ -161,7 +164,7 @@ impl<'n> Keeper<'n> {
             self.dropped_at = Instant::now();
             return self.rest;
         }
-        let swept = pager.sweep_step(bound);
+        let swept = pager.sweep_step(bound, || self.pace.give_way());
         if swept.dropped > 0 {
             self.dropped_at = Instant::now();
         }

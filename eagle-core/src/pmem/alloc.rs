@@ -11,12 +11,15 @@
 //! At a start only the page table is read (64 KiB of it describe half a GiB), not the bitmaps of the slabs. A slab
 //! gets its twin when it is first used, or by [`Heap::index_step`].
 //!
-//! Lock order: class lists, then the locks of the space. No other lock is taken under these.
+//! Lock order: class lists, the cells, then the locks of the space. No other lock is taken under these.
 
+mod bitmaps;
 mod drain;
+mod locate;
 mod paged;
 
 pub use drain::{SparseSlab, Sparsest};
+pub use locate::{locate, set_allocated};
 
 use super::{
     Offset, OutOfSpace,
@@ -30,8 +33,9 @@ use super::{
     slab::{ClassLists, NO_PAGE, Slab, SlabState, SlabTable},
     space::{Ground, Space},
 };
+use bitmaps::Cells;
 use parking_lot::{Mutex, MutexGuard};
-use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 
 /// A block, as the allocator sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +44,8 @@ pub struct Block {
     pub at: Offset,
     /// The word on the medium that says whether it is allocated: in its slab's bitmap, or in the page table.
     pub word: Offset,
+    /// Where that word would be in the slab itself, which tells the slab and the word's number. Unused for a run.
+    pub place: Offset,
     /// Its bit in that word; 0 for a run, whose bits are those of `extent`.
     pub bit: u64,
     /// The entry of its slab in the page table, or the run itself.
@@ -64,6 +70,8 @@ impl Block {
 struct Claim {
     /// First page of the slab.
     page: u32,
+    /// Where its bitmap is.
+    bitmap: Offset,
     /// The number of the bitmap word that has these blocks.
     word: u32,
     /// Claimed blocks of that word.
@@ -80,6 +88,7 @@ impl Claims {
         Claims(
             [Claim {
                 page: NO_PAGE,
+                bitmap: Offset::NULL,
                 word: 0,
                 bits: 0,
             }; class::CLASSES],
@@ -99,6 +108,9 @@ pub struct Heap {
     slabs: SlabTable,
     /// By class: with this many free blocks, a slab is worth allocating from.
     ready: [AtomicU32; class::CLASSES],
+    /// Whether new slabs get a cell for their bitmaps, and the cells.
+    has_bitmaps_apart: AtomicBool,
+    cells: Mutex<Cells>,
     /// Pages of the slabs owned by lanes.
     held: AtomicU32,
     /// Bytes that were allocated at the last start: runs, and slabs. A slab counts as full until it is indexed.
@@ -134,7 +146,7 @@ impl Heap {
     ) -> Result<Heap, String> {
         let frontier = medium.load(FRONTIER, Ordering::Relaxed) as u32;
         let mut map = PageMap::new(frontier, mapped);
-        let (mut found, mut free) = (0, 0);
+        let (mut found, mut free, mut cells) = (0, 0, Cells::default());
         for extent in PageWalk::new(&medium, geometry, frontier) {
             let (first, frames, entry) = extent?;
             if entry == PageEntry::Free {
@@ -147,7 +159,13 @@ impl Heap {
                 PageEntry::Slab { class } => {
                     let shape = &TABLE[usize::from(class)];
                     found += i64::from(shape.blocks) * i64::from(shape.block_bytes);
+                    let word = geometry.page_entry(first / PAGE_FRAMES);
+                    let cell = layout::slab_cell(medium.load(word, Ordering::Relaxed));
+                    if cell.is_some_and(|at| !cells.take(geometry, at, shape.cell_size())) {
+                        return Err(format!("the slab at frame {first} has another's bitmap"));
+                    }
                 }
+                PageEntry::Bitmaps { size } => cells.add_page(first / PAGE_FRAMES, size),
                 PageEntry::Runs(run) => found += i64::from(run.frames()) * FRAME_BYTES as i64,
                 _ => return Err(format!("frame {first} is {entry:?} after recovery")),
             }
@@ -162,6 +180,8 @@ impl Heap {
             classes: (0..class::CLASSES).map(|_| Mutex::default()).collect(),
             slabs: SlabTable::new(u64::from(reach.max(mapped))),
             ready: TABLE.map(|shape| AtomicU32::new(shape.ready)),
+            has_bitmaps_apart: AtomicBool::new(false),
+            cells: Mutex::new(cells),
             held: AtomicU32::new(0),
             found_bytes: AtomicI64::new(found),
             index_end: frontier,
@@ -194,7 +214,8 @@ impl Heap {
         let index = claim.word * 64 + bit.trailing_zeros();
         Ok(Block {
             at: slab.plus(u64::from(shape.data) + u64::from(index) * u64::from(shape.block_bytes)),
-            word: slab.plus(8 + u64::from(claim.word) * 8),
+            word: claim.bitmap.plus(u64::from(claim.word) * 8),
+            place: slab.plus(8 + u64::from(claim.word) * 8),
             bit,
             extent: PageEntry::Slab { class },
         })
@@ -215,6 +236,7 @@ impl Heap {
                 self.disown(class, page);
             }
             (claim.page, claim.word) = (self.own_slab(class, draw)?, 0);
+            claim.bitmap = self.bitmap(claim.page);
             let pages = TABLE[usize::from(class)].pages;
             self.held.fetch_add(pages, Ordering::Relaxed);
         }
@@ -295,13 +317,14 @@ impl Heap {
                 .write_words_owned(start, [layout::slab_tag(class)]);
         }
         self.medium.flush(start, header_bytes, Site::Slab);
+        let cell = self.take_cell(class);
         self.medium.fence(Site::Slab);
         // Under the lock, so that indexing never sees a slab without its twin.
         let mut lists = self.class(class);
         for back in 1..shape.pages {
             self.set_entry(page + back, PageEntry::SlabTail { back });
         }
-        self.set_entry(page, PageEntry::Slab { class });
+        self.set_word(page, layout::slab_word(class, cell));
         self.medium.fence(Site::PageTable);
         let slab = Slab::new(class, |_| 0);
         lists.set_state(&self.slabs, page, &slab, SlabState::Owned);
@@ -324,11 +347,15 @@ impl Heap {
                 lists.draining.remove(&page);
                 // SAFETY: class lock held, all blocks free.
                 unsafe { self.slabs.remove(page) };
+                let cell = layout::slab_cell(self.word(page));
                 for page in page..page + shape.pages {
                     self.set_entry(page, PageEntry::Free);
                 }
                 self.medium.fence(Site::PageTable);
                 self.give_pages(page, shape.pages);
+                if let Some(cell) = cell {
+                    self.give_cell(class, cell);
+                }
                 return;
             }
             SlabState::Draining => return,
@@ -347,9 +374,23 @@ impl Heap {
     }
 
     fn set_entry(&self, page: u32, entry: PageEntry) {
+        self.set_word(page, entry.encode());
+    }
+
+    fn set_word(&self, page: u32, word: u64) {
         let at = self.geometry.page_entry(page);
-        self.medium.store(at, entry.encode());
+        self.medium.store(at, word);
         self.medium.flush(at, 8, Site::PageTable);
+    }
+
+    fn word(&self, page: u32) -> u64 {
+        self.medium
+            .load(self.geometry.page_entry(page), Ordering::Acquire)
+    }
+
+    /// Where the bitmap of the slab at `page` is.
+    pub fn bitmap(&self, page: u32) -> Offset {
+        layout::slab_bitmap(self.word(page), self.geometry.page(page))
     }
 
     fn alloc_run(&self, bytes: usize, draw: Draw) -> Result<Block, OutOfSpace> {
@@ -367,6 +408,7 @@ impl Heap {
         Ok(Block {
             at: self.geometry.frame(first),
             word: self.geometry.page_entry(first / PAGE_FRAMES),
+            place: Offset::NULL,
             bit: 0,
             extent: PageEntry::Runs(Runs::one(first % PAGE_FRAMES, frames)),
         })
@@ -492,14 +534,14 @@ impl Heap {
         set_allocated(&self.medium, block, allocated);
     }
 
-    /// Makes a block of a slab available again, after the grace period. It is the block of `bit` in the bitmap word at
-    /// `word` on the medium.
+    /// Makes a block of a slab available again, after the grace period. It is the block of `bit` in the bitmap word of
+    /// this [place](Block::place).
     ///
     /// It was checked when it was freed, so nothing is read from the medium again: this runs on any thread that the
     /// epochs choose, which should not have to deal with an error.
     #[inline]
-    pub fn release(&self, word: Offset, bit: u64) {
-        let (head, index) = self.geometry.bitmap_word(word);
+    pub fn release(&self, place: Offset, bit: u64) {
+        let (head, index) = self.geometry.bitmap_word(place);
         // SAFETY: the block is busy until the call to `give`, hence its slab is not released.
         let Some(slab) = (unsafe { self.slabs.at(head) }) else {
             return;
@@ -573,7 +615,7 @@ impl Heap {
             return;
         }
         // Without a twin, nobody changes the bitmap on the medium, so it can simply be read.
-        let bitmap = self.geometry.page(page).plus(8);
+        let bitmap = self.bitmap(page);
         let slab = Slab::new(class, |word| {
             self.medium
                 .load(bitmap.plus(word as u64 * 8), Ordering::Relaxed)
@@ -620,93 +662,4 @@ fn not_a_block(at: Offset) -> ! {
 #[inline]
 fn entry(medium: &Medium, geometry: Geometry, page: u32) -> Option<PageEntry> {
     PageEntry::decode(medium.load(geometry.page_entry(page), Ordering::Acquire))
-}
-
-/// The block that starts at `at`, allocated or not, and the first page of its slab or run. `None` if no block can
-/// start there.
-#[inline]
-pub fn locate(medium: &Medium, geometry: Geometry, at: Offset) -> Option<(u32, Block)> {
-    let page = geometry.page_of(at)?;
-    let word = medium.load(geometry.page_entry(page), Ordering::Acquire);
-    match layout::slab_class(word) {
-        Some(class) => locate_in_slab(geometry, at, page, class),
-        None => locate_elsewhere(medium, geometry, at, page, word),
-    }
-}
-
-/// The same for an offset that is not in the first page of a slab.
-fn locate_elsewhere(
-    medium: &Medium,
-    geometry: Geometry,
-    at: Offset,
-    page: u32,
-    word: u64,
-) -> Option<(u32, Block)> {
-    match PageEntry::decode(word)? {
-        PageEntry::SlabTail { back } => {
-            let head = page.checked_sub(back)?;
-            match entry(medium, geometry, head)? {
-                PageEntry::Slab { class } => locate_in_slab(geometry, at, head, class),
-                _ => None,
-            }
-        }
-        PageEntry::Runs(runs) => {
-            let inside = at.raw() - geometry.page(page).raw();
-            let is_frame = inside.is_multiple_of(FRAME_BYTES);
-            let run = runs.beginning_at((inside / FRAME_BYTES) as u32);
-            let block = Block {
-                at,
-                word: geometry.page_entry(page),
-                bit: 0,
-                extent: PageEntry::Runs(run.filter(|_| is_frame)?),
-            };
-            Some((page, block))
-        }
-        PageEntry::Run { .. }
-        | PageEntry::Slab { .. }
-        | PageEntry::Free
-        | PageEntry::Log { .. } => None,
-    }
-}
-
-/// The same in a slab of a class, whose first page is `head`.
-#[inline]
-fn locate_in_slab(geometry: Geometry, at: Offset, head: u32, class: u8) -> Option<(u32, Block)> {
-    let shape = &TABLE[usize::from(class)];
-    let slab = geometry.page(head);
-    let inside = (at.raw() - slab.raw()).checked_sub(u64::from(shape.data))? as u32;
-    let index = inside / shape.block_bytes;
-    if inside != index * shape.block_bytes || index >= shape.blocks {
-        return None;
-    }
-    let block = Block {
-        at,
-        word: slab.plus(8 + u64::from(index / 64) * 8),
-        bit: 1 << (index % 64),
-        extent: PageEntry::Slab { class },
-    };
-    Some((head, block))
-}
-
-/// Sets a block's state on the medium and starts flushing it. Idempotent.
-#[inline]
-pub fn set_allocated(medium: &Medium, block: &Block, allocated: bool) {
-    match block.extent {
-        _ if block.bit != 0 && allocated => {
-            medium.set_bits(block.word, block.bit);
-        }
-        _ if block.bit != 0 => {
-            medium.clear_bits(block.word, block.bit);
-        }
-        // Another run may start in the same page, and belong to another transaction.
-        extent @ PageEntry::Runs(_) if allocated => {
-            medium.set_bits(block.word, extent.encode());
-        }
-        PageEntry::Runs(run) => {
-            medium.clear_bits(block.word, run.bits());
-        }
-        extent if allocated => medium.store(block.word, extent.encode()),
-        _ => medium.store(block.word, PageEntry::Free.encode()),
-    }
-    medium.flush(block.word, 8, Site::Bits);
 }

@@ -126,6 +126,7 @@ pub fn check(pool: &Pool, reachable: impl IntoIterator<Item = Offset>) -> CheckR
                 let page = first / PAGE_FRAMES;
                 check_slab(pool, &mut report, &mut reached, page, class);
             }
+            Ok((_, _, PageEntry::Bitmaps { .. })) => {}
             Ok((first, _, entry)) => report.faults.push(format!("frame {first} is {entry:?}")),
         }
     }
@@ -169,7 +170,7 @@ pub(crate) fn free_ranges(pool: &Pool) -> Vec<std::ops::Range<u64>> {
             PageEntry::Slab { class } => {
                 let shape = &TABLE[usize::from(class)];
                 for block in 0..u64::from(shape.blocks) {
-                    let word = geometry.page(page).plus(8 + block / 64 * 8);
+                    let word = heap.bitmap(page).plus(block / 64 * 8);
                     if medium.load(word, Ordering::Relaxed) >> (block % 64) & 1 == 0 {
                         let bytes = u64::from(shape.block_bytes);
                         let at = page_at(page) + u64::from(shape.data) + block * bytes;
@@ -206,7 +207,7 @@ fn check_slab(
     });
     let mut allocated_blocks = 0;
     for word in 0..shape.bitmap_words() {
-        let at = start.plus(8 + word as u64 * 8);
+        let at = heap.bitmap(page).plus(word as u64 * 8);
         let allocated = medium.load(at, Ordering::Relaxed);
         let used = shape.blocks as usize - word * 64;
         let beyond = if used >= 64 { 0 } else { !0 << used };

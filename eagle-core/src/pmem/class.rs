@@ -6,7 +6,7 @@
 //! about 4 % on average. A slab has as many 64 KiB pages as needed to keep its unused tail small. Larger blocks are
 //! runs of frames.
 
-use super::layout::{FRAME_BYTES, PAGE_FRAMES, PAGE_SHIFT};
+use super::layout::{CELL_BYTES_MIN, FRAME_BYTES, PAGE_FRAMES, PAGE_SHIFT};
 
 /// Number of size classes.
 pub const CLASSES: usize = 128;
@@ -39,9 +39,15 @@ pub struct Class {
 }
 
 impl Class {
-    /// 64-bit words of the slab's allocation bitmap, which begins at byte 8 of the slab.
+    /// 64-bit words of the slab's allocation bitmap, which begins at byte 8 of the slab unless it lies apart.
     pub const fn bitmap_words(&self) -> usize {
         self.blocks.div_ceil(64) as usize
+    }
+
+    /// The size of the cell for its bitmap, if that lies apart: the smallest that holds it.
+    pub const fn cell_size(&self) -> u8 {
+        let units = (8 * self.bitmap_words() as u64).div_ceil(CELL_BYTES_MIN);
+        units.next_power_of_two().ilog2() as u8
     }
 
     const fn shape(block_bytes: u32, pages: u32) -> Class {

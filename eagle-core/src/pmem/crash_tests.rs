@@ -5,6 +5,8 @@
 //! The second half tests these tests: with the flushes or fences of any one site left out, or with lost log entries,
 //! they must fail.
 
+mod bitmaps;
+
 use super::{
     Offset, Pool, RingRecord, Savepoint, Sim, Site, Tx, check,
     sim::{FnMutPrefix, Image, Muted, Replay, Survivors},

@@ -27,7 +27,7 @@ const RETIRED_BYTES_MAX: u64 = 256 << 10;
 /// A freed block that waits to be reused.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Retired {
-    /// The word in its slab's bitmap; for a run, its start.
+    /// The [place](Block::place) of its word in its slab's bitmap; for a run, its start.
     pub at: Offset,
     /// Its bit in that word, 0 for a run.
     pub bit: u64,
@@ -43,7 +43,7 @@ impl Retired {
     pub fn of(block: &Block) -> Retired {
         let (at, frames) = match block.extent {
             PageEntry::Runs(run) => (block.at, run.frames()),
-            _ => (block.word, 0),
+            _ => (block.place, 0),
         };
         Retired {
             at,

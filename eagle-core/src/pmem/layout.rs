@@ -19,7 +19,10 @@ use super::{Offset, class};
 pub const MAGIC: [u8; 8] = *b"EAGLPOOL";
 
 /// Version of this layout.
-pub const FORMAT_VERSION: u32 = 4;
+pub const FORMAT_VERSION: u32 = 5;
+
+/// The version of a pool that has never been paged: all its slabs have their own bitmaps.
+pub const FORMAT_VERSION_PLAIN: u32 = 4;
 
 /// The oldest version that can be read. In version 2, each block that a transaction in flight has allocated or freed
 /// has a log entry of its own. Up to version 3, runs have whole pages ([`PageEntry::Run`]); they are converted when
@@ -82,6 +85,12 @@ pub const FRAME_BYTES: u64 = 4096;
 /// Frames of a page.
 pub const PAGE_FRAMES: u32 = (PAGE_BYTES / FRAME_BYTES) as u32;
 
+/// Bytes of the smallest cell for a bitmap that lies apart from its slab. A cell of size n has 2^n times as many.
+pub const CELL_BYTES_MIN: u64 = 64;
+
+/// The size of the cells of the class with the most blocks.
+const CELL_SIZE_MAX: u8 = 4;
+
 /// The most heap pages: the number of the last granule must fit 40 bits. One GiB is reserved for everything before the
 /// heap.
 pub const PAGES_MAX: u64 = ((1 << (super::GRANULE_BITS + 3)) - (2 << 30)) / PAGE_BYTES;
@@ -143,7 +152,7 @@ impl Geometry {
         Offset::from_raw(self.page_table + u64::from(page) * 8)
     }
 
-    /// For a word of a slab's bitmap: the first page of the slab, and the number of the word.
+    /// For the place of a word of a slab's own bitmap: the first page of the slab, and the number of the word.
     #[inline]
     pub fn bitmap_word(&self, word: Offset) -> (u32, usize) {
         // The heap starts at a multiple of the page size, and the bitmap is in the slab's first page, after the tag.
@@ -184,7 +193,7 @@ impl Geometry {
 pub enum PageEntry {
     /// Not in use, or inside a run or log chunk.
     Free,
-    /// First page of a slab of a size class.
+    /// First page of a slab of a size class. The word also says where its bitmap is: see [`slab_cell`].
     Slab { class: u8 },
     /// A later page of a slab, `back` pages after its first one.
     SlabTail { back: u32 },
@@ -194,6 +203,8 @@ pub enum PageEntry {
     Run { pages: u32 },
     /// First page of an additional chunk of a lane's log.
     Log { pages: u32 },
+    /// A page with the bitmaps of slabs, in cells of this size.
+    Bitmaps { size: u8 },
 }
 
 const KIND_SLAB: u64 = 1;
@@ -201,6 +212,11 @@ const KIND_SLAB_TAIL: u64 = 2;
 const KIND_RUN: u64 = 3;
 const KIND_LOG: u64 = 4;
 const KIND_RUNS: u64 = 5;
+const KIND_BITMAPS: u64 = 6;
+
+/// In the word of a slab: the offset of its cell, in units of [`CELL_BYTES_MIN`]; 0 if it has its own bitmap.
+const CELL_SHIFT: u32 = 16;
+const CELL_BITS: u64 = ((1 << 37) - 1) << CELL_SHIFT;
 
 /// The runs that start in a page. There is at most one in each half, as a run is longer than half a page.
 ///
@@ -280,21 +296,23 @@ impl PageEntry {
             PageEntry::Runs(runs) => KIND_RUNS | runs.0,
             PageEntry::Run { pages } => KIND_RUN | u64::from(pages) << 32,
             PageEntry::Log { pages } => KIND_LOG | u64::from(pages) << 32,
+            PageEntry::Bitmaps { size } => KIND_BITMAPS | u64::from(size) << 8,
         }
     }
 
-    /// Reads a word, or `None` if it is not one that [`PageEntry::encode`] makes.
+    /// Reads a word, or `None` if it is not one that [`PageEntry::encode`] or [`slab_word`] makes.
     #[inline]
     pub fn decode(word: u64) -> Option<PageEntry> {
         let count = (word >> 32) as u32;
         let class = (word >> 8) as u8;
         let entry = match word & 0xff {
             0 => PageEntry::Free,
-            KIND_SLAB if usize::from(class) < class::CLASSES => PageEntry::Slab { class },
+            KIND_SLAB => return slab_class(word).map(|class| PageEntry::Slab { class }),
             KIND_SLAB_TAIL if count > 0 => PageEntry::SlabTail { back: count },
             KIND_RUNS => PageEntry::Runs(Runs::decode(word)?),
             KIND_RUN if count > 0 => PageEntry::Run { pages: count },
             KIND_LOG if count > 0 => PageEntry::Log { pages: count },
+            KIND_BITMAPS if class <= CELL_SIZE_MAX => PageEntry::Bitmaps { size: class },
             _ => return None,
         };
         (entry.encode() == word).then_some(entry)
@@ -306,8 +324,27 @@ impl PageEntry {
 #[inline]
 pub fn slab_class(word: u64) -> Option<u8> {
     let class = (word >> 8) as u8;
-    let is_slab = word & !0xff00 == KIND_SLAB && usize::from(class) < class::CLASSES;
+    let is_slab = word & !(CELL_BITS | 0xff00) == KIND_SLAB && usize::from(class) < class::CLASSES;
     is_slab.then_some(class)
+}
+
+/// The word of a slab whose bitmap is in `cell`, or else its own.
+pub fn slab_word(class: u8, cell: Option<Offset>) -> u64 {
+    let cell = cell.map_or(0, |at| at.raw() / CELL_BYTES_MIN);
+    PageEntry::Slab { class }.encode() | cell << CELL_SHIFT
+}
+
+/// The cell that has the bitmap of a slab, from the word of its first page; `None` if it has its own.
+#[inline]
+pub fn slab_cell(word: u64) -> Option<Offset> {
+    let cell = word >> CELL_SHIFT;
+    (cell != 0).then(|| Offset::from_raw(cell * CELL_BYTES_MIN))
+}
+
+/// The bitmap of the slab that begins at `slab` and has this word.
+#[inline]
+pub fn slab_bitmap(word: u64, slab: Offset) -> Offset {
+    slab_cell(word).unwrap_or(slab.plus(8))
 }
 
 /// Whether a word of the page table has a run.
@@ -363,6 +400,7 @@ mod tests {
             PageEntry::Runs(Runs::one(15, 9)),
             PageEntry::Runs(Runs(Runs::one(3, 10).0 | Runs::one(13, 500).0)),
             PageEntry::Log { pages: 1 },
+            PageEntry::Bitmaps { size: 4 },
         ] {
             assert_eq!(PageEntry::decode(entry.encode()), Some(entry));
             let class = match entry {
@@ -373,14 +411,15 @@ mod tests {
         }
         let overlapping = Runs::one(0, 16).0 | Runs::one(12, 9).0;
         for word in [
-            6,
+            7,
+            KIND_BITMAPS | 5 << 8,
             KIND_RUNS | 1 << 8,
             KIND_RUNS | 8 << 11,
             KIND_RUNS | 1 << 31,
             KIND_RUNS | overlapping,
             KIND_RUN,
             KIND_SLAB | 0xff00,
-            KIND_SLAB | 1 << 40,
+            KIND_SLAB | 1 << 53,
             1 << 33,
         ] {
             assert_eq!(PageEntry::decode(word), None, "{word:#x}");
@@ -417,6 +456,13 @@ mod tests {
         assert_eq!(PageEntry::Log { pages: 4 }.encode(), 0x4_0000_0004);
         let runs = Runs(Runs::one(2, 9).0 | Runs::one(11, 40).0);
         assert_eq!(PageEntry::Runs(runs).encode(), 0x143_0000_4a05);
+        assert_eq!(PageEntry::Bitmaps { size: 2 }.encode(), 0x206);
+        let cell = Offset::from_raw((1 << 43) - 64);
+        assert_eq!(slab_word(5, Some(cell)), 0x1f_ffff_ffff_0501);
+        assert_eq!(slab_cell(slab_word(5, Some(cell))), Some(cell));
+        assert_eq!(slab_class(slab_word(5, Some(cell))), Some(5));
+        let sizes = class::TABLE.iter().map(class::Class::cell_size);
+        assert_eq!(sizes.max(), Some(CELL_SIZE_MAX));
         assert_eq!(slab_tag(5), 0x4541_474c_534c_4105);
         let shapes: Vec<u8> = class::TABLE
             .iter()

@@ -397,6 +397,7 @@ fn assemble(
 
 fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Superblock {
     Superblock {
+        has_bitmaps_apart: false,
         clean: false,
         unstored: false,
         sequence: 0,

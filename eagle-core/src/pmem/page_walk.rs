@@ -2,7 +2,7 @@
 
 use super::{
     class::TABLE,
-    layout::{Geometry, PAGE_FRAMES, PageEntry, Runs},
+    layout::{self, CELL_BYTES_MIN, Geometry, PAGE_FRAMES, PageEntry, Runs},
     medium::Medium,
 };
 use std::sync::atomic::Ordering;
@@ -47,7 +47,13 @@ impl<'m> PageWalk<'m> {
             _ if inside > 0 => {
                 return Err(format!("page {page} is {entry:?}, and a run ends in it"));
             }
+            PageEntry::Slab { class } if !self.has_its_cell(word, class) => {
+                return Err(format!(
+                    "the slab at page {page} has no cell for its bitmap"
+                ));
+            }
             PageEntry::Slab { class } => (TABLE[usize::from(class)].pages * PAGE_FRAMES, entry),
+            PageEntry::Bitmaps { .. } => (PAGE_FRAMES, entry),
             PageEntry::Run { pages } | PageEntry::Log { pages } => {
                 (pages.saturating_mul(PAGE_FRAMES), entry)
             }
@@ -68,6 +74,17 @@ impl<'m> PageWalk<'m> {
             ));
         }
         Ok((frames, entry))
+    }
+
+    /// Whether the cell that the word of a slab names, if any, is one of the right size.
+    fn has_its_cell(&self, word: u64, class: u8) -> bool {
+        layout::slab_cell(word).is_none_or(|cell| {
+            let size = TABLE[usize::from(class)].cell_size();
+            let page = self.geometry.page_of(cell);
+            let page = page.filter(|page| *page < self.end / PAGE_FRAMES);
+            cell.raw().is_multiple_of(CELL_BYTES_MIN << size)
+                && page.is_some_and(|page| self.word(page) == PageEntry::Bitmaps { size }.encode())
+        })
     }
 
     fn word(&self, page: u32) -> u64 {

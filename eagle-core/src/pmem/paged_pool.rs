@@ -10,7 +10,11 @@ impl Pool {
     /// Turns paging on or off. Returns whether it is on: only a file on a disk can be paged. While it is, somebody must
     /// call [`Pager::sweep_step`]; at first, [`Pager::check_step`] must go round once.
     pub fn set_paging(&self, is_wanted: bool) -> bool {
-        self.heap().set_paging(is_wanted)
+        let is_on = self.heap().set_paging(is_wanted);
+        if is_on {
+            self.keep_bitmaps_apart();
+        }
+        is_on
     }
 
     /// Whether only a part of the pool is kept in memory.

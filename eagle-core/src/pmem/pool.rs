@@ -139,6 +139,9 @@ impl Pool {
                 LaneState::new(header, identity, counters[index].clone())
             })
             .collect();
+        if superblock.has_bitmaps_apart {
+            heap.keep_bitmaps_apart();
+        }
         let log_pages_max = heap.usage().pages_max / LOG_SHARE;
         let shared = Shared {
             heap,
@@ -237,6 +240,15 @@ impl Pool {
     /// Replaces that note: durably, unless the disk fails ([`Pool::sync_error`]).
     pub fn set_left(&self, left: [u64; 3]) -> io::Result<()> {
         self.note_down(|superblock| superblock.left = left)
+    }
+
+    /// Makes this a pool of version 5, whose new slabs have their bitmaps apart.
+    pub(super) fn keep_bitmaps_apart(&self) {
+        if !self.superblock().has_bitmaps_apart {
+            // It does not fail.
+            let _ = self.note_down(|superblock| superblock.has_bitmaps_apart = true);
+            self.heap().keep_bitmaps_apart();
+        }
     }
 
     /// Changes the superblock. It is no error if the system cannot store it: the pool is then not served after a restart

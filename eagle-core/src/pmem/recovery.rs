@@ -167,6 +167,7 @@ fn block(medium: &Medium, geometry: Geometry, entry: LogEntry) -> Option<Block> 
             let block = Block {
                 at: entry.at,
                 word: geometry.page_entry(page),
+                place: Offset::NULL,
                 bit: 0,
                 extent,
             };
@@ -180,6 +181,7 @@ fn block(medium: &Medium, geometry: Geometry, entry: LogEntry) -> Option<Block> 
             let block = Block {
                 at: entry.at,
                 word: geometry.page_entry(page),
+                place: Offset::NULL,
                 bit: 0,
                 extent,
             };

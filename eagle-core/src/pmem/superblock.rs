@@ -21,7 +21,8 @@ use super::{
     OpenError,
     file_id::FileId,
     layout::{
-        FORMAT_VERSION, FORMAT_VERSION_MIN, Geometry, LANES_MAX, MAGIC, PAGES_MAX, SUPERBLOCK_BYTES,
+        FORMAT_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION_PLAIN, Geometry, LANES_MAX, MAGIC,
+        PAGES_MAX, SUPERBLOCK_BYTES,
     },
 };
 
@@ -39,6 +40,8 @@ pub struct Superblock {
     pub clean: bool,
     /// The system has failed to write some of the file to the disk. Such a pool is never marked as closed cleanly.
     pub unstored: bool,
+    /// Slabs may have their bitmaps apart, which makes it a pool of version 5.
+    pub has_bitmaps_apart: bool,
     /// Number of updates.
     pub sequence: u64,
     /// Identity of the pool.
@@ -67,7 +70,11 @@ impl Superblock {
     pub fn encode(&self) -> [u8; ENCODED_BYTES] {
         let mut bytes = [0; ENCODED_BYTES];
         bytes[0..8].copy_from_slice(&MAGIC);
-        bytes[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        let version = match self.has_bitmaps_apart {
+            true => FORMAT_VERSION,
+            false => FORMAT_VERSION_PLAIN,
+        };
+        bytes[8..12].copy_from_slice(&version.to_le_bytes());
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(self.clean, FLAG_CLEAN) | flag(self.unstored, FLAG_UNSTORED);
         bytes[12..16].copy_from_slice(&flags.to_le_bytes());
@@ -167,6 +174,7 @@ impl Superblock {
         Ok(Superblock {
             clean: u32_at(12) & FLAG_CLEAN != 0,
             unstored: u32_at(12) & FLAG_UNSTORED != 0,
+            has_bitmaps_apart: found > FORMAT_VERSION_PLAIN,
             sequence: u64_at(16),
             pool_id: id_at(24),
             hash_seed: id_at(40),
@@ -192,6 +200,7 @@ mod tests {
         Superblock {
             clean: sequence.is_multiple_of(3),
             unstored: sequence % 3 == 1,
+            has_bitmaps_apart: sequence % 5 == 4,
             sequence,
             pool_id: [1; 16],
             hash_seed: [2; 16],
@@ -261,17 +270,24 @@ mod tests {
             Superblock::choose(&medium([None, None])),
             Err(OpenError::Foreign)
         ));
-        for (version, is_read) in [(1, false), (2, true), (3, true), (4, true), (5, false)] {
+        for (version, is_read) in [
+            (1, false),
+            (2, true),
+            (3, true),
+            (4, true),
+            (5, true),
+            (6, false),
+        ] {
             let mut other = sample(5).encode();
             other[8] = version;
             let sum = crc32c::crc32c(&other[..CHECK_AT]);
             other[CHECK_AT..CHECK_AT + 4].copy_from_slice(&sum.to_le_bytes());
             let read = Superblock::decode(&other);
-            assert_eq!(
-                read.is_ok_and(|block| block == sample(5)),
-                is_read,
-                "{version}"
-            );
+            let due = Superblock {
+                has_bitmaps_apart: version == 5,
+                ..sample(5)
+            };
+            assert_eq!(read.is_ok_and(|block| block == due), is_read, "{version}");
         }
         let mut newer = medium([Some(&sample(0)), None]);
         newer[8] = 99;

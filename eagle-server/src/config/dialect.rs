@@ -369,6 +369,8 @@ differences! {
 
     /// CLUSTER INFO also counts the nodes that are suspected or have failed.
     counts_failed_nodes: bool = [false, false, true];
+    /// CLUSTER SETSLOT goes to the replicas first, also without a TIMEOUT.
+    sends_set_slot_to_replicas: bool = [false, false, true];
     /// CLUSTER KEYSLOT answers outside of a cluster too.
     keyslot_without_cluster: bool = [false, false, true];
     /// CLUSTER SHARDS has the `id` of each shard.

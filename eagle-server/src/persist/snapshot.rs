@@ -36,6 +36,9 @@ pub const NUMBER_NOTE: &str = "eagledb-snapshot";
 /// Buckets of the keyspace to write in one step. A client that writes to the slot may have to wait for one step.
 const STEP_BUCKETS: usize = 16;
 
+/// The same while the pool is paged, when each key may have to be read from the disk.
+const PAGED_STEP_BUCKETS: usize = 3;
+
 /// Which parts of the dataset to write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Parts {
@@ -217,7 +220,10 @@ fn write_keys<W: Write + Send + 'static>(
     let (mut keys, mut pace) = (0, Pace::new());
     let mut is_more = form.parts.data;
     while is_more {
-        is_more = snapshot.step(STEP_BUCKETS);
+        is_more = snapshot.step(match keyspace.is_paging() {
+            true => PAGED_STEP_BUCKETS,
+            false => STEP_BUCKETS,
+        });
         pace.give_way();
         if progress.is_cancelled.load(Relaxed) {
             return Err(io::Error::from(io::ErrorKind::Interrupted));

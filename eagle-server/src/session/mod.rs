@@ -68,6 +68,18 @@ pub enum Routing {
     Proxy,
 }
 
+/// A request that replicas must have before it runs here.
+pub struct ToldReplicas {
+    /// As it is in the replication stream, and where it ends there.
+    pub request: Vec<u8>,
+    pub position: u64,
+    /// How many must acknowledge it.
+    pub replicas: usize,
+    /// When it was sent, and when it is given up.
+    pub since_ms: u64,
+    pub until_ms: Option<u64>,
+}
+
 /// The state of one client connection. Only the worker that serves the connection uses it; [`ClientInfo`] is the part that other
 /// threads may read.
 pub struct Session {
@@ -96,6 +108,8 @@ pub struct Session {
     pub demand: Option<Demand>,
     /// What it has waited for, while it runs again.
     pub granted: Option<Demand>,
+    /// The present request was sent to the replicas, and waits for them.
+    pub told_replicas: Option<Box<ToldReplicas>>,
     /// How often the present request has stepped aside for the disk.
     pub disk_rounds: Cell<u8>,
     /// A script is running commands.
@@ -170,6 +184,7 @@ impl Session {
             exec_may_repeat: false,
             demand: None,
             granted: None,
+            told_replicas: None,
             disk_rounds: Cell::new(0),
             in_script: false,
             script_time: None,

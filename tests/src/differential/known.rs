@@ -36,6 +36,8 @@ const KNOWN: &[Known] = &[
     valkey(&[], "not allowed from read-only scripts", "OOM command"),
     // Lua is no module here, and there is no other engine.
     valkey(&["module", "list"], "", "lua"),
+    // Vector sets are a module that comes with Redis 8.
+    both(&["module", "list"], "", "vectorset"),
     valkey(&["script", "debug"], "script|debug", ""),
     valkey(
         &["function", "load"],

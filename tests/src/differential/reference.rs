@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use super::explain::run_by_last;
 use super::grammar::Rule;
 use super::known::is_known;
 use super::later::{BOTH, VALKEY};
-use super::run::Step;
+use super::run::{Heard, Step};
 use crate::{Launch, Reply};
 
 /// A reference server. EagleDB runs in its dialect.
@@ -98,6 +99,36 @@ impl Reference {
                 Reply::Map(pairs)
             }
             other => other,
+        }
+    }
+
+    /// Whether the step gets no reply if it fails while other replies are unsent, as in a pipeline or a transaction.
+    /// Redis 8.0 then takes those for the reply of a module that has refused the login.
+    pub(super) fn may_swallow(self, step: &Step) -> bool {
+        self == Reference::Redis80
+            && step
+                .args
+                .iter()
+                .any(|word| word.eq_ignore_ascii_case(b"auth"))
+    }
+
+    /// Whether what was heard after the last of `steps` differs for a known reason that the replies alone do not show.
+    ///
+    /// - Keys that have expired and are still there count in Valkey's DEBUG DIGEST, and its RANDOMKEY deletes those that it
+    ///   draws.
+    /// - Valkey runs a blocked command anew, so it fails if another of its keys has got the wrong type meanwhile.
+    pub(super) fn explains_heard(self, steps: &[Step], ours: &Heard, theirs: &Heard) -> bool {
+        let has = |wanted: &str| {
+            let mut words = run_by_last(steps).flat_map(|step| &step.args);
+            words.any(|word| word.eq_ignore_ascii_case(wanted.as_bytes()))
+        };
+        let has_expired = steps.iter().any(|step| step.expires);
+        let is_refused = |heard: &Heard| format!("{:?}", heard.served).contains("WRONGTYPE");
+        match self {
+            Reference::Redis70 => false,
+            _ if is_refused(theirs) && !is_refused(ours) => true,
+            _ if has("randomkey") => has_expired && ours.messages != theirs.messages,
+            _ => self == Reference::Valkey91 && has_expired && has("digest"),
         }
     }
 

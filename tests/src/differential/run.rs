@@ -241,7 +241,9 @@ impl Pair {
         // How much later the second server was asked than the first one, at most.
         let mut lag = Duration::ZERO;
         while at < steps.len() {
-            let joined = &steps[at..at + joined(&steps[at..])];
+            let most = joined(&steps[at..]);
+            let alone = (1..most).find(|behind| self.version.may_swallow(&steps[at + behind]));
+            let joined = &steps[at..at + alone.unwrap_or(most)];
             let asked = Instant::now();
             let heard = [&mut side, &mut reference].map(|side| side.take(joined));
             lag = lag.max(asked.elapsed());
@@ -269,6 +271,7 @@ impl Pair {
                             &ours.reply,
                             &theirs.reply,
                         )
+                        || self.version.explains_heard(&steps[..=at], &ours, &theirs)
                         || is_of_unsound_payload(&steps[..=at], &ours.reply, &mut reference);
                     return (!is_explained).then(|| Mismatch {
                         steps: steps[..=at].to_vec(),
@@ -276,12 +279,13 @@ impl Pair {
                         theirs,
                     });
                 }
-                if has_met_damage(&theirs.reply) {
+                let is_queued = matches!(&theirs.reply, Reply::Simple(text) if text == b"QUEUED");
+                if has_met_damage(&theirs.reply) || is_queued && self.version.may_swallow(step) {
                     return None;
                 }
                 if let Some(queue) = queued.get_mut(step.connection) {
                     match theirs.reply {
-                        Reply::Simple(text) if text == b"QUEUED" => queue.push_back(step.compare),
+                        _ if is_queued => queue.push_back(step.compare),
                         _ if is_end_of_multi(&step.args[0]) => queue.clear(),
                         _ => {}
                     }

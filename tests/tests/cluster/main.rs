@@ -17,6 +17,7 @@ mod migrate;
 mod mixed;
 mod namespace;
 mod one_order_cluster;
+mod open_slots;
 mod order_cluster;
 mod planned_ends;
 mod proxy;

@@ -212,3 +212,18 @@ fn a_waiting_client_that_gets_too_much_is_ended() {
         assert_eq!(other.call(&["EXISTS", "none"]).int(), 0, "{kind:?}");
     }
 }
+
+/// As in Redis 7.2 and later. Nothing else bounds the queue of a transaction.
+#[test]
+fn a_transaction_counts_against_the_limit_of_requests() {
+    let server = Launch::eagledb()
+        .option("client-query-buffer-limit", "1mb")
+        .start();
+    let (mut client, value) = (server.client(), "v".repeat(MIB / 10));
+    client.call(&["MULTI"]).ok();
+    let queued = (0..20).take_while(|_| client.try_call(&["SET", "key", &value]).is_ok());
+    assert_eq!(queued.count(), 9);
+    let mut other = server.client();
+    assert_eq!(other.call(&["EXISTS", "key"]).int(), 0);
+    assert!(server.log().contains("max query buffer length"));
+}

@@ -51,7 +51,8 @@ fn wait_within_bound(server: &Server) {
         let status = std::fs::read_to_string(format!("/proc/{}/smaps", server.pid().as_raw_pid()));
         let status = status.expect("it runs");
         let of_pool = status.split(".pool\n").skip(1);
-        let resident = of_pool.filter_map(|text| text.split_once("Rss:")?.1.split_whitespace().next());
+        let resident =
+            of_pool.filter_map(|text| text.split_once("Rss:")?.1.split_whitespace().next());
         1024 * resident.map(|kb| kb.parse::<u64>().unwrap()).sum::<u64>()
     };
     wait_until("the pool to be within its bound", LONG, || {
@@ -78,16 +79,22 @@ fn cold_keys_are_read_aside_and_survive_kill_9() {
     };
     let mut client = server.client();
     assert!(number(&mut client, "pool_cold_bytes") > 3 * MEMORY_BYTES);
-    let counts = |client: &mut Client| ["pool_pages_read", "pool_pages_stalled"].map(|name| number(client, name));
+    let counts = |client: &mut Client| {
+        ["pool_pages_read", "pool_pages_stalled"].map(|name| number(client, name))
+    };
     let before = counts(&mut client);
     read_all(&mut client, 0);
     let after = counts(&mut client);
     let (read, stalled) = (after[0] - before[0], after[1] - before[1]);
-    assert!(read > KEYS as u64 && stalled < read / 4, "{stalled} of {read}");
+    assert!(
+        read > KEYS as u64 && stalled < read / 4,
+        "{stalled} of {read}"
+    );
     assert!(number(&mut client, "pool_disk_waits") > 0);
     write_all(&mut client, 1);
+    let pool = server.pool_path().unwrap();
     server.kill9();
-    check_pool(&server.pool_path().unwrap());
+    check_pool(&pool);
     server.start();
     wait_within_bound(&server);
     let mut client = server.client();
@@ -95,6 +102,26 @@ fn cold_keys_are_read_aside_and_survive_kill_9() {
     client.call(&["CONFIG", "SET", "pool-memory", "1gb"]).ok();
     wait_until("paging to end", LONG, || client.info("pool_paging") == "0");
     read_all(&mut client, 1);
+}
+
+/// Slabs are filled again when a third of them is free, so some space is free, and the pool stops growing.
+#[test]
+fn random_writes_use_the_same_space_again() {
+    let Some(server) = cold_server() else {
+        return;
+    };
+    let (mut client, mut chance) = (server.client(), 34);
+    for _ in 0..3 * KEYS / 50 {
+        let set = |_| {
+            chance = (chance * 1_103_515_245 + 12_345) % (1 << 31);
+            let number = (chance >> 8) % KEYS;
+            vec!["SET".to_owned(), key(number), value(number, 0)]
+        };
+        client.pipeline(&Vec::from_iter((0..50).map(set)));
+    }
+    let [used, cold] = ["pool_used_bytes", "pool_cold_bytes"].map(|name| number(&mut client, name));
+    assert!(cold < used * 3 / 2, "{cold} bytes for {used}");
+    read_all(&mut client, 0);
 }
 
 #[test]
@@ -125,7 +152,10 @@ fn a_request_that_waits_for_the_disk_keeps_its_place() {
     // These need more than all the memory at once.
     let mut client = server.client();
     let words = |name: &str| [name.to_owned()].into_iter().chain((0..KEYS).map(key));
-    assert_eq!(client.call(&Vec::from_iter(words("EXISTS"))).int(), KEYS as i64);
+    assert_eq!(
+        client.call(&Vec::from_iter(words("EXISTS"))).int(),
+        KEYS as i64
+    );
     client.call(&["MULTI"]).ok();
     client.call(&Vec::from_iter(words("DEL")));
     assert_eq!(client.call(&["EXEC"]).items(), [Reply::Int(KEYS as i64)]);

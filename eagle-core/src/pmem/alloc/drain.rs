@@ -160,12 +160,10 @@ impl Heap {
         let (page, _) = self.sparsest_of(&mut lists, class)?;
         let chosen = lists.chosen.as_mut();
         let is_for_walk = chosen.and_then(Vec::pop).is_some();
-        let start = self.geometry.page(page);
+        let (start, bitmap) = (self.geometry.page(page), self.bitmap(page));
         let mut blocks = Vec::new();
         for word in 0..shape.bitmap_words() as u64 {
-            let mut bits = self
-                .medium
-                .load(start.plus(8 + 8 * word), Ordering::Acquire);
+            let mut bits = self.medium.load(bitmap.plus(8 * word), Ordering::Acquire);
             while bits != 0 {
                 let index = 64 * word + u64::from(bits.trailing_zeros());
                 blocks

@@ -74,7 +74,7 @@ impl Heap {
         };
         let is_slab = |page: &u32| matches!(self.entry(*page), Some(PageEntry::Slab { .. }));
         for page in pages.filter(is_slab).take(slabs_max.min(SLABS_MAX)) {
-            pager.read_ahead(self.geometry.page(page).raw(), 8);
+            pager.read_ahead(self.bitmap(page).raw(), 8);
         }
     }
 

@@ -6,9 +6,13 @@
 use super::Mapping;
 use rustix::fs::{self, Advice};
 use rustix::mm;
+use rustix::process::{PidfdFlags, getpid, pidfd_open};
 use std::io;
 use std::num::NonZeroU64;
 use std::ops::Range;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The most that every disk reads for one piece of advice. The system ignores the rest (`read_ahead_kb`).
 const ADVISED_BYTES_MAX: u64 = 128 << 10;
@@ -43,16 +47,22 @@ impl Mapping {
         unsafe { self.address(at).cast::<u8>().read_volatile() };
     }
 
-    /// Drops the pages of a range that have not changed, and has the system begin to write the others.
-    pub fn drop_cached(&self, bytes: Range<u64>) {
+    /// Drops the pages of some ranges that have not changed, and has the system begin to write the others.
+    pub fn drop_cached(&self, ranges: &[Range<u64>]) {
         if self.file.is_none() {
             return;
         }
-        let (address, len) = (self.address(bytes.start), bytes.end - bytes.start);
+        let span = |bytes: &Range<u64>| libc::iovec {
+            iov_base: self.address(bytes.start),
+            iov_len: (bytes.end - bytes.start) as usize,
+        };
+        let spans: Vec<_> = ranges.iter().map(span).collect();
         // SAFETY: this is a shared mapping of a file, so the pages keep their contents. They are mapped again when
         // they are accessed.
-        let _ = unsafe { mm::madvise(address, len as usize, mm::Advice::LinuxDontNeed) };
-        self.advise(bytes, Advice::DontNeed);
+        unsafe { unmap_pages(&spans) };
+        for bytes in ranges {
+            self.advise(bytes.clone(), Advice::DontNeed);
+        }
     }
 
     /// Has the system split the larger unit (folio) of its cache that a page is part of. It drops such a unit only as
@@ -74,5 +84,41 @@ impl Mapping {
             0 => Ok(pages.into_iter().map(|page| page & 1 == 1)),
             _ => Err(io::Error::last_os_error()),
         }
+    }
+}
+
+/// Takes pages out of the process's page tables. Each call interrupts the other cores, so one is made for all ranges where
+/// the system allows that: since Linux 6.13, and not in most containers.
+///
+/// # Safety
+/// As for `MADV_DONTNEED` of each range.
+unsafe fn unmap_pages(spans: &[libc::iovec]) {
+    static OWN: LazyLock<Option<OwnedFd>> =
+        LazyLock::new(|| pidfd_open(getpid(), PidfdFlags::empty()).ok());
+    static IS_REFUSED: AtomicBool = AtomicBool::new(false);
+    if let Some(own) = OWN
+        .as_ref()
+        .filter(|_| spans.len() > 1 && !IS_REFUSED.load(Relaxed))
+    {
+        let (own, advice) = (own.as_raw_fd(), libc::MADV_DONTNEED);
+        // SAFETY: the caller's promise; the system only reads the list.
+        let done = unsafe {
+            libc::syscall(
+                libc::SYS_process_madvise,
+                own,
+                spans.as_ptr(),
+                spans.len(),
+                advice,
+                0,
+            )
+        };
+        if done == spans.iter().map(|span| span.iov_len as libc::c_long).sum() {
+            return;
+        }
+        IS_REFUSED.store(done < 0, Relaxed);
+    }
+    for span in spans {
+        // SAFETY: the caller's promise.
+        let _ = unsafe { mm::madvise(span.iov_base, span.iov_len, mm::Advice::LinuxDontNeed) };
     }
 }

@@ -80,7 +80,7 @@ impl Mark {
             true => Mark::present(heat.max(1)),
             false if !self.is_present() => self,
             false => {
-                let heat = heat.max(self.count()).max(u8::from(self.is_used()));
+                let heat = (self.count() + u8::from(self.is_used())).clamp(heat, Mark::HEAT_MAX);
                 Mark(self.0 & !Mark::HEAT_MAX | heat)
             }
         }
@@ -184,7 +184,8 @@ mod tests {
     fn a_page_stays_the_longer_the_more_requests_use_it() {
         let request = |mark: Mark| mark.found(0).used();
         let once = request(Mark::coming(0).arrived());
-        assert_eq!((sweeps(once), sweeps(request(once))), (1, 3));
+        let more = [once, request(once), request(request(once))];
+        assert_eq!(more.map(sweeps), [1, 3, 4]);
         let often = (0..100).fold(request(once), |mark, _| request(mark.aged()));
         assert_eq!(sweeps(often), 16);
         assert_eq!(sweeps(Mark::leaving(3).used()), 3);

@@ -47,7 +47,7 @@ const FETCHED_TOGETHER: usize = 48;
 pub enum Worth {
     /// Keys and values.
     Data = 0,
-    /// The bitmap of a slab, which a write to any of its blocks needs.
+    /// Bitmaps of slabs, which writes to any of their blocks need.
     Bitmap = 6,
     /// The tables that lead to keys.
     Table = Mark::HEAT_MAX as isize,

@@ -16,6 +16,9 @@ use std::sync::atomic::Ordering::Relaxed;
 const STEP_PAGES_MAX: u64 = 4096;
 const STEP_PAGES_MIN: u64 = 64;
 
+/// So many ranges are dropped together.
+const RUNS_AT_ONCE: usize = 32;
+
 /// One part in this many of the memory may be taken by pages that are leaving.
 const LEAVING_SHARE: u64 = 16;
 
@@ -44,8 +47,8 @@ pub struct Swept {
 }
 
 impl Pager<'_> {
-    /// Makes one step towards keeping no more than `bytes_max` in memory.
-    pub fn sweep_step(&self, bytes_max: u64) -> Swept {
+    /// Makes one step towards keeping no more than `bytes_max` in memory. Calls `give_way` now and then.
+    pub fn sweep_step(&self, bytes_max: u64, mut give_way: impl FnMut()) -> Swept {
         let marks = &self.paging.marks;
         let share = (bytes_max >> self.paging.shift) / LEAVING_SHARE;
         let ages = marks.leaving() <= share;
@@ -61,8 +64,10 @@ impl Pager<'_> {
             ..Swept::default()
         };
         let runs = self.leaving_runs(step.clone(), ages);
-        for run in &runs {
-            self.map.drop_cached(self.bytes(run));
+        for runs in runs.chunks(RUNS_AT_ONCE) {
+            let ranges: Vec<_> = runs.iter().map(|run| self.bytes(run)).collect();
+            self.map.drop_cached(&ranges);
+            give_way();
         }
         if ages {
             self.compare(step, &runs, &mut swept);

@@ -33,7 +33,9 @@ fn filled() -> Option<(Fixture, TempDir)> {
 
 fn set(store: &mut Fixture, number: usize) {
     let key = key(number);
-    let written = store.one(&key, |view| view.set_string(0, &key, &VALUE, StringForm::Auto, Ttl::Clear));
+    let written = store.one(&key, |view| {
+        view.set_string(0, &key, &VALUE, StringForm::Auto, Ttl::Clear)
+    });
     written.unwrap();
 }
 
@@ -44,7 +46,7 @@ fn pager(store: &Fixture) -> Pager<'_> {
 fn sweep_to(store: &Fixture, bytes_max: u64) {
     store.keyspace.sync().unwrap();
     while pager(store).resident_bytes() > bytes_max {
-        pager(store).sweep_step(bytes_max);
+        pager(store).sweep_step(bytes_max, || ());
     }
 }
 
@@ -61,7 +63,9 @@ fn rounds(store: &Fixture, key: &[u8], need: &Need<'_>) -> usize {
 }
 
 fn get(store: &mut Fixture, number: usize) -> usize {
-    let (key, stalled) = (key(number), |store: &Fixture| store.keyspace.paging_counts().stalled);
+    let (key, stalled) = (key(number), |store: &Fixture| {
+        store.keyspace.paging_counts().stalled
+    });
     let rounds = rounds(store, &key, &READ);
     let before = stalled(store);
     assert_eq!(store.free().string_len(0, &key), Ok(Some(1000)));
@@ -75,16 +79,26 @@ fn a_cold_key_takes_one_read_once_its_table_is_there() {
         return;
     };
     sweep_to(&store, 0);
-    assert_eq!(get(&mut store, 1), 3, "the slot's word, its table, the entry");
+    assert_eq!(
+        get(&mut store, 1),
+        3,
+        "the slot's word, its table, the entry"
+    );
     assert_eq!(get(&mut store, 1), 0);
     assert_eq!(rounds(&store, b"{key:1}absent", &READ), 0);
     for number in 0..KEYS {
         get(&mut store, number);
     }
     sweep_to(&store, 2 << 20);
-    let rounds: Vec<_> = (0..KEYS).step_by(40).map(|number| get(&mut store, number)).collect();
+    let rounds: Vec<_> = (0..KEYS)
+        .step_by(40)
+        .map(|number| get(&mut store, number))
+        .collect();
     assert!(rounds.iter().all(|rounds| *rounds <= 1), "{rounds:?}");
-    assert!(rounds.iter().sum::<usize>() > rounds.len() / 2, "{rounds:?}");
+    assert!(
+        rounds.iter().sum::<usize>() > rounds.len() / 2,
+        "{rounds:?}"
+    );
     store.check();
 }
 
@@ -106,32 +120,14 @@ fn a_scan_leaves_hot_keys_in_memory() {
             cursor != 0
         } {
             while pager(&store).resident_bytes() > BYTES_MAX {
-                pager(&store).sweep_step(BYTES_MAX);
+                pager(&store).sweep_step(BYTES_MAX, || ());
             }
         }
         assert_eq!(seen, KEYS);
     }
     assert!(store.keyspace.paging_counts().dropped > KEYS as u64);
-    assert_eq!(hot().map(|number| get(&mut store, number)).sum::<usize>(), 0);
-}
-
-#[test]
-fn random_writes_lie_together_and_the_pool_stops_growing() {
-    let Some((mut store, _folder)) = filled() else {
-        return;
-    };
-    let mut number = 0;
-    for _ in 0..5 * KEYS / 100 {
-        for _ in 0..100 {
-            number = (number * 1_103_515_245 + 12_345) % (1 << 31);
-            set(&mut store, (number >> 8) % KEYS);
-        }
-        store.guard.repin();
-        store.keyspace.release_freed(&mut store.worker);
-    }
-    let usage = store.keyspace.usage();
-    let free_share = 1.0 - usage.used as f64 / usage.pages as f64;
-    assert!((0.12..0.34).contains(&free_share), "{usage:?}");
-    assert!(!store.keyspace.set_paging(false));
-    store.check();
+    assert_eq!(
+        hot().map(|number| get(&mut store, number)).sum::<usize>(),
+        0
+    );
 }

@@ -118,6 +118,14 @@ impl<'a> SetSlot<'a> {
     }
 }
 
+/// A [`SetSlot`] that has passed all checks.
+enum SlotChange {
+    MigrateTo(NodeKey),
+    ImportFrom(NodeKey),
+    Close,
+    GiveTo { node: NodeKey, has_keys: bool },
+}
+
 impl ClusterState {
     /// `CLUSTER MEET ip port [cport]`.
     pub fn meet(
@@ -260,27 +268,56 @@ impl ClusterState {
         now_ms: u64,
     ) -> Result<(), AdminError> {
         self.now_ms = now_ms;
+        let (slot, change) = self.slot_change(slot, args, &keys_in_slot)?;
+        match change {
+            SlotChange::MigrateTo(target) => {
+                self.slots.migrating_to.insert(slot, target);
+            }
+            SlotChange::ImportFrom(source) => {
+                self.slots.importing_from.insert(slot, source);
+            }
+            SlotChange::Close => {
+                self.slots.migrating_to.remove(&slot);
+                self.slots.importing_from.remove(&slot);
+            }
+            SlotChange::GiveTo { node, has_keys } => self.give_slot(slot, node, has_keys),
+        }
+        self.note_set_slot(slot);
+        self.slots_changed();
+        // After a power cut, the other nodes tell their slots again, and an interrupted resharding is started again.
+        // So only claims of this node need an fsync.
+        self.save(false);
+        Ok(())
+    }
+
+    /// Whether [`ClusterState::set_slot`] would succeed.
+    pub fn check_set_slot(
+        &self,
+        slot: &[u8],
+        args: &[&[u8]],
+        keys_in_slot: impl Fn(u16) -> u64,
+    ) -> Result<(), AdminError> {
+        self.slot_change(slot, args, &keys_in_slot).map(drop)
+    }
+
+    fn slot_change(
+        &self,
+        slot: &[u8],
+        args: &[&[u8]],
+        keys_in_slot: &dyn Fn(u16) -> u64,
+    ) -> Result<(u16, SlotChange), AdminError> {
         if self.me().is_replica() {
             return Err(AdminError::Refused("Please use SETSLOT only with masters."));
         }
         let slot = parse_slot(slot)?;
         self.may_set_slot(slot, || keys_in_slot(slot) > 0)?;
         let is_mine = self.slots.owner(slot) == Some(self.myself);
-        match SetSlot::parse(args)? {
+        let change = match SetSlot::parse(args)? {
             SetSlot::Migrating(_) if !is_mine => return Err(AdminError::NotOwner(slot)),
             SetSlot::Importing(_) if is_mine => return Err(AdminError::AlreadyOwner(slot)),
-            SetSlot::Migrating(id) => {
-                let target = self.other_end(id)?;
-                self.slots.migrating_to.insert(slot, target);
-            }
-            SetSlot::Importing(id) => {
-                let source = self.other_end(id)?;
-                self.slots.importing_from.insert(slot, source);
-            }
-            SetSlot::Stable => {
-                self.slots.migrating_to.remove(&slot);
-                self.slots.importing_from.remove(&slot);
-            }
+            SetSlot::Migrating(id) => SlotChange::MigrateTo(self.other_end(id)?),
+            SetSlot::Importing(id) => SlotChange::ImportFrom(self.other_end(id)?),
+            SetSlot::Stable => SlotChange::Close,
             SetSlot::Node(id) => {
                 let node = self.known(id)?;
                 if self.node(node).is_replica() {
@@ -290,15 +327,10 @@ impl ClusterState {
                 if is_mine && node != self.myself && has_keys {
                     return Err(AdminError::SlotHasKeys(slot));
                 }
-                self.give_slot(slot, node, has_keys);
+                SlotChange::GiveTo { node, has_keys }
             }
-        }
-        self.note_set_slot(slot);
-        self.slots_changed();
-        // After a power cut, the other nodes tell their slots again, and an interrupted resharding is started again.
-        // So only claims of this node need an fsync.
-        self.save(false);
-        Ok(())
+        };
+        Ok((slot, change))
     }
 
     fn other_end(&self, id: &[u8]) -> Result<NodeKey, AdminError> {
@@ -488,7 +520,7 @@ impl ClusterState {
         self.save(true);
     }
 
-    fn find(&self, id: &[u8]) -> Option<NodeKey> {
+    pub(super) fn find(&self, id: &[u8]) -> Option<NodeKey> {
         self.lookup(&NodeId::parse(id)?)
     }
 
@@ -508,7 +540,7 @@ fn integer(bytes: &[u8]) -> Option<i64> {
     (number.to_string().as_bytes() == bytes).then_some(number)
 }
 
-fn parse_slot(bytes: &[u8]) -> Result<u16, AdminError> {
+pub(super) fn parse_slot(bytes: &[u8]) -> Result<u16, AdminError> {
     let number = integer(bytes).and_then(|number| u16::try_from(number).ok());
     number
         .filter(|slot| *slot < SLOT_COUNT)

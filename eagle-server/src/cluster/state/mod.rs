@@ -30,6 +30,7 @@
 //! d) `current_epoch` is saved when it rises, so a crash does not lower it.
 //! e) Votes are counted per voter.
 //! f) When a slot's owner loses it, it also forgets that it was migrating the slot.
+//! g) When the other end of an open slot is replaced by its replica, the move goes on with that one.
 
 mod admin;
 mod cron;
@@ -46,6 +47,7 @@ mod moves;
 mod networks;
 mod node;
 mod open;
+mod open_slots;
 mod orphans;
 mod receive;
 mod replicas;

@@ -10,6 +10,7 @@ impl ClusterState {
     /// Updates a known node's role from its message.
     pub(super) fn learn_role(&mut self, key: NodeKey, header: &Header) {
         let Some(primary_id) = header.primary else {
+            self.pass_open_slots_to(key, header.config_epoch);
             return self.become_primary(key);
         };
         if primary_id == header.sender {
@@ -83,13 +84,15 @@ impl ClusterState {
     pub(super) fn become_replica_of(&mut self, primary: NodeKey, succeeds: bool) {
         let shard_id = self.node(primary).shard_id;
         let has_my_data = succeeds || shard_id.is_some() && shard_id == self.me().shard_id;
+        if self.me().is_primary() || !has_my_data {
+            self.slots.migrating_to.clear();
+            self.slots.importing_from.clear();
+        }
         let me = self.me_mut();
         if me.is_primary() {
             me.flags
                 .set(NodeFlags::PRIMARY | NodeFlags::MIGRATE_TO, false);
             me.flags |= NodeFlags::REPLICA;
-            self.slots.migrating_to.clear();
-            self.slots.importing_from.clear();
         }
         if !has_my_data {
             self.set_copies(SlotSet::new());

@@ -485,10 +485,13 @@ impl ClusterState {
                 .filter_map(|(slot, key)| Some((*slot, *places.get(key)?)))
                 .collect()
         };
-        builder.open_slots(
-            place(&self.slots.migrating_to),
-            place(&self.slots.importing_from),
-        );
+        // Those of a replica are its primary's.
+        if !self.me().is_replica() {
+            builder.open_slots(
+                place(&self.slots.migrating_to),
+                place(&self.slots.importing_from),
+            );
+        }
         builder.hidden(self.hidden_slots());
         builder.networks(self.config.networks.clone());
         builder.finish(

@@ -6,7 +6,7 @@
 //! - its owner has stopped claiming it, or
 //! - the claim has a higher epoch than the owner.
 //!
-//! Slots that this node is importing never change in this way: that is up to the administrator who moves them.
+//! Slots that this node is importing do not go to a third node in this way: that is up to the administrator who moves them.
 //!
 //! Heartbeats of one node arrive on two connections and may overtake each other. So an owner may seem to have stopped
 //! claiming a slot that it has just taken. Other nodes then assign the slot to its former owner until the next
@@ -85,7 +85,7 @@ impl ClusterState {
         }
         let my_primary = self.me().primary.unwrap_or(self.myself);
         let mut lost = SlotSet::new();
-        let mut taken_from_us = 0;
+        let mut taken_from_us = SlotSet::new();
         let mut moved = false;
         let (defended, mut is_contested) = (self.weigh_claim(claimant, claimed), false);
         for slot in claimed.iter() {
@@ -94,7 +94,7 @@ impl ClusterState {
                 self.slots.owner_not_claiming.remove(slot);
                 continue;
             }
-            if self.slots.importing_from.contains_key(&slot) {
+            if !self.heeds_claim(claimant, slot) {
                 continue;
             }
             let outdone = owner.is_some_and(|owner| self.node(owner).config_epoch < config_epoch);
@@ -107,7 +107,7 @@ impl ClusterState {
                 continue;
             }
             if owner == Some(my_primary) {
-                taken_from_us += 1;
+                taken_from_us.insert(slot);
             }
             if owner == Some(self.myself) {
                 lost.insert(slot);
@@ -127,13 +127,17 @@ impl ClusterState {
             // No fsync: after a power cut, the other nodes tell it again.
             self.save(false);
         }
-        let all_is_ours = taken_from_us == claimed.len();
+        let all_is_ours = taken_from_us.len() == claimed.len();
         // A node that cannot replicate must not count as a replica. Otherwise a spare replica would not move where it
         // is needed.
         let follow = self.config.can_replicate
-            && taken_from_us > 0
+            && !taken_from_us.is_empty()
             && self.node(my_primary).slot_count == 0
             && (self.config.allow_replica_migration || all_is_ours);
+        // Unless another replica has replaced the primary, with whom the moves go on.
+        if !(follow && all_is_ours) {
+            (self.slots.migrating_to).retain(|slot, _| !taken_from_us.contains(*slot));
+        }
         if follow {
             let id = self.node(claimant).id;
             self.log(
@@ -192,6 +196,7 @@ impl ClusterState {
             return;
         }
         self.witness_epoch(claim.config_epoch);
+        self.pass_open_slots_to(owner, claim.config_epoch);
         self.become_primary(owner);
         self.node_mut(owner).config_epoch = claim.config_epoch;
         self.slots_changed();

@@ -41,8 +41,26 @@ pub(super) fn queue(
             entry.has(Flags::SECRETIVE),
         ));
         session.info.set_multi(Some((multi.len(), multi.bytes())));
+        if multi.bytes() as u64 > batch.config.clients.client_query_buffer_limit
+            && !session.is_primary
+        {
+            return end_over_limit(batch, session);
+        }
     }
     out.simple("QUEUED");
+    Flow::Done
+}
+
+/// Closes a client whose queue is longer than the requests that may wait to be read.
+#[cold]
+fn end_over_limit(batch: &Batch<'_>, session: &mut Session) -> Flow {
+    batch.thread.stats.query_limit_disconnections.add(1);
+    tracing::warn!(
+        "Closing client that reached max query buffer length: id={} addr={}",
+        session.info.id,
+        session.info.addr
+    );
+    session.closing = true;
     Flow::Done
 }
 

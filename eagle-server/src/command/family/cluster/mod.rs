@@ -8,6 +8,7 @@ mod migration;
 mod order;
 mod report;
 mod scan;
+mod set_slot;
 mod slot_stats;
 mod sync_slots;
 
@@ -62,7 +63,7 @@ const CLUSTER: Command = Command::new(
     &order::RESET,
     &order::SAVECONFIG,
     &order::SET_CONFIG_EPOCH,
-    &order::SETSLOT,
+    &set_slot::SETSLOT,
     &report::SHARDS,
     &report::SLAVES,
     &slot_stats::SLOT_STATS,

@@ -3,7 +3,6 @@
 use super::{O_1, cluster, docs, refused};
 use crate::cluster::state::{AdminError, ClusterState, Takeover};
 use crate::command::request::args::Args;
-use crate::command::request::blocking::milliseconds;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
@@ -16,7 +15,7 @@ const O_RANGE: &str =
     "O(N) where N is the total number of the slots between the start slot and end slot arguments.";
 
 /// The row of a subcommand that changes something.
-const fn order(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
+pub(super) const fn order(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
     Command::new(name, arity, handler, docs).flags(&[
         Flags::ADMIN,
         Flags::STALE,
@@ -176,52 +175,9 @@ fn flushslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     reply_done(cx, done)
 }
 
-pub(super) const SETSLOT: Command = order(
-    "setslot",
-    -4,
-    setslot,
-    docs(
-        "3.0.0",
-        "Bind a hash slot to a specific node",
-        O_1,
-        "slot subcommand=<IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
-    ),
-)
-.scope(Scope::All);
-
-fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let slot = args.word()?;
-    if cx.session.is_primary {
-        // Valkey sends it to its replicas. This one learns the owners of slots from the bus.
-        return cx.reply_ok();
-    }
-    let action = match args.rest() {
-        // The time that Valkey waits for its replicas. Here they are not told, so there is nothing to wait for.
-        [action @ .., word, timeout]
-            if !action.is_empty() && word.eq_ignore_ascii_case(b"TIMEOUT") =>
-        {
-            milliseconds(timeout, cx.now_ms)?;
-            action
-        }
-        action => action,
-    };
-    take_slots(cx, |state, view, now_ms| {
-        // Expired keys do not count: GETKEYSINSLOT, with which clients move keys, does not return them. One key of
-        // each database is enough.
-        let keys = |slot| {
-            let mut found = 0;
-            for db in 0..DATABASES_MAX as u8 {
-                view.slot_keys(db, slot, 1, &mut |_| found += 1);
-            }
-            found
-        };
-        state.set_slot(slot, action, keys, now_ms)
-    })
-}
-
 /// Changes the owner of some slots, while all slots are locked. Before that, it deletes keys left over from slots that
 /// other nodes have taken over.
-fn take_slots(
+pub(super) fn take_slots(
     cx: &mut Context<'_>,
     change: impl FnOnce(&mut ClusterState, &View<'_>, u64) -> Result<(), AdminError>,
 ) -> Outcome {

@@ -226,10 +226,7 @@ pub(super) const DELIFEQ: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RM, KeyFlags::ACCESS, KeyFlags::DELETE],
-)]);
+.keys(&[KeySpec::index(1, &[KeyFlags::RM, KeyFlags::DELETE])]);
 
 fn delifeq(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, value) = (args.word()?, args.word()?);

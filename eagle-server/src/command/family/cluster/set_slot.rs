@@ -1,0 +1,158 @@
+//! CLUSTER SETSLOT, which Valkey sends to the replicas before it applies it: a failover then loses no move that is half
+//! done. So it is here in Valkey's dialect, and in any other if the command has a TIMEOUT.
+
+use super::order::{order, take_slots};
+use super::{O_1, cluster, docs, refused};
+use crate::command::request::args::Args;
+use crate::command::request::blocking::milliseconds;
+use crate::command::request::context::{Context, Flow, Hold, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::{Command, Scope};
+use crate::command::service::replication::ask_for_acks;
+use crate::propagation::request;
+use crate::repl::{Phase, Replica};
+use crate::session::ToldReplicas;
+use eagle_core::store::{DATABASES_MAX, View};
+
+/// How long replicas are waited for without a TIMEOUT.
+const TIMEOUT_MS: u64 = 2000;
+
+/// The longest time between two looks at their acknowledgements. Each look locks all slots.
+const LOOK_MS_MAX: u64 = 50;
+
+pub(super) const SETSLOT: Command = order(
+    "setslot",
+    -4,
+    setslot,
+    docs(
+        "3.0.0",
+        "Bind a hash slot to a specific node",
+        O_1,
+        "slot subcommand=<IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
+    ),
+)
+.scope(Scope::All);
+
+fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let (slot, told) = (args.word()?, cx.session.told_replicas.take());
+    let (action, timeout) = match args.rest() {
+        [action @ .., word, timeout]
+            if !action.is_empty() && word.eq_ignore_ascii_case(b"TIMEOUT") =>
+        {
+            (action, Some(*timeout))
+        }
+        action => (action, None),
+    };
+    if cx.session.is_primary {
+        // What a file has is older than `nodes.conf`.
+        if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_file) {
+            cluster.act(|state, now_ms| state.follow_set_slot(slot, action, now_ms));
+        }
+        return cx.reply_ok();
+    }
+    cluster(cx)?;
+    let until_ms = match timeout {
+        Some(timeout) => milliseconds(timeout, cx.now_ms)?,
+        None => Some(cx.now_ms + TIMEOUT_MS),
+    };
+    if timeout.is_some() || cx.config.manners().sends_set_slot_to_replicas {
+        let told = told.filter(|told| told.request == in_stream(slot, action));
+        let told = match told {
+            None => tell_replicas(cx, slot, action, until_ms)?,
+            Some(told) => Some(*told),
+        };
+        if let Some(flow) = told
+            .map(|told| wait_for_replicas(cx, told))
+            .transpose()?
+            .flatten()
+        {
+            return Ok(flow);
+        }
+    }
+    take_slots(cx, |state, view, now_ms| {
+        state.set_slot(slot, action, |slot| keys_in(view, slot), now_ms)
+    })
+}
+
+/// How many databases have keys in a slot. Expired keys do not count: GETKEYSINSLOT, with which clients move keys, does
+/// not return them.
+fn keys_in(view: &View<'_>, slot: u16) -> u64 {
+    let mut found = 0;
+    for db in 0..DATABASES_MAX as u8 {
+        view.slot_keys(db, slot, 1, &mut |_| found += 1);
+    }
+    found
+}
+
+fn in_stream(slot: &[u8], action: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    request(
+        &mut bytes,
+        &[&[b"CLUSTER", b"SETSLOT", slot][..], action].concat(),
+    );
+    bytes
+}
+
+/// The replicas that know the command.
+fn count_replicas(cx: &Context<'_>, counts: impl Fn(&Replica) -> bool) -> usize {
+    let knows =
+        |replica: &Replica| replica.offer.is_eagledb || replica.offer.valkey_major >= Some(8);
+    let replicas = cx.node.replicas.all();
+    let online = replicas
+        .iter()
+        .filter(|replica| replica.phase() == Phase::Online);
+    online
+        .filter(|replica| knows(replica) && counts(replica))
+        .count()
+}
+
+/// Sends the command to the replicas, unless it would be refused here, or there are none.
+fn tell_replicas(
+    cx: &Context<'_>,
+    slot: &[u8],
+    action: &[&[u8]],
+    until_ms: Option<u64>,
+) -> Result<Option<ToldReplicas>, CommandError> {
+    let replicas = count_replicas(cx, |_| true);
+    if replicas == 0 {
+        return Ok(None);
+    }
+    let checked = cluster(cx)?
+        .look(|state| state.check_set_slot(slot, action, |slot| keys_in(&cx.view, slot)));
+    checked.map_err(refused)?;
+    let request = in_stream(slot, action);
+    let Some(position) = cx.node.keyspace.append_apart(&request) else {
+        return Ok(None);
+    };
+    ask_for_acks(cx.node, position);
+    Ok(Some(ToldReplicas {
+        request,
+        position,
+        replicas,
+        since_ms: cx.now_ms,
+        until_ms,
+    }))
+}
+
+/// Returns a pause while replicas have not acknowledged the command. A transaction cannot wait.
+fn wait_for_replicas(
+    cx: &mut Context<'_>,
+    told: ToldReplicas,
+) -> Result<Option<Flow>, CommandError> {
+    let have_it = count_replicas(cx, |replica| replica.acked() >= told.position);
+    if have_it >= told.replicas || cx.session.in_exec || cx.session.in_script {
+        return Ok(None);
+    }
+    if told.until_ms.is_some_and(|until_ms| cx.now_ms >= until_ms) {
+        return Err(errors::NO_REPLICAS);
+    }
+    let wait_ms = cx
+        .now_ms
+        .saturating_sub(told.since_ms)
+        .clamp(1, LOOK_MS_MAX);
+    cx.session.told_replicas = Some(Box::new(told));
+    Ok(Some(Flow::Paused(Hold {
+        wait_ms,
+        ends_with_client: true,
+    })))
+}
