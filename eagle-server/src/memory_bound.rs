@@ -111,6 +111,8 @@ impl<'n> Keeper<'n> {
         let is_on = keyspace.is_paging();
         // Not at the same size, or it would go on and off with each key.
         let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };
+        // A page that could not be written is right only as long as it stays in memory.
+        let is_wanted = is_wanted && keyspace.sync_error().is_none();
         let (pool, bound) = (human_bytes(pool), human_bytes(bound));
         if is_wanted && !is_on && self.start_readers(scope) {
             self.is_surveying = keyspace.set_paging(true);
@@ -121,7 +123,7 @@ impl<'n> Keeper<'n> {
             paging.is_on.store(false, Relaxed);
             paging.is_behind.store(false, Relaxed);
             keyspace.set_paging(false);
-            tracing::info!("The pool has {pool}, and fits into memory again");
+            tracing::info!("The pool has {pool}, and is no longer kept within {bound} of memory");
         } else if let Some(pager) = keyspace.pager().filter(|_| paging.is_on()) {
             pager.check_step();
         }

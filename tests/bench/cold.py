@@ -8,7 +8,7 @@ gcc, and the disk's figures take fio. Parts:
 
   disk      random reads of 4 KiB past the cache, with 1, 2 and 64 in flight
   get       random GET by 50 clients, without a pipeline and with one of 16
-  hot       2,000 GET a second, of 20,000 hot keys and, for one in ten, of any; the 99th percentile of the hot ones beside their usual one
+  hot       2,000 GET a second, of hot keys and, for one in ten, of any; the 99th percentile of the hot ones beside their usual one
   snapshot  the same while BGSAVE reads all keys (EagleDB only)
   set       random SET as GET, and then with a pipeline for --set-seconds: the rate and the size of the files over time
   rocksdb   also measure RocksDB
@@ -30,7 +30,8 @@ from cgroups import MemoryGroup
 from servers import Server, wire
 
 VALUE_BYTES, CLIENTS = 400, 50
-HOT_KEYS, HOT_RATE, HOT_CLIENTS = 20_000, 2000, 20
+# One key in so many is hot. Each has a page of its own, so together they take a sixth of the memory.
+HOT_SHARE, HOT_RATE, HOT_CLIENTS = 400, 2000, 20
 GET = wire(b"GET key:%012d", 1)
 REPLY_BYTES = len(b"$%d\r\n" % VALUE_BYTES) + VALUE_BYTES + 2
 
@@ -72,12 +73,11 @@ def benchmark(server, test, pipeline, requests, options):
 def load(server, test, pipeline, options):
     """A short run brings the tables into memory and tells how many requests fill the time. Returns the rate."""
     rate, *_ = benchmark(server, test, pipeline, options.keys // 50, options)
-    before = server.cpu_seconds()
+    # RocksDB's threads end with their clients, and their time is not known then.
+    before = None if server.name == "rocksdb" else server.cpu_seconds()
     requests = int(rate * options.seconds)
     rate, p99, worst = benchmark(server, test, pipeline, requests, options)
-    cpu = (server.cpu_seconds() - before) / requests * 1e6
-    # RocksDB's threads end with their clients, and their time is not known then.
-    spent = f"   {cpu:5.1f} us of the processor" if server.name != "rocksdb" else ""
+    spent = "" if before is None else f"   {(server.cpu_seconds() - before) / requests * 1e6:5.1f} us of the processor"
     show(server.name, f"{test.upper()}, pipeline {pipeline}", f"{rate:8.0f} /s   p99 {p99:6.1f} ms   worst {worst:7.1f}{spent}")
     return rate
 
@@ -100,7 +100,7 @@ def hot_p99(server, cold_share, goes_on, options):
     while goes_on():
         if idle and time.monotonic() >= due:
             is_hot = chance.random() >= cold_share
-            number = chance.randrange(HOT_KEYS) * (options.keys // HOT_KEYS) + 1 if is_hot else chance.randint(1, options.keys)
+            number = chance.randrange(1, options.keys, HOT_SHARE) if is_hot else chance.randint(1, options.keys)
             client = idle.pop(0)
             selector.register(client, selectors.EVENT_READ, (time.monotonic(), is_hot))
             client.sendall(GET % number)
@@ -128,12 +128,13 @@ def read_hot_keys(server, options):
     def pages():
         return int(server.info("pool").get("pool_pages_read", 0)) if server.name != "rocksdb" else 0
 
-    before = pages()
+    before, numbers = pages(), range(1, options.keys, HOT_SHARE)
     with server.connect() as client:
         replies = client.makefile("rb")
-        for first in range(0, HOT_KEYS, 100):
-            client.sendall(b"".join(GET % (number * (options.keys // HOT_KEYS) + 1) for number in range(first, first + 100)))
-            replies.read(100 * REPLY_BYTES)
+        for first in range(0, len(numbers), 100):
+            batch = numbers[first:first + 100]
+            client.sendall(b"".join(GET % number for number in batch))
+            replies.read(len(batch) * REPLY_BYTES)
     return pages() - before
 
 
@@ -182,6 +183,7 @@ def main():
     parser.add_argument("--seconds", type=int, default=20, help="of each load")
     parser.add_argument("--set-seconds", type=int, default=300)
     parser.add_argument("--parts", default="disk,get,hot,snapshot,set,rocksdb", type=lambda text: text.split(","))
+    parser.add_argument("--only", metavar="NAME", help="measure only this server")
     parser.add_argument("--dir", help="a folder on the disk that is to be measured")
     parser.add_argument("--port", type=int, default=7790)
     options = parser.parse_args()
@@ -194,6 +196,8 @@ def main():
             subprocess.run(["cc", "-O2", "-pthread", "-o", rocks, source, "-lrocksdb"], check=True)
             programs.append(("rocksdb", rocks))
         for name, program in programs:
+            if options.only not in (None, name):
+                continue
             with MemoryGroup(options.memory) as group:
                 server = Server(name, group.around([os.path.abspath(program)]), options.port, options.dir)
                 try:

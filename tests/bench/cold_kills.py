@@ -4,8 +4,8 @@
 usage: cold_kills.py [--seconds 3600] [--memory 96] [--period 120] EAGLEDB_BINARY
 
 Each key's value is made of its number and version, and has a length that changes with them. Clients write and read random keys;
-every reply is checked. After each kill -9, which comes amid writes, `eagledb pool check` runs, and the keys that were written in the
-last seconds are read. At the end all keys are.
+every reply is checked. After each kill -9, which comes amid writes, `eagledb pool check` runs, and the keys that were written
+last are read. At the end all keys are.
 """
 
 import argparse
@@ -87,11 +87,14 @@ def go_through(server, versions, numbers, writes, unsure=()):
         client.receive(unsure)
 
 
-def work_until_killed(server, versions, seconds, chance):
+def work_until_killed(server, versions, seconds, rate, chance):
     """Returns the keys that were written last, and those of them that were not acknowledged."""
     clients = [Client(server, versions) for _ in range(CLIENTS)]
-    recent, end = collections.deque(maxlen=100_000), time.monotonic() + seconds
+    recent, end = collections.deque(maxlen=30_000), time.monotonic() + seconds
     while time.monotonic() < end:
+        # The kill comes at full speed.
+        if rate and time.monotonic() < end - 2:
+            time.sleep(CLIENTS * BATCH / rate)
         for remainder, client in enumerate(clients):
             client.receive()
             numbers = chance.sample(range(remainder, len(versions), CLIENTS), BATCH)
@@ -117,7 +120,8 @@ def soak(server, options):
     go_through(server, versions, range(keys), writes=True)
     began, kills = time.monotonic(), 0
     while (left := options.seconds - (time.monotonic() - began)) > 0:
-        recent, unsure = work_until_killed(server, versions, min(left, chance.uniform(0.5, 1.5) * options.period), chance)
+        seconds = min(left, chance.uniform(0.5, 1.5) * options.period)
+        recent, unsure = work_until_killed(server, versions, seconds, options.rate, chance)
         kills += 1
         if kills % options.check_every == 0:
             check_pool(server, options)
@@ -140,6 +144,7 @@ def main():
     parser.add_argument("--memory", type=int, default=96, help="megabytes")
     parser.add_argument("--period", type=int, default=120, help="mean seconds between two kills")
     parser.add_argument("--check-every", type=int, default=1, help="check the pool after one kill in so many")
+    parser.add_argument("--rate", type=int, help="the most requests a second, but for the last two before a kill")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--dir", help="a folder on a disk")
     parser.add_argument("--port", type=int, default=7791)

@@ -16,7 +16,7 @@ use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
 /// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: [Page; 9] = [
+pub const CHECKED_PAGES: [Page; 10] = [
     Page("applications.md"),
     Page("backups.md"),
     Page("clusters.md"),
@@ -25,6 +25,7 @@ pub const CHECKED_PAGES: [Page; 9] = [
     Page("installing.md"),
     Page("monitoring.md"),
     Page("moving.md"),
+    Page("paging.md"),
     Page("tls.md"),
 ];
 

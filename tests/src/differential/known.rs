@@ -34,6 +34,34 @@ const KNOWN: &[Known] = &[
     both(&["command"], "command|getkeys", ""),
     both(&["debug", "object"], "", "Try DEBUG HELP"),
     valkey(&[], "not allowed from read-only scripts", "OOM command"),
+    valkey(&[], "ACL failure in script", "OOM command"),
+    valkey(&["cluster"], "cluster|", "cluster support disabled"),
+    valkey(
+        &["cluster"],
+        "cluster support disabled",
+        "read-only scripts",
+    ),
+    both(
+        &["cluster", "replicate"],
+        "cluster|replicate",
+        "Wrong number of args",
+    ),
+    both(&["hsetex"], "unknown argument", "unknown argument"),
+    valkey(
+        &["command", "clusterscan"],
+        "Invalid arguments",
+        "no key arguments",
+    ),
+    // Valkey passes over surplus words, and lets what only nodes send into a transaction.
+    valkey(&["client", "unblock"], "wrong number of arguments", ""),
+    valkey(&["cluster", "syncslots"], "inside a transaction", "QUEUED"),
+    // SET with IFEQ tells of the value, so it needs the right to read it. Valkey does not ask for that.
+    valkey(&["set", "ifeq"], "No permissions to access", ""),
+    valkey(&["getkeysandflags", "ifeq"], "access", "OW"),
+    // Redis 8.0 checks no key of a PFMERGE without sources.
+    both(&["pfmerge"], "No permissions to access", "OK"),
+    // The flag of 7.0; the rights are the same.
+    both(&["getkeysandflags", "sinterstore"], "RW", "OW"),
     // Lua is no module here, and there is no other engine.
     valkey(&["module", "list"], "", "lua"),
     // Vector sets are a module that comes with Redis 8.

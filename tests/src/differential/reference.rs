@@ -117,6 +117,8 @@ impl Reference {
     /// - Keys that have expired and are still there count in Valkey's DEBUG DIGEST, and its RANDOMKEY deletes those that it
     ///   draws.
     /// - Valkey runs a blocked command anew, so it fails if another of its keys has got the wrong type meanwhile.
+    /// - Redis 8.0 keeps a restored key whose time to live overflows. In 7.0 and here it has expired.
+    /// - Redis 8.0 tells a client of its own FLUSHDB or FLUSHALL before the reply, which it makes wait.
     pub(super) fn explains_heard(self, steps: &[Step], ours: &Heard, theirs: &Heard) -> bool {
         let has = |wanted: &str| {
             let mut words = run_by_last(steps).flat_map(|step| &step.args);
@@ -124,8 +126,21 @@ impl Reference {
         };
         let has_expired = steps.iter().any(|step| step.expires);
         let is_refused = |heard: &Heard| format!("{:?}", heard.served).contains("WRONGTYPE");
+        let overflows = |step: &Step| {
+            let is_restore = |word: &Vec<u8>| word.to_ascii_lowercase().starts_with(b"restore");
+            let mut words = step.args.iter().skip_while(|word| !is_restore(word));
+            words
+                .nth(2)
+                .is_some_and(|ttl| ttl.starts_with(b"922337203685477"))
+        };
         match self {
             Reference::Redis70 => false,
+            _ if steps.iter().any(overflows) => true,
+            Reference::Redis80
+                if (has("flushdb") || has("flushall")) && ours.reply == theirs.reply =>
+            {
+                theirs.pushes.len() == ours.pushes.len() + 1
+            }
             _ if is_refused(theirs) && !is_refused(ours) => true,
             _ if has("randomkey") => has_expired && ours.messages != theirs.messages,
             _ => self == Reference::Valkey91 && has_expired && has("digest"),

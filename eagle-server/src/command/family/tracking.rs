@@ -118,10 +118,10 @@ impl<'a> Options<'a> {
         // The error names the first new prefix that overlaps, and prefers an existing prefix over another new one.
         for prefix in &self.prefixes[..among_new.map_or(self.prefixes.len(), |first| first + 1)] {
             // Existing prefixes do not overlap each other. So only the two neighbours in sorted order can overlap this
-            // one.
+            // one, and the empty prefix, which is added without a check.
             let shorter = known.range::<&[u8], _>(..=*prefix).next_back();
             let longer = known.range::<&[u8], _>(*prefix..).next();
-            let mut others = shorter.into_iter().chain(longer);
+            let mut others = [known.get(&b""[..]), shorter, longer].into_iter().flatten();
             if let Some(other) = others.find(|other| overlap(prefix, other)) {
                 return Err(refusal(prefix, "an existing", other));
             }

@@ -7,6 +7,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use eagle_core::store::Encoding;
+use eagle_core::text::double::DoubleForm;
 
 /// ZCARD key -- returns the number of members, 0 if the key does not exist.
 pub(super) const ZCARD: Command = Command::new(
@@ -209,7 +211,11 @@ fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.out.array(2);
     cx.out.bulk_display(next);
     cx.out.array(if names_only { 1 } else { 2 } * members.len());
-    let form = cx.config.manners().double_form;
+    // All servers print the scores of a large sorted set as Redis 7.0 does.
+    let form = match cx.view.find(cx.db(), key).map(|entry| entry.encoding()) {
+        Some(Encoding::Skiplist) => DoubleForm::Long,
+        _ => cx.config.manners().double_form,
+    };
     for (member, score) in members {
         cx.out.bulk(member);
         if !names_only {
