@@ -85,6 +85,24 @@ fn a_rewrite_that_fails_leaves_the_files() {
     again.append_log.stop();
 }
 
+/// The base that is to mend a failed sync may fail too. Nobody has to ask for another.
+#[test]
+fn bases_are_tried_until_the_disk_works_again() {
+    let dir = folder();
+    let record = Record::begin(dir.path());
+    let node = start(dir.path(), None, Fsync::EverySecond).unwrap();
+    let mut client = Client::new(&node);
+    record.fail(Some(Fault::Syncs(Errno::IO)));
+    set_key(&mut client, b"1").unwrap();
+    wait(&node, "several tries", || {
+        node.append_log.figures().past.failures >= 4
+    });
+    record.fail(None);
+    wait_for(&node, false);
+    set_key(&mut client, b"2").unwrap();
+    node.append_log.stop();
+}
+
 /// A sync that fails while a base is written may have lost changes that are not in that base. Only the next base
 /// repairs that.
 #[test]

@@ -135,9 +135,9 @@ pub struct Past {
     pub failures: u64,
     pub has_failed: bool,
     pub took_s: Option<u64>,
-    /// After repeated failures: the last delay, and until when the next rewrite waits.
-    pub(super) delay_minutes: u64,
-    pub(super) waits_until_s: Option<u64>,
+    /// After repeated failures: the last delay, and since when the next rewrite waits.
+    pub(super) delay: u64,
+    pub(super) waits_since_s: Option<u64>,
 }
 
 /// The state for INFO.

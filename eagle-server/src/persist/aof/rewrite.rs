@@ -25,8 +25,8 @@ use std::time::{Duration, Instant};
 
 /// After this many failures in a row the next rewrite is delayed,
 const FAILURES_FREE: u64 = 3;
-/// by at most this many minutes.
-const DELAY_MINUTES_MAX: u64 = 60;
+/// by at most this many minutes; by seconds if writes are refused until one succeeds.
+const DELAY_MAX: u64 = 60;
 
 /// The settings of a rewrite.
 #[derive(Clone, Debug)]
@@ -77,8 +77,8 @@ impl AppendLog {
         }
     }
 
-    /// Whether to start a rewrite now: one is scheduled, or the files are larger than `bytes_min` and have grown by
-    /// `percentage` since the last one (0: never).
+    /// Whether to start a rewrite now: one is scheduled, a sync has failed and no base has been completed since, or the
+    /// files are larger than `bytes_min` and have grown by `percentage` since the last one (0: never).
     pub fn is_due(&self, percentage: u64, bytes_min: u64, now_s: u64) -> bool {
         let figures = self.figures();
         if figures.rewriting_s.is_some() {
@@ -90,10 +90,11 @@ impl AppendLog {
             && percentage != 0
             && bytes > bytes_min
             && growth >= u128::from(percentage);
-        if !figures.is_scheduled && !has_grown {
+        let is_urgent = figures.mode == Mode::On && self.trouble.load(Relaxed) & SYNC_FAILED != 0;
+        if !figures.is_scheduled && !has_grown && !is_urgent {
             return false;
         }
-        let is_limited = self.state.lock().past.is_limited(now_s);
+        let is_limited = self.state.lock().past.is_limited(now_s, is_urgent);
         if has_grown && !is_limited {
             tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
         }
@@ -103,22 +104,28 @@ impl AppendLog {
 
 impl super::log::Past {
     /// Whether the next rewrite is delayed because of repeated failures. Call it only if there is a rewrite to start.
-    fn is_limited(&mut self, now_s: u64) -> bool {
+    fn is_limited(&mut self, now_s: u64, is_urgent: bool) -> bool {
         if self.failures < FAILURES_FREE {
-            (self.delay_minutes, self.waits_until_s) = (0, None);
+            (self.delay, self.waits_since_s) = (0, None);
             return false;
         }
-        if let Some(until_s) = self.waits_until_s {
-            if now_s >= until_s {
-                self.waits_until_s = None;
+        let (unit_s, unit) = if is_urgent {
+            (1, "seconds")
+        } else {
+            (60, "minutes")
+        };
+        if let Some(since_s) = self.waits_since_s {
+            let is_over = now_s >= since_s + self.delay * unit_s;
+            if is_over {
+                self.waits_since_s = None;
             }
-            return now_s < until_s;
+            return !is_over;
         }
-        self.delay_minutes = (self.delay_minutes * 2).clamp(1, DELAY_MINUTES_MAX);
-        self.waits_until_s = Some(now_s + self.delay_minutes * 60);
+        self.delay = (self.delay * 2).clamp(1, DELAY_MAX);
+        self.waits_since_s = Some(now_s);
         tracing::warn!(
-            "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {} minutes",
-            self.delay_minutes
+            "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {} {unit}",
+            self.delay
         );
         true
     }
@@ -299,21 +306,24 @@ mod tests {
 
     #[test]
     fn after_failures_the_next_try_waits_longer_and_longer() {
-        let mut past = Past {
-            failures: 2,
-            ..Past::default()
-        };
-        assert!(!past.is_limited(0));
-        past.failures = 3;
-        let mut now_s = 0;
-        for minutes in [1, 2, 4, 8, 16, 32, 60, 60] {
-            assert!(past.is_limited(now_s));
-            now_s += minutes * 60;
-            assert!(past.is_limited(now_s - 1) && !past.is_limited(now_s));
+        for (is_urgent, unit_s) in [(false, 60), (true, 1)] {
+            let mut past = Past {
+                failures: 2,
+                ..Past::default()
+            };
+            let is_limited = |past: &mut Past, now_s| past.is_limited(now_s, is_urgent);
+            assert!(!is_limited(&mut past, 0));
+            past.failures = 3;
+            let mut now_s = 0;
+            for delay in [1, 2, 4, 8, 16, 32, 60, 60] {
+                assert!(is_limited(&mut past, now_s));
+                now_s += delay * unit_s;
+                assert!(is_limited(&mut past, now_s - 1) && !is_limited(&mut past, now_s));
+            }
+            past.failures = 0;
+            assert!(!is_limited(&mut past, now_s));
+            past.failures = 3;
+            assert!(is_limited(&mut past, now_s) && !is_limited(&mut past, now_s + unit_s));
         }
-        past.failures = 0;
-        assert!(!past.is_limited(now_s));
-        past.failures = 3;
-        assert!(past.is_limited(now_s) && !past.is_limited(now_s + 60));
     }
 }
