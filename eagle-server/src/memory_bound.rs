@@ -30,7 +30,7 @@ const MARGIN_BYTES: (u64, u64) = (24 << 20, 2 << 30);
 /// Sweeps begin one part in this many below the bound.
 const LEAD_SHARE: u64 = 16;
 
-/// If no page could be dropped for so long, it is of no use that writes wait.
+/// If the system has refused to drop pages for so long, and dropped none, it is of no use that writes wait.
 const STUCK: Duration = Duration::from_secs(1);
 
 /// How much of the pool may be in memory. `None` if the pool cannot be paged, or nothing is known of the memory.
@@ -69,7 +69,8 @@ struct Keeper<'n> {
     measured: Option<(Instant, u64)>,
     /// Paging has just begun, and the marks do not tell yet what is in memory.
     is_surveying: bool,
-    dropped_at: Instant,
+    /// Since when the system has only refused to drop pages.
+    refused_since: Option<Instant>,
     /// Pages read at the last step, and the rest after it.
     read: u64,
     rest: Duration,
@@ -84,7 +85,7 @@ impl<'n> Keeper<'n> {
             looked_at: None,
             measured: None,
             is_surveying: false,
-            dropped_at: Instant::now(),
+            refused_since: None,
             read: 0,
             rest: SHORT_REST,
             pace: Pace::new(),
@@ -149,11 +150,10 @@ impl<'n> Keeper<'n> {
         if self.is_surveying {
             self.is_surveying = !pager.check_step();
             paging.is_on.store(!self.is_surveying, Relaxed);
-            self.dropped_at = Instant::now();
             return Duration::ZERO;
         }
         let (bound, resident) = (paging.bytes_max.load(Relaxed), pager.resident_bytes());
-        let is_stuck = self.dropped_at.elapsed() > STUCK;
+        let is_stuck = self.refused_since.is_some_and(|at| at.elapsed() > STUCK);
         paging
             .is_behind
             .store(resident > bound && !is_stuck, Relaxed);
@@ -163,15 +163,17 @@ impl<'n> Keeper<'n> {
                 true => PERIOD.min(2 * self.rest),
                 false => SHORT_REST,
             };
-            self.dropped_at = Instant::now();
+            self.refused_since = None;
             return self.rest;
         }
         let swept = pager.sweep_step(bound, || self.pace.give_way());
         if swept.dropped > 0 {
-            self.dropped_at = Instant::now();
+            self.refused_since = None;
+        } else if swept.refused > 0 {
+            self.refused_since.get_or_insert_with(Instant::now);
         }
         match swept.refused > swept.dropped {
-            _ if is_stuck => PERIOD / 10,
+            true if is_stuck => PERIOD / 10,
             true if swept.is_again => SHORT_REST,
             _ => Duration::ZERO,
         }

@@ -124,6 +124,31 @@ fn random_writes_use_the_same_space_again() {
     read_all(&mut client, 0);
 }
 
+/// A quarter is free: too little for a walk through all keys.
+#[test]
+fn blocks_are_packed_while_nothing_is_written() {
+    const MANY: usize = 12_000;
+    let Some(server) = cold_server() else {
+        return;
+    };
+    let mut client = server.client();
+    let populate = ["DEBUG", "POPULATE", &MANY.to_string(), "key", "8000"];
+    client.call(&populate).ok();
+    let pages = number(&mut client, "allocator_active");
+    let deleted = (0..MANY).step_by(3).map(|number| format!("key:{number}"));
+    let delete: Vec<String> = ["DEL".to_owned()].into_iter().chain(deleted).collect();
+    assert_eq!(client.call(&delete).int(), MANY as i64 / 3);
+    wait_until("pages to be emptied", LONG, || {
+        number(&mut client, "allocator_active") < pages - (8 << 20)
+    });
+    for number in (1..MANY).step_by(3) {
+        let start = format!("value:{number}\0");
+        let value = client.call(&["GET", &format!("key:{number}")]);
+        assert!(value.bytes().unwrap().starts_with(start.as_bytes()));
+    }
+    read_all(&mut client, 0);
+}
+
 #[test]
 fn a_request_that_waits_for_the_disk_keeps_its_place() {
     let Some(server) = cold_server() else {
@@ -159,6 +184,36 @@ fn a_request_that_waits_for_the_disk_keeps_its_place() {
     client.call(&["MULTI"]).ok();
     client.call(&Vec::from_iter(words("DEL")));
     assert_eq!(client.call(&["EXEC"]).items(), [Reply::Int(KEYS as i64)]);
+}
+
+/// Requests that begin in the same slot share its lock from one connection to the next, and cannot step aside then. Their
+/// clients send more meanwhile, so a read ends when the request that it was for has already run.
+#[test]
+fn no_request_is_forgotten_while_its_client_sends_more() {
+    let Some(server) = cold_server() else {
+        return;
+    };
+    let mut clients: Vec<Client> = (0..8).map(|_| server.client()).collect();
+    for round in 0..KEYS / 8 {
+        let shared = key(round);
+        for (index, client) in clients.iter_mut().enumerate() {
+            client.send(&["PERSIST", &shared]).unwrap();
+            client.send(&["PERSIST", &shared]).unwrap();
+            client.flush().unwrap();
+            client
+                .send(&["STRLEN", &key((8 * round + index) * 7 % KEYS)])
+                .unwrap();
+        }
+        clients
+            .iter_mut()
+            .for_each(|client| client.flush().unwrap());
+        for client in &mut clients {
+            assert_eq!(
+                [(); 3].map(|()| client.receive().unwrap().int()),
+                [0, 0, 8000]
+            );
+        }
+    }
 }
 
 #[test]

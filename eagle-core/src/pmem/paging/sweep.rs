@@ -63,6 +63,10 @@ impl Pager<'_> {
             is_again: !ages,
             ..Swept::default()
         };
+        // Most of a large pool may be cold. To ask the system about it would take ten times as long.
+        if step.clone().all(|page| marks.get(page) == Mark::ABSENT) {
+            return swept;
+        }
         let runs = self.leaving_runs(step.clone(), ages);
         for runs in runs.chunks(RUNS_AT_ONCE) {
             let ranges: Vec<_> = runs.iter().map(|run| self.bytes(run)).collect();
@@ -122,6 +126,7 @@ impl Pager<'_> {
     fn compare(&self, pages: Range<u64>, runs: &[Range<u64>], swept: &mut Swept) {
         let marks = &self.paging.marks;
         let Ok(cached) = self.map.cached(self.bytes(&pages)) else {
+            swept.refused += runs.len() as u64;
             return;
         };
         let mut runs = runs.iter().peekable();

@@ -40,6 +40,9 @@ pub(super) fn wait(batch: &Batch<'_>, session: &Session, request: &Request<'_>) 
     // Nobody may come between the requests of a section.
     let may_wait = batch.section.is_none() && rounds.get() < ROUNDS_MAX;
     if may_wait && session.info.waits_for_disk() {
+        // The read may be for an earlier request, which has not waited for it. A connection goes on only with one that
+        // has stepped aside.
+        rounds.set(rounds.get().max(1));
         batch.awaits_disk.set(true);
         return Some(WAIT_FOR_PAGES);
     }
