@@ -43,7 +43,7 @@ pub struct Progress {
 impl Progress {
     /// How much of the file has been read, in percent.
     pub fn percent(&self) -> f64 {
-        self.read_bytes as f64 / self.total_bytes.max(1) as f64 * 100.0
+        percent_of(self.read_bytes, self.total_bytes)
     }
 
     /// Estimated seconds left, at the speed until `now_s`.
@@ -54,6 +54,14 @@ impl Progress {
         }
         let left_bytes = self.total_bytes.saturating_sub(self.read_bytes);
         (u128::from(elapsed_s) * u128::from(left_bytes) / (u128::from(self.read_bytes) + 1)) as u64
+    }
+}
+
+/// `done` in percent of `total`. That is 0 while it is not known, as for a snapshot that is sent while it is made.
+pub fn percent_of(done: u64, total: u64) -> f64 {
+    match total {
+        0 => 0.0,
+        _ => done as f64 / total as f64 * 100.0,
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
+use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Launch, Server, wait_until};
 
 const KEYS: usize = 200;
@@ -157,4 +158,28 @@ fn a_shutdown_that_was_scheduled_can_be_called_off() {
     assert_eq!(client.call(&["PING"]).text(), "PONG");
     assert!(server.log().contains("Shutdown manually aborted"));
     assert!(server.stop().success());
+}
+
+#[test]
+fn no_share_is_shown_of_a_snapshot_whose_length_is_not_known() {
+    let primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .option("rdbcompression", "no")
+        .option("rdb-key-save-delay", "20000")
+        .start();
+    let fill = ["DEBUG", "POPULATE", "5000", "key", "10000"];
+    primary.client().call(&fill).ok();
+    let replica = Launch::eagledb()
+        .option("repl-diskless-load", "on-empty-db")
+        .start();
+    let mut client = replica.client();
+    let port = primary.port().to_string();
+    client.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+    for (section, read, share) in [
+        ("replication", "master_sync_read_bytes", "master_sync_perc"),
+        ("persistence", "loading_loaded_bytes", "loading_loaded_perc"),
+    ] {
+        wait_until(read, LONG, || client.info_number(section, read) > Some(0));
+        assert_eq!(client.info(share), "0.00");
+    }
 }

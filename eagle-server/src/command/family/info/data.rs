@@ -30,7 +30,7 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
         shown(progress, |progress| &progress.keys),
         shown(progress, |progress| &progress.keys_total),
     );
-    let percent = done as f64 / total.max(1) as f64 * 100.0;
+    let percent = loading::percent_of(done, total);
     report.field("current_fork_perc", format_args!("{:.2}", percent));
     report.fields(&[
         ("current_save_keys_processed", done),
@@ -166,7 +166,7 @@ fn primary(report: &mut Report, cx: &Context<'_>, link: &Link) {
             ("master_sync_read_bytes", read),
             ("master_sync_left_bytes", total.saturating_sub(read)),
         ]);
-        let percent = read as f64 / total.max(1) as f64 * 100.0;
+        let percent = loading::percent_of(read, total);
         report.field("master_sync_perc", format_args!("{percent:.2}"));
         report.field("master_sync_last_io_seconds_ago", link.silent_s(now_s));
     }
