@@ -24,17 +24,12 @@ pub struct Candidates(Vec<Candidate>);
 impl Candidates {
     /// Adds a key if there is room, or if it is better than one of the others.
     pub fn offer(&mut self, score: u64, db: u8, key: &[u8]) {
-        if self
-            .0
-            .iter()
-            .any(|known| known.db == db && *known.key == *key)
-        {
+        let is_full = self.0.len() == CANDIDATES_MAX;
+        let is_known = |known: &Candidate| known.db == db && *known.key == *key;
+        if is_full && score <= self.0[0].score || self.0.iter().any(is_known) {
             return;
         }
-        if self.0.len() == CANDIDATES_MAX {
-            if score <= self.0[0].score {
-                return;
-            }
+        if is_full {
             self.0.remove(0);
         }
         let at = self.0.partition_point(|known| known.score < score);

@@ -15,6 +15,12 @@ def strings(server, options):
     server.fill(b"SET key:%012d xxx", options.keys - 1)
 
 
+def full_cache(server, options):
+    # Room for about two fifths of the keys.
+    assert server.call(f"CONFIG SET maxmemory {max(64 * options.keys, 8 << 20)} maxmemory-policy allkeys-lru") == b"+OK"
+    server.fill(b"SET key:%012d " + b"x" * 100, options.keys // 2)
+
+
 def elements(server, options):
     # As many as are taken away by all runs.
     each = sum(requests_of(pipeline, options) for pipeline in PIPELINES)
@@ -35,6 +41,7 @@ KEY = "key:__rand_int__"
 CASES = [
     ("GET", ["-t", "get"], strings),
     ("SET", ["-t", "set"], strings),
+    ("SET, full cache", ["-t", "set", "-d", "100"], full_cache),
     ("MSET of 10", ["-t", "mset"], None),
     ("MGET of 10", ["MGET", *[KEY] * 10], strings),
     ("INCR", ["-t", "incr"], None),
@@ -106,6 +113,7 @@ def throughput(servers, options, verdicts):
             table.measure(name, servers, arguments, pipeline, options)
         for server in servers:
             server.dismiss()
+            server.call("CONFIG SET maxmemory 0")
             server.flush()
     table.end()
 

@@ -82,6 +82,12 @@ impl Counters {
         Counters::add(&self.retired_bytes, bytes);
     }
 
+    /// The first figure of [`read`](Counters::read).
+    #[inline]
+    pub fn allocated_bytes(&self) -> i64 {
+        self.allocated_bytes.load(Ordering::Relaxed)
+    }
+
     /// Since the start: bytes allocated minus bytes freed, blocks retired, and their bytes.
     pub fn read(&self) -> [i64; 3] {
         [

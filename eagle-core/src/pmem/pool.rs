@@ -23,7 +23,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -90,6 +90,8 @@ pub(super) struct Shared {
     lanes: Mutex<Vec<LaneState>>,
     lane_returned: Condvar,
     counters: Vec<Arc<Counters>>,
+    /// The most lanes that were checked out at once. Only the first so many have ever been used.
+    lanes_used: AtomicUsize,
     /// Bytes of the retired blocks that were handed to the epochs.
     deferred_bytes: AtomicI64,
     /// Retired blocks whose grace period is over, and their bytes.
@@ -151,6 +153,7 @@ impl Pool {
             lanes: Mutex::new(lanes),
             lane_returned: Condvar::new(),
             counters,
+            lanes_used: AtomicUsize::new(0),
             deferred_bytes: AtomicI64::new(0),
             released_blocks: AtomicI64::new(0),
             released_bytes: AtomicI64::new(0),
@@ -343,6 +346,8 @@ impl Pool {
         let mut lanes = self.shared.lock_lanes();
         loop {
             if let Some(state) = lanes.pop() {
+                let used = self.shared.counters.len() - lanes.len();
+                self.shared.lanes_used.fetch_max(used, Ordering::Relaxed);
                 return Lane {
                     shared: self.shared.clone(),
                     state: Some(state),
@@ -396,8 +401,9 @@ impl Pool {
 
     /// [`Usage::allocated`] alone, which takes no lock.
     pub fn allocated_bytes(&self) -> u64 {
-        let counters = self.shared.counters.iter();
-        let since: i64 = counters.map(|counters| counters.read()[0]).sum();
+        let used = self.shared.lanes_used.load(Ordering::Relaxed);
+        let counters = self.shared.counters[..used].iter();
+        let since: i64 = counters.map(|counters| counters.allocated_bytes()).sum();
         u64::try_from(self.heap().found_bytes() + since).unwrap_or(0)
     }
 

@@ -43,6 +43,10 @@ impl Keyspace {
 
     /// Like [`Keyspace::reap_step`], and returns what is left.
     pub fn reap(&self, worker: &mut Worker, budget: usize) -> TrashLeft {
+        // Eviction asks before each key, and mostly there is none.
+        if !self.has_trash() {
+            return TrashLeft::Nothing;
+        }
         let first = worker.trash_list;
         let (mut freed, mut left) = (0, TrashLeft::Nothing);
         for list in (0..TRASH_LISTS).map(|i| (first + i) % TRASH_LISTS) {

@@ -1,10 +1,11 @@
 //! Random keys: RANDOMKEY, and the samples that eviction chooses from.
 
+use smallvec::SmallVec;
 use std::cell::RefCell;
 
 use crate::store::SLOTS;
-use crate::store::blocks::has_ttl;
-use crate::store::dash::layout::Record;
+use crate::store::blocks::{Reader, has_ttl};
+use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::walk;
 use crate::store::entry::KeyInfo;
 use crate::store::keyspace::counts;
@@ -16,6 +17,12 @@ const DRAWS_MAX: usize = 64;
 
 /// Draws in a slot before its keys with an expiry are listed.
 const VOLATILE_DRAWS_MAX: usize = 16;
+
+/// A sample takes one key from a slot for each so many that slots have on average, and at most so many. Then few are drawn twice.
+const SLOT_KEYS_PER_DRAW: u64 = 3;
+const TOGETHER_MAX: usize = 8;
+
+type Records = SmallVec<[Record; TOGETHER_MAX]>;
 
 /// The keys among which one is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,41 +69,79 @@ impl<'a> View<'a> {
     /// A random entry of `db`, expired or not: the slot is drawn by the slots' counts, then the entry within the
     /// slot. `None` if there is none, or if writers kept changing the table.
     pub fn draw(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<KeyInfo<'a>> {
-        let total = match among {
+        let record = *self.draw_in_one_slot(db, among, 1, rng).first()?;
+        Some(self.entry(&self.reader(), record))
+    }
+
+    /// Shows up to `count` random entries of `db`, each as likely as with [`draw`](View::draw). To find a slot takes longer than
+    /// to find a key in it. So where slots have many keys, several are drawn from the same.
+    pub fn sample(
+        &self,
+        db: u8,
+        among: Among,
+        count: usize,
+        rng: &mut dyn FnMut() -> u64,
+        mut show: impl FnMut(&KeyInfo<'a>),
+    ) {
+        let together = self.total(db, among) / SLOTS as u64 / SLOT_KEYS_PER_DRAW;
+        let together = together.clamp(1, TOGETHER_MAX as u64) as usize;
+        let (reader, mut left) = (self.reader(), count);
+        while left > 0 {
+            let records = self.draw_in_one_slot(db, among, together.min(left), rng);
+            if records.is_empty() {
+                return;
+            }
+            for record in &records {
+                reader.prefetch(record.blob());
+            }
+            for record in &records {
+                show(&self.entry(&reader, *record));
+            }
+            left -= records.len();
+        }
+    }
+
+    fn total(&self, db: u8, among: Among) -> u64 {
+        match among {
             Among::All => self.keyspace().len(db),
             Among::Volatile => self.keyspace().expires(db),
-        };
-        let mut slot = self.slot_of_nth(db, among, rng().checked_rem(total)?)?;
-        if self.keyspace().is_hidden(slot) {
-            slot = self.shown_slot(db, among, rng)?;
         }
+    }
+
+    /// Draws a slot by the slots' counts, and then `count` times in it. Returns each record once.
+    fn draw_in_one_slot(
+        &self,
+        db: u8,
+        among: Among,
+        count: usize,
+        rng: &mut dyn FnMut() -> u64,
+    ) -> Records {
+        let Some(slot) = self.random_slot(db, among, rng) else {
+            return Records::new();
+        };
         // Each repetition of the read draws again.
         let rng = RefCell::new(rng);
-        let record = self.read_if_open(slot, |reader| {
-            let mut rng = rng.borrow_mut();
+        let records = self.read_if_open(slot, |reader| {
+            let (mut rng, mut records) = (rng.borrow_mut(), Records::new());
             let table = self.table(reader, db, slot);
-            match among {
-                Among::All => walk::random(reader, table, &mut **rng),
-                Among::Volatile => (0..VOLATILE_DRAWS_MAX)
-                    .find_map(|_| {
-                        walk::random(reader, table, &mut **rng).filter(|record| has_ttl(*record))
-                    })
-                    .or_else(|| {
-                        // Few keys of the slot have an expiry: list them.
-                        let mut volatile: Vec<Record> = Vec::new();
-                        walk::for_each_reading(reader, table, |_| false, &mut |record| {
-                            if has_ttl(record) {
-                                volatile.push(record);
-                            }
-                            true
-                        });
-                        let n = rng().checked_rem(volatile.len() as u64)?;
-                        Some(volatile[n as usize])
-                    }),
+            for record in (0..count).map_while(|_| random_record(reader, table, among, &mut **rng))
+            {
+                if !records.contains(&record) {
+                    records.push(record);
+                }
             }
-        })?;
-        let reader = self.reader();
-        record.map(|record| self.entry(&reader, record))
+            records
+        });
+        records.unwrap_or_default()
+    }
+
+    fn random_slot(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<u16> {
+        let total = Some(self.total(db, among)).filter(|total| *total > 0)?;
+        let slot = self.slot_of_nth(db, among, rng() % total)?;
+        match self.keyspace().is_hidden(slot) {
+            true => self.shown_slot(db, among, rng),
+            false => Some(slot),
+        }
     }
 
     /// A random slot that has such keys and is not hidden. Not all are equally likely.
@@ -143,4 +188,30 @@ impl<'a> View<'a> {
         }
         None
     }
+}
+
+/// A record of `table`, drawn uniformly.
+fn random_record(
+    reader: &Reader<'_>,
+    table: NodeRef,
+    among: Among,
+    rng: &mut dyn FnMut() -> u64,
+) -> Option<Record> {
+    if among == Among::All {
+        return walk::random(reader, table, rng);
+    }
+    let mut draws = (0..VOLATILE_DRAWS_MAX).filter_map(|_| walk::random(reader, table, rng));
+    if let Some(record) = draws.find(|record| has_ttl(*record)) {
+        return Some(record);
+    }
+    // Few keys of the slot have an expiry: list them.
+    let mut volatile: Vec<Record> = Vec::new();
+    walk::for_each_reading(reader, table, |_| false, &mut |record| {
+        if has_ttl(record) {
+            volatile.push(record);
+        }
+        true
+    });
+    let n = rng().checked_rem(volatile.len() as u64)?;
+    Some(volatile[n as usize])
 }

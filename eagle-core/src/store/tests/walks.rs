@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::super::{SLOTS, StringForm, Ttl, key_slot};
+use super::super::{Among, SLOTS, StringForm, Ttl, key_slot};
 use super::Fixture;
 
 fn set(f: &mut Fixture, key: &str) {
@@ -183,4 +183,27 @@ fn random_keys_are_drawn_from_all() {
     view.set_string(0, b"own", b"v", StringForm::Auto, Ttl::Clear)
         .unwrap();
     assert_eq!(view.random_key(0, &mut random).unwrap().key(), b"own");
+}
+
+/// Enough keys for two to be drawn from one slot, half of them in the same.
+#[test]
+fn samples_are_of_all_keys_alike() {
+    let mut f = Fixture::new();
+    for i in 0..55_000 {
+        set(&mut f, &format!("k{i}"));
+        set(&mut f, &format!("{{t}}{i}"));
+    }
+    let (view, mut random) = (f.free(), rng(4));
+    let (mut shown, mut tagged, mut distinct) = (0, 0, HashSet::new());
+    for _ in 0..2000 {
+        view.sample(0, Among::All, 5, &mut random, |entry| {
+            shown += 1;
+            tagged += usize::from(entry.key().starts_with(b"{t}"));
+            distinct.insert(entry.key().to_vec());
+        });
+    }
+    assert_eq!(shown, 10_000);
+    assert!((4800..5700).contains(&tagged), "{tagged}");
+    assert!(distinct.len() > 9000, "{}", distinct.len());
+    view.sample(0, Among::Volatile, 5, &mut random, |_| panic!("none"));
 }

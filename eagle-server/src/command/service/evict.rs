@@ -196,29 +196,22 @@ impl Evictor<'_> {
             policy,
             EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom
         );
-        let draws = if is_random {
-            1
-        } else {
-            memory.maxmemory_samples as usize
-        };
         let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
         let view = keyspace.view(self.worker, &guard, Access::LockFree, now_ms);
         let mut rng = rand::rng();
-        let databases = config.databases() as u8;
+        let (databases, samples) = (config.databases() as u8, memory.maxmemory_samples as usize);
         // Random policies go round the databases, as Redis does.
         let first = rng.next_u64() as u8 % databases.max(1);
         for i in 0..databases {
             let db = (first + i) % databases;
-            for _ in 0..draws {
-                let Some(entry) = view.draw(db, among, &mut || rng.next_u64()) else {
-                    break;
-                };
-                if is_random {
-                    return Some((db, entry.key().into()));
-                }
-                let score = score(policy, &entry, now_ms, memory.lfu_decay_time);
-                self.candidates.offer(score, db, entry.key());
+            if !is_random {
+                view.sample(db, among, samples, &mut || rng.next_u64(), |entry| {
+                    let score = score(policy, entry, now_ms, memory.lfu_decay_time);
+                    self.candidates.offer(score, db, entry.key());
+                });
+            } else if let Some(entry) = view.draw(db, among, &mut || rng.next_u64()) {
+                return Some((db, entry.key().into()));
             }
         }
         self.candidates.take().map(|best| (best.db, best.key))
