@@ -104,7 +104,8 @@ pub use view::commit::Committed;
 pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
 pub use view::read_set::ReadSet;
 pub use view::{Savepoint, SlotHeld, View};
-pub use zset::edit::{AddRule, Added, RemovedMembers};
+pub use zset::add::{AddRule, Added};
+pub use zset::edit::RemovedMembers;
 pub use zset::range::{LexBound, LexRange, ScoreRange};
 pub use zset::read::{ZsetIter, ZsetRef};
 

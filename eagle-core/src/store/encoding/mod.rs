@@ -6,6 +6,7 @@ pub(super) mod packed_timed;
 pub(super) mod packed_zset;
 pub(super) mod run;
 pub(super) mod score;
+pub(super) mod splice;
 pub(super) mod varint;
 
 /// When a new collection is packed.
@@ -19,3 +20,6 @@ pub(in crate::store) enum PackedIf {
 
 /// Even of few elements nothing larger is packed: a packed collection is replaced whole.
 pub(in crate::store) const PACKED_BYTES_MAX: usize = 64 << 10;
+
+/// Most packed collections have no more elements than this. A list of them with so much room need not grow.
+pub(in crate::store) const PACKED_LEN_USUAL: usize = 16;

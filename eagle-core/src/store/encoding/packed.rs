@@ -8,6 +8,19 @@
 //! A packed value is never changed in place; a new one is built and replaces it. Reading is bounds-checked and
 //! stops at the first thing that makes no sense, so damaged bytes cost fields but never a panic.
 
+use smallvec::SmallVec;
+
+use super::splice::{Span, spans, spliced};
+use crate::text::same::is_same;
+
+type Pair<'a> = (&'a [u8], &'a [u8]);
+
+/// Up to this many fields are best set by [`Packed::with`].
+pub(crate) const SPLICED_MAX: usize = 8;
+
+/// Enough for a length below 16 KiB. To reserve too little only costs time.
+pub(super) const USUAL_VARINT_BYTES: usize = 2;
+
 /// A packed hash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Packed<'a> {
@@ -35,8 +48,44 @@ impl<'a> Packed<'a> {
     /// The value of a field.
     pub(crate) fn find(&self, field: &[u8]) -> Option<&'a [u8]> {
         self.iter()
-            .find(|(name, _)| *name == field)
+            .find(|(name, _)| is_same(name, field))
             .map(|(_, value)| value)
+    }
+
+    /// The number of fields and the packed bytes with `pairs` set. Their fields are distinct; new ones come last.
+    pub(crate) fn with(&self, pairs: &[Pair<'_>]) -> (usize, Vec<u8>) {
+        let mut edits = self.locate(pairs.iter().map(|pair| pair.0));
+        let (found, end) = (edits.len(), self.rest.len());
+        for index in 0..pairs.len() {
+            if edits[..found].iter().all(|(_, known)| *known != index) {
+                edits.push((end..end, index));
+            }
+        }
+        let len = self.len + edits.len() - found;
+        let edits = edits.into_iter();
+        let edits = edits.map(|(span, index)| (span, Some(pairs[index])));
+        let room = pairs.iter().copied().map(usual_bytes).sum();
+        (len, spliced(len, self.rest, room, edits, push_pair))
+    }
+
+    /// How many of `fields` there are, and the packed bytes without them. `None` if there is none of them.
+    pub(crate) fn without(&self, fields: &[&[u8]]) -> Option<(usize, Vec<u8>)> {
+        let found = self.locate(fields.iter().copied());
+        let removed = Some(found.len()).filter(|removed| *removed > 0)?;
+        let len = self.len.saturating_sub(removed);
+        let edits = found.into_iter().map(|(span, _)| (span, None));
+        Some((removed, spliced(len, self.rest, 0, edits, push_pair)))
+    }
+
+    /// Where those of `fields` are that exist, in the order of the hash, each with its index in `fields`.
+    fn locate<'f>(
+        &self,
+        fields: impl ExactSizeIterator<Item = &'f [u8]> + Clone,
+    ) -> SmallVec<[(Span, usize); SPLICED_MAX]> {
+        let found = spans(self.rest, pair).filter_map(|(span, (name, _))| {
+            Some((span, fields.clone().position(|field| is_same(name, field))?))
+        });
+        found.take(fields.len()).collect()
     }
 }
 
@@ -49,27 +98,42 @@ pub(crate) struct PackedIter<'a> {
 impl<'a> Iterator for PackedIter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let (field, rest) = string(self.rest)?;
-        let (value, rest) = string(rest)?;
+        let (pair, rest) = pair(self.rest)?;
         self.rest = rest;
-        Some((field, value))
+        Some(pair)
     }
+}
+
+/// The first field with its value, and the rest.
+#[inline]
+fn pair(bytes: &[u8]) -> Option<(Pair<'_>, &[u8])> {
+    let (field, rest) = string(bytes)?;
+    let (value, rest) = string(rest)?;
+    Some(((field, value), rest))
 }
 
 /// Packs pairs, whose fields are distinct.
 pub(crate) fn pack<'p>(
-    pairs: impl ExactSizeIterator<Item = (&'p [u8], &'p [u8])>,
+    pairs: impl ExactSizeIterator<Item = (&'p [u8], &'p [u8])> + Clone,
     out: &mut Vec<u8>,
 ) {
     out.clear();
+    out.reserve(USUAL_VARINT_BYTES + pairs.clone().map(usual_bytes).sum::<usize>());
     push_varint(out, pairs.len());
-    for (field, value) in pairs {
-        push_varint(out, field.len());
-        out.extend_from_slice(field);
-        push_varint(out, value.len());
-        out.extend_from_slice(value);
-    }
+    pairs.for_each(|pair| push_pair(out, pair));
+}
+
+fn usual_bytes((field, value): Pair<'_>) -> usize {
+    field.len() + value.len() + 2 * USUAL_VARINT_BYTES
+}
+
+fn push_pair(out: &mut Vec<u8>, (field, value): Pair<'_>) {
+    push_varint(out, field.len());
+    out.extend_from_slice(field);
+    push_varint(out, value.len());
+    out.extend_from_slice(value);
 }
 
 pub(super) fn push_varint(out: &mut Vec<u8>, mut value: usize) {
@@ -80,7 +144,11 @@ pub(super) fn push_varint(out: &mut Vec<u8>, mut value: usize) {
     out.push(value as u8);
 }
 
+#[inline]
 pub(super) fn varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    if let [small @ ..0x80, rest @ ..] = bytes {
+        return Some((usize::from(*small), rest));
+    }
     let mut value = 0;
     for (i, &byte) in bytes.iter().enumerate().take(5) {
         value |= usize::from(byte & 0x7f) << (7 * i);
@@ -91,6 +159,7 @@ pub(super) fn varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
     None
 }
 
+#[inline]
 pub(super) fn string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, rest) = varint(bytes)?;
     rest.split_at_checked(len)
@@ -118,8 +187,35 @@ mod tests {
         }
 
         #[test]
+        fn splicing_gives_what_packing_anew_does(
+            old in prop::collection::btree_map(0..200u8, any::<Vec<u8>>(), 0..140),
+            new in prop::collection::btree_map(0..200u8, any::<Vec<u8>>(), 1..=SPLICED_MAX),
+        ) {
+            let packed = |pairs: &[Pair<'_>]| {
+                let mut bytes = Vec::new();
+                pack(pairs.iter().copied(), &mut bytes);
+                bytes
+            };
+            let mut all: Vec<Pair<'_>> = old.iter().map(|(f, v)| (std::slice::from_ref(f), &v[..])).collect();
+            let new: Vec<Pair<'_>> = new.iter().rev().map(|(f, v)| (std::slice::from_ref(f), &v[..])).collect();
+            let (bytes, fields) = (packed(&all), Vec::from_iter(new.iter().map(|pair| pair.0)));
+            let left: Vec<Pair<'_>> = all.iter().copied().filter(|pair| !fields.contains(&pair.0)).collect();
+            let without = (left.len() < all.len()).then(|| (all.len() - left.len(), packed(&left)));
+            prop_assert_eq!(Packed::new(&bytes).without(&fields), without);
+            for pair in &new {
+                match all.iter_mut().find(|known| known.0 == pair.0) {
+                    Some(known) => *known = *pair,
+                    None => all.push(*pair),
+                }
+            }
+            prop_assert_eq!(Packed::new(&bytes).with(&new), (all.len(), packed(&all)));
+        }
+
+        #[test]
         fn damaged_bytes_never_panic(bytes: Vec<u8>) {
             let packed = Packed::new(&bytes);
+            packed.with(&[(b"", b"value")]);
+            packed.without(&[b""]);
             prop_assert!(packed.iter().count() <= bytes.len());
         }
     }

@@ -109,6 +109,8 @@ pub(crate) fn earliest(fields: &[HashField<'_>]) -> Option<u64> {
 pub(crate) fn pack(fields: &[HashField<'_>], out: &mut Vec<u8>) {
     let due = earliest(fields).unwrap_or(0);
     out.clear();
+    let bytes = |field: &HashField<'_>| field.name.len() + field.value.len() + 10;
+    out.reserve(10 + fields.iter().map(bytes).sum::<usize>());
     out.extend_from_slice(&due.to_le_bytes());
     varint::push(out, fields.len() as u64);
     for field in fields {

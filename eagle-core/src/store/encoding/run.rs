@@ -9,6 +9,7 @@
 //! the first thing that makes no sense, so damaged bytes cost elements but never a panic.
 
 use smallvec::{Array, SmallVec};
+use std::ops::Range;
 
 /// Bytes of a varint for any length that a block can have.
 const VARINT_BYTES_MAX: usize = 5;
@@ -53,6 +54,15 @@ impl<'a> ElementRun<'a> {
     /// The run of these bytes.
     pub(crate) fn new(bytes: &'a [u8]) -> ElementRun<'a> {
         ElementRun(bytes)
+    }
+
+    /// The bytes before and after these elements.
+    pub(crate) fn around(mut self, elements: Range<usize>) -> (&'a [u8], &'a [u8]) {
+        let all = self.0;
+        self.by_ref().take(elements.start).for_each(drop);
+        let before = &all[..all.len() - self.0.len()];
+        self.by_ref().take(elements.len()).for_each(drop);
+        (before, self.0)
     }
 }
 

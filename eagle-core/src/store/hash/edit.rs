@@ -9,10 +9,9 @@
 //!
 //! A hash never goes back to the packed form, and one in which a field has once had an expiry stays timed.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry as Slot;
 use std::iter;
 
+use super::merge::{are_few_and_distinct, merged, merged_fields, merged_pairs};
 use super::timed_table::{Gone, TimedTable};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
@@ -111,71 +110,6 @@ fn fits(settings: &Settings, len: usize, pairs: &[Pair<'_>]) -> bool {
             .all(|(field, value)| field.len() <= value_max && value.len() <= value_max)
 }
 
-/// Up to this many pairs, fields are compared one by one instead of hashed.
-const COMPARED_MAX: usize = 8;
-
-/// Merges `more` into `known`, whose fields are distinct. Each field is there once, at the place of its first
-/// occurrence, with the value that `replace` returns.
-fn merged<'p, T: Copy>(
-    known: impl Iterator<Item = T>,
-    more: impl ExactSizeIterator<Item = T>,
-    name: impl Fn(&T) -> &'p [u8],
-    replace: impl Fn(&mut T, T),
-) -> Vec<T> {
-    let mut all: Vec<T> = known.collect();
-    if more.len() <= COMPARED_MAX {
-        for item in more {
-            match all.iter_mut().find(|old| name(old) == name(&item)) {
-                Some(old) => replace(old, item),
-                None => all.push(item),
-            }
-        }
-        return all;
-    }
-    let mut places: HashMap<&[u8], usize> = all
-        .iter()
-        .enumerate()
-        .map(|(i, item)| (name(item), i))
-        .collect();
-    for item in more {
-        match places.entry(name(&item)) {
-            Slot::Occupied(place) => replace(&mut all[*place.get()], item),
-            Slot::Vacant(place) => {
-                place.insert(all.len());
-                all.push(item);
-            }
-        }
-    }
-    all
-}
-
-/// [`merged`] for pairs: each field has its last value.
-fn merged_pairs<'p>(known: impl Iterator<Item = Pair<'p>>, pairs: &[Pair<'p>]) -> Vec<Pair<'p>> {
-    let more = pairs.iter().copied();
-    merged(known, more, |pair| pair.0, |old, new| *old = new)
-}
-
-/// [`merged`] for fields that may expire.
-fn merged_fields<'p>(
-    known: Vec<HashField<'p>>,
-    pairs: &[Pair<'p>],
-    ttl: FieldTtl,
-) -> Vec<HashField<'p>> {
-    let more = pairs.iter().map(|&(name, value)| HashField {
-        name,
-        value,
-        ttl_at: match ttl {
-            FieldTtl::At(at) => Some(at),
-            FieldTtl::Clear | FieldTtl::Keep => None,
-        },
-    });
-    let keep = |old: &mut HashField<'p>, new: HashField<'p>| match ttl {
-        FieldTtl::Keep => old.value = new.value,
-        _ => *old = new,
-    };
-    merged(known.into_iter(), more, |field| field.name, keep)
-}
-
 impl Change<'_, '_> {
     /// Sets fields of the hash at a place; the number of new ones.
     pub(in crate::store) fn set_fields(
@@ -205,6 +139,13 @@ impl Change<'_, '_> {
                 Ok(new)
             }
             Some(HashForm::Packed(packed)) if !times => {
+                if are_few_and_distinct(pairs)
+                    && let (len, value) = packed.with(pairs)
+                    && fits(self.keyspace.settings(), len, pairs)
+                {
+                    self.put_value(place, (Kind::Hash, Encoding::Listpack), &value, Ttl::Keep)?;
+                    return Ok(len - packed.len());
+                }
                 let all = merged_pairs(packed.iter(), pairs);
                 let packable = fits(self.keyspace.settings(), all.len(), pairs);
                 self.put_pairs(place, &all, packable, Ttl::Keep)?;
@@ -339,15 +280,13 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         match HashForm::read(&reader, &here.blob)? {
             HashForm::Packed(packed) => {
-                let left: Vec<Pair<'_>> = packed
-                    .iter()
-                    .filter(|(field, _)| !fields.contains(field))
-                    .collect();
-                let removed = packed.len() - left.len();
-                if left.is_empty() {
+                let Some((removed, value)) = packed.without(fields) else {
+                    return Ok(0);
+                };
+                if removed < packed.len() {
+                    self.put_value(place, (Kind::Hash, Encoding::Listpack), &value, Ttl::Keep)?;
+                } else {
                     self.remove(place, Contents::Discard)?;
-                } else if removed > 0 {
-                    self.put_pairs(place, &left, true, Ttl::Keep)?;
                 }
                 Ok(removed)
             }

@@ -25,13 +25,14 @@
 use smallvec::SmallVec;
 
 use super::{Guard, Keyspace};
-use crate::store::blocks::{Blob, Reader, is_same};
+use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{Form, NodeRef, Record};
 use crate::store::dash::{Words, table};
 use crate::store::entry::Encoding;
 use crate::store::hashed_key::{HashedKey, HashedKeys};
 use crate::store::{key_slot, root};
+use crate::text::same::is_same;
 
 /// Keys that are prefetched together. More would evict each other from the first-level cache.
 pub const PREFETCH_MAX: usize = 16;
@@ -144,13 +145,8 @@ impl Keyspace {
         if self.is_paging() {
             return;
         }
-        // With members given, these will change, and the keys are only read.
-        let of_keys = if members.is_empty() {
-            intent
-        } else {
-            Intent::Read
-        };
-        follow(&reader, &mut chains, of_keys);
+        // A small collection is replaced as a whole when a member changes.
+        follow(&reader, &mut chains, intent);
         if !members.is_empty() {
             self.prefetch_members(&reader, &chains, &members, intent);
         }

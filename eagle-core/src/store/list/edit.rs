@@ -4,7 +4,7 @@
 //! costs a chunk and the path to it.
 
 use super::read::{ChunkPlace, ElementPlace, ListRef};
-use super::{End, Large, Limits, ListForm, Packer, Piece, Popped};
+use super::{End, Large, ListForm, Piece, Popped};
 use crate::store::blocks::PoolWriter;
 use crate::store::btree::LeafEntry;
 use crate::store::change::{Change, Contents, FoundEntry, Place};
@@ -210,10 +210,12 @@ impl Change<'_, '_> {
                 let Some(spot) = large.locate(&reader, index) else {
                     return Ok(());
                 };
-                let mut all: Vec<&[u8]> = spot.chunk.run(&reader).collect();
-                all.splice(spot.offset..spot.offset + removed, [value]);
                 let limits = self.keyspace.settings().list_limits();
-                large.replace(&mut self.writer, &spot, &all, &limits)?;
+                let (run, gone) = (spot.chunk.run(&reader), spot.offset..spot.offset + removed);
+                let (before, after) = run.around(gone);
+                let len = spot.chunk.len() - removed + 1;
+                let pieces = Piece::joined(before, value, after, len, &limits);
+                large.replace(&mut self.writer, &spot, &pieces)?;
                 self.note_change(place.db, place.key);
                 Ok(())
             }
@@ -305,7 +307,8 @@ impl Change<'_, '_> {
         for (start, kept) in changed {
             let reader = self.writer.reader();
             if let Some(spot) = large.locate(&reader, start) {
-                large.replace(&mut self.writer, &spot, &kept, &limits)?;
+                let pieces = Piece::all_of(kept.into_iter(), &limits);
+                large.replace(&mut self.writer, &spot, &pieces)?;
             }
         }
         Ok(removed)
@@ -330,25 +333,15 @@ fn without<'e>(all: &[&'e [u8]], value: &[u8], left: &mut u64, from: End) -> Vec
 }
 
 impl Large {
-    /// Puts these elements, of which there may be none, in the place of a chunk.
+    /// Puts these pieces, of which there may be none, in the place of a chunk.
     fn replace(
         self,
         writer: &mut PoolWriter<'_, '_>,
         spot: &ElementPlace,
-        elements: &[&[u8]],
-        limits: &Limits,
+        pieces: &[Piece],
     ) -> Result<(), StoreError> {
-        let mut pieces: Vec<Piece> = Vec::new();
-        let mut packer = Packer::new(limits);
-        for element in elements {
-            pieces.extend(packer.push(element));
-        }
-        let last = packer.finish();
-        if last.len > 0 {
-            pieces.push(last);
-        }
         let mut entries = Vec::with_capacity(pieces.len());
-        for piece in &pieces {
+        for piece in pieces {
             entries.push(LeafEntry {
                 a: piece.len as u64,
                 b: piece.write(writer, piece.bytes.len(), End::Head)?,

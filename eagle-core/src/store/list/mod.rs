@@ -228,6 +228,35 @@ pub(in crate::store) struct Piece {
 }
 
 impl Piece {
+    /// These elements, in as few pieces as the limits allow.
+    fn all_of<'e>(elements: impl Iterator<Item = &'e [u8]>, limits: &Limits) -> Vec<Piece> {
+        let mut packer = Packer::new(limits);
+        let mut pieces: Vec<Piece> = elements.filter_map(|next| packer.push(next)).collect();
+        pieces.extend(Some(packer.finish()).filter(|last| last.len > 0));
+        pieces
+    }
+
+    /// The same of `element` between two runs, which are `len` elements together. If one piece holds them, the runs are copied
+    /// whole.
+    fn joined(
+        before: &[u8],
+        element: &[u8],
+        after: &[u8],
+        len: usize,
+        limits: &Limits,
+    ) -> Vec<Piece> {
+        let size = before.len() + element_bytes(element.len()) + after.len();
+        if !limits.allow(len, size) {
+            let elements = ElementRun::new(before).chain([element]);
+            return Piece::all_of(elements.chain(ElementRun::new(after)), limits);
+        }
+        let mut bytes = SmallVec::with_capacity(size);
+        bytes.extend_from_slice(before);
+        run::push(&mut bytes, element);
+        bytes.extend_from_slice(after);
+        vec![Piece { len, bytes }]
+    }
+
     fn push(&mut self, element: &[u8]) {
         self.len += 1;
         run::push(&mut self.bytes, element);

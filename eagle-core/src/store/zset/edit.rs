@@ -13,8 +13,6 @@
 //!
 //! A sorted set never goes back to the packed form.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry as Slot;
 use std::ops::Range;
 
 use super::sorted::{Member, Sorted};
@@ -27,41 +25,6 @@ use crate::store::entry::{Encoding, Kind, Ttl};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Settings;
 
-/// Which members an addition may change, and how (ZADD NX, XX, GT, LT, INCR).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AddRule {
-    /// New members only.
-    pub absent: bool,
-    /// Existing members only.
-    pub present: bool,
-    /// Scores only go up.
-    pub greater: bool,
-    /// Scores only go down.
-    pub less: bool,
-    /// The score given is added to the one there.
-    pub increment: bool,
-}
-
-/// What an addition did.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Added {
-    /// New members.
-    pub added: usize,
-    /// Members whose score changed.
-    pub updated: usize,
-    /// The score of the last member now; `None` if the rule excluded it.
-    pub score: Option<f64>,
-    /// Nothing was done: an increment would have made a score that is no number.
-    pub not_a_number: bool,
-}
-
-impl Added {
-    /// Whether anything changed.
-    pub fn changed(&self) -> bool {
-        self.added + self.updated > 0
-    }
-}
-
 /// What a removal did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemovedMembers {
@@ -69,39 +32,6 @@ pub struct RemovedMembers {
     pub count: usize,
     /// The last member was removed, and the key with it.
     pub key_gone: bool,
-}
-
-/// What an addition does to one member.
-enum Verdict {
-    PassedOver,
-    NotANumber,
-    Score(f64),
-}
-
-impl AddRule {
-    fn judge(self, current: Option<f64>, score: f64) -> Verdict {
-        let Some(current) = current else {
-            return match self.present {
-                true => Verdict::PassedOver,
-                false => Verdict::Score(score),
-            };
-        };
-        if self.absent {
-            return Verdict::PassedOver;
-        }
-        let score = if self.increment {
-            score + current
-        } else {
-            score
-        };
-        if score.is_nan() {
-            Verdict::NotANumber
-        } else if self.less && score >= current || self.greater && score <= current {
-            Verdict::PassedOver
-        } else {
-            Verdict::Score(score)
-        }
-    }
 }
 
 /// A sorted set in either form.
@@ -147,187 +77,17 @@ impl<'a> ZsetForm<'a> {
 }
 
 /// Whether a set of `len` members may be packed, the longest added one having `longest` bytes.
-fn fits(settings: &Settings, len: usize, longest: usize) -> bool {
+pub(super) fn fits(settings: &Settings, len: usize, longest: usize) -> bool {
     len <= settings.zset_packed_entries_max() && longest <= settings.zset_packed_value_max()
 }
 
-/// Up to this many members, they are compared one by one instead of hashed.
-const COMPARED_MAX: usize = 256;
-
-/// The members of a packed or new sorted set while additions are merged in.
-struct Draftset<'p> {
-    members: Vec<Scored<'p>>,
-    /// Where each member stands, if there are many.
-    places: Option<HashMap<&'p [u8], usize>>,
-    /// The longest member that was added.
-    longest: usize,
-}
-
-impl<'p> Draftset<'p> {
-    fn new(known: impl Iterator<Item = Scored<'p>>, more: usize) -> Draftset<'p> {
-        let members: Vec<Scored<'p>> = known.collect();
-        let many = members.len() + more > COMPARED_MAX;
-        let places = many.then(|| {
-            let names = members.iter().enumerate();
-            names.map(|(i, (name, _))| (*name, i)).collect()
-        });
-        Draftset {
-            members,
-            places,
-            longest: 0,
-        }
-    }
-
-    fn find(&self, name: &[u8]) -> Option<usize> {
-        match &self.places {
-            Some(places) => places.get(name).copied(),
-            None => self.members.iter().position(|known| known.0 == name),
-        }
-    }
-
-    fn push(&mut self, name: &'p [u8], score: f64) {
-        if let Some(places) = &mut self.places
-            && let Slot::Vacant(place) = places.entry(name)
-        {
-            place.insert(self.members.len());
-        }
-        self.members.push((name, score));
-        self.longest = self.longest.max(name.len());
-    }
-
-    /// Drops the sign of a zero. The packed form has none, and a set that outgrows it was packed first.
-    fn forget_sign(&mut self, at: usize) {
-        self.members[at].1 += 0.0;
-    }
-}
-
 /// Puts members in order.
-fn sort(members: &mut [Scored<'_>]) {
+pub(super) fn sort(members: &mut [Scored<'_>]) {
     // The members are mostly sorted already, which makes this sort fast.
     members.sort_by(|a, b| (order_key(a.1), a.0).cmp(&(order_key(b.1), b.0)));
 }
 
 impl Change<'_, '_> {
-    /// Adds members to the sorted set at a place, one after another.
-    pub(in crate::store) fn add_scored(
-        &mut self,
-        place: &Place<'_>,
-        members: &[Scored<'_>],
-        rule: AddRule,
-    ) -> Result<Added, StoreError> {
-        let reader = self.writer.reader();
-        let old = match place.live() {
-            Some(here) => Some(ZsetForm::read(&reader, &here.blob)?),
-            None if rule.present => return Ok(Added::default()),
-            None => None,
-        };
-        match old {
-            Some(ZsetForm::Sorted(sorted)) => {
-                let added = self.add_to_sorted(sorted, members, rule)?;
-                if added.changed() {
-                    self.note_change(place.db, place.key);
-                }
-                Ok(added)
-            }
-            Some(ZsetForm::Packed(packed)) => {
-                let draft = Draftset::new(packed.iter(), members.len());
-                self.add_to_draft(place, draft, members, rule, Ttl::Keep)
-            }
-            None => {
-                let draft = Draftset::new(std::iter::empty(), members.len());
-                self.add_to_draft(place, draft, members, rule, Ttl::Clear)
-            }
-        }
-    }
-
-    fn add_to_sorted(
-        &mut self,
-        sorted: Sorted,
-        members: &[Scored<'_>],
-        rule: AddRule,
-    ) -> Result<Added, StoreError> {
-        let mut done = Added::default();
-        for &(name, score) in members {
-            self.writer.settle();
-            let reader = self.writer.reader();
-            let hash = reader.hasher.hash(name);
-            let here = sorted.find_hashed(&reader, hash, name);
-            let current = here.map(|(_, member)| member.score(&reader));
-            done.score = None;
-            match (rule.judge(current, score), here) {
-                (Verdict::PassedOver, _) => {}
-                (Verdict::NotANumber, _) => {
-                    done.not_a_number = true;
-                    return Ok(done);
-                }
-                (Verdict::Score(score), None) => {
-                    sorted.insert(&mut self.writer, (name, score), hash)?;
-                    done.added += 1;
-                    done.score = Some(score);
-                }
-                (Verdict::Score(score), Some(here)) => {
-                    if current != Some(score) {
-                        sorted.update(&mut self.writer, here, score)?;
-                        done.updated += 1;
-                    }
-                    done.score = Some(score);
-                }
-            }
-        }
-        Ok(done)
-    }
-
-    fn add_to_draft<'p>(
-        &mut self,
-        place: &Place<'_>,
-        mut draft: Draftset<'p>,
-        members: &[Scored<'p>],
-        rule: AddRule,
-        ttl: Ttl,
-    ) -> Result<Added, StoreError> {
-        let mut done = Added::default();
-        for &(name, score) in members {
-            let here = draft.find(name);
-            let current = here.map(|i| draft.members[i].1);
-            done.score = None;
-            match (rule.judge(current, score), here) {
-                (Verdict::PassedOver, _) => {}
-                (Verdict::NotANumber, _) => {
-                    done.not_a_number = true;
-                    return Ok(done);
-                }
-                (Verdict::Score(score), None) => {
-                    draft.push(name, score);
-                    if fits(self.keyspace.settings(), draft.members.len(), draft.longest) {
-                        draft.forget_sign(draft.members.len() - 1);
-                    }
-                    done.added += 1;
-                    done.score = Some(score);
-                }
-                (Verdict::Score(score), Some(i)) => {
-                    if current != Some(score) {
-                        draft.members[i].1 = score;
-                        let len = draft.members.len();
-                        if done.added == 0 || fits(self.keyspace.settings(), len, draft.longest) {
-                            draft.forget_sign(i);
-                        }
-                        done.updated += 1;
-                    }
-                    done.score = Some(score);
-                }
-            }
-        }
-        if done.changed() {
-            let len = draft.members.len();
-            let settings = self.keyspace.settings();
-            // A packed set stays packed until a member is added, even if the limits have changed.
-            let packable = done.added == 0 || fits(settings, len, draft.longest);
-            sort(&mut draft.members);
-            self.put_members(place, &draft.members, packable, ttl)?;
-        }
-        Ok(done)
-    }
-
     /// Replaces whatever is at a place by a sorted set of these members, which are distinct, in any order.
     pub(in crate::store) fn put_zset(
         &mut self,
@@ -355,7 +115,7 @@ impl Change<'_, '_> {
     }
 
     /// Puts distinct members, in order, at a place, in the form asked for.
-    fn put_members(
+    pub(super) fn put_members(
         &mut self,
         place: &Place<'_>,
         members: &[Scored<'_>],
@@ -399,6 +159,15 @@ impl Change<'_, '_> {
     ) -> Result<RemovedMembers, StoreError> {
         let reader = self.writer.reader();
         match ZsetForm::read(&reader, &here.blob)? {
+            ZsetForm::Packed(packed) if members.len() == 1 && packed.len() > 1 => {
+                let mut done = RemovedMembers::default();
+                if let Some((span, _)) = packed.locate(members[0]) {
+                    let value = packed.without(span);
+                    self.put_value(place, (Kind::Zset, Encoding::Listpack), &value, Ttl::Keep)?;
+                    done.count = 1;
+                }
+                Ok(done)
+            }
             ZsetForm::Packed(packed) => {
                 let left = packed
                     .iter()

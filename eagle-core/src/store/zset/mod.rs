@@ -1,5 +1,6 @@
 //! Sorted sets: packed while small; a table of members and a tree of their order when large.
 
+pub(super) mod add;
 mod check;
 pub(super) mod edit;
 pub(super) mod range;

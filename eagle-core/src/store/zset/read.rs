@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use super::edit::{AddRule, Added, RemovedMembers, ZsetForm};
+use super::add::{AddRule, Added};
+use super::edit::{RemovedMembers, ZsetForm};
 use super::range::{LexRange, ScoreRange};
 use super::sorted::{Member, Ranks};
 use crate::store::blocks::Reader;

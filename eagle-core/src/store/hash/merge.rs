@@ -1,0 +1,84 @@
+//! Joining the fields that a command sets with those of a packed hash. A field may be named more than once.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry as Slot;
+
+use crate::store::encoding::PACKED_LEN_USUAL;
+use crate::store::encoding::packed::SPLICED_MAX;
+use crate::store::entry::{FieldTtl, HashField};
+use crate::store::member_table::Pair;
+
+/// Whether the pairs need no merging, and can be spliced into the packed bytes.
+pub(super) fn are_few_and_distinct(pairs: &[Pair<'_>]) -> bool {
+    let is_new = |at: usize| pairs[..at].iter().all(|pair| pair.0 != pairs[at].0);
+    pairs.len() <= SPLICED_MAX && (1..pairs.len()).all(is_new)
+}
+
+/// Up to this many pairs, fields are compared one by one instead of hashed.
+const COMPARED_MAX: usize = 8;
+
+/// Merges `more` into `known`, whose fields are distinct. Each field is there once, at the place of its first
+/// occurrence, with the value that `replace` returns.
+pub(super) fn merged<'p, T: Copy>(
+    known: impl Iterator<Item = T>,
+    more: impl ExactSizeIterator<Item = T>,
+    name: impl Fn(&T) -> &'p [u8],
+    replace: impl Fn(&mut T, T),
+) -> Vec<T> {
+    let mut all = Vec::with_capacity(PACKED_LEN_USUAL);
+    all.extend(known);
+    if more.len() <= COMPARED_MAX {
+        for item in more {
+            match all.iter_mut().find(|old| name(old) == name(&item)) {
+                Some(old) => replace(old, item),
+                None => all.push(item),
+            }
+        }
+        return all;
+    }
+    let mut places: HashMap<&[u8], usize> = all
+        .iter()
+        .enumerate()
+        .map(|(i, item)| (name(item), i))
+        .collect();
+    for item in more {
+        match places.entry(name(&item)) {
+            Slot::Occupied(place) => replace(&mut all[*place.get()], item),
+            Slot::Vacant(place) => {
+                place.insert(all.len());
+                all.push(item);
+            }
+        }
+    }
+    all
+}
+
+/// [`merged`] for pairs: each field has its last value.
+pub(super) fn merged_pairs<'p>(
+    known: impl Iterator<Item = Pair<'p>>,
+    pairs: &[Pair<'p>],
+) -> Vec<Pair<'p>> {
+    let more = pairs.iter().copied();
+    merged(known, more, |pair| pair.0, |old, new| *old = new)
+}
+
+/// [`merged`] for fields that may expire.
+pub(super) fn merged_fields<'p>(
+    known: Vec<HashField<'p>>,
+    pairs: &[Pair<'p>],
+    ttl: FieldTtl,
+) -> Vec<HashField<'p>> {
+    let more = pairs.iter().map(|&(name, value)| HashField {
+        name,
+        value,
+        ttl_at: match ttl {
+            FieldTtl::At(at) => Some(at),
+            FieldTtl::Clear | FieldTtl::Keep => None,
+        },
+    });
+    let keep = |old: &mut HashField<'p>, new: HashField<'p>| match ttl {
+        FieldTtl::Keep => old.value = new.value,
+        _ => *old = new,
+    };
+    merged(known.into_iter(), more, |field| field.name, keep)
+}
