@@ -36,6 +36,9 @@ const KNOWN: &[Known] = &[
     valkey(&[], "not allowed from read-only scripts", "OOM command"),
     valkey(&[], "ACL failure in script", "OOM command"),
     valkey(&["cluster"], "cluster|", "cluster support disabled"),
+    valkey(&["syncslots"], "from script", "cluster support disabled"),
+    both(&["command"], "Wrong number of args", "no key arguments"),
+    valkey(&["config"], "must be between", "must be a memory value"),
     valkey(
         &["cluster"],
         "cluster support disabled",
@@ -54,12 +57,13 @@ const KNOWN: &[Known] = &[
     ),
     // Valkey passes over surplus words, and lets what only nodes send into a transaction.
     valkey(&["client", "unblock"], "wrong number of arguments", ""),
+    valkey(&["client", "pause"], "wrong number of arguments", ""),
     valkey(&["cluster", "syncslots"], "inside a transaction", "QUEUED"),
     // SET with IFEQ tells of the value, so it needs the right to read it. Valkey does not ask for that.
     valkey(&["set", "ifeq"], "No permissions to access", ""),
     valkey(&["getkeysandflags", "ifeq"], "access", "OW"),
     // Redis 8.0 checks no key of a PFMERGE without sources.
-    both(&["pfmerge"], "No permissions to access", "OK"),
+    both(&["pfmerge"], "No permissions to access", ""),
     // The flag of 7.0; the rights are the same.
     both(&["getkeysandflags", "sinterstore"], "RW", "OW"),
     // Lua is no module here, and there is no other engine.
@@ -73,7 +77,8 @@ const KNOWN: &[Known] = &[
         "-ERR ",
     ),
     // More is allowed here.
-    valkey(&["maxmemory-samples"], "", "between 1 and 64"),
+    both(&["maxmemory-samples"], "", "between 1 and 64"),
+    valkey(&["lolwut"], "", "Use: LOLWUT"),
     // Valkey does not look whether a script's string is a number, and its scripts get maps in another order.
     valkey(&["object", "encoding"], "int", "an encoding"),
     valkey(&["lcs", "idx"], "table", "table"),

@@ -118,6 +118,7 @@ impl Reference {
     ///   draws.
     /// - Valkey runs a blocked command anew, so it fails if another of its keys has got the wrong type meanwhile.
     /// - Redis 8.0 keeps a restored key whose time to live overflows. In 7.0 and here it has expired.
+    /// - Valkey tells caches nothing of a key that HSETEX makes and deletes at once.
     /// - Redis 8.0 tells a client of its own FLUSHDB or FLUSHALL before the reply, which it makes wait.
     pub(super) fn explains_heard(self, steps: &[Step], ours: &Heard, theirs: &Heard) -> bool {
         let has = |wanted: &str| {
@@ -141,6 +142,9 @@ impl Reference {
             {
                 theirs.pushes.len() == ours.pushes.len() + 1
             }
+            Reference::Valkey91 if has("hsetex") && ours.pushes.len() > theirs.pushes.len() => {
+                ours.reply == theirs.reply && ours.messages == theirs.messages
+            }
             _ if is_refused(theirs) && !is_refused(ours) => true,
             _ if has("randomkey") => has_expired && ours.messages != theirs.messages,
             _ => self == Reference::Valkey91 && has_expired && has("digest"),
@@ -154,6 +158,8 @@ impl Reference {
     /// - Later servers refuse some spellings of a score or of the end of a range that `strtod` reads: hexadecimal ones,
     ///   those out of range, those after a space. EagleDB reads them in every dialect.
     /// - LSET of later servers cuts a huge index to 32 bits if the list is short, and sets a wrong element.
+    /// - Redis 8.0 counts a negative offset of LIMIT from the end in a large sorted set. Everywhere else it leaves nothing.
+    /// - Later servers restore a type that the payload's own version does not have. No server writes such a payload.
     /// - What `known.rs` lists.
     pub(super) fn explains<'s>(
         self,
@@ -174,6 +180,17 @@ impl Reference {
         if is_known(self, &words, ours, theirs) {
             return true;
         }
+        let counts_back = |pair: &[Vec<u8>]| pair[0] == b"limit" && pair[1].starts_with(b"-");
+        let is_range = |word: &Vec<u8>| word.starts_with(b"zr");
+        if self == Reference::Redis80
+            && words.iter().any(is_range)
+            && words.windows(2).any(counts_back)
+        {
+            return ours.error().is_none() && theirs.error().is_none();
+        }
+        if says(ours, "Bad data format") && words.iter().any(|word| is_ahead_of_version(word)) {
+            return true;
+        }
         let mut words = words.into_iter();
         let is_odd = |word: Vec<u8>| is_odd_number(&String::from_utf8_lossy(&word));
         let sets_outside = says(ours, "index out of range") && !says(theirs, "index out of range");
@@ -182,6 +199,11 @@ impl Reference {
         }
         (says(theirs, " float") || says(theirs, "need numeric")) && words.any(is_odd)
     }
+}
+
+/// Whether this is a payload of RDB version 10 with a type that came after it.
+fn is_ahead_of_version(word: &[u8]) -> bool {
+    matches!(word, [20..=25, .., 10, 0, _, _, _, _, _, _, _, _])
 }
 
 /// Whether `strtod` reads this number, and a later server may refuse it.
