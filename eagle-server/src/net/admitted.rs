@@ -48,9 +48,9 @@ impl Drop for Admitted {
             node.tell_caches(|tracking, to| tracking.broadcast(&self.turn_changes, to));
         }
         self.session.discard(&node.watch, node.keyspace.watchers());
+        node.clients.forget_memory(&self.session.info);
         node.clients.remove(self.session.info.id);
         node.forget_listener(&self.session.info);
         node.end_tracking(&self.session.info);
-        node.clients.forget_memory(&self.session.info);
     }
 }

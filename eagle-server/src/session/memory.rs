@@ -135,8 +135,15 @@ impl Registry {
         for client in hung_up(largest) {
             self.forget_memory(client);
         }
-        for client in clients {
-            if self.memory.bytes() <= bytes_max {
+        // Not the shared sum: it may still have the bytes of a client that another thread is taking out.
+        let share = |client: &ClientInfo| client.share.bytes.load(RELAXED) as u64;
+        let clients: Vec<_> = clients
+            .iter()
+            .map(|client| (client, share(client)))
+            .collect();
+        let mut held: u64 = clients.iter().map(|(_, bytes)| bytes).sum();
+        for (client, bytes) in clients {
+            if held <= bytes_max {
                 return;
             }
             if client.no_evict.load(RELAXED)
@@ -145,9 +152,9 @@ impl Registry {
             {
                 continue;
             }
-            let bytes = client.share.bytes.load(RELAXED);
-            let is_evicted = self.end(&client);
-            self.forget_memory(&client);
+            let is_evicted = self.end(client);
+            self.forget_memory(client);
+            held -= bytes;
             if !is_evicted {
                 // It was being closed already.
                 continue;
@@ -253,6 +260,18 @@ mod tests {
         registry.count_memory(&small, 200_000);
         assert!(!small.is_killed() && !large.is_killed());
         assert_eq!(registry.counted_memory(), small.memory_bytes() as u64);
+    }
+
+    /// Nor because of one that is no longer known, and whose memory is about to be subtracted.
+    #[test]
+    fn what_a_client_holds_that_is_leaving_is_free() {
+        let registry = Registry::default();
+        let large = client(&registry, 300_000);
+        registry.count_memory(&large, u64::MAX);
+        registry.remove(large.id);
+        let small = client(&registry, 1000);
+        registry.count_memory(&small, 200_000);
+        assert!(!small.is_killed());
     }
 
     #[test]
