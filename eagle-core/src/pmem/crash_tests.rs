@@ -692,7 +692,7 @@ fn clean_flag_outlives_a_change(muted: Option<Muted>) -> bool {
     let mut tx = pool.begin(&mut lane, &guard);
     tx.store_u64(counter_at(&pool), 1).unwrap();
     tx.commit();
-    let contents = |image: &Image| -> Vec<_> {
+    let contents = |image: &Image| -> std::collections::BTreeMap<_, _> {
         let beyond_superblocks = image.iter().filter(|(at, _)| *at >= 8192);
         let changed = beyond_superblocks.filter(|(_, line)| **line != [0; 8]);
         changed.map(|(at, line)| (at, *line)).collect()

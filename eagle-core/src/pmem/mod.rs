@@ -53,6 +53,7 @@ pub mod ring;
 mod ring_tests;
 mod room;
 pub mod sim;
+mod sim_image;
 mod slab;
 mod space;
 mod summary;

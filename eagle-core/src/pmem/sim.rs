@@ -19,53 +19,12 @@ use std::collections::BTreeSet;
 
 use super::layout::{LANE_BYTES, LANE_HEADER_BYTES, LANES};
 use super::medium::Site;
+pub use super::sim_image::Image;
+use super::sim_image::{ByLine, LINE_BYTES};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-
-const LINE_BYTES: u64 = 64;
-const LINE_WORDS: usize = 8;
-
-type Line = [u64; LINE_WORDS];
-
-/// Contents of a simulated medium: the lines that were ever written.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Image {
-    lines: BTreeMap<u64, Line>,
-}
-
-impl Image {
-    /// Number of lines that were ever written.
-    pub fn lines(&self) -> usize {
-        self.lines.len()
-    }
-
-    /// Each line's first byte position and its words.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Line)> {
-        self.lines
-            .iter()
-            .map(|(number, line)| (number * LINE_BYTES, line))
-    }
-
-    /// Overwrites a word, for tests of damaged pools.
-    #[cfg(test)]
-    pub(crate) fn damage(&mut self, at: u64, value: u64) {
-        self.store(at, value);
-    }
-
-    /// The words that were ever written, and where.
-    #[cfg(test)]
-    pub(crate) fn words(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
-        self.iter()
-            .flat_map(|(at, line)| (0..).zip(*line).map(move |(i, word)| (at + 8 * i, word)))
-    }
-
-    fn store(&mut self, at: u64, value: u64) {
-        let line = self.lines.entry(at / LINE_BYTES).or_default();
-        line[(at % LINE_BYTES / 8) as usize] = value;
-    }
-}
 
 #[derive(Debug, Clone, Copy)]
 enum Event {
@@ -201,8 +160,7 @@ impl Sim {
     pub fn after_crash(&self, image: Image) -> Sim {
         Sim {
             image,
-            recorder: Recorder::default(),
-            ..self.clone()
+            ..Sim::new(self.size_max, self.lanes)
         }
     }
 
@@ -246,8 +204,8 @@ impl Sim {
     #[cfg(test)]
     pub(crate) fn order_of_persistence(&self) -> PersistenceOrder {
         let (mut stores, mut order) = (Vec::new(), BTreeSet::new());
-        let mut pending: HashMap<u64, usize> = HashMap::new();
-        let mut flushed: HashMap<u64, usize> = HashMap::new();
+        let mut pending = ByLine::<usize>::default();
+        let mut flushed = ByLine::default();
         for event in &self.recorder.trace().events {
             match *event {
                 Event::Store { at, value } => {
@@ -280,7 +238,7 @@ impl Sim {
             next: 0,
             durable: self.image.clone(),
             pending: BTreeMap::new(),
-            flushed: HashMap::new(),
+            flushed: ByLine::default(),
         }
     }
 }
@@ -312,7 +270,7 @@ pub struct Replay {
     /// Stores of each line since it was last known to be persistent.
     pending: BTreeMap<u64, Vec<(u64, u64)>>,
     /// How many of a line's pending stores the next fence makes persistent.
-    flushed: HashMap<u64, usize>,
+    flushed: ByLine<usize>,
 }
 
 impl Replay {
@@ -419,10 +377,8 @@ mod tests {
     use super::*;
 
     fn word(image: &Image, at: u64) -> u64 {
-        image
-            .lines
-            .get(&(at / LINE_BYTES))
-            .map_or(0, |line| line[(at % LINE_BYTES / 8) as usize])
+        let found = image.words().find(|word| word.0 == at);
+        found.map_or(0, |word| word.1)
     }
 
     #[derive(Debug)]

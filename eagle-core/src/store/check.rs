@@ -55,10 +55,10 @@ impl Checker<'_> {
             let mut sum = Counts::default();
             for slot in 0..SLOTS as u16 {
                 let noted = counts(&self.reader, array, slot);
-                let found = self.entries(
-                    NodeRef::from_raw(self.reader.load(root::slot_at(array, slot))),
-                    Some(slot),
-                );
+                let found = match self.reader.load(root::slot_at(array, slot)) {
+                    0 => Counts::default(),
+                    table => self.entries(NodeRef::from_raw(table), Some(slot)),
+                };
                 self.indexed(index, slot);
                 if noted != found {
                     self.fault(format!(

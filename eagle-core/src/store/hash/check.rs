@@ -81,6 +81,9 @@ impl Checker<'_> {
     /// Compares the tree of a slot with the hashes that were found there.
     pub(in crate::store) fn indexed(&mut self, index: Option<u64>, slot: u16) {
         let root = index.map_or(0, |index| self.reader.load(tree_at(index, slot)));
+        if root == 0 && self.dues.is_empty() {
+            return;
+        }
         let entries = self.dues_below(root, true);
         let mut found = std::mem::take(&mut self.dues);
         let mut noted: Vec<_> = entries.iter().map(|entry| (entry.a, entry.b)).collect();
