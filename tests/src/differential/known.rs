@@ -30,11 +30,13 @@ const fn valkey(words: &'static [&'static str], ours: &'static str, theirs: &'st
 const KNOWN: &[Known] = &[
     // HELP has the lines of 7.0, with what has been added here.
     both(&["help"], "ubcommands are", "ubcommands are"),
+    both(&["exec"], "ubcommands are", "ubcommands are"),
     // A request with two faults gets the error for the other one.
     both(&["command"], "command|getkeys", ""),
     both(&["debug", "object"], "", "Try DEBUG HELP"),
     valkey(&[], "not allowed from read-only scripts", "OOM command"),
     valkey(&[], "ACL failure in script", "OOM command"),
+    valkey(&["exec"], "because of: OOM", "because of previous errors"),
     valkey(&["cluster"], "cluster|", "cluster support disabled"),
     valkey(&["syncslots"], "from script", "cluster support disabled"),
     both(&["command"], "Wrong number of args", "no key arguments"),
@@ -64,6 +66,8 @@ const KNOWN: &[Known] = &[
     valkey(&["getkeysandflags", "ifeq"], "access", "OW"),
     // Redis 8.0 checks no key of a PFMERGE without sources.
     both(&["pfmerge"], "No permissions to access", ""),
+    // Of two STOREDIST it checks the first key, and writes the second.
+    both(&["georadius", "storedist"], "No permissions to access", ""),
     // The flag of 7.0; the rights are the same.
     both(&["getkeysandflags", "sinterstore"], "RW", "OW"),
     // Lua is no module here, and there is no other engine.
@@ -76,12 +80,17 @@ const KNOWN: &[Known] = &[
         "Error registering functions",
         "-ERR ",
     ),
+    // They do not look at what follows a zero byte in a client's name.
+    both(&["setname"], "cannot contain spaces", "OK"),
     // More is allowed here.
+    both(&["hsetex", "nx"], "", "unknown argument"),
+    both(&["hsetex", "xx"], "", "unknown argument"),
     both(&["maxmemory-samples"], "", "between 1 and 64"),
     valkey(&["lolwut"], "", "Use: LOLWUT"),
     // Valkey does not look whether a script's string is a number, and its scripts get maps in another order.
     valkey(&["object", "encoding"], "int", "an encoding"),
     valkey(&["lcs", "idx"], "table", "table"),
+    valkey(&["eval", "lcs", "idx"], "matches", "matches"),
 ];
 
 /// Whether the replies to a request with these `words`, in lower case, differ in a known way.

@@ -7,6 +7,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -70,7 +71,9 @@ fn generated_commands_get_the_same_replies() {
             .aimed_at(reference, &families)
             .sequence(STEPS);
         coverage.add(&table, &steps);
-        if let Some(mismatch) = pair.run(&steps) {
+        let outcome = unless_reference_crashes(&pair, seed, || pair.run(&steps));
+        let has_crashed = outcome.is_none();
+        if let Some(mismatch) = outcome.flatten() {
             let command =
                 mismatch.steps.last().expect("one step differs").args[0].to_ascii_lowercase();
             let kind = format!(
@@ -84,7 +87,7 @@ fn generated_commands_get_the_same_replies() {
             }
         }
         seed += 1;
-        if (seed - first_seed).is_multiple_of(SEQUENCES_OF_PAIR) {
+        if has_crashed || (seed - first_seed).is_multiple_of(SEQUENCES_OF_PAIR) {
             end(pair);
             let (ours, theirs) = servers_of(reference);
             pair = Pair::new(ours, theirs).aimed_at(reference, &families);
@@ -105,6 +108,20 @@ fn generated_commands_get_the_same_replies() {
         shown.join("\n")
     );
     end(pair);
+}
+
+/// Some generated commands crash Redis 8.0. That says nothing about EagleDB, and must not end a long run.
+fn unless_reference_crashes<T>(pair: &Pair, seed: u64, run: impl FnOnce() -> T) -> Option<T> {
+    let panic = match catch_unwind(AssertUnwindSafe(run)) {
+        Ok(outcome) => return Some(outcome),
+        Err(panic) => panic,
+    };
+    let log = pair.reference().log();
+    let Some((_, report)) = log.split_once("BUG REPORT START") else {
+        resume_unwind(panic);
+    };
+    println!("seed {seed}: the reference has crashed{report:.2000}");
+    None
 }
 
 /// Stops both servers and checks the pool.
