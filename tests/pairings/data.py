@@ -80,6 +80,13 @@ class Load:
         self.thread.join()
 
 
+def has_brief_fields(client):
+    """Whether a node shows a field that is about to expire. One node would be read before that, and the other after it."""
+    client.execute_command("READONLY")
+    keys = client.execute_command("KEYS", "timed:*")
+    return any(client.execute_command("HPTTL", key, "FIELDS", 1, "brief")[0] >= 0 for key in keys)
+
+
 def contents(client, fields_expire):
     """All keys of a node with their values, their expiry and that of their fields. `client` returns replies as they come."""
     def call(*words):

@@ -22,7 +22,7 @@ import tempfile
 import time
 
 import redis
-from data import FAULTS, Load, contents, digest, tags_of
+from data import FAULTS, Load, contents, digest, has_brief_fields, tags_of
 
 NODE_TIMEOUT_MS = 2000
 LIMIT_S = 60
@@ -215,6 +215,7 @@ class Cluster:
 
     def compare(self):
         for pair in self.shards:
+            wait("the last brief fields to expire", lambda p=pair: not any(has_brief_fields(node.raw()) for node in p))
             wait("the offsets to be equal", lambda p=pair: len({node.info()["master_repl_offset"] for node in p}) == 1)
             one, other = (contents(node.raw(), self.fields_expire) for node in pair)
             differing = [key for key in {*one, *other} if one.get(key) != other.get(key)]
