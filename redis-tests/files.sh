@@ -28,7 +28,7 @@ run_suite() {
 # report_line MODE FILE PASSED FAILED SKIPPED REFERENCE VERDICT
 report_line() {
   printf '%-14s %-30s %5d %7d %8d %7d  %s\n' "$@"
-  echo "$1 $3 $4 $5 $6" >>.work/log/totals
+  echo "$1 $3 $4 $5 $6 $2" >>.work/log/totals
 }
 
 count() { grep -c "^\[$1\]" "$2" || true; }
@@ -78,7 +78,10 @@ run_file() {
   [[ $verdict == ok ]] && return
   grep -A12 '^\[\(err\|exception\|TIMEOUT\)\]' "$log" || tail -5 "$log"
   ((stale == 0)) || sed -n 's/^\[ok\]/stale skip, it passes/p' "$log.skipped"
-  return 1
+  # Many of these tests wait for a time, and cannot be changed. No crash is excused by that.
+  [[ $tries_again == yes ]] && ! grep -q 'the server died\|BUG REPORT\|panicked' "$log" || return 1
+  cp "$log" "$log.first"
+  echo "$mode $file" >>.work/log/again
 }
 
 # tls_reference FILE INTERNAL: what files.txt would say of a file in mode tls.

@@ -70,13 +70,18 @@ await() {
 }
 
 printf '%-14s %-30s %5s %7s %8s %7s\n' mode file ok failed skipped listed
-mkdir -p .work/log && : >.work/log/totals && : >.work/log/times
-jobs=() failed=0
+mkdir -p .work/log && : >.work/log/totals && : >.work/log/times && : >.work/log/again
+jobs=() failed=0 tries_again=yes
+((${#files[@]} == 0)) || tries_again=no
 for lane in "${lanes[@]}"; do
   run_lane "$lane" &
   jobs+=($!)
 done
 await
+tries_again=no
+while read -r mode file <&4; do
+  (files=("$file") && run_lane "$mode") 4<&- && echo "passed only by itself: $mode $file" || failed=1
+done 4<.work/log/again
 # By themselves: their nodes take each other for failed when the machine is busy.
 for mode in "${modes[@]}"; do
   [[ -n ${suite_of[$mode]-} ]] || continue
@@ -87,7 +92,8 @@ for mode in "${modes[@]}"; do
 done
 await
 for mode in "${modes[@]}"; do
-  awk -v mode="$mode" '$1 == mode { ok += $2; err += $3; skip += $4; ref += $5; files++ } END {
+  awk -v mode="$mode" '$1 == mode { last[$6] = $0 } END {
+    for (file in last) { $0 = last[file]; ok += $2; err += $3; skip += $4; ref += $5; files++ }
     printf "%-14s %-30s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' .work/log/totals
 done
 exit $failed
