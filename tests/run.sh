@@ -21,6 +21,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 threads=${EAGLEDB_TEST_THREADS:-8}
 programs=(--test commands --test cluster --test durability)
+phases=()
 # Tests run in other folders.
 [[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN") && export EAGLEDB_BIN
 
@@ -37,7 +38,11 @@ unit_tests() {
 
 build() {
   [[ -z ${EAGLEDB_BIN:-} ]] || return 0
-  cargo build --workspace --bin eagledb --test code
+  # Tests that do not link the server are compiled while it is.
+  local beside=(--test code)
+  if is_wanted integration; then beside+=("${programs[@]}"); fi
+  if is_wanted unit; then beside+=(--test text_golden); fi
+  cargo build --workspace --bin eagledb "${beside[@]}"
   export EAGLEDB_BIN=$PWD/target/debug/eagledb
 }
 
@@ -105,6 +110,7 @@ compile() {
 start_beside() {
   local name names
   case $1 in
+    build) names=(loom) ;;
     redis)
       build
       in_background compile 10 compile
