@@ -10,10 +10,11 @@ ARG RUST_IMAGE=rust:1.95-bookworm
 ARG BINARY_IMAGE=build
 
 FROM ${RUST_IMAGE} AS build
+RUN rustup component add llvm-tools && apt-get update && apt-get install --yes --no-install-recommends redis-tools
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --package eagledb \
- && install target/release/eagledb /usr/local/bin/eagledb
+RUN eagle-server/package/optimise.sh \
+ && install target/optimised/eagledb /usr/local/bin/eagledb
 
 FROM ${BINARY_IMAGE} AS binary
 

@@ -3,7 +3,7 @@
 #
 # usage: eagle-server/package/build.sh [FOLDER]     (default: target/package)
 #   ARCHITECTURE  amd64 or arm64, as Debian calls them; by default this machine's. For arm64 elsewhere see arm.sh
-#   EAGLEDB_BIN   a binary for it that is built already; otherwise the release profile is built
+#   EAGLEDB_BIN   a binary for it that is built already; otherwise optimise.sh builds one, or where it cannot, the release profile
 set -euo pipefail
 files=$(realpath "$(dirname "$0")")/files
 cd "$files/../../.."
@@ -17,11 +17,15 @@ case $architecture in
   *) echo "packages for $architecture are built on such a machine only" >&2 && exit 2 ;;
 esac
 if [[ -z ${EAGLEDB_BIN:-} ]]; then
-  if [[ $architecture == "$own" ]]; then
+  if [[ $architecture != "$own" ]]; then
+    build_arm eagledb --release
+  elif eagle-server/package/optimise.sh --check; then
+    eagle-server/package/optimise.sh
+    built=${CARGO_TARGET_DIR:-target}/optimised
+  else
+    echo "so this is a plain release build, which is slower" >&2
     cargo build --release --locked --package eagledb
     built=${CARGO_TARGET_DIR:-target}/release
-  else
-    build_arm eagledb --release
   fi
   EAGLEDB_BIN=$built/eagledb
 fi

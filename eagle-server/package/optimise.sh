@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# Builds the fastest binary: once with counters, which train.sh runs, and again with what they have counted (profile-guided
+# optimisation). It is target/optimised/eagledb, and takes three times as long as a release build.
+#
+# usage: eagle-server/package/optimise.sh [--check]     (--check only says whether the tools are there)
+#   LLVM_PROFDATA  the program that merges the counts. Its LLVM must be the compiler's
+#
+# It needs redis-tools, and llvm-profdata: `rustup component add llvm-tools`, or the system's package of the version that
+# `rustc --version --verbose` names.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+host=$(rustc --print host-tuple)
+llvm=$(rustc --version --verbose | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+
+profdata=
+for program in "${LLVM_PROFDATA:-}" "$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata" llvm-profdata{-"$llvm",}; do
+  if [[ $("$program" --version 2>/dev/null) == *"LLVM version $llvm."* ]]; then
+    profdata=$program
+    break
+  fi
+done
+[[ -n $profdata ]] || { echo "no llvm-profdata of LLVM $llvm: try \`rustup component add llvm-tools\`" >&2 && exit 2; }
+for program in redis-cli redis-benchmark; do
+  command -v $program >/dev/null || { echo "no $program: install redis-tools" >&2 && exit 2; }
+done
+[[ ${1:-} != --check ]] || exit 0
+
+# build FLAG. With a target named, build scripts and macros do not get the flag. The encoded form lets a path have spaces.
+build() {
+  local flags
+  read -ra flags <<<"${RUSTFLAGS:-}"
+  flags+=("$1")
+  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") cargo build --release --locked --package eagledb --target "$host"
+}
+
+built=$target/$host/release/eagledb out=$target/optimised
+rm -rf "$out"
+mkdir -p "$out/counts"
+build -Cprofile-generate
+LLVM_PROFILE_FILE=$out/counts/%p.profraw eagle-server/package/train.sh "$built"
+"$profdata" merge --output "$out/eagledb.profdata" "$out/counts"
+rm -r "$out/counts"
+build "-Cprofile-use=$out/eagledb.profdata"
+install "$built" "$out/eagledb"
+ls -l "$out/eagledb"
