@@ -263,7 +263,9 @@ impl Replicas {
         let thread = std::thread::Builder::new().name("replicas".to_owned());
         let spawned = thread.spawn(move || {
             loop {
-                for replica in replicas.all() {
+                // Also those that were ended: until their threads notice, they keep the ring.
+                let listed = replicas.list.read().clone();
+                for replica in listed {
                     replica.unsent.lock().keep_up();
                 }
                 let mut runs = replicas.is_kept_up.lock();
@@ -282,11 +284,11 @@ impl Replicas {
     }
 
     pub fn all(&self) -> Vec<Arc<Replica>> {
-        self.list.read().clone()
+        connected(&self.list.read()).cloned().collect()
     }
 
     pub fn len(&self) -> usize {
-        self.list.read().len()
+        connected(&self.list.read()).count()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -318,9 +320,7 @@ impl Replicas {
 
     fn count(&self, is_meant: impl Fn(&Replica) -> bool) -> usize {
         let list = self.list.read();
-        let online = list
-            .iter()
-            .filter(|replica| replica.phase() == Phase::Online);
+        let online = connected(&list).filter(|replica| replica.phase() == Phase::Online);
         online.filter(|replica| is_meant(replica)).count()
     }
 
@@ -349,6 +349,11 @@ impl Replicas {
     pub fn note_asked(&self, head: u64) {
         self.asked_at.store(head, RELAXED);
     }
+}
+
+/// One whose connection was ended is gone at once, though its own thread takes it off the list later.
+fn connected(list: &[Arc<Replica>]) -> impl Iterator<Item = &Arc<Replica>> {
+    list.iter().filter(|replica| !replica.client.is_killed())
 }
 
 /// Makes a client a replica for as long as this exists.
@@ -403,6 +408,16 @@ mod tests {
         drop(b);
         assert_eq!((replicas.count_acked(40), replicas.len()), (1, 1));
         assert!(replicas.find(2).is_none() && replicas.find(1).is_some());
+    }
+
+    #[test]
+    fn one_that_was_ended_counts_no_more() {
+        let replicas = Arc::new(Replicas::new(1000));
+        let one = join(&replicas, 1, ReplicaOffer::default());
+        one.replica.set_online(1000);
+        crate::session::Registry::default().end(&one.replica.client);
+        assert_eq!((replicas.len(), replicas.count_acked(0)), (0, 0));
+        assert!(replicas.all().is_empty());
     }
 
     #[test]
