@@ -46,7 +46,7 @@ pub use reply::Reply;
 pub use routed::RoutedClient;
 pub use server::{Kind, Launch, Server};
 pub use tls::Certificates;
-pub use wait::{wait_for, wait_served, wait_until};
+pub use wait::{wait_for, wait_served, wait_stopped, wait_until};
 
 /// A number from an environment variable, such as a test's duration or seed.
 ///

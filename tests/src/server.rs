@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::port::Port;
-use crate::{Certificates, Client, binary, tool, wait_for, wait_until};
+use crate::{Certificates, Client, binary, tool, wait_for, wait_stopped, wait_until};
 
 /// The time limit for a start; generous, because the machine may be building at the same time.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -326,9 +326,12 @@ impl Server {
         child.wait().expect("own child");
     }
 
-    /// Sends a signal to the process.
+    /// Sends a signal to the process. After SIGSTOP it serves nobody when this returns.
     pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("own child");
+        if signal == Signal::STOP {
+            wait_stopped(self.pid());
+        }
     }
 
     /// Asks the process to end with SIGTERM and waits for it.

@@ -22,6 +22,19 @@ pub fn wait_until(what: &str, timeout: Duration, mut condition: impl FnMut() -> 
     wait_for(what, timeout, || condition().then_some(()));
 }
 
+/// Waits until SIGSTOP has reached all threads of a process. It goes to one, which stops the others when it next runs.
+pub fn wait_stopped(process: rustix::process::Pid) {
+    let is_running = |thread: std::fs::DirEntry| {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
+        state.is_some_and(|state| state.starts_with(['R', 'S', 'D']))
+    };
+    wait_until("a process to stop", Duration::from_secs(60), || {
+        let threads = std::fs::read_dir(format!("/proc/{process}/task"));
+        !threads.into_iter().flatten().flatten().any(is_running)
+    });
+}
+
 /// Waits until a server has run `commands` commands of other clients, which may start late on a busy machine. If they
 /// never do, the caller must notice that: a panic here would leave them running.
 pub fn wait_served(client: &mut Client, commands: usize) {

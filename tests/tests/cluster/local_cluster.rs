@@ -275,6 +275,7 @@ fn a_node_that_ends_takes_no_other_along_and_comes_back() {
     let nodes_conf = dir.join(&second).join("nodes.conf");
     let process = process_of(&mut connect(base + 1));
     kill_process(process, Signal::STOP).unwrap();
+    eagledb_tests::wait_stopped(process);
     fs::rename(&nodes_conf, dir.join("kept.conf")).unwrap();
     fs::write(&nodes_conf, "damaged\n").unwrap();
     kill_process(process, Signal::KILL).unwrap();
