@@ -188,7 +188,7 @@ fn tls12_suites(list: &str) -> (Vec<usize>, Vec<&str>) {
         }
         match command {
             "" | "SECLEVEL=0" | "SECLEVEL=1" | "SECLEVEL=2" => {}
-            "STRENGTH" => all.sort_by_key(|(at, _)| is_meant(*at, "AES128")),
+            "STRENGTH" => all.sort_by_key(|&(at, is_chosen)| is_chosen && is_meant(at, "AES128")),
             _ => missing.push(command),
         }
     }
@@ -243,6 +243,12 @@ mod tests {
             let list = words.join(":");
             prop_assert_eq!(chosen(&list), chosen_by_openssl(&list), "{}", list);
         }
+    }
+
+    #[test]
+    fn only_chosen_suites_are_sorted_by_strength() {
+        let list = "aRSA:-ECDHE-RSA-AES128-GCM-SHA256:@STRENGTH:ECDHE";
+        assert_eq!(chosen(list), chosen_by_openssl(list));
     }
 
     #[test]
