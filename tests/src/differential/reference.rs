@@ -172,6 +172,10 @@ impl Reference {
             .map(|word| word.to_ascii_lowercase());
         let says = |reply: &Reply, text: &str| format!("{reply:?}").contains(text);
         if self == Reference::Redis70 {
+            // CLUSTER REPLICATE also takes NO ONE here, so a script hears of surplus words from the command itself.
+            if says(ours, "wrong number of arguments") && says(ours, "cluster|replicate") {
+                return says(theirs, "Wrong number of args");
+            }
             return says(ours, "must between -9223372036854775807")
                 && words.any(|word| word == b"lpos")
                 && words.any(|word| word == b"-9223372036854775808");

@@ -71,7 +71,11 @@ fn generated_commands_get_the_same_replies() {
             .aimed_at(reference, &families)
             .sequence(STEPS);
         coverage.add(&table, &steps);
-        let outcome = unless_reference_crashes(&pair, seed, || pair.run(&steps));
+        // A short run has few sequences, and must compare them all.
+        let outcome = match seconds {
+            Some(_) => unless_reference_crashes(&pair, seed, || pair.run(&steps)),
+            None => Some(pair.run(&steps)),
+        };
         let has_crashed = outcome.is_none();
         if let Some(mismatch) = outcome.flatten() {
             let command =
