@@ -2,8 +2,9 @@
 # Unpacks the Redis and the Valkey of Debian's unstable suite into redis-tests/.work (git-ignored). Prints the folder that has
 # their servers, command-line clients and benchmarks. They bring their own C library, so they run on an older Debian.
 #
-# usage: redis-tests/peers.sh [--suite NAME-VERSION]
-#   --suite  also the source package with the test suite, such as valkey-9.1.2. Fails if unstable offers another version.
+# usage: redis-tests/peers.sh [--suite NAME-VERSION | --redis-8.8]
+#   --redis-8.8  Redis 8.8 of conda-forge instead, through micromamba.
+#   --suite      also the source package with the test suite, such as valkey-9.1.2. Fails if unstable offers another version.
 #
 # The mirror is that of the machine's own release. Nothing is installed, and nothing outside .work changes.
 set -euo pipefail
@@ -90,8 +91,20 @@ fetch_suite() {
   rm -r "$into"
 }
 
+fetch_redis_8_8() {
+  local into=$work/redis-8.8
+  if [[ ! -e $into/complete ]]; then
+    command -v micromamba >/dev/null || fail "Redis 8.8 comes from conda-forge, and micromamba is not installed"
+    rm -rf "$into"
+    micromamba create --yes --quiet --prefix "$into" --channel conda-forge redis-server=8.8.0 >&2 || fail "Redis 8.8 can't be fetched"
+    touch "$into/complete"
+  fi
+  echo "$into/bin"
+}
+
 case ${1:-} in
   '') ;;
+  --redis-8.8) fetch_redis_8_8; exit ;;
   --suite) [[ -d $work/$2 ]] || fetch_suite "${2%-*}" "${2##*-}" ;;
   *) sed -n '2,/^set/{/^#/p}' peers.sh && exit 2 ;;
 esac

@@ -40,4 +40,9 @@ fi
 if ! redis-server --version | grep -q 'v=7\.0\.15'; then
   echo "warning: the reference should be redis-server 7.0.15, this is $(redis-server --version)" >&2
 fi
-[[ $phases != *" integration "* ]] || clients/venv.sh
+if [[ $phases == *" integration "* ]]; then
+  clients/venv.sh
+  # The later references. Without one, its tests are skipped, and fail in CI.
+  ../redis-tests/peers.sh >/dev/null || true
+  ../redis-tests/peers.sh --redis-8.8 >/dev/null || true
+fi
