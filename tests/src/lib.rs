@@ -24,6 +24,7 @@ pub mod line;
 pub mod linearizable;
 pub mod memory;
 pub mod monitoring;
+pub mod moves;
 pub mod one_order;
 pub mod pages;
 pub mod peers;

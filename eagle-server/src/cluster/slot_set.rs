@@ -127,6 +127,13 @@ impl SlotSet {
         }
     }
 
+    /// Removes the slots that are not in `other`.
+    pub(crate) fn intersect_with(&mut self, other: &Self) {
+        for (a, b) in self.words.iter_mut().zip(other.words.iter()) {
+            *a &= b;
+        }
+    }
+
     /// The members in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u16> + '_ {
         self.words.iter().enumerate().flat_map(|(index, &word)| {

@@ -9,6 +9,7 @@
 
 mod checks;
 mod data;
+mod moves;
 mod network;
 mod scenario;
 mod size;
@@ -38,6 +39,15 @@ fn a_hundred_nodes_survive_partitions_and_crashes() {
 #[test]
 fn a_replica_that_missed_an_epoch_is_elected_all_the_same() {
     scenario::miss_an_epoch(number("CLUSTER_SIM_SEED").unwrap_or(1));
+}
+
+/// `CLUSTER_SIM_MOVES=n` runs the first n seeds.
+#[test]
+fn slots_that_move_amid_faults_lose_no_write() {
+    match number("CLUSTER_SIM_SEED") {
+        Some(seed) => moves::run(seed..seed + 1),
+        None => moves::run(0..number("CLUSTER_SIM_MOVES").unwrap_or(100)),
+    }
 }
 
 #[test]

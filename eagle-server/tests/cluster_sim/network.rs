@@ -33,6 +33,8 @@ pub enum Event {
     Down { conn: ConnIndex, end: usize },
     /// A crashed host comes back.
     Restart { host: HostIndex },
+    /// A host that was stopped, as by SIGSTOP, goes on.
+    Resume { host: HostIndex },
 }
 
 /// One end of a connection.

@@ -41,6 +41,10 @@ pub struct Host {
     pub side: u8,
     pub sent_epoch: u64,
     pub data: Data,
+    /// In a bare world: the state of replication that the host's ticks report.
+    pub replication: ReplicationView,
+    /// While the host is stopped: the events that wait for it.
+    deferred: Option<Vec<Event>>,
     config: Config,
     /// What `nodes.conf` holds, and what of it survives a power cut.
     disk: String,
@@ -52,6 +56,13 @@ pub struct Host {
     gain_ppm: i64,
     /// In an order of their own, so that a run replays from its seed.
     links: BTreeMap<LinkId, (ConnIndex, usize)>,
+}
+
+impl Host {
+    /// Whether its process exists and is not stopped.
+    pub fn is_running(&self) -> bool {
+        self.state.is_some() && self.deferred.is_none()
+    }
 }
 
 pub struct World {
@@ -66,7 +77,9 @@ pub struct World {
     /// Writes that were acknowledged and then lost to a takeover.
     pub lost: u64,
     /// Only the bus: hosts have no data, and nothing is checked.
-    is_bare: bool,
+    pub is_bare: bool,
+    /// If set, collects the effects that concern data, and log lines, for a model of data outside the world.
+    pub notices: Option<Vec<(HostIndex, Effect)>>,
     /// Bytes of frames that were sent.
     pub sent_bytes: u64,
     /// The number of reigns so far.
@@ -87,6 +100,7 @@ impl World {
             crashes: 0,
             lost: 0,
             is_bare: false,
+            notices: None,
             sent_bytes: 0,
             reigns: 0,
             agenda: Agenda::default(),
@@ -100,7 +114,7 @@ impl World {
     }
 
     /// Starts another host, whose `nodes.conf` is `disk`.
-    fn add_host(&mut self, id: NodeId, disk: String, config: &Config) {
+    pub fn add_host(&mut self, id: NodeId, disk: String, config: &Config) {
         let config = Config {
             port: 7000,
             cport: BUS_PORT,
@@ -115,6 +129,8 @@ impl World {
             side: 0,
             sent_epoch: 0,
             data: Data::default(),
+            replication: ReplicationView::default(),
+            deferred: None,
             config,
             disk_synced: disk.clone(),
             heard_ms: 0,
@@ -221,12 +237,25 @@ impl World {
             host.disk = host.disk_synced.clone();
         }
         host.life += 1;
+        host.replication = ReplicationView::default();
+        for event in host.deferred.take().into_iter().flatten() {
+            self.agenda.add(self.now_ms, event);
+        }
         let conns: Vec<_> = std::mem::take(&mut host.links).into_values().collect();
         for (conn, end) in conns {
             self.break_conn(conn, 1 - end);
         }
         self.agenda
             .add(self.now_ms + down_ms, Event::Restart { host: index });
+    }
+
+    /// Stops a host for a while, as SIGSTOP does. Its connections stay, and its frames wait.
+    pub fn stop(&mut self, index: HostIndex, stopped_ms: u64) {
+        if self.hosts[index].is_running() {
+            self.hosts[index].deferred = Some(Vec::new());
+            let event = Event::Resume { host: index };
+            self.agenda.add(self.now_ms + stopped_ms, event);
+        }
     }
 
     fn start(&mut self, index: HostIndex) {
@@ -247,14 +276,37 @@ impl World {
         self.agenda.add(first_ms, Event::Tick { host: index, life });
     }
 
-    fn host_time(&self, index: HostIndex) -> u64 {
+    pub fn host_time(&self, index: HostIndex) -> u64 {
         let host = &self.hosts[index];
         let elapsed_ms = (self.now_ms - EPOCH_MS) as i64;
         (self.now_ms as i64 + host.skew_ms + elapsed_ms * host.gain_ppm / 1_000_000) as u64
     }
 
+    /// The host whose process handles an event.
+    fn host_of(&self, event: &Event) -> Option<HostIndex> {
+        let at = |conn: ConnIndex, end: usize| self.conns[conn].ends[end].map(|end| end.host);
+        match *event {
+            Event::Tick { host, .. } => Some(host),
+            Event::Arrive { conn } => Some(self.conns[conn].target),
+            Event::Established { conn } => at(conn, 0),
+            Event::Deliver { conn, way, .. } => at(conn, 1 - way),
+            Event::Down { conn, end } => at(conn, end),
+            Event::Restart { .. } | Event::Resume { .. } => None,
+        }
+    }
+
     fn happen(&mut self, event: Event) {
+        if let Some(host) = self.host_of(&event)
+            && let Some(deferred) = &mut self.hosts[host].deferred
+        {
+            return deferred.push(event);
+        }
         match event {
+            Event::Resume { host } => {
+                for event in self.hosts[host].deferred.take().into_iter().flatten() {
+                    self.happen(event);
+                }
+            }
             Event::Tick { host, life } => self.tick(host, life),
             Event::Restart { host } => self.start(host),
             Event::Arrive { conn } => self.arrive(conn),
@@ -271,8 +323,7 @@ impl World {
         self.agenda
             .add(self.now_ms + TICK_MS, Event::Tick { host: index, life });
         if self.is_bare {
-            self.with(index, |state, now_ms| state.tick(now_ms));
-            return;
+            return self.tick_state(index, self.hosts[index].replication);
         }
         self.look_around(index);
         match self.hosts[index].data.follows {
@@ -285,6 +336,10 @@ impl World {
             data_age_ms: data.copied.map(|(_, heard_ms)| self.now_ms - heard_ms),
             is_still: self.now_ms < data.paused_ms,
         };
+        self.tick_state(index, view);
+    }
+
+    fn tick_state(&mut self, index: HostIndex, view: ReplicationView) {
         self.with(index, |state, now_ms| {
             state.set_replication(view);
             state.tick(now_ms);
@@ -389,15 +444,20 @@ impl World {
                 Effect::Connect { link, ip, cport } => self.connect(index, link, &ip, cport),
                 Effect::Close { link } => self.close(index, link),
                 Effect::Send { link, frame } => self.send(index, link, frame),
-                Effect::BecomePrimary { .. } => self.promote(index),
+                Effect::BecomePrimary { .. } if !self.is_bare => self.promote(index),
                 Effect::PauseWrites(until_ms) => {
                     // By the host's own clock, which differs by less than the pause is long.
                     self.hosts[index].data.paused_ms = until_ms.unwrap_or(0);
                 }
-                Effect::SlotsLost(_)
+                notice @ (Effect::SlotsLost(_)
                 | Effect::Publish { .. }
+                | Effect::BecomePrimary { .. }
                 | Effect::BecomeReplicaOf { .. }
-                | Effect::Log(..) => {}
+                | Effect::Log(..)) => {
+                    if let Some(notices) = &mut self.notices {
+                        notices.push((index, notice));
+                    }
+                }
             }
         }
     }

@@ -7,7 +7,8 @@
 //!                                          '--> CleaningUp, until its connection is closed --> Failed, Cancelled
 //! ```
 //!
-//! Any thread may end a job, except an export that is granted: only the cluster's state can tell how that ends.
+//! Any thread may end a job, except an export that is granted and an import that claims its slots: only the cluster's state can
+//! tell how those end.
 
 use crate::clock::unix_ms;
 use crate::cluster::migrate::SlotClaim;
@@ -76,6 +77,8 @@ pub struct Status {
     pub client: Option<u64>,
     /// The import has failed only for a broken or slow connection, so the source may begin it again.
     pub may_resume: bool,
+    /// The target claims the slots, and the claim is not settled yet.
+    pub(crate) is_claiming: bool,
     /// The phase after [`Phase::CleaningUp`].
     ends_as: Phase,
 }
@@ -92,6 +95,10 @@ pub struct Job {
     is_over: AtomicBool,
     /// A thread works on it, or has.
     pub has_thread: AtomicBool,
+    /// The other node knows that a claim is confirmed before its slots are served.
+    pub(crate) peer_confirms: AtomicBool,
+    /// The source has said that it has no data on disk.
+    pub(crate) source_is_unsaved: AtomicBool,
     /// Keeps writers of the slots waiting. It is kept here so that it outlasts the thread when the server shuts down.
     pub pause: Mutex<Option<SlotClaim>>,
 }
@@ -114,6 +121,8 @@ impl Job {
             }),
             is_over: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),
+            peer_confirms: AtomicBool::new(false),
+            source_is_unsaved: AtomicBool::new(false),
             pause: Mutex::default(),
         })
     }
@@ -155,6 +164,29 @@ impl Job {
         Some(decided)
     }
 
+    /// Calls `claim` unless the job is over. If that succeeds, only [`Job::end_claim`] can end the job.
+    pub(crate) fn begin_claim<E>(
+        &self,
+        claim: impl FnOnce() -> Result<(), E>,
+    ) -> Option<Result<(), E>> {
+        let mut status = self.status();
+        let claimed = (!self.is_over()).then(claim)?;
+        status.is_claiming = claimed.is_ok();
+        Some(claimed)
+    }
+
+    /// Ends an import whose claim is settled.
+    pub(crate) fn end_claim(&self, is_confirmed: bool) {
+        let mut status = self.status();
+        status.is_claiming = false;
+        if is_confirmed {
+            status.message.clear();
+            return self.enter(&mut status, Phase::Success);
+        }
+        drop(status);
+        self.break_off("The claim of the slots could not be confirmed");
+    }
+
     /// Ends the job as failed. Returns whether it could still be ended.
     pub fn fail(&self, message: &str) -> bool {
         self.end(Phase::Failed, message, false)
@@ -172,7 +204,8 @@ impl Job {
 
     fn end(&self, phase: Phase, message: &str, may_resume: bool) -> bool {
         let mut status = self.status();
-        if self.is_over() || (self.role, status.phase) == (Role::Source, Phase::Granted) {
+        let is_granted = (self.role, status.phase) == (Role::Source, Phase::Granted);
+        if self.is_over() || is_granted || status.is_claiming {
             return false;
         }
         message.clone_into(&mut status.message);
@@ -222,7 +255,7 @@ pub struct Inbound {
     pub is_ready: bool,
     /// When the source was last told that this node is alive (Unix milliseconds).
     pub acked_ms: u64,
-    /// When this node asked for the slots.
+    /// When the source said that its writers wait.
     pub asked_ms: u64,
 }
 

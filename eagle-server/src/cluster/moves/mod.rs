@@ -4,17 +4,18 @@
 //!   source                                                  target
 //!   ESTABLISH --------------------------------------------> hides the slots
 //!   the keys as requests, and their changes meanwhile ----> runs them
-//!   SNAPSHOT-EOF ----------------------------------------->
+//!   SNAPSHOT-EOF -----------------------------------------> gets them to its disk and its replicas
 //!            <--------------------------------------------- REQUEST-PAUSE
-//!   holds writers of these slots; the rest; PAUSED ------->
+//!   holds writers of these slots; the rest; PAUSED -------> the same for the rest
 //!            <--------------------------------------------- REQUEST-FAILOVER
-//!   saves the grant; FAILOVER-GRANTED -------------------->  claims the slots in a new epoch
-//!   loses the slots, drops their keys <------ the bus ------
+//!   saves the grant; FAILOVER-GRANTED --------------------> holds writers; claims the slots in a new epoch
+//!   gives the slots up <------------- the bus ------------> hears that the claim stands, and serves the slots
+//!   deletes their keys <----------------------------------- CONFIRMED
 //! ```
 //!
 //! The words are subcommands of `CLUSTER SYNCSLOTS`, as Valkey 9 has them. The parts:
 //!
-//! - `cluster/state/moves.rs` decides who owns the slots, and keeps what must survive a restart ([`SavedMoves`]).
+//! - `cluster/state/moves.rs` and `cluster/state/claims.rs` decide who owns the slots, and keep what must survive a restart ([`SavedMoves`]).
 //! - This module has the [jobs](Job): how far each move has come, for operators and for the threads that do the work.
 //! - `command/service/moves` sends the keys; `command/gate/importing.rs` lets them in.
 

@@ -16,7 +16,7 @@ pub enum Stage {
     Granted,
     /// It has been told to fetch the slots. The source has not begun yet.
     Wanted,
-    /// It receives the keys.
+    /// It receives the keys. If it owns the slots already, its claim is not confirmed yet.
     Import,
 }
 
@@ -51,7 +51,7 @@ pub struct SavedMoves {
     /// Those in progress.
     pub moves: Vec<Move>,
     /// Slots whose keys here are only copies, unless the slot is this shard's: they are being imported, or are left from a
-    /// move. Clients do not see them, and they are deleted unless an import needs them.
+    /// move. Clients do not see them, and they are deleted unless a move needs them.
     pub copies: SlotSet,
 }
 

@@ -165,6 +165,15 @@ impl ClusterState {
         }
     }
 
+    /// This replica's primary is back, and knows a later epoch than that of the election. It may be about to take that epoch
+    /// (`raise.rs`), and would then take its slots back from the winner.
+    pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header) {
+        let is_outdated = (self.election.epoch).is_some_and(|epoch| epoch < header.current_epoch);
+        if is_outdated && self.me().primary == Some(sender) && !self.takes_over() {
+            self.election.abandon();
+        }
+    }
+
     /// Counts a vote for this node.
     pub(super) fn on_auth_ack(&mut self, voter: NodeKey, header: &Header) {
         let Some(epoch) = self.election.epoch else {
@@ -192,12 +201,12 @@ impl ClusterState {
         self.election.abandon();
         self.end_manual();
         let shard_id = self.shard_of(self.myself);
-        let slots: Vec<u16> = self.node(primary).slots.iter().collect();
+        let slots = self.slots.kept_by(self.node(primary));
         self.become_primary(self.myself);
         let me = self.me_mut();
         me.shard_id = Some(shard_id);
         me.config_epoch = me.config_epoch.max(epoch);
-        for slot in slots {
+        for slot in slots.iter() {
             self.assign_slot(slot, self.myself);
         }
         self.effect(Effect::BecomePrimary { flush: false });

@@ -28,6 +28,12 @@ impl ClusterState {
         if self.me().id >= other {
             return;
         }
+        // Another node may serve some of this node's slots by now.
+        let may_be_stale = !self.me().replicas.is_empty() || !self.moves().is_empty();
+        if self.me().is_voter() && may_be_stale {
+            self.raise.above(self.me().config_epoch);
+            return self.advance_moves();
+        }
         let epoch = self.next_epoch();
         self.me_mut().config_epoch = epoch;
         self.log(

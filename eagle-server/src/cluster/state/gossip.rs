@@ -37,6 +37,18 @@ impl ClusterState {
         self.send(link, MessageFlags::default(), &body);
     }
 
+    /// Sends a ping even if the last one is unanswered. The node gets no extra time for its answer.
+    pub(super) fn ping_again(&mut self, link: LinkId) {
+        let Some(key) = self.links.get(&link).and_then(|entry| entry.node) else {
+            return;
+        };
+        let ping_sent_ms = self.node(key).ping_sent_ms;
+        self.send_ping(link);
+        if ping_sent_ms != 0 {
+            self.node_mut(key).ping_sent_ms = ping_sent_ms;
+        }
+    }
+
     pub(super) fn send_pong(&mut self, link: LinkId) {
         let body = Body::Pong(self.heartbeat(link));
         self.send(link, MessageFlags::default(), &body);

@@ -6,6 +6,7 @@
 use super::effect::{Effect, LinkId};
 use super::node::NodeKey;
 use super::open::ClusterState;
+use super::rounds::Tally;
 use crate::cluster::NodeFlags;
 use crate::cluster::address::IpText;
 use crate::cluster::bus::{Body, Header, MessageFlags, encode};
@@ -33,6 +34,7 @@ pub(super) struct Link {
     pub local_ip: IpText,
     /// The peer has said on this link that it has networks of clients.
     pub wants_networks: bool,
+    pub tally: Tally,
 }
 
 impl ClusterState {
@@ -46,6 +48,7 @@ impl ClusterState {
             peer_ip: peer_ip.into(),
             local_ip: local_ip.into(),
             wants_networks: false,
+            tally: Tally::default(),
         })
     }
 
@@ -93,6 +96,7 @@ impl ClusterState {
             peer_ip: IpText::EMPTY,
             local_ip: IpText::EMPTY,
             wants_networks: false,
+            tally: Tally::default(),
         });
         self.node_mut(key).outbound = Some(link);
         self.effect(Effect::Connect {
@@ -158,7 +162,8 @@ impl ClusterState {
 
     /// Sends one message.
     pub(super) fn send(&mut self, link: LinkId, flags: MessageFlags, body: &Body) {
-        if self.links.contains_key(&link) {
+        if let Some(entry) = self.links.get_mut(&link) {
+            entry.tally.pings += u64::from(matches!(body, Body::Ping(_) | Body::Meet(_)));
             let frame = encode(&self.header(flags), body);
             self.send_frame(link, body, frame);
         }
@@ -231,7 +236,7 @@ impl ClusterState {
             current_epoch: self.current_epoch,
             config_epoch: speaks_for.config_epoch,
             offset: self.replication.offset,
-            slots: speaks_for.slots.clone(),
+            slots: self.slots.kept_by(speaks_for),
             primary: me.primary.map(|primary| self.node(primary).id),
             flags: me.flags | NodeFlags::EXTENSIONS,
             cluster_ok: self.health.ok,

@@ -17,8 +17,8 @@
 //! 1. `current_epoch` never decreases except by `CLUSTER RESET HARD`, and no known `config_epoch` is higher.
 //! 2. A vote, an epoch or a slot claim of this node is sent only after it was saved with fsync. The claim of an
 //!    empty slot is used for routing at once, and saved before the next frame or at the next tick.
-//! 3. A slot changes its owner only by a claim with a higher epoch, if its owner no longer claims it, or by a
-//!    command.
+//! 3. A slot changes its owner only by a claim with a higher epoch (or an equal one, while the slot moves), if its owner
+//!    no longer claims it, or by a command.
 //! 4. Every node key in the slot table, in links, in replica lists and in failure reports belongs to a known node.
 //! 5. A message with this node's own ID changes nothing.
 //!
@@ -31,8 +31,13 @@
 //! e) Votes are counted per voter.
 //! f) When a slot's owner loses it, it also forgets that it was migrating the slot.
 //! g) When the other end of an open slot is replaced by its replica, the move goes on with that one.
+//! h) A primary that may have been replaced, or whose slots move, resolves a collision of epochs only after a majority has
+//!    answered (`raise.rs`).
+//! i) A heartbeat that was overtaken by one of a higher epoch takes no slot from another node.
 
 mod admin;
+mod claims;
+mod copies;
 mod cron;
 mod effect;
 mod election;
@@ -49,9 +54,11 @@ mod node;
 mod open;
 mod open_slots;
 mod orphans;
+mod raise;
 mod receive;
 mod replicas;
 mod report;
+mod rounds;
 mod slots;
 #[cfg(test)]
 mod tests;

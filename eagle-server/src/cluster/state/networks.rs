@@ -58,15 +58,7 @@ impl ClusterState {
     /// Tells all nodes that this one's networks have changed. Their answers bring theirs.
     pub(super) fn spread_networks(&mut self) {
         for link in self.settled_links() {
-            let Some(key) = self.links.get(&link).and_then(|entry| entry.node) else {
-                continue;
-            };
-            // A node that owes an answer gets no extra time.
-            let ping_sent_ms = self.node(key).ping_sent_ms;
-            self.send_ping(link);
-            if ping_sent_ms != 0 {
-                self.node_mut(key).ping_sent_ms = ping_sent_ms;
-            }
+            self.ping_again(link);
         }
     }
 }

@@ -7,6 +7,8 @@ use super::links::Link;
 use super::manual::Manual;
 use super::moves::Moves;
 use super::node::{Node, NodeKey};
+use super::raise::Raise;
+use super::rounds::Rounds;
 use super::slots::SlotTable;
 use crate::cluster::address::{HostName, HumanName, IpText};
 use crate::cluster::bus::MessageKind;
@@ -116,6 +118,8 @@ pub struct ClusterState {
     pub(super) election: Election,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
+    pub(super) raise: Raise,
+    pub(super) rounds: Rounds,
     /// Primaries without a working replica, and since when.
     pub(super) orphans: BTreeMap<NodeKey, u64>,
     /// Forgotten nodes, and until when they cannot be added again.
@@ -177,6 +181,8 @@ impl ClusterState {
             election: Election::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),
+            raise: Raise::default(),
+            rounds: Rounds::default(),
             orphans: BTreeMap::new(),
             blacklist: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -200,6 +206,7 @@ impl ClusterState {
                 .unwrap_or_else(|| NodeId::random(&mut state.rng));
             state.me_mut().shard_id = Some(shard_id);
         }
+        state.resume_claims();
         state.apply_config();
         state.save(true);
         state
@@ -319,11 +326,20 @@ impl ClusterState {
         if self.me().is_replica() {
             return;
         }
+        let mut left = self.hidden_slots();
+        left.intersect_with(slots_with_keys);
+        if !left.is_empty() {
+            let text = format!(
+                "Keys found in {} slots of other nodes, left from slot migrations: they are hidden, and will be deleted.",
+                left.len()
+            );
+            self.log(LogLevel::Warning, text);
+        }
         for slot in slots_with_keys.iter() {
             match self.slots.owner(slot) {
-                Some(owner) if owner == self.myself => {}
-                _ if self.slots.importing_from.contains_key(&slot) => {}
-                _ if self.copies().contains(slot) => {}
+                Some(owner) if owner == self.myself => continue,
+                _ if self.slots.importing_from.contains_key(&slot) => continue,
+                _ if self.copies().contains(slot) => continue,
                 Some(owner) => {
                     self.log(
                         LogLevel::Warning,

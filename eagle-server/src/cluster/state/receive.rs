@@ -60,9 +60,16 @@ impl ClusterState {
     fn process(&mut self, link: LinkId, header: &Header, body: Body) {
         let sender = self.identify(link, header);
         if let Sender::Known(key) = sender {
-            self.note_sender(key, header);
+            let is_heartbeat = matches!(body, Body::Ping(_) | Body::Pong(_) | Body::Meet(_));
+            if self.note_sender(key, header) && !is_heartbeat {
+                // Else this node would know the epoch without its claim, and would ignore an UPDATE that tells of both.
+                self.learn_role(key, header);
+                self.apply_claim(key, header.config_epoch, &header.slots);
+            }
             self.note_paused(key, header);
+            self.give_way_to_primary(key, header);
         }
+        let is_awaited = matches!(body, Body::Pong(_)) && self.count_pong(link, header);
         self.note_networks_wanted(link, header);
         let question = matches!(body, Body::Ping(_) | Body::Meet(_));
         if question {
@@ -72,6 +79,10 @@ impl ClusterState {
             if let (Body::Meet(heartbeat), Sender::Stranger) = (&body, &sender) {
                 self.meet_stranger(link, header);
                 self.digest_gossip(None, &heartbeat.gossip);
+            }
+            if let (Sender::Known(key), None) = (&sender, header.primary) {
+                // Before the answer, and on its link: a primary takes an answer as consent to its claim (`raise.rs`).
+                self.correct_on(link, *key, header);
             }
             self.send_pong(link);
         }
@@ -97,6 +108,10 @@ impl ClusterState {
             (body, Sender::Known(key)) => self.on_order(key, header, body),
             (_, Sender::Stranger | Sender::Myself | Sender::Impostor(_)) => {}
         }
+        if is_awaited {
+            self.advance_moves();
+            self.poll_for_deletion();
+        }
     }
 
     fn identify(&mut self, link: LinkId, header: &Header) -> Sender {
@@ -121,18 +136,19 @@ impl ClusterState {
         }
     }
 
-    /// Learns from the header of any message by a known node: the node is alive, and which epochs exist.
-    fn note_sender(&mut self, key: NodeKey, header: &Header) {
+    /// Learns from the header of any message by a known node: the node is alive, and which epochs exist. Returns whether
+    /// the node has a new config epoch.
+    fn note_sender(&mut self, key: NodeKey, header: &Header) -> bool {
         self.witness_epoch(header.current_epoch.max(header.config_epoch));
         let now_ms = self.now_ms;
         let node = self.node_mut(key);
         node.data_received_ms = now_ms;
         node.offset = header.offset;
-        if header.primary.is_none() && header.config_epoch > node.config_epoch {
-            node.config_epoch = header.config_epoch;
-            self.save(true);
-            self.pending.topology = true;
+        let is_new = header.primary.is_none() && header.config_epoch > node.config_epoch;
+        if is_new {
+            self.learn_epoch(key, header.config_epoch, &header.slots);
         }
+        is_new
     }
 
     fn on_heartbeat(
@@ -174,7 +190,7 @@ impl ClusterState {
                     self.note_pong(key);
                 }
                 self.learn_role(key, header);
-                self.compare_slots(key, header);
+                self.compare_slots(key, header, kind);
                 self.digest_gossip(Some(key), &heartbeat.gossip);
                 self.digest_networks(key, header, &heartbeat.extensions);
                 self.digest_extensions(
@@ -188,18 +204,17 @@ impl ClusterState {
     }
 
     /// Steps f) to i): slot claims, outdated claims, and equal epochs.
-    fn compare_slots(&mut self, key: NodeKey, header: &Header) {
+    fn compare_slots(&mut self, key: NodeKey, header: &Header, kind: HeartbeatKind) {
         let node = self.node(key);
         let is_primary = node.is_primary();
-        let recorded = if is_primary {
-            Some(node)
-        } else {
-            node.primary.map(|primary| self.node(primary))
-        };
-        if recorded.is_some_and(|recorded| recorded.slots != header.slots) {
-            if is_primary {
-                self.apply_claim(key, header.config_epoch, &header.slots);
+        let primary = node.primary.map(|primary| self.node(primary));
+        if is_primary && self.is_new_claim(key, &header.slots) {
+            self.apply_claim(key, header.config_epoch, &header.slots);
+            // The claim of a ping was corrected before the answer.
+            if kind == HeartbeatKind::Pong {
+                self.correct_stale_claim(key, header);
             }
+        } else if !is_primary && primary.is_some_and(|primary| primary.slots != header.slots) {
             self.correct_stale_claim(key, header);
         }
         // This node's own role may have changed because of the claim.

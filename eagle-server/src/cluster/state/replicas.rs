@@ -4,7 +4,7 @@ use super::effect::{Effect, LogLevel};
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::cluster::bus::Header;
-use crate::cluster::{NodeFlags, NodeId, SlotSet};
+use crate::cluster::{NodeFlags, NodeId};
 
 impl ClusterState {
     /// Updates a known node's role from its message.
@@ -94,8 +94,8 @@ impl ClusterState {
                 .set(NodeFlags::PRIMARY | NodeFlags::MIGRATE_TO, false);
             me.flags |= NodeFlags::REPLICA;
         }
+        self.forget_copies(has_my_data);
         if !has_my_data {
-            self.set_copies(SlotSet::new());
             // By any other offset, clients would be sent here before the data are.
             self.replication.offset = 0;
         }

@@ -198,8 +198,12 @@ impl ClusterState {
             .names
             .values()
             .filter(|key| !self.node(**key).in_handshake());
+        let saved_line = |key: &NodeKey| NodeLine {
+            slots: self.slots.kept_by(self.node(*key)),
+            ..self.line(*key)
+        };
         ClusterFile {
-            nodes: settled.map(|key| self.line(*key)).collect(),
+            nodes: settled.map(saved_line).collect(),
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             shard_id: self.me().shard_id,

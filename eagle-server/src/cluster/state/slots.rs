@@ -10,10 +10,11 @@
 //!
 //! Heartbeats of one node arrive on two connections and may overtake each other. So an owner may seem to have stopped
 //! claiming a slot that it has just taken. Other nodes then assign the slot to its former owner until the next
-//! heartbeat (as in Redis). A node never loses its own slots in this way.
+//! heartbeat (as in Redis). A node never loses its own slots in this way. If the epochs of the heartbeats differ, their order
+//! is known, and the older one is not believed.
 
-use super::effect::{Effect, LogLevel};
-use super::node::NodeKey;
+use super::effect::{LinkId, LogLevel};
+use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use crate::cluster::bus::{Body, Header, MessageFlags, SlotClaim};
 use crate::cluster::{NodeFlags, SLOT_COUNT, SlotSet};
@@ -24,6 +25,9 @@ pub(super) struct SlotTable {
     owners: Box<[Option<NodeKey>]>,
     /// Slots that their owner did not claim in its last heartbeat.
     pub owner_not_claiming: SlotSet,
+    /// Those of them that it did not claim in a new epoch, so it has certainly given them up. They must not be passed on,
+    /// saved or inherited as its slots: with the new epoch, that would take them from their real owner.
+    given_up: SlotSet,
     pub migrating_to: BTreeMap<u16, NodeKey>,
     pub importing_from: BTreeMap<u16, NodeKey>,
 }
@@ -33,6 +37,7 @@ impl SlotTable {
         Self {
             owners: vec![None; usize::from(SLOT_COUNT)].into(),
             owner_not_claiming: SlotSet::new(),
+            given_up: SlotSet::new(),
             migrating_to: BTreeMap::new(),
             importing_from: BTreeMap::new(),
         }
@@ -40,6 +45,18 @@ impl SlotTable {
 
     pub fn owner(&self, slot: u16) -> Option<NodeKey> {
         self.owners[usize::from(slot)]
+    }
+
+    /// The slots of a node, without those that it has given up.
+    pub fn kept_by(&self, node: &Node) -> SlotSet {
+        let mut slots = node.slots.clone();
+        slots.subtract(&self.given_up);
+        slots
+    }
+
+    fn note_claimed(&mut self, slot: u16) {
+        self.owner_not_claiming.remove(slot);
+        self.given_up.remove(slot);
     }
 
     fn is_unclaimed(&self, slot: u16) -> bool {
@@ -63,7 +80,7 @@ impl ClusterState {
     /// Removes a slot's owner; returns it.
     pub(super) fn unassign_slot(&mut self, slot: u16) -> Option<NodeKey> {
         let owner = self.slots.owners[usize::from(slot)].take()?;
-        self.slots.owner_not_claiming.remove(slot);
+        self.slots.note_claimed(slot);
         let node = self.node_mut(owner);
         node.slots.remove(slot);
         node.slot_count -= 1;
@@ -78,66 +95,89 @@ impl ClusterState {
         }
     }
 
+    /// Records that a primary has a new config epoch, in which it claims these slots.
+    pub(super) fn learn_epoch(&mut self, key: NodeKey, config_epoch: u64, claimed: &SlotSet) {
+        let node = self.node_mut(key);
+        node.config_epoch = config_epoch;
+        let mut given_up = node.slots.clone();
+        given_up.subtract(claimed);
+        self.slots.owner_not_claiming.union_with(&given_up);
+        self.slots.given_up.union_with(&given_up);
+        self.pending.topology = true;
+        self.save(true);
+    }
+
+    /// Whether a node's claim differs from the recorded one.
+    pub(super) fn is_new_claim(&self, claimant: NodeKey, claimed: &SlotSet) -> bool {
+        self.node(claimant).slots != *claimed || self.slots.owner_not_claiming.intersects(claimed)
+    }
+
     /// Applies a node's claim.
     pub(super) fn apply_claim(&mut self, claimant: NodeKey, config_epoch: u64, claimed: &SlotSet) {
         if claimant == self.myself {
             return;
         }
         let my_primary = self.me().primary.unwrap_or(self.myself);
-        let mut lost = SlotSet::new();
+        let is_overtaken = config_epoch < self.node(claimant).config_epoch;
+        self.note_claim(claimant, claimed);
+        let (defended, yielded) = (self.defended_from(claimant), self.yielded_to(claimant));
         let mut taken_from_us = SlotSet::new();
         let mut moved = false;
-        let (defended, mut is_contested) = (self.weigh_claim(claimant, claimed), false);
-        for slot in claimed.iter() {
+        let mut wanted = claimed.clone();
+        wanted.subtract(&self.node(claimant).slots);
+        if !is_overtaken {
+            let mut kept = self.node(claimant).slots.clone();
+            kept.intersect_with(claimed);
+            self.slots.owner_not_claiming.subtract(&kept);
+            self.slots.given_up.subtract(&kept);
+            let mut unclaimed = self.node(claimant).slots.clone();
+            unclaimed.subtract(claimed);
+            self.slots.owner_not_claiming.union_with(&unclaimed);
+        }
+        for slot in wanted.iter() {
             let owner = self.slots.owner(slot);
-            if owner == Some(claimant) {
-                self.slots.owner_not_claiming.remove(slot);
+            if is_overtaken && owner.is_some() || !self.heeds_claim(claimant, slot) {
                 continue;
             }
-            if !self.heeds_claim(claimant, slot) {
-                continue;
-            }
-            let outdone = owner.is_some_and(|owner| self.node(owner).config_epoch < config_epoch);
+            let is_mine = owner == Some(self.myself);
+            let outdone = owner.is_some_and(|owner| {
+                let epoch = self.node(owner).config_epoch;
+                epoch < config_epoch || epoch == config_epoch && is_mine && yielded.contains(slot)
+            });
             if !outdone && !self.slots.is_unclaimed(slot) {
                 continue;
             }
-            if owner == Some(self.myself) && defended.as_ref().is_some_and(|set| set.contains(slot))
-            {
-                is_contested = true;
+            if is_mine && defended.contains(slot) {
+                self.raise.above(config_epoch);
                 continue;
             }
             if owner == Some(my_primary) {
                 taken_from_us.insert(slot);
             }
-            if owner == Some(self.myself) {
-                lost.insert(slot);
-                self.slots.migrating_to.remove(&slot);
-            }
             self.assign_slot(slot, claimant);
             moved = true;
         }
-        if is_contested {
-            self.defend();
-        }
-        let mut unclaimed = self.node(claimant).slots.clone();
-        unclaimed.subtract(claimed);
-        self.slots.owner_not_claiming.union_with(&unclaimed);
         if moved {
             self.slots_changed();
             // No fsync: after a power cut, the other nodes tell it again.
             self.save(false);
         }
+        if !taken_from_us.is_empty() {
+            self.raise.start_over();
+        }
         let all_is_ours = taken_from_us.len() == claimed.len();
+        let is_other_shard = self.shard_of(claimant) != self.shard_of(self.myself);
+        // An import has failed after its claim. The shard is as empty as before, and the move may begin again.
+        let were_copies = is_other_shard && self.copies_in_use().contains_all(&taken_from_us);
         // A node that cannot replicate must not count as a replica. Otherwise a spare replica would not move where it
         // is needed.
         let follow = self.config.can_replicate
             && !taken_from_us.is_empty()
+            && !were_copies
             && self.node(my_primary).slot_count == 0
             && (self.config.allow_replica_migration || all_is_ours);
         // Unless another replica has replaced the primary, with whom the moves go on.
-        if !(follow && all_is_ours) {
-            (self.slots.migrating_to).retain(|slot, _| !taken_from_us.contains(*slot));
-        }
+        let keeps_open_slots = follow && all_is_ours && self.me().is_replica();
         if follow {
             let id = self.node(claimant).id;
             self.log(
@@ -151,9 +191,13 @@ impl ClusterState {
                 "My primary is a replica now: following its primary.",
             );
             self.become_replica_of(primary, false);
-        } else if !lost.is_empty() {
-            self.note_lost(&lost);
-            self.effect(Effect::SlotsLost(lost));
+        } else if self.me().is_primary() {
+            self.note_lost(taken_from_us.clone(), claimant);
+        } else if is_other_shard && !taken_from_us.is_empty() {
+            self.mark_copies(&taken_from_us);
+        }
+        if !keeps_open_slots {
+            (self.slots.migrating_to).retain(|slot, _| !taken_from_us.contains(*slot));
         }
     }
 
@@ -166,14 +210,23 @@ impl ClusterState {
 
     /// If the sender claims a slot that another node owns with a higher epoch, tells it so.
     pub(super) fn correct_stale_claim(&mut self, sender: NodeKey, header: &Header) {
-        let stale = header.slots.iter().find_map(|slot| {
+        if let Some(link) = self.node(sender).outbound {
+            self.correct_on(link, sender, header);
+        }
+    }
+
+    /// The same on a given link.
+    pub(super) fn correct_on(&mut self, link: LinkId, sender: NodeKey, header: &Header) {
+        let mut foreign = header.slots.clone();
+        foreign.subtract(&self.node(sender).slots);
+        let stale = foreign.iter().find_map(|slot| {
             let owner = self
                 .slots
                 .owner(slot)
-                .filter(|owner| *owner != sender && !self.slots.is_unclaimed(slot))?;
+                .filter(|_| !self.slots.is_unclaimed(slot))?;
             (self.node(owner).config_epoch > header.config_epoch).then_some(owner)
         });
-        let (Some(owner), Some(link)) = (stale, self.node(sender).outbound) else {
+        let Some(owner) = stale else {
             return;
         };
         let node = self.node(owner);
@@ -198,9 +251,8 @@ impl ClusterState {
         self.witness_epoch(claim.config_epoch);
         self.pass_open_slots_to(owner, claim.config_epoch);
         self.become_primary(owner);
-        self.node_mut(owner).config_epoch = claim.config_epoch;
+        self.learn_epoch(owner, claim.config_epoch, &claim.slots);
         self.slots_changed();
-        self.save(true);
         self.apply_claim(owner, claim.config_epoch, &claim.slots);
     }
 }

@@ -184,7 +184,8 @@ fn take_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
         let keys_max = batch.config.clients.tracking_table_max_keys;
         node.tell_caches(|tracking, to| tracking.limit(keys_max, to));
     }
-    if session.info.outbox.bytes() > 0 {
+    // The replies to an import are dropped, and its messages must not go with them.
+    if session.info.outbox.bytes() > 0 && session.import.is_none() {
         for message in session.info.outbox.take() {
             out.raw(&message);
         }

@@ -28,7 +28,7 @@ use eagle_core::store::{Keyspace, RingReader};
 use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
@@ -88,6 +88,8 @@ pub struct AppendLog {
     rewriters: Mutex<Vec<JoinHandle<()>>>,
     /// What fails now, as bits; see [`writer`](super::writer).
     pub(super) trouble: AtomicU8,
+    /// The writer must sync now, whatever the policy.
+    pub(super) is_sync_wanted: AtomicBool,
     /// Microseconds to sleep before each write; for tests.
     pub write_delay_us: AtomicU64,
 }
@@ -170,6 +172,7 @@ impl AppendLog {
             rewriting: Mutex::default(),
             rewriters: Mutex::default(),
             trouble: AtomicU8::new(0),
+            is_sync_wanted: AtomicBool::new(false),
             write_delay_us: AtomicU64::new(0),
         })
     }
@@ -177,6 +180,12 @@ impl AppendLog {
     /// Whether the file is on, and so needs the replication stream.
     pub fn is_on(&self) -> bool {
         self.state.lock().mode != Mode::Off
+    }
+
+    /// Has the writer sync what it has written, whatever the policy. [`OnDisk`] tells when that is done.
+    pub(crate) fn sync_soon(&self) {
+        self.is_sync_wanted.store(true, Relaxed);
+        self.state.lock().writer.iter().for_each(Thread::unpark);
     }
 
     /// Whether a base is being written.

@@ -310,7 +310,8 @@ impl AofWriter<'_> {
             self.release(position);
             return;
         }
-        if self.synced == Some(position) || terms.rests {
+        let is_wanted = self.log.is_sync_wanted.swap(false, Relaxed);
+        if self.synced == Some(position) || terms.rests && !is_wanted {
             return;
         }
         match terms.fsync {
@@ -324,9 +325,9 @@ impl AofWriter<'_> {
                 }
                 self.note_synced(&file, bytes, position);
             }
-            Fsync::Never => {}
-            Fsync::Always | Fsync::EverySecond => {
-                if self.syncing.is_none() && self.synced_at.elapsed() >= SECOND {
+            Fsync::Never if !is_wanted => {}
+            Fsync::Always | Fsync::EverySecond | Fsync::Never => {
+                if self.syncing.is_none() && (is_wanted || self.synced_at.elapsed() >= SECOND) {
                     self.begin_sync(file, bytes, position);
                 }
             }

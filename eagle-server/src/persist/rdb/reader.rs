@@ -311,7 +311,7 @@ fn parse<'a>(
             }
             SLOT_IMPORT if is_of_valkey => {
                 *cursor = behind_opcode;
-                return skip_import(cursor).map(|()| Parsed::Hint);
+                return parse_import(cursor).map(Parsed::Record);
             }
             module::KEY_META => {
                 *cursor = behind_opcode;
@@ -331,14 +331,18 @@ fn parse<'a>(
     }
 }
 
+/// The name of the note that stands for a slot import in progress. Its value is `name first-last+first-last+`.
+pub(crate) const IMPORT_NOTE: &[u8] = b"slot-import";
+
 /// Reads the name of an import, and its ranges of slots.
-fn skip_import(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
-    string::read(cursor)?;
+fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<Record<'a>, DecodeError> {
+    let mut value = string::read(cursor)?.into_owned();
+    value.push(b' ');
     for _ in 0..length::read_count(cursor, 2)? {
-        length::read_plain(cursor)?;
-        length::read_plain(cursor)?;
+        let (first, last) = (length::read_plain(cursor)?, length::read_plain(cursor)?);
+        value.extend_from_slice(format!("{first}-{last}+").as_bytes());
     }
-    Ok(())
+    Ok(Record::Note(IMPORT_NOTE.into(), value.into()))
 }
 
 /// Reads a key and its value, which follow the type byte `kind`.

@@ -1,9 +1,10 @@
 //! CLUSTER SYNCSLOTS: what nodes say to each other when slots move ([`moves`](crate::cluster::moves)), as Valkey 9.1 has it.
 //!
 //! Only ESTABLISH has a reply. After it the target answers with requests of the same form. A primary that is Valkey also sends
-//! ESTABLISH and FINISH to its replicas. Between EagleDB nodes there are two more words:
+//! ESTABLISH and FINISH to its replicas. Between EagleDB nodes there are three more words:
 //!
 //! - `PROBE`, which is answered in kind: the source learns how far the target lags.
+//! - `CONFIRMED`: the target serves the slots, so the source may delete their keys.
 //! - `REQUEST NAME name SLOTSRANGE ... NODE id`: MIGRATESLOTS with a name that the target has chosen.
 
 use super::migrate_slots::{check_room, error, export, owner, ranges, row};
@@ -15,20 +16,13 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags, Traits};
-use crate::command::service::moves::{self, CAPABILITY};
-use crate::command::service::replication::ask_for_acks;
-use crate::node::{Node, unix_ms};
+use crate::command::service::moves::{self, CAPABILITY, CONFIRMS, UNSAVED, change_copies};
+use crate::node::unix_ms;
 use crate::propagation::request;
 use crate::session::{ReplyMode, Routing};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
-
-/// How long the target waits for its replicas to have all keys, and then for the last changes, while writers wait. The source
-/// deletes its keys soon after, so a failover of the target must find them.
-const KEYS_WAIT_MAX: Duration = Duration::from_secs(10);
-const CHANGES_WAIT_MAX: Duration = Duration::from_millis(100);
 
 pub(super) const SYNCSLOTS: Command = row(
     "syncslots",
@@ -193,7 +187,7 @@ fn earlier(
     offer: &Offer,
 ) -> Result<Option<Arc<Job>>, CommandError> {
     const CLOSING: CommandError =
-        CommandError::new("TRYAGAIN An earlier import of these slots is being ended");
+        CommandError::new("TRYAGAIN An earlier migration of these slots is being ended");
     let is_wish = |job: &&Arc<Job>| {
         (job.role, job.phase()) == (Role::Target, Phase::Connecting)
             && (job.peer, &job.slots) == (offer.source, &offer.slots)
@@ -212,15 +206,17 @@ fn earlier(
             client.kill();
         }
         match status.phase {
-            Phase::CleaningUp => return Err(CLOSING),
+            Phase::CleaningUp | Phase::Granted => return Err(CLOSING),
             Phase::Failed if status.may_resume => {}
             Phase::Failed => return Err(error(status.message)),
             Phase::Cancelled => return Err(error("The migration was cancelled on the target")),
             _ => {}
         }
     }
-    let is_closing =
-        |job: &Arc<Job>| job.phase() == Phase::CleaningUp && job.slots.intersects(&offer.slots);
+    let is_closing = |job: &Arc<Job>| {
+        matches!(job.phase(), Phase::CleaningUp | Phase::Granted)
+            && job.slots.intersects(&offer.slots)
+    };
     match active.iter().any(is_closing) {
         true => Err(CLOSING),
         false => Ok(named),
@@ -229,35 +225,31 @@ fn earlier(
 
 /// Takes a message of the source.
 fn go_on(cx: &mut Context<'_>, job: &Arc<Job>, word: &str, args: Args<'_>) -> Outcome {
-    let node = cx.thread.node.clone();
+    let says = |word: &str| args.rest().contains(&word.as_bytes());
     match (word, job.phase()) {
         ("ACK", Phase::Established) => job.advance(Phase::Snapshot),
         ("ACK", _) => {}
-        ("CAPA", _) if args.rest().contains(&CAPABILITY.as_bytes()) => {
-            cx.out.raw(&message(&["CAPA", CAPABILITY]));
+        ("CAPA", _) if says(CAPABILITY) => {
+            job.peer_confirms.store(says(CONFIRMS), Relaxed);
+            job.source_is_unsaved.store(says(UNSAVED), Relaxed);
+            // Not as a reply, which the job's first message could overtake.
+            let answer = message(&["CAPA", CAPABILITY, CONFIRMS]);
+            cx.node.send(&cx.session.info, answer.into());
         }
         ("CAPA", _) => {}
         ("PROBE", _) => cx.out.raw(&message(&["PROBE"])),
         ("SNAPSHOT-EOF", Phase::Snapshot) => {
             job.advance(Phase::Streaming);
-            return Ok(once_replicated(node, KEYS_WAIT_MAX, "REQUEST-PAUSE"));
+            // A thread goes on from here (`command/service/moves/import.rs`).
+            cluster(cx)?.jobs.wake();
         }
         ("PAUSED", Phase::Streaming) => {
             job.advance(Phase::Paused);
             if let Some(inbound) = &mut cx.session.import {
                 inbound.asked_ms = unix_ms();
             }
-            return Ok(once_replicated(node, CHANGES_WAIT_MAX, "REQUEST-FAILOVER"));
         }
-        ("FAILOVER-GRANTED", Phase::Paused) => {
-            job.advance(Phase::Granted);
-            let asked_ms = cx
-                .session
-                .import
-                .as_ref()
-                .map_or(0, |inbound| inbound.asked_ms);
-            return Ok(take(cluster(cx)?.clone(), job.clone(), asked_ms));
-        }
+        ("FAILOVER-GRANTED", Phase::Paused) => job.advance(Phase::Granted),
         _ => drop(job.fail("Unexpected state machine transition")),
     }
     Ok(Flow::Done)
@@ -269,49 +261,6 @@ fn message(words: &[&str]) -> Vec<u8> {
         (words.map(|word| word.as_bytes()).collect(), Vec::new());
     request(&mut bytes, &words);
     bytes
-}
-
-/// Says `word` to the source once the replicas have all that this node has, or after `wait_max`.
-fn once_replicated(node: Arc<Node>, wait_max: Duration, word: &'static str) -> Flow {
-    let (head, began) = (node.keyspace.ring_head(), Instant::now());
-    Flow::Later(Box::pin(async move {
-        let replicas = &node.replicas;
-        if replicas.count_acked(0) > 0 {
-            ask_for_acks(&node, head);
-        }
-        loop {
-            let mut next = std::pin::pin!(replicas.acknowledged.notified());
-            next.as_mut().enable();
-            let left = wait_max.saturating_sub(began.elapsed());
-            if left.is_zero() || replicas.count_acked(head) >= replicas.count_acked(0) {
-                return message(&[word]);
-            }
-            // A replica that leaves says nothing.
-            let _ = tokio::time::timeout(left.min(CHANGES_WAIT_MAX), next).await;
-        }
-    }))
-}
-
-/// Takes the slots that the source has granted. This waits for the disk, so it is left to another thread.
-fn take(cluster: Arc<Cluster>, job: Arc<Job>, asked_ms: u64) -> Flow {
-    Flow::Later(Box::pin(async move {
-        while cluster.jobs.prevents_failover.load(Relaxed) && !job.is_over() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        let taken = tokio::task::spawn_blocking(move || {
-            let taken = cluster.act(|state, now_ms| {
-                job.advance_if(Phase::Success, || {
-                    state.take_move(job.name, asked_ms, now_ms)
-                })
-            });
-            if let Some(Err(why)) = taken {
-                job.break_off(why);
-            }
-            cluster.jobs.wake();
-        });
-        let _ = taken.await;
-        Vec::new()
-    }))
 }
 
 /// `FINISH STATE state NAME name [MESSAGE text]`: an import of this node's primary has ended, and its keys are deleted if it
@@ -339,13 +288,4 @@ fn finish(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         change_copies(cluster, |copies| copies.subtract(&job.slots));
     }
     cx.reply_ok()
-}
-
-fn change_copies(cluster: &Arc<Cluster>, change: impl FnOnce(&mut SlotSet)) {
-    cluster.act(|state, _| {
-        let mut copies = state.copies().clone();
-        change(&mut copies);
-        state.set_copies(copies);
-    });
-    cluster.keep_changes();
 }

@@ -1,10 +1,9 @@
 //! One attempt to export slots: one connection to the target, from ESTABLISH to the grant.
 
-use super::begin::keep;
 use super::copier::{Copier, STEP_BYTES};
 use super::link::{Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
-use super::{CAPABILITY, Failure, pause};
+use super::{CAPABILITY, CONFIRMS, Failure, UNSAVED, pause, safety};
 use crate::cluster::Cluster;
 use crate::cluster::moves::{Job, Phase};
 use crate::cluster::state::NOT_NOW;
@@ -86,7 +85,11 @@ impl<'a> Attempt<'a> {
         status.started_ms = unix_ms();
         drop(status);
         let mut out = Outgoing::default();
-        out.say(&["CAPA", CAPABILITY]);
+        match safety::is_saved(&node.config.snapshot()) {
+            true => out.say(&["CAPA", CAPABILITY, CONFIRMS]),
+            false => out.say(&["CAPA", CAPABILITY, CONFIRMS, UNSAVED]),
+        }
+        job.peer_confirms.store(false, Relaxed);
         out.say(&["ACK"]);
         node.follow_ring();
         let now = Instant::now();
@@ -200,11 +203,14 @@ impl<'a> Attempt<'a> {
         let job = self.job;
         let paused = self.paused_at.map_or(Duration::ZERO, |at| at.elapsed());
         job.status().paused_ms = paused.as_millis() as u64;
-        let granted = self
-            .cluster
-            .act(|state, _| job.advance_if(Phase::Granted, || state.grant_move(job.name)));
+        let granted = self.cluster.act(|state, now_ms| {
+            job.advance_if(Phase::Granted, || match job.peer_confirms.load(Relaxed) {
+                true => state.grant_to_confirming(job.name, now_ms),
+                false => state.grant_move(job.name),
+            })
+        });
         match granted.ok_or(Failure::Stopped)? {
-            Ok(()) => keep(self.node, self.cluster),
+            Ok(()) => {}
             Err(NOT_NOW) => return Err(Failure::Passing(NOT_NOW.into())),
             Err(why) => return Err(Failure::Lasting(why.into())),
         }
@@ -286,7 +292,9 @@ impl<'a> Attempt<'a> {
         self.job.status().heard_ms = unix_ms();
         match (&word.to_ascii_uppercase()[..], self.job.phase()) {
             (b"ACK" | b"CAPA", _) => {
-                self.heard.capability |= rest.contains(&Reply::Bulk(CAPABILITY.into()))
+                self.heard.capability |= rest.contains(&Reply::Bulk(CAPABILITY.into()));
+                let confirms = rest.contains(&Reply::Bulk(CONFIRMS.into()));
+                self.job.peer_confirms.fetch_or(confirms, Relaxed);
             }
             (b"PROBE", _) => self.heard.probe = true,
             (b"REQUEST-PAUSE", Phase::Streaming) => self.heard.pause = true,

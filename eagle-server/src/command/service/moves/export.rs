@@ -3,7 +3,7 @@
 use super::attempt::Attempt;
 use super::begin::{end_in, keep};
 use super::link::{Link, rest};
-use super::{Failure, pause};
+use super::{Failure, nap, pause};
 use crate::cluster::Cluster;
 use crate::cluster::moves::{Job, Phase};
 use crate::cluster::state::{Handover, NOT_NOW};
@@ -15,10 +15,7 @@ use std::time::{Duration, Instant};
 /// The most attempts that reach the target. Each sends all keys again.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// How often to look whether the granted slots have left.
-const LOOK: Duration = Duration::from_millis(1);
-
-/// How long to wait for that before the target is asked, and asked again.
+/// How long to wait for granted slots to be settled before the target is asked, and asked again.
 const QUESTION_PERIOD: Duration = Duration::from_millis(200);
 
 /// Works on the job until it has ended, or the server shuts down.
@@ -38,8 +35,8 @@ pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
             }),
         };
         // Slots that are granted stay paused if the server shuts down.
-        while job.phase() != Phase::Granted && !pause::end(node, cluster, job) {
-            std::thread::sleep(LOOK);
+        if job.phase() != Phase::Granted {
+            pause::end_soon(node, cluster, job);
         }
         let patience_s = node.config.load().replication.repl_timeout;
         let may_retry =
@@ -75,8 +72,17 @@ fn settle(
     let paused_ms = job.status().paused_ms;
     let mut is_told = false;
     loop {
-        job.status().paused_ms = paused_ms + began.elapsed().as_millis() as u64;
-        let handover = cluster.act(|state, now_ms| {
+        if job.pause.lock().is_some() {
+            job.status().paused_ms = paused_ms + began.elapsed().as_millis() as u64;
+        }
+        let heard = link.as_mut().map_or(Ok(false), is_confirmed);
+        if heard.is_err() {
+            link = None;
+        }
+        if ended_ms.is_none() && matches!(heard, Ok(true)) {
+            ended_ms = Some(unix_ms());
+        }
+        let (handover, has_left) = cluster.act(|state, now_ms| {
             let handover = state.settle_move(job.name, ended_ms, now_ms);
             match handover {
                 Handover::Open => {}
@@ -84,7 +90,7 @@ fn settle(
                 Handover::Lost | Handover::TakenBack => job.advance(Phase::Connecting),
             }
             end_in(state, cluster);
-            handover
+            (handover, !state.my_claim().2.intersects(&job.slots))
         });
         if handover != Handover::Open {
             // Before any key changes again: a restart must not find the grant, which the target might still take.
@@ -102,15 +108,18 @@ fn settle(
                 return Err(Failure::Passing("The target did not take the slots".into()));
             }
         }
+        if has_left {
+            // Writers are redirected to the target, and wait there until its claim is confirmed.
+            pause::end(node, cluster, job);
+        }
         if node.shutdown.is_requested() {
             return Err(Failure::Stopped);
         }
         let config = node.config.snapshot();
         let timeout_ms = config.cluster.cluster_slot_migration_write_pause_timeout;
         if began.elapsed() > Duration::from_millis(timeout_ms) && !is_told {
-            tracing::warn!(
-                "{job}: writers wait until it is known whether the target has taken the slots"
-            );
+            let waits = ["writers wait", "the keys are kept"][usize::from(has_left)];
+            tracing::warn!("{job}: {waits} until it is known whether the target serves the slots");
             is_told = true;
             drop(link.take());
         }
@@ -118,9 +127,19 @@ fn settle(
             ended_ms = has_ended_there(node, job).then(unix_ms);
             asked_at = Instant::now();
         }
-        // Slower as time goes by: it may be long.
-        std::thread::sleep((began.elapsed() / 8).clamp(LOOK, 20 * LOOK));
+        nap(began);
     }
+}
+
+/// Whether the target has said `CONFIRMED` by now.
+fn is_confirmed(link: &mut Link<'_>) -> Result<bool, Failure> {
+    while let Some(message) = link.receive()? {
+        if matches!(&message, Reply::Array(words) if words.get(2) == Some(&Reply::Bulk("CONFIRMED".into())))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether the target says that it does not work on this move. EagleDB and Valkey both answer the question.

@@ -6,6 +6,7 @@
 //!   attempt    one connection to the target, from ESTABLISH to the grant
 //!   copier     the keys and their changes as requests; `pieces` for large values
 //!   fetch      a thread of the target that asks the source to begin (CLUSTER MIGRATION IMPORT)
+//!   import     a thread for each job of the target: has `safety` secure the keys, and claims the slots
 //!   replicas   tells replicas which slots are hidden
 //! ```
 
@@ -15,18 +16,25 @@ mod changes;
 mod copier;
 mod export;
 mod fetch;
+mod import;
 mod link;
 mod members;
 mod outgoing;
 mod pause;
 mod pieces;
 mod replicas;
+mod safety;
 mod watch;
 
 pub(in crate::command) use begin::{begin, forget_ended, keep};
 pub(in crate::command) use pause::paused_slot;
-pub(in crate::command) use replicas::{announce, hear_ping};
+pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};
+pub(crate) use watch::pause_restored;
 pub use watch::{restore, watch};
+
+use crate::cluster::moves::Job;
+use crate::node::Node;
+use std::time::{Duration, Instant};
 
 /// Why an attempt has ended early.
 #[derive(Debug)]
@@ -41,3 +49,31 @@ enum Failure {
 
 /// The capability by which two EagleDB nodes know each other (`CLUSTER SYNCSLOTS CAPA`). Valkey ignores it.
 pub(in crate::command) const CAPABILITY: &str = "eagledb";
+
+/// The capability of a node that confirms a claim before it serves the slots, and then says `CONFIRMED`.
+pub(in crate::command) const CONFIRMS: &str = "eagledb-confirms";
+
+/// Said like a capability by a source that has no data on disk. The target then need not write a snapshot.
+pub(in crate::command) const UNSAVED: &str = "eagledb-unsaved";
+
+/// Sleeps between two looks at a condition that has been awaited since `began`: briefly at first, as writers may be waiting.
+fn nap(began: Instant) {
+    let (least, most) = (Duration::from_micros(100), Duration::from_millis(20));
+    std::thread::sleep((began.elapsed() / 16).clamp(least, most));
+}
+
+/// Waits until `is_done`, unless the job ends or the server shuts down.
+fn wait_until(
+    node: &Node,
+    job: &Job,
+    mut is_done: impl FnMut() -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    while !job.is_over() && !node.shutdown.is_requested() {
+        if is_done()? {
+            return Ok(());
+        }
+        nap(began);
+    }
+    Err(Failure::Stopped)
+}

@@ -26,6 +26,13 @@ pub(super) fn begin(node: &Node, cluster: &Cluster, job: &Job) -> bool {
     true
 }
 
+/// Ends the pause, if there is one, as soon as its slots can be locked.
+pub(super) fn end_soon(node: &Node, cluster: &Cluster, job: &Job) {
+    while !end(node, cluster, job) {
+        std::thread::sleep(LOCK_WAIT_MAX);
+    }
+}
+
 /// Ends the pause, if there is one. Returns false if that must be tried again.
 pub(super) fn end(node: &Node, cluster: &Cluster, job: &Job) -> bool {
     let mut pause = job.pause.lock();

@@ -3,54 +3,55 @@
 //! The news is a request in the replication stream, `PING "eagledb-copies 0-99+200-200"`, since every version of Redis and
 //! Valkey runs that without harm, also from an append-only file. It names all hidden slots, so it can be repeated.
 
-use crate::cluster::Cluster;
-use crate::cluster::moves::{parse_ranges, ranges_text};
+use crate::cluster::moves::{self, Job, Role, parse_ranges, ranges_text};
+use crate::cluster::{Cluster, NodeId, SlotSet};
 use crate::node::{Node, unix_ms};
+use crate::persist::rdb::reader::IMPORT_NOTE;
 use crate::propagation::request;
 use crate::repl::Phase;
 use crate::session::{PausedBy, Session};
+use std::sync::Arc;
 
 const WORD: &str = "eagledb-copies ";
 
 /// Tells the replicas the hidden slots, if they have changed. Returns false if that must be done later.
 pub(in crate::command) fn announce(node: &Node, cluster: &Cluster) -> bool {
     let mut announced = cluster.jobs.announced.lock();
-    let topology = cluster.topology();
-    let hidden = topology.hidden();
+    let copies = cluster.look(|state| state.copies_in_use());
     match &*announced {
-        Some(before) if before == hidden => return true,
-        None if hidden.is_empty() => return true,
+        Some(before) if *before == copies => return true,
+        None if copies.is_empty() => return true,
         _ => {}
     }
-    if !tell(node, cluster) {
+    if !tell(node, cluster, &copies) {
         return false;
     }
-    *announced = Some(hidden.clone());
+    *announced = Some(copies);
     true
 }
 
 /// Tells them again if there is a new replica: a snapshot does not say it. `known` are the replicas of the last call.
 pub(super) fn announce_anew(node: &Node, cluster: &Cluster, known: &mut Vec<u64>) {
     let announced = cluster.jobs.announced.lock();
-    if announced.is_none() {
+    let Some(copies) = &*announced else {
         return;
-    }
+    };
     let replicas = node.replicas.all();
     let online = replicas.iter().filter(|one| one.phase() == Phase::Online);
     let online: Vec<u64> = online.map(|replica| replica.client.id).collect();
-    if online.iter().all(|id| known.contains(id)) || tell(node, cluster) {
+    if online.iter().all(|id| known.contains(id)) || tell(node, cluster, copies) {
         *known = online;
     }
 }
 
-fn tell(node: &Node, cluster: &Cluster) -> bool {
+fn tell(node: &Node, cluster: &Cluster, copies: &SlotSet) -> bool {
     // During a failover the stream must not grow, as its length has been announced.
     if node.pause.is_asked_by(PausedBy::Failover, unix_ms()) {
         return false;
     }
     let topology = cluster.topology();
     if node.keeps_stream() && topology.my_primary().is_none() {
-        let news = format!("{WORD}{}", ranges_text(topology.hidden(), "+"));
+        let news = format!("{WORD}{}", ranges_text(copies, "+"));
         let mut ping = Vec::new();
         request(&mut ping, &[b"PING", news.as_bytes()]);
         node.keyspace.append_apart(&ping);
@@ -67,7 +68,42 @@ pub(in crate::command) fn hear_ping(node: &Node, session: &Session, message: &[u
         && let Some(ranges) = message.strip_prefix(WORD.as_bytes())
         && let Some(slots) = str::from_utf8(ranges).ok().and_then(parse_ranges)
     {
-        cluster.act(|state, _| state.set_copies(slots));
-        cluster.keep_changes();
+        change_copies(cluster, |copies| *copies = slots);
     }
+}
+
+/// Takes the imports in progress from the notes of a snapshot that this node's primary has sent. Only Valkey's has any.
+pub(in crate::command) fn hear_snapshot(node: &Node, notes: &[(Vec<u8>, Vec<u8>)]) {
+    let Some(cluster) = &node.cluster else {
+        return;
+    };
+    let imports = notes.iter().filter(|(name, _)| name == IMPORT_NOTE);
+    let imports = imports.filter_map(|(_, value)| {
+        let (name, ranges) = str::from_utf8(value).ok()?.split_once(' ')?;
+        Some((NodeId::parse(name.as_bytes())?, parse_ranges(ranges)?))
+    });
+    for (name, slots) in imports {
+        let topology = cluster.topology();
+        let source = slots.iter().find_map(|slot| topology.owner(slot));
+        let source = topology.node(source.unwrap_or(topology.myself())).id;
+        change_copies(cluster, |copies| copies.union_with(&slots));
+        let job = Job::new(
+            name,
+            Role::Replica,
+            source,
+            slots,
+            moves::Phase::Established,
+        );
+        cluster.jobs.add(&job);
+    }
+}
+
+/// Changes the slots that this node's primary has announced as copies.
+pub(in crate::command) fn change_copies(cluster: &Arc<Cluster>, change: impl FnOnce(&mut SlotSet)) {
+    cluster.act(|state, _| {
+        let mut copies = state.announced_copies().clone();
+        change(&mut copies);
+        state.set_copies(copies);
+    });
+    cluster.keep_changes();
 }

@@ -2,7 +2,7 @@
 
 use super::begin::{end_in, has_keys};
 use super::replicas::{announce, announce_anew};
-use super::{export, fetch, pause};
+use super::{export, fetch, import, pause};
 use crate::cluster::Cluster;
 use crate::cluster::moves::{Job, Phase, Role, Stage};
 use crate::node::{Node, unix_ms};
@@ -17,8 +17,10 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// The most jobs that have a thread at a time. Others wait for their turn.
 const THREADS_MAX: usize = 8;
 
-/// Makes jobs of the moves that the last process has left, and holds the writers of slots that it had granted. Call it before
-/// any client is served.
+/// Marked slots that have no keys are looked at only in one of this many rounds.
+const ROUNDS_PER_LOOK: u64 = 10;
+
+/// Makes jobs of the moves that the last process has left. Call it before any client is served.
 pub fn restore(node: &Node) {
     let Some(cluster) = &node.cluster else {
         return;
@@ -27,15 +29,28 @@ pub fn restore(node: &Node) {
         let (role, phase) = match one.stage {
             Stage::Export => (Role::Source, Phase::Connecting),
             Stage::Granted => (Role::Source, Phase::Granted),
-            Stage::Wanted | Stage::Import => (Role::Target, Phase::Connecting),
+            Stage::Wanted => (Role::Target, Phase::Connecting),
+            // Only an import whose slots were claimed outlasts its process.
+            Stage::Import => (Role::Target, Phase::Granted),
         };
         let job = Job::new(one.name, role, one.peer, one.slots, phase);
         job.status().retries = 1;
-        while phase == Phase::Granted && !pause::begin(node, cluster, &job) {
-            std::thread::yield_now();
-        }
+        job.status().is_claiming = one.stage == Stage::Import;
         tracing::info!("{job} goes on");
         cluster.jobs.add(&job);
+    }
+}
+
+/// Holds the writers of slots whose owner the last process has left in doubt. Call it after the data are loaded, as the replay of
+/// an append-only file would wait too, and before the bus starts: until then the cluster is down for this node's clients.
+pub(crate) fn pause_restored(node: &Node) {
+    let Some(cluster) = &node.cluster else {
+        return;
+    };
+    for job in cluster.jobs.active() {
+        while job.phase() == Phase::Granted && !pause::begin(node, cluster, &job) {
+            std::thread::yield_now();
+        }
     }
 }
 
@@ -49,21 +64,23 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         cluster.jobs.wait(PERIOD);
     }
     let mut threads: Vec<JoinHandle<()>> = Vec::new();
-    let mut replicas = Vec::new();
+    let (mut replicas, mut round) = (Vec::new(), 0);
     while !stop.load(Ordering::Acquire) {
         threads.retain(|thread| !thread.is_finished());
         for job in cluster.jobs.active().iter().rev() {
             check(node, cluster, job);
             let is_due = match job.phase() {
                 Phase::Connecting => threads.len() < THREADS_MAX,
-                Phase::Granted => job.role == Role::Source,
+                Phase::Streaming | Phase::Paused => job.role == Role::Target,
+                Phase::Granted => true,
                 _ => false,
             };
             if is_due && !job.has_thread.swap(true, Ordering::Relaxed) {
                 threads.extend(start(node, cluster, job));
             }
         }
-        tidy(node, cluster);
+        tidy(node, cluster, round % ROUNDS_PER_LOOK == 0);
+        round += 1;
         announce_anew(node, cluster, &mut replicas);
         announce(node, cluster);
         let jobs_max = node
@@ -86,7 +103,8 @@ fn start(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Arc<Job>) -> Option<Joi
     let started = thread.spawn(move || {
         match own.role {
             Role::Source => export::run(&node, &cluster, &own),
-            Role::Target | Role::Replica => fetch::run(&node, &own),
+            _ if own.phase() == Phase::Connecting => fetch::run(&node, &own),
+            Role::Target | Role::Replica => import::run(&node, &cluster, &own),
         }
         cluster.jobs.wake();
     });
@@ -118,15 +136,21 @@ fn check(node: &Node, cluster: &Cluster, job: &Job) {
     }
 }
 
-/// Forgets moves that have ended, and has the keys deleted that they have left.
-fn tidy(node: &Node, cluster: &Arc<Cluster>) {
-    if cluster.look(|state| state.moves().is_empty() && state.copies().is_empty()) {
+/// Forgets moves that have ended, and has the keys deleted that they have left. `looks_at_all`: also at slots that were empty,
+/// as DEBUG RELOAD may have loaded an older snapshot.
+fn tidy(node: &Node, cluster: &Arc<Cluster>, looks_at_all: bool) {
+    let is_tidy = cluster.look(|state| {
+        let has_no_copies =
+            state.copies().is_empty() || !looks_at_all && state.copies_in_use().is_empty();
+        state.moves().is_empty() && has_no_copies
+    });
+    if is_tidy {
         return;
     }
     let has_ended = cluster.act(|state, _| {
         let has_ended = end_in(state, cluster);
         // A replica that was just elected still applies the stream of its old primary.
-        if !node.following.is_replica() {
+        if node.following.is_replica() != state.my_claim().0 {
             state.drop_copies(has_keys(&node.keyspace));
         }
         has_ended

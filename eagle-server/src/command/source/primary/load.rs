@@ -189,6 +189,7 @@ fn stage(
 
 fn adopt(node: &Node, link: &Link, loaded: &Loaded, id: String, offset: u64) -> io::Result<()> {
     let identity = Identity::followed(id);
+    crate::command::service::moves::hear_snapshot(node, &loaded.notes);
     let selected = selected(loaded);
     replace(
         node,

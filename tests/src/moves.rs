@@ -1,0 +1,60 @@
+//! Atomic slot migrations, as tests begin and watch them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::{Client, Reply, Server, wait_until};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Asks a source to move the slots from `first` to `last` to the node with the ID `target`.
+pub fn begin(source: &mut Client, (first, last): (u16, u16), target: &str) -> Reply {
+    let (first, last) = (first.to_string(), last.to_string());
+    source.call(&[
+        "CLUSTER",
+        "MIGRATESLOTS",
+        "SLOTSRANGE",
+        &first,
+        &last,
+        "NODE",
+        target,
+    ])
+}
+
+/// The migrations of a node, newest first, each with its fields that are texts.
+pub fn all(client: &mut Client) -> Vec<BTreeMap<String, String>> {
+    let jobs = client.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
+    let fields = |job: &Reply| {
+        let pairs = job
+            .items()
+            .chunks(2)
+            .filter(|pair| pair[1].bytes().is_some());
+        pairs.map(|pair| (pair[0].text(), pair[1].text())).collect()
+    };
+    jobs.items().iter().map(fields).collect()
+}
+
+/// A field of a node's newest migration; empty if there is none.
+pub fn field(server: &Server, name: &str) -> String {
+    let jobs = all(&mut server.client());
+    jobs.first()
+        .map(|job| job[name].clone())
+        .unwrap_or_default()
+}
+
+/// The state of a node's newest migration.
+pub fn state(server: &Server) -> String {
+    field(server, "state")
+}
+
+/// Waits until a node's newest migration is in this state.
+#[track_caller]
+pub fn wait_state(server: &Server, wanted: &str) {
+    wait_until(wanted, PATIENCE, || state(server) == wanted);
+}
+
+/// Whether all migrations of a node have ended.
+pub fn are_over(server: &Server) -> bool {
+    let jobs = all(&mut server.client());
+    (jobs.iter()).all(|job| ["success", "failed", "cancelled"].contains(&job["state"].as_str()))
+}
