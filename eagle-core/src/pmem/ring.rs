@@ -25,8 +25,9 @@
 //! Writers do not wait for an ordinary reader. It copies bytes between floor and head, and then checks by the floor
 //! whether they were overwritten meanwhile ([`Lapped`]). Two fences keep that order on every processor, as in a
 //! seqlock. For a reader that *holds*, commits wait until it has moved on. One of these, the *archiver*, misses
-//! nothing at all ([`Pool::ring_archiver`]). The floor rises in steps, and is persistent before the first byte below
-//! it is overwritten.
+//! nothing at all ([`Pool::ring_archiver`]). For a *rescued* reader, commits copy its unread bytes to memory instead of
+//! waiting ([`Pool::ring_rescued_reader`]). The floor rises in steps, and is persistent before the first byte below it
+//! is overwritten.
 //!
 //! # Checksums
 //!
@@ -34,6 +35,7 @@
 //! to read a ring whose medium cannot be trusted, and are checked by [`check`].
 
 mod reader;
+mod rescue;
 
 pub use reader::RingReader;
 
@@ -47,6 +49,7 @@ use super::{
 use crate::sync::{Guard, waiting};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use reader::Spill;
+use rescue::Rescue;
 use std::{
     fmt,
     sync::atomic::{AtomicBool, AtomicU64, Ordering, fence},
@@ -144,6 +147,8 @@ struct Producer {
     /// The number of the archiver, and what it reads from memory.
     archiver: Option<u64>,
     spill: Spill,
+    /// One for each rescued reader that was not lapped.
+    rescues: Vec<Rescue>,
     /// Threads that wait for readers to move on.
     waiting: usize,
     /// How often the ring was removed, or the stream replaced. Changes made before the next ring are in none.
@@ -290,6 +295,7 @@ impl Ring {
 
     #[cold]
     fn set_floor(&self, medium: &Medium, producer: &mut Producer, floor: u64) {
+        producer.rescue_below(medium, floor);
         producer.floor = floor;
         self.floor.store(floor, Ordering::Relaxed);
         // A reader that sees a byte stored after this also sees this floor.
@@ -348,9 +354,13 @@ impl Append<'_> {
         }
         at = self.bytes(at, record.body);
         debug_assert_eq!(at, self.head);
-        if self.spills {
+        // Only a record that is larger than the ring raises the floor above its own start.
+        if self.producer.floor > self.producer.head {
             let bring = if self.brings { record.bring } else { &[] };
-            self.producer.spill_record([bring, record.body]);
+            if self.spills {
+                self.producer.spill_record([bring, record.body]);
+            }
+            self.producer.rescue_record([bring, record.body], self.head);
         }
     }
 
@@ -493,6 +503,7 @@ impl Pool {
                     .floor
                     .max(producer.head.saturating_sub(bytes - STEP_BYTES));
                 self.copy_ring(&mut tx, old, new, floor, producer.head);
+                producer.rescue_below(self.medium(), floor);
                 if producer.lowest_hold().is_some_and(|at| at < floor) {
                     producer.spill(self.medium());
                 }
@@ -512,6 +523,7 @@ impl Pool {
         producer.read_piece(self.medium());
         if bytes == 0 {
             producer.holds.clear();
+            producer.rescues.clear();
             producer.forget_archiver();
             producer.given_up += 1;
             producer.state = NO_STATE;
@@ -622,6 +634,7 @@ impl Rebased<'_> {
         producer.state = NO_STATE;
         producer.given_up += 1;
         producer.holds.clear();
+        producer.rescues.clear();
         producer.forget_archiver();
         producer.read_piece(self.medium);
         ring.head.store(head, Ordering::Release);

@@ -306,3 +306,38 @@ fn the_archiver_misses_nothing() {
     assert!(pool.ring_archiver(0).is_none(), "that is overwritten");
     assert!(pool.ring_archiver(pool.ring_head()).is_some());
 }
+
+#[test]
+fn rescued_readers_miss_nothing_within_their_limit() {
+    let pool = pool();
+    let resize = |bytes| pool.ring_resize(&mut pool.lane(), &pin(), Some(bytes));
+    resize(2000).unwrap();
+    let mut limited = pool.ring_rescued_reader(5000).unwrap();
+    let bodies: Vec<Vec<u8>> = (0..600_usize)
+        .map(|turn| {
+            let len = [7, 300, 1900, 40, 9000, 2304, 2305][turn % 7];
+            (0..len).map(|at| (at * 31 + turn) as u8).collect()
+        })
+        .collect();
+    let stream = bodies.concat();
+    let read_all = |mut reader: super::RingReader| {
+        let (mut read, mut bytes) = (Vec::new(), [0; 700]);
+        while read.len() < stream.len() {
+            let len = reader.read(&mut bytes).unwrap();
+            read.extend_from_slice(&bytes[..len]);
+        }
+        assert!(read == stream);
+    };
+    let [beside, afterwards] = [(); 2].map(|()| pool.ring_rescued_reader(1 << 30).unwrap());
+    std::thread::scope(|scope| {
+        scope.spawn(|| read_all(beside));
+        for (turn, body) in bodies.iter().enumerate() {
+            pool.ring_append(&record(body)).unwrap();
+            if turn % 50 == 0 {
+                resize([500, 2000, 8000][turn % 3]).unwrap();
+            }
+        }
+    });
+    read_all(afterwards);
+    assert_eq!(limited.read(&mut [0; 16]), Err(Lapped));
+}

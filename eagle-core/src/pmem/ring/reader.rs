@@ -5,6 +5,7 @@
 //! be only one such record at a time; the next one waits until the archiver has read it.
 
 use super::super::pool::{Pool, Shared};
+use super::rescue::{Chunk, Rescue};
 use super::{Lapped, Medium, Producer};
 use std::{
     sync::{
@@ -108,18 +109,38 @@ impl Pool {
     /// Creates a reader that starts at stream position `from`, if the ring has that. If it `holds`, appending threads
     /// wait for it: it must read, or be dropped.
     pub fn ring_reader(&self, from: u64, holds: bool) -> Option<RingReader> {
-        self.make_reader(from, holds, false)
+        self.make_reader(&mut self.ring().producer.lock(), from, holds, false)
     }
 
     /// Creates the reader that misses nothing, whatever is appended, unless the ring is removed or the stream
     /// replaced. Appending threads wait for it until it says that what it has read is safe: [`RingReader::release`].
     /// Also returns `None` if there is one already.
     pub fn ring_archiver(&self, from: u64) -> Option<RingReader> {
-        self.make_reader(from, true, true)
+        self.make_reader(&mut self.ring().producer.lock(), from, true, true)
     }
 
-    fn make_reader(&self, from: u64, holds: bool, archives: bool) -> Option<RingReader> {
+    /// Creates a reader that starts at the head. Appending threads do not wait for it: they copy its unread bytes to
+    /// memory before they overwrite them. It is lapped only if it is more than `bytes_max` behind then. The first record
+    /// that it reads brings it into its state.
+    pub fn ring_rescued_reader(&self, bytes_max: u64) -> Option<RingReader> {
         let mut producer = self.ring().producer.lock();
+        let from = producer.head;
+        let mut reader = self.make_reader(&mut producer, from, false, false)?;
+        producer.state = super::NO_STATE;
+        producer.holds_made += 1;
+        let number = producer.holds_made;
+        producer.rescues.push(Rescue::new(number, from, bytes_max));
+        reader.rescue = Some(number);
+        Some(reader)
+    }
+
+    fn make_reader(
+        &self,
+        producer: &mut Producer,
+        from: u64,
+        holds: bool,
+        archives: bool,
+    ) -> Option<RingReader> {
         let readable = producer.floor..=producer.head;
         let is_taken = archives && producer.archiver.is_some();
         if producer.place.bytes == 0 || is_taken || !readable.contains(&from) {
@@ -139,6 +160,7 @@ impl Pool {
             position: from,
             hold,
             archives,
+            rescue: None,
             given_up: producer.given_up,
         })
     }
@@ -152,6 +174,8 @@ pub struct RingReader {
     hold: Option<u64>,
     /// It is the archiver: see [`Pool::ring_archiver`].
     archives: bool,
+    /// The number of its copies in memory: see [`Pool::ring_rescued_reader`].
+    rescue: Option<u64>,
     /// Distinguishes its ring from later ones.
     given_up: u64,
 }
@@ -179,7 +203,13 @@ impl RingReader {
         let _guard = crate::sync::pin();
         let len = loop {
             let (place, head) = {
-                let producer = self.shared.ring.producer.lock();
+                let mut producer = self.shared.ring.producer.lock();
+                if let Some((chunk, skip)) = self.rescued(&mut producer) {
+                    drop(producer);
+                    let len = (chunk.len() - skip).min(into.len());
+                    into[..len].copy_from_slice(&chunk[skip..skip + len]);
+                    break len;
+                }
                 if self.archives
                     && let Some(len) = producer.read_spilled(self.position, into)
                 {
@@ -196,8 +226,8 @@ impl RingReader {
             if self.shared.ring.floor.load(Ordering::Relaxed) <= self.position {
                 break len;
             }
-            // What the archiver was reading has been spilled for it.
-            if !self.archives {
+            // These bytes were copied to memory for the archiver, and for a rescued reader.
+            if !self.archives && self.rescue.is_none() {
                 return Err(Lapped);
             }
         };
@@ -217,6 +247,13 @@ impl RingReader {
         let ring = &self.shared.ring;
         ring.producer.lock().release(hold, self.position);
         ring.space.notify_all();
+    }
+
+    /// The copy in memory that has the next byte, and the offset of that byte in it.
+    fn rescued(&self, producer: &mut Producer) -> Option<(Chunk, usize)> {
+        let (number, mut rescues) = (self.rescue?, producer.rescues.iter_mut());
+        let rescue = rescues.find(|rescue| rescue.number == number)?;
+        rescue.seek(self.position)
     }
 
     /// Whether the ring no longer has what comes next, or cannot be relied on to have it.
@@ -263,6 +300,10 @@ impl RingReader {
 
 impl Drop for RingReader {
     fn drop(&mut self) {
+        if let Some(number) = self.rescue {
+            let rescues = &mut self.shared.ring.producer.lock().rescues;
+            rescues.retain(|rescue| rescue.number != number);
+        }
         if let Some(hold) = self.hold {
             let ring = &self.shared.ring;
             let mut producer = ring.producer.lock();

@@ -54,6 +54,12 @@ impl Keyspace {
         self.pool().ring_archiver(from)
     }
 
+    /// A reader from the head on, whose unread bytes are kept in memory if the ring overwrites them, up to `bytes_max`;
+    /// see [`Pool::ring_rescued_reader`](crate::pmem::Pool::ring_rescued_reader).
+    pub fn ring_rescued_reader(&self, bytes_max: u64) -> Option<RingReader> {
+        self.pool().ring_rescued_reader(bytes_max)
+    }
+
     /// Appends a record that belongs to no view and no database; the head after it, if there is a ring.
     pub fn append_apart(&self, body: &[u8]) -> Option<u64> {
         self.pool().ring_append(&RingRecord::as_it_is(body))
