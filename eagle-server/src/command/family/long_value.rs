@@ -3,6 +3,7 @@
 //! Renaming a large collection takes no time, since the key only refers to it. But a long string, or a collection in a
 //! compact encoding, is in one block with its key and must be copied.
 
+use crate::cluster::Cluster;
 use crate::command::request::context::{Context, Flow};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
@@ -13,6 +14,7 @@ use crate::propagation::Stream;
 use bytes::Bytes;
 use eagle_core::store::{KeyInfo, Kind, View, Worker, key_slot};
 use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// A value of at least this many bytes that must be copied is worth another thread.
 const BYTES_MIN: u64 = 1 << 20;
@@ -141,6 +143,14 @@ impl Relocation {
         let (from_db, to_db) = (*from_db, *to_db);
         bulk::check_slot(node, key_slot(from), self.asking)?;
         check_keys(node, view, self.db, &[from, to])?;
+        // A slot may have been opened since the command was routed. Then no key of it may change its database.
+        let is_open = |cluster: &Arc<Cluster>| {
+            let topology = cluster.topology();
+            topology.is_open(key_slot(from)) || topology.is_open(key_slot(to))
+        };
+        if from_db != to_db && node.cluster.as_ref().is_some_and(is_open) {
+            return Err(bulk::SLOT_MOVED);
+        }
         if view.find(from_db, from).is_none() {
             return match self.kind {
                 // The key was deleted, or moved to another node, after the handler had found it.

@@ -1,4 +1,4 @@
-//! The databases that a request uses, for ACL.
+//! The databases that a request uses, for ACL and for slots that move.
 
 use super::spec::{Categories, KeyFlags};
 use super::table::Entry;
@@ -48,6 +48,26 @@ pub(super) fn find(
         found.push(unnamed(selected));
     }
     found
+}
+
+/// The words of MOVE or COPY that name the database of the destination. The last one counts. Other commands have none.
+pub(in crate::command) fn destinations<'a>(
+    entry: &Entry,
+    argv: &'a [&'a [u8]],
+) -> impl Iterator<Item = &'a [u8]> {
+    let positions = match entry.command.name {
+        "move" => 2..argv.len(),
+        "copy" => 4..argv.len(),
+        _ => 0..0,
+    };
+    let names_one = |at: &usize| *at == 2 || argv[at - 1].eq_ignore_ascii_case(b"db");
+    positions.filter(names_one).map(|at| argv[at])
+}
+
+/// The database that `word` names, if there are `count` databases.
+pub(in crate::command) fn parse(word: &[u8], count: usize) -> Option<u8> {
+    let db = u8::try_from(parse_i64(word)?).ok()?;
+    (usize::from(db) < count).then_some(db)
 }
 
 fn uses_selected(entry: &Entry) -> bool {

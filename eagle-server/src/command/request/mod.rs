@@ -5,7 +5,7 @@ pub mod blocking;
 mod channels;
 pub(in crate::command) mod client_line;
 pub(in crate::command) mod context;
-mod databases;
+pub(in crate::command) mod databases;
 pub(in crate::command) mod deadline;
 pub(in crate::command) mod describe;
 mod docs;

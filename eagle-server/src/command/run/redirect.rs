@@ -5,13 +5,12 @@ use crate::cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, ro
 use crate::cluster::{Entrance, Topology};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
-use crate::command::request::namespace;
 use crate::command::request::spec::{Flags, Traits};
-use crate::command::request::{Request, RoutedWord};
+use crate::command::request::{Request, RoutedWord, databases, namespace};
 use crate::config::Config;
 use crate::node::Thread;
 use crate::session::{ClientInfo, Session};
-use eagle_core::store::View;
+use eagle_core::store::{DATABASES_MAX, View};
 use smallvec::SmallVec;
 
 /// Where a request belongs. A transaction is judged by all that was queued.
@@ -40,28 +39,83 @@ pub(in crate::command) fn decide(
     }
     // A word that is no key cannot be missing.
     let names_keys = request.routed().all(|word| word.is_key);
+    // With several databases only EXEC looks for the keys, as in Valkey. An ASK for one queued command would send the
+    // whole transaction to the target, while the same key of another database may still be here.
+    let is_queued = session.in_multi() && request.queue().is_none() && config.databases() > 1;
     let is_missing =
-        |word: &RoutedWord<'_>| names_keys && view.find(session.db, word.name).is_none();
-    by_slots(topology, config, session, request, home, is_missing)
-}
-
-/// Where a command that a script calls belongs.
-pub(super) fn decide_call(topology: &Topology, cx: &Context<'_>, call: &Request<'_>) -> Route {
-    let is_missing = |word: &RoutedWord<'_>| {
-        cx.view.covers(word.slot) && cx.view.find(cx.session.db, word.name).is_none()
+        |db, word: &RoutedWord<'_>| names_keys && !is_queued && view.find(db, word.name).is_none();
+    let placing = Placing {
+        home,
+        routed_db: session.db,
     };
-    by_slots(topology, &cx.config, cx.session, call, None, is_missing)
+    by_slots(topology, config, session, request, placing, is_missing)
 }
 
-/// Routes a request by the slots of its words, or by `home` if it has none. `is_missing` is asked only about words in
-/// slots that are being moved.
+/// Where a command that a script calls belongs. The script began in database `script_db`.
+pub(super) fn decide_call(
+    topology: &Topology,
+    cx: &Context<'_>,
+    call: &Request<'_>,
+    script_db: u8,
+) -> Route {
+    let is_missing = |db, word: &RoutedWord<'_>| {
+        cx.view.covers(word.slot) && cx.view.find(db, word.name).is_none()
+    };
+    let placing = Placing {
+        home: None,
+        routed_db: script_db,
+    };
+    by_slots(topology, &cx.config, cx.session, call, placing, is_missing)
+}
+
+/// What routing knows about a request besides its words.
+struct Placing {
+    /// The slot of a request that has no words to be routed by.
+    home: Option<u16>,
+    /// The database that was selected when the client's request was routed. An ASK says nothing about keys of other
+    /// databases that a script selects: these may still be at the source.
+    routed_db: u8,
+}
+
+/// The commands of a request, each with the database in which it will run. The first runs in `db`.
+fn in_databases<'q, 'r>(
+    config: &Config,
+    request: &'q Request<'r>,
+    db: u8,
+) -> impl Iterator<Item = (u8, &'q Request<'r>)> {
+    let count = config.databases();
+    request.commands().iter().scan(db, move |db, command| {
+        if let ("select", [_, index]) = (command.entry.command.name, command.argv) {
+            // A SELECT that fails changes nothing.
+            *db = databases::parse(index, count).unwrap_or(*db);
+        }
+        Some((*db, command))
+    })
+}
+
+/// Whether a command that runs in `db` is a MOVE, or a COPY to another database, in a slot that this node moves key by
+/// key. The tool that moves the slot may have finished the other database already, and would leave the new key behind.
+fn crosses_databases(topology: &Topology, db: u8, command: &Request<'_>) -> bool {
+    let is_other = |word| {
+        command.entry.command.name == "move" || databases::parse(word, DATABASES_MAX) != Some(db)
+    };
+    let is_moving = |word: RoutedWord<'_>| match topology.is_mine(word.slot) {
+        true => topology.migrating_to(word.slot).is_some(),
+        false => topology.my_primary().is_none() && topology.importing_from(word.slot).is_some(),
+    };
+    databases::destinations(command.entry, command.argv).any(is_other)
+        && command.routed().any(is_moving)
+}
+
+/// Routes a request by the slots of its words, or by its home if it has none. `is_missing` is asked only about words in
+/// slots that are being moved, each with its database.
 fn by_slots(
     topology: &Topology,
     config: &Config,
     session: &Session,
     request: &Request<'_>,
-    home: Option<u16>,
-    is_missing: impl Fn(&RoutedWord<'_>) -> bool,
+    Placing { home, routed_db }: Placing,
+    is_missing: impl Fn(u8, &RoutedWord<'_>) -> bool,
 ) -> Route {
     let words = request.commands().iter().flat_map(Request::routed);
     let words: SmallVec<[RoutedWord<'_>; 4]> = words.collect();
@@ -74,7 +128,8 @@ fn by_slots(
     }
     let command = RoutedCommand {
         slots: &slots,
-        several_keys: words.iter().any(|word| word.name != words[0].name),
+        several_keys: routed_db != session.db
+            || words.iter().any(|word| word.name != words[0].name),
         is_write: request.has(Flags::WRITE),
         asking: session.asking || request.has(Flags::ASKING),
         readonly: session.readonly,
@@ -83,11 +138,25 @@ fn by_slots(
         is_shard_channel: request.has(Flags::PUBSUB),
         allow_shard_channels_when_down: config.cluster.cluster_allow_pubsubshard_when_down,
     };
-    route_joining(topology, &command, joins_slots(config, session), || {
-        let on_their_way = words.iter().filter(|word| topology.is_open(word.slot));
-        let missing = on_their_way.clone().filter(|word| is_missing(word)).count();
-        (missing, on_their_way.count())
-    })
+    let commands = || in_databases(config, request, session.db);
+    let route = route_joining(topology, &command, joins_slots(config, session), || {
+        let (mut missing, mut count) = (0, 0);
+        for (db, command) in commands() {
+            for word in command.routed().filter(|word| topology.is_open(word.slot)) {
+                missing += usize::from(is_missing(db, &word));
+                count += 1;
+            }
+        }
+        (missing, count)
+    });
+    let must_wait = !matches!(route, Route::Refused(_))
+        && slots.iter().any(|slot| topology.is_open(*slot))
+        && config.databases() > 1
+        && commands().any(|(db, command)| crosses_databases(topology, db, command));
+    match must_wait {
+        true => Route::Refused(TRY_AGAIN),
+        false => route,
+    }
 }
 
 /// The error for a command that does not run here: a redirection, or why it runs nowhere.

@@ -103,6 +103,7 @@ pub(in crate::command) fn execute(
             Some(_) => request.slots().first().copied(),
             None => None,
         },
+        db,
         read_only,
         script,
         request: &request,
@@ -231,6 +232,8 @@ pub(super) struct ScriptHost<'h, 'x> {
     pub(super) cross_slot: bool,
     /// In a cluster: the slot of the keys so far.
     pub(super) slot: Option<u16>,
+    /// The database in which it began.
+    pub(super) db: u8,
     /// Takes the replies of its calls, in the script's protocol.
     pub(super) scratch: Writer,
     /// It has called a command that writes.

@@ -48,7 +48,7 @@ impl ScriptHost<'_, '_> {
         if routing::covers_all(&self.cx.config, self.cx.session, &topology, call.entry) {
             return told("Script attempted to run a command that is about the keys of all nodes");
         }
-        match redirect::decide_call(&topology, self.cx, call) {
+        match redirect::decide_call(&topology, self.cx, call, self.db) {
             Route::Here => {}
             Route::Refused(DOWN_READ_ONLY) => {
                 return told(
@@ -62,7 +62,7 @@ impl ScriptHost<'_, '_> {
                 self.cx.again = Some(Again::AtOwnerOf(slot));
                 return Err(Refusal::Stop);
             }
-            _ => return told("Script attempted to access a non local key in a cluster node"),
+            _ => return told(self.cx.config.manners().script_key_is_elsewhere()),
         }
         Ok(())
     }
