@@ -12,7 +12,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 /// Connects the cluster with this node and its clients.
-pub(super) struct ClientsOf(pub(super) Weak<Node>);
+pub(super) struct ClientsOf(pub(super) Weak<Node>, pub(super) command::ServedSlots);
 
 impl cluster::Listener for ClientsOf {
     fn published(&self, channel: &[u8], message: &[u8], sharded: bool) {
@@ -87,9 +87,7 @@ impl cluster::Listener for ClientsOf {
         if let Some(node) = self.0.upgrade() {
             node.cluster.iter().for_each(|cluster| cluster.jobs.wake());
             node.slot_stats.reset(|slot| !topology.is_my_shards(slot));
-            node.tell_caches(|tracking, to| {
-                tracking.lose_slots(|slot| !topology.is_my_shards(slot), to);
-            });
+            self.1.follow(&node, topology);
             command::follow_slots(&node, |slot| !topology.is_my_shards(slot));
         }
     }

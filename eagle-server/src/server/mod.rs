@@ -202,7 +202,8 @@ fn serve(
     // This is the only place that sets it.
     let _ = observed.set(Arc::downgrade(&node));
     if let Some(cluster) = &node.cluster {
-        cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node))));
+        let served = command::ServedSlots::of(&cluster.topology());
+        cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node), served)));
     }
     follow_config(&node);
     append_log::watch(&node);

@@ -57,6 +57,16 @@ impl WatchTable {
         }
     }
 
+    /// Sets the flags of the watched keys of all databases in the slots for which `is_lost` returns true.
+    pub(crate) fn touch_slots(&self, is_lost: impl Fn(u16) -> bool) {
+        for shard in &self.shards {
+            let shard = shard.lock();
+            let lost = shard.iter().filter(|((_, key), _)| is_lost(key_slot(key)));
+            lost.flat_map(|(_, flags)| flags)
+                .for_each(|flag| flag.store(true, Ordering::Release));
+        }
+    }
+
     /// How many different keys are watched.
     pub fn keys(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().len()).sum()

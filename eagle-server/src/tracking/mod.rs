@@ -225,6 +225,18 @@ impl Tracking {
         }
     }
 
+    /// Tells the clients in broadcast mode to drop everything. The server does not know which keys they cache.
+    pub(crate) fn invalidate_broadcasts(&self, to: &Delivery<'_>) {
+        if self.prefixes() == 0 {
+            return;
+        }
+        for client in to.clients.all() {
+            if client.caching.flags().has(CachingFlags::BCAST) {
+                tell(&client, Stale::Everything, to);
+            }
+        }
+    }
+
     /// Tells all tracking clients to drop everything (FLUSHALL). `by` is the client that caused it.
     pub fn invalidate_all(&self, by: Option<Author>, to: &Delivery<'_>) {
         self.table.clear();

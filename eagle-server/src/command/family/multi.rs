@@ -83,7 +83,7 @@ fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         return Err(CommandError::new("ERR EXEC without MULTI"));
     };
     // The slots of the queued commands and of the watched keys are locked, so this result holds until the commit.
-    let changed = cx.session.watched.is_dirty(cx.now_ms);
+    let changed = cx.session.watched.is_dirty(cx.now_ms) || watches_lost_slot(cx);
     if !multi.aborted && !changed {
         run_transaction(cx, multi);
         return Ok(Flow::Done);
@@ -95,6 +95,17 @@ fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     }
     cx.out.null_array();
     Ok(Flow::Done)
+}
+
+/// Whether a watched key is in a slot that has left this node. Its flag is set only a moment after the slot has left.
+fn watches_lost_slot(cx: &Context<'_>) -> bool {
+    let watched = &cx.session.watched;
+    let cluster = cx.node.cluster.as_ref().filter(|_| !watched.is_empty());
+    cluster.is_some_and(|cluster| {
+        let topology = cx.thread.topology(cluster);
+        let is_here = |slot| topology.is_my_shards(slot) || topology.importing_from(slot).is_some();
+        !watched.slots().all(is_here)
+    })
 }
 
 /// DISCARD -- drops the queued commands and stops watching keys.

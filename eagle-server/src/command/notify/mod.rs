@@ -7,4 +7,5 @@ pub(in crate::command) mod deliver;
 pub(in crate::command) mod end;
 pub(in crate::command) mod expired;
 pub(in crate::command) mod lock_wait;
+pub(in crate::command) mod lost_slots;
 pub(in crate::command) mod monitor;
