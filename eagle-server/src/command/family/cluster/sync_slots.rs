@@ -1,10 +1,11 @@
 //! CLUSTER SYNCSLOTS: what nodes say to each other when slots move ([`moves`](crate::cluster::moves)), as Valkey 9.1 has it.
 //!
 //! Only ESTABLISH has a reply. After it the target answers with requests of the same form. A primary that is Valkey also sends
-//! ESTABLISH and FINISH to its replicas. Between EagleDB nodes there are two more words:
+//! ESTABLISH and FINISH to its replicas. Between EagleDB nodes there are more words:
 //!
 //! - `PROBE`, which is answered in kind: the source learns how far the target lags.
 //! - `REQUEST NAME name SLOTSRANGE ... NODE id`: MIGRATESLOTS with a name that the target has chosen.
+//! - `FUNCTIONS`: FUNCTION DUMP, for which the other node then needs no further right.
 
 use super::migrate_slots::{check_room, error, export, owner, ranges, row};
 use super::{O_1, cluster, docs};
@@ -85,6 +86,7 @@ fn syncslots(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             }
         }
         "CAPA" => Ok(Flow::Done),
+        "FUNCTIONS" => cx.reply_bulk(&moves::dump_libraries(cx.node)),
         word if OF_LINKS.contains(&word) => Err(error(format!(
             "CLUSTER SYNCSLOTS {word} should only be used by slot migration clients"
         ))),

@@ -2,9 +2,9 @@
 
 use super::begin::keep;
 use super::copier::{Copier, STEP_BYTES};
-use super::link::{Link, call_with_slots, silence};
+use super::link::{LOST, Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
-use super::{CAPABILITY, Failure, pause};
+use super::{CAPABILITY, Failure, pause, refusal};
 use crate::cluster::Cluster;
 use crate::cluster::moves::{Job, Phase};
 use crate::cluster::state::NOT_NOW;
@@ -110,11 +110,19 @@ impl<'a> Attempt<'a> {
     pub fn run(mut self) -> Result<Link<'a>, Failure> {
         match self.send_all().and_then(|()| self.grant()) {
             Ok(()) => Ok(self.link),
-            // Valkey does not tell whether another attempt is of use, and makes none itself.
-            Err(Failure::Passing(why)) if self.heard.anything && !self.heard.capability => {
-                Err(Failure::Lasting(why))
-            }
+            Err(Failure::Passing(why)) if !self.heard.capability => Err(self.judge(why)),
             Err(failure) => Err(failure),
+        }
+    }
+
+    /// The failure of an attempt that has broken off for this reason, if the target is not known to be an EagleDB.
+    fn judge(&self, why: String) -> Failure {
+        let explain = || refusal::explain(self.node, self.job, &self.out);
+        match why.starts_with(LOST).then(explain).flatten() {
+            Some(reason) => Failure::Lasting(reason),
+            // Valkey does not tell whether another attempt is of use, and makes none itself.
+            None if self.heard.anything => Failure::Lasting(why),
+            None => Failure::Passing(why),
         }
     }
 
@@ -285,9 +293,11 @@ impl<'a> Attempt<'a> {
         (self.heard.anything, self.heard_at) = (true, Instant::now());
         self.job.status().heard_ms = unix_ms();
         match (&word.to_ascii_uppercase()[..], self.job.phase()) {
-            (b"ACK" | b"CAPA", _) => {
-                self.heard.capability |= rest.contains(&Reply::Bulk(CAPABILITY.into()))
+            (b"ACK" | b"CAPA", _) if rest.contains(&Reply::Bulk(CAPABILITY.into())) => {
+                self.heard.capability = true;
+                self.copier.note_eagledb();
             }
+            (b"ACK" | b"CAPA", _) => {}
             (b"PROBE", _) => self.heard.probe = true,
             (b"REQUEST-PAUSE", Phase::Streaming) => self.heard.pause = true,
             (b"REQUEST-FAILOVER", Phase::Paused) => self.heard.failover = true,

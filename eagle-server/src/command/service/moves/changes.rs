@@ -6,8 +6,11 @@ use crate::command::request::table::{Entry, Lookup, table};
 use crate::propagation::parse_request;
 use eagle_core::store::{Keyspace, RingReader};
 
-/// Bytes to read from the ring at once.
+/// Bytes to read from the ring at once, unless a longer request is being read.
 const READ_BYTES: u64 = 256 << 10;
+
+/// The most bytes of changes that are kept in memory because the ring has overwritten them before they were read.
+const UNREAD_BYTES_MAX: u64 = 1 << 30;
 
 /// A request of the replication stream.
 pub(super) struct Change<'r> {
@@ -18,7 +21,35 @@ pub(super) struct Change<'r> {
     pub bytes: &'r [u8],
 }
 
-/// The reader. Writers never wait for it: if it falls behind by the size of the ring, the attempt fails.
+impl Change<'_> {
+    /// Whether Valkey runs this request with the same result. All that came after Redis 7.0 counts as unknown there,
+    /// unless it is listed here.
+    pub fn suits_valkey(&self) -> bool {
+        let is = |word: &[u8], other: &str| word.eq_ignore_ascii_case(other.as_bytes());
+        let command = self.entry.command;
+        match command.name {
+            "hpexpireat" | "hpersist" | "hsetex" | "hgetdel" => true,
+            // Valkey does not read payloads of all versions.
+            "restore" | "restore-asking" => false,
+            "bitop" => ["and", "or", "xor", "not"]
+                .iter()
+                .any(|operation| is(self.argv[1], operation)),
+            "zunionstore" | "zinterstore" => {
+                let counts = |pair: &[&[u8]]| is(pair[0], "aggregate") && is(pair[1], "count");
+                !self.argv.windows(2).any(counts)
+            }
+            _ => {
+                let mut numbers = command.docs.since.split('.').map(str::parse::<u32>);
+                matches!(
+                    (numbers.next(), numbers.next()),
+                    (Some(Ok(..7)), _) | (Some(Ok(7)), Some(Ok(0)))
+                )
+            }
+        }
+    }
+}
+
+/// The reader. Writers never wait for it. If it falls behind by more than [`UNREAD_BYTES_MAX`], the attempt fails.
 pub(super) struct Changes {
     reader: RingReader,
     /// The beginning of a request.
@@ -30,7 +61,7 @@ impl Changes {
     /// All changes from now on; `None` if there is no ring.
     pub fn open(keyspace: &Keyspace) -> Option<Changes> {
         Some(Changes {
-            reader: keyspace.ring_reader(keyspace.forget_ring_state(), false)?,
+            reader: keyspace.ring_rescued_reader(UNREAD_BYTES_MAX)?,
             unparsed: Vec::new(),
             db: 0,
         })
@@ -42,19 +73,17 @@ impl Changes {
         keyspace: &Keyspace,
         mut visit: impl FnMut(&Change<'_>),
     ) -> Result<(), Failure> {
-        let lapped = || {
-            Failure::Passing(
-                "Changes were lost from the log ring before they were read: see pool-log-size"
-                    .into(),
-            )
-        };
+        let lapped =
+            || Failure::Passing("Changes were lost from the log ring before they were read".into());
         if !keyspace.ring_is_on() {
             return Err(lapped());
         }
         let head = keyspace.ring_head();
         while self.reader.position() < head {
             let (len, left) = (self.unparsed.len(), head - self.reader.position());
-            self.unparsed.resize(len + left.min(READ_BYTES) as usize, 0);
+            // A long request is parsed again after each read, so the reads grow with it.
+            let wanted = left.min(READ_BYTES.max(len as u64));
+            self.unparsed.resize(len + wanted as usize, 0);
             match self.reader.read(&mut self.unparsed[len..]) {
                 Ok(count @ 1..) => self.unparsed.truncate(len + count),
                 _ => return Err(lapped()),
@@ -84,6 +113,7 @@ impl Changes {
             }
             self.unparsed.drain(..done);
         }
+        self.unparsed.shrink_to(2 * READ_BYTES as usize);
         // The head is between two requests.
         self.unparsed.is_empty().then_some(()).ok_or_else(lapped)
     }

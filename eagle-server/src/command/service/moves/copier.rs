@@ -9,6 +9,8 @@
 //!   else                                          it is dropped, and the keys that it changed are *stale*: they are sent again
 //! ```
 //!
+//! A change that the target may not know counts as the third kind, so the target gets its result.
+//!
 //! Each step locks one slot, reads the ring to its head, and then reads keys. So every change of a key comes either before the
 //! key is read, or is seen after it was sent. A step is short, as large values go in [pieces](super::pieces).
 
@@ -19,6 +21,7 @@ use super::pause::LOCK_WAIT_MAX;
 use super::pieces::Pieces;
 use crate::cluster::SlotSet;
 use crate::cluster::migrate::SlotClaim;
+use crate::command::request::databases;
 use crate::command::request::keys::{self, KeyRef};
 use crate::command::request::spec::{KeyFlags, Scope};
 use crate::node::Node;
@@ -60,7 +63,8 @@ struct Progress {
     stale_bytes: usize,
     /// The stale key that is being sent in pieces.
     large: Option<Large>,
-    databases: u8,
+    /// The target is an EagleDB, so it knows all commands.
+    is_eagledb: bool,
 }
 
 struct Large {
@@ -85,7 +89,7 @@ impl<'a> Copier<'a> {
                 stale: BTreeMap::new(),
                 stale_bytes: 0,
                 large: None,
-                databases: node.config.load().databases() as u8,
+                is_eagledb: false,
             },
         }
     }
@@ -93,6 +97,11 @@ impl<'a> Copier<'a> {
     /// Whether there is a log ring. If not, the keys must not change.
     pub fn sees_changes(&self) -> bool {
         self.changes.is_some()
+    }
+
+    /// Notes that the target is an EagleDB. Until then it gets only requests that Valkey knows too.
+    pub fn note_eagledb(&mut self) {
+        self.progress.is_eagledb = true;
     }
 
     /// Reads no more changes.
@@ -211,11 +220,20 @@ impl Progress {
         } = *change;
         let keys = keys::find(entry, argv);
         let placed = |key: &KeyRef| (key_slot(argv[key.position]), argv[key.position]);
-        // These also use keys that they do not name: of another database, or by a pattern.
-        let crosses_databases = matches!(entry.command.name, "move" | "copy");
-        let names_all = !crosses_databases && entry.command.scope != Scope::Patterns;
+        let other_db = databases::destinations(entry, argv).last();
+        let other_db = other_db.and_then(|word| databases::parse(word, DATABASES_MAX));
+        // Some commands use keys that they do not name: of another database, or by a pattern.
+        let names_all = other_db.is_none() && entry.command.scope != Scope::Patterns;
         let is_sent = |(slot, key)| self.walked.contains(slot) && !self.is_stale(slot, db, key);
-        if names_all && !keys.is_empty() && keys.iter().map(placed).all(is_sent) {
+        let is_one_slot = || {
+            keys.windows(2)
+                .all(|two| placed(&two[0]).0 == placed(&two[1]).0)
+        };
+        if names_all
+            && !keys.is_empty()
+            && keys.iter().map(placed).all(is_sent)
+            && (self.is_eagledb || change.suits_valkey() && is_one_slot())
+        {
             return out.of(db).extend_from_slice(change.bytes);
         }
         if let ([key], true, Some(large)) = (&keys[..], names_all, &mut self.large)
@@ -228,9 +246,10 @@ impl Progress {
         let changed = keys.iter().filter(|key| !key.flags.has(KeyFlags::RO));
         for (slot, key) in changed.map(placed) {
             if self.walked.contains(slot) || self.walking() == Some(slot) {
-                match crosses_databases {
-                    true => (0..self.databases).for_each(|db| self.mark_stale(slot, db, key)),
-                    false => self.mark_stale(slot, db, key),
+                // Only in databases where the key has changed: the target may have fewer than this node.
+                self.mark_stale(slot, other_db.unwrap_or(db), key);
+                if entry.command.name == "move" {
+                    self.mark_stale(slot, db, key);
                 }
             }
         }
@@ -326,6 +345,7 @@ impl Large {
             request(out.of(db), &[b"UNLINK", key]);
             return Ok(true);
         };
+        out.has_arrays |= entry.kind() == Kind::Array;
         let mut pieces = match self
             .pieces
             .take()
@@ -368,6 +388,7 @@ fn write_whole(
     if replaces && entry.kind() != Kind::String {
         request(out.of(db), &[b"UNLINK", entry.key()]);
     }
+    out.has_arrays |= entry.kind() == Kind::Array;
     write_key(out.of(db), view, db, entry)
 }
 

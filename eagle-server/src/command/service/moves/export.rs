@@ -138,7 +138,7 @@ fn has_ended_there(node: &Node, job: &Job) -> bool {
 }
 
 /// A text in a map, as RESP2 has it.
-fn field<'r>(map: &'r Reply, name: &str) -> Option<&'r [u8]> {
+pub(super) fn field<'r>(map: &'r Reply, name: &str) -> Option<&'r [u8]> {
     let Reply::Array(items) = map else {
         return None;
     };

@@ -23,6 +23,9 @@ const LOOK: Duration = Duration::from_micros(500);
 /// Errors of a node that will soon be ready.
 const PASSING_ERRORS: [&str; 3] = ["TRYAGAIN", "LOADING", "BUSY"];
 
+/// How the reason of a failure begins if the connection was closed or has broken.
+pub(super) const LOST: &str = "Connection lost to the other node";
+
 pub(super) struct Link<'a> {
     node: &'a Node,
     job: &'a Job,
@@ -30,18 +33,33 @@ pub(super) struct Link<'a> {
     received: Vec<u8>,
     /// What the other node said to this one's password, if it refused it.
     login_error: Option<String>,
+    /// Writers may be waiting, so replies are awaited only briefly.
+    is_in_haste: bool,
 }
 
 impl<'a> Link<'a> {
     /// Connects to the job's other node, and logs in as for forwarded commands.
     pub fn open(node: &'a Node, job: &'a Job) -> Result<Link<'a>, Failure> {
+        Link::connect(node, job, false)
+    }
+
+    /// The same for a question whose answer is not worth a long wait.
+    pub fn open_in_haste(node: &'a Node, job: &'a Job) -> Result<Link<'a>, Failure> {
+        Link::connect(node, job, true)
+    }
+
+    fn connect(node: &'a Node, job: &'a Job, is_in_haste: bool) -> Result<Link<'a>, Failure> {
         let login = node.login();
+        // Valkey encrypts moves if `tls-replication` is set. Here `tls-cluster` alone does it too.
+        let connector = node.tls.replication_connector();
+        let connector = connector.as_ref().or(login.connector.as_ref());
         let connect = || {
-            let address = address_of(node, job).ok_or(ErrorKind::AddrNotAvailable)?;
+            let address = address_of(node, job, connector.is_some());
+            let address = address.ok_or(ErrorKind::AddrNotAvailable)?;
             let socket = TcpStream::connect_timeout(&address, CONNECT_TIME_MAX)?;
             socket.set_nodelay(true)?;
             let host = address.ip().to_string();
-            let stream = BlockingStream::connect(socket, login.connector.as_ref(), &host)?;
+            let stream = BlockingStream::connect(socket, connector, &host)?;
             stream.socket().set_nonblocking(true)?;
             io::Result::Ok(stream)
         };
@@ -53,6 +71,7 @@ impl<'a> Link<'a> {
             stream: connect().map_err(failed)?,
             received: Vec::new(),
             login_error: None,
+            is_in_haste,
         };
         if !login.password.is_empty() {
             let user = Some(&login.username[..]).filter(|name| !name.is_empty());
@@ -74,6 +93,7 @@ impl<'a> Link<'a> {
         let timeout = match self.job.phase() {
             // Writers wait, and the bus may tell meanwhile what was asked.
             Phase::Granted => CONNECT_TIME_MAX,
+            _ if self.is_in_haste => CONNECT_TIME_MAX,
             _ => Duration::from_secs(self.node.config.load().replication.repl_timeout.into()),
         };
         loop {
@@ -170,7 +190,7 @@ fn unless_waiting<T>(outcome: io::Result<T>) -> Result<Option<T>, Failure> {
 
 fn lost(error: &io::Error) -> Failure {
     Failure::Passing(format!(
-        "Connection lost to the other node ({error}). CLUSTER GETSLOTMIGRATIONS there may tell why"
+        "{LOST} ({error}). CLUSTER GETSLOTMIGRATIONS there may tell why"
     ))
 }
 
@@ -179,10 +199,11 @@ pub(super) fn silence() -> Failure {
     Failure::Passing("Timed out after too long with no interaction".into())
 }
 
-fn address_of(node: &Node, job: &Job) -> Option<SocketAddr> {
+fn address_of(node: &Node, job: &Job, has_tls: bool) -> Option<SocketAddr> {
     let topology = node.cluster.as_ref()?.topology();
-    let (_, peer) = topology.nodes().find(|(_, other)| other.id == job.peer)?;
-    Some(SocketAddr::new(peer.ip.as_str().parse().ok()?, peer.port))
+    let (index, peer) = topology.nodes().find(|(_, other)| other.id == job.peer)?;
+    let port = topology.ports(index).of_kind(has_tls);
+    Some(SocketAddr::new(peer.ip.as_str().parse().ok()?, port))
 }
 
 /// Sends `CLUSTER`, then `before`, the job's slots as `SLOTSRANGE first last ...`, and `after`.

@@ -13,6 +13,10 @@ pub(super) struct Outgoing {
     sent: usize,
     /// The database that is selected after them.
     db: u8,
+    /// The highest database that was selected.
+    pub db_max: u8,
+    /// There were requests for an array.
+    pub has_arrays: bool,
 }
 
 impl Outgoing {
@@ -20,6 +24,7 @@ impl Outgoing {
     pub fn of(&mut self, db: u8) -> &mut Vec<u8> {
         if std::mem::replace(&mut self.db, db) != db {
             select(&mut self.bytes, db);
+            self.db_max = self.db_max.max(db);
         }
         &mut self.bytes
     }

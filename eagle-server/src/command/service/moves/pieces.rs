@@ -8,11 +8,13 @@
 //! | list | from the head | pushes, pops and LTRIM that leave both the sent and the other part their own |
 //! | stream | by ID, groups at the end | adding, trimming, XDEL, and all about groups |
 //! | hash, set, sorted set | by cursor | all that name their [members](super::members), and ZREMRANGEBYSCORE |
+//! | array | by index | all whose [elements](super::elements) are known, which excludes an ARRING that resizes |
 //!
 //! After any other change the value is begun again.
 
 use super::changes::Change;
 use super::copier::STEP_BYTES;
+use super::elements::Elements;
 use super::members::Members;
 use super::outgoing::Outgoing;
 use crate::command::request::args::parse_integer;
@@ -41,6 +43,7 @@ pub(super) enum Pieces {
         last: Option<StreamId>,
     },
     Members(Members),
+    Array(Elements),
 }
 
 impl Pieces {
@@ -50,6 +53,7 @@ impl Pieces {
             Kind::String => Some(Pieces::String { sent: 0 }),
             Kind::List => Some(Pieces::List { sent: 0, rest: 0 }),
             Kind::Stream => Some(Pieces::Stream { last: None }),
+            Kind::Array => Some(Pieces::Array(Elements::default())),
             other => Members::of(other).map(Pieces::Members),
         }
     }
@@ -63,6 +67,7 @@ impl Pieces {
             }
             Pieces::Stream { .. } => entry.kind() == Kind::Stream,
             Pieces::Members(members) => entry.kind() == members.kind,
+            Pieces::Array(_) => entry.kind() == Kind::Array,
         }
     }
 
@@ -110,6 +115,9 @@ impl Pieces {
                 out,
             )),
             Pieces::Members(members) => members.send(view, db, key, out),
+            Pieces::Array(elements) => {
+                Ok(elements.send(&view.array(db, key)?.ok_or(FOUND)?, key, out))
+            }
         }
     }
 
@@ -132,6 +140,7 @@ impl Pieces {
             (Pieces::Members(_), "zremrangebyscore") => pass_on(),
             (Pieces::Members(members), name) => members.follow(name, change.argv),
             (Pieces::List { sent, rest }, _) => follow_list(sent, rest, change, out).is_some(),
+            (Pieces::Array(elements), _) => elements.follow(change, out).is_some(),
             (Pieces::String { .. }, _) => false,
         }
     }
