@@ -7,6 +7,8 @@
 //!   copier     the keys and their changes as requests; `pieces` for large values
 //!   fetch      a thread of the target that asks the source to begin (CLUSTER MIGRATION IMPORT)
 //!   import     a thread for each job of the target: has `safety` secure the keys, and claims the slots
+//!   libraries  the functions that such a target takes from the source
+//!   refusal    finds out why a Valkey has ended an import
 //!   replicas   tells replicas which slots are hidden
 //! ```
 
@@ -14,19 +16,23 @@ mod attempt;
 mod begin;
 mod changes;
 mod copier;
+mod elements;
 mod export;
 mod fetch;
 mod import;
+mod libraries;
 mod link;
 mod members;
 mod outgoing;
 mod pause;
 mod pieces;
+mod refusal;
 mod replicas;
 mod safety;
 mod watch;
 
 pub(in crate::command) use begin::{begin, forget_ended, keep};
+pub(in crate::command) use libraries::dump_libraries;
 pub(in crate::command) use pause::paused_slot;
 pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};
 pub(crate) use watch::pause_restored;
