@@ -4,6 +4,7 @@
 //! A text with such a character could forge a line. So each text is checked when it arrives, and these types cannot
 //! hold a bad one.
 
+use crate::config::client_networks::is_address_byte;
 use std::fmt;
 
 /// An IP address (or any text from `cluster-announce-ip`) of at most 45 bytes; empty if unknown.
@@ -24,8 +25,7 @@ impl IpText {
 
     /// Checks a text; `None` if it is too long or has a character that no address has.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        let allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b".:%-_".contains(byte);
-        if text.len() >= Self::FIELD_BYTES || !text.iter().all(allowed) {
+        if text.len() >= Self::FIELD_BYTES || !text.iter().all(is_address_byte) {
             return None;
         }
         let mut bytes = [0; Self::FIELD_BYTES];

@@ -407,9 +407,9 @@ fn parse_address(line: &mut NodeLine, text: &str) -> Result<(), &'static str> {
                 line.host_name = HostName::parse(part.as_bytes()).ok_or("malformed host name")?
             }
             Some(("shard-id", value)) => line.shard_id = Some(node_id(value)?),
+            // Redis and Valkey allow more names, and nothing depends on one.
             Some(("nodename", value)) => {
-                line.human_name =
-                    HumanName::parse(value.as_bytes()).ok_or("malformed node name")?;
+                line.human_name = HumanName::parse(value.as_bytes()).unwrap_or_default();
             }
             // The port before the `@` is of the other kind.
             Some((kind @ ("tcp-port" | "tls-port"), value)) => {
@@ -418,6 +418,7 @@ fn parse_address(line: &mut NodeLine, text: &str) -> Result<(), &'static str> {
             }
             // The other nodes will tell these again.
             Some(("client-ipv4" | "client-ipv6" | "availability-zone", _)) => {}
+            Some(("client-tcp-port" | "client-tls-port", _)) => {}
             Some(_) => return Err("unknown address attribute"),
         }
     }

@@ -42,6 +42,11 @@ pub fn is_host(host: &str) -> bool {
     is_word(host, 255, b".:-_")
 }
 
+/// Whether an address on the cluster bus may have this byte. None separates fields or lines in `nodes.conf`.
+pub(crate) fn is_address_byte(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || b".:%-_".contains(byte)
+}
+
 fn is_word(text: &str, bytes_max: usize, marks: &[u8]) -> bool {
     let may_be = |byte: u8| byte.is_ascii_alphanumeric() || marks.contains(&byte);
     (1..=bytes_max).contains(&text.len()) && text.bytes().all(may_be)

@@ -121,7 +121,10 @@ fn config_set_accepts_and_refuses_what_7_0_15_does() {
     ];
     for directive in of_7_0().filter(|d| !acts.contains(&d.name)) {
         for name in [directive.name].iter().chain(directive.aliases) {
-            for value in simple {
+            // Redis 7.0 announces any text. Here an address must not break the lines that it is written to.
+            let is_address = directive.name.ends_with("announce-ip");
+            let is_compared = |value: &&str| !is_address || !value.contains([' ', '+']);
+            for value in simple.into_iter().filter(is_compared) {
                 compare(name, value);
             }
         }

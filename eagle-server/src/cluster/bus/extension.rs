@@ -7,8 +7,8 @@
 //! 8  ...  data, NUL-padded
 //! ```
 //! The whole message is invalid if a length is not a multiple of 8, is less than 8, or exceeds the frame, or if a
-//! known type has invalid content. Unknown types are kept unchanged. Type 4 is unknown on purpose: Redis 8 and Valkey
-//! 8 use it for different things.
+//! known type has invalid content. Unknown types are kept unchanged, and so is a human-readable name that cannot be
+//! used. Type 4 is unknown on purpose: Redis 8 and Valkey 8 use it for different things.
 
 use super::codec::{DecodeError, Reader};
 use crate::cluster::address::{HostName, HumanName};
@@ -105,7 +105,11 @@ impl Extension {
         let malformed = DecodeError::Field("extension data");
         match kind {
             0 => HostName::parse(before_nul(&data)).map(Self::HostName),
-            1 => HumanName::parse(before_nul(&data)).map(Self::HumanName),
+            // Redis and Valkey allow more names. The sender must not seem dead because of its name.
+            1 => {
+                let name = HumanName::parse(before_nul(&data));
+                Some(name.map_or(Self::Unknown { kind, data }, Self::HumanName))
+            }
             2 => match data.split_at_checked(NodeId::BYTES) {
                 Some((id, ttl)) if ttl.len() == 8 => {
                     NodeId::parse(id).map(|id| Self::ForgottenNode {

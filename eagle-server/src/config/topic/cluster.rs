@@ -1,6 +1,6 @@
 //! Cluster nodes.
 
-use crate::config::client_networks::{ClientNetwork, ClientNetworks};
+use crate::config::client_networks::{ClientNetwork, ClientNetworks, is_address_byte};
 use crate::config::directive::topic;
 use crate::config::kind::{
     INT_MAX, LONG_MAX, OneOf, PORT, SIZE_MAX, TEXT, Text, YesNo, choices, int, memory,
@@ -63,7 +63,7 @@ topic! {
     /// Bus port; 0 means the client port plus 10000.
     cluster_port: u16 = 0, "cluster-port", PORT, IMMUTABLE;
     /// Address told to other nodes; empty lets them see for themselves.
-    cluster_announce_ip: String = String::new(), "cluster-announce-ip", TEXT;
+    cluster_announce_ip: String = String::new(), "cluster-announce-ip", Text { check: check_ip };
     /// Host name told to other nodes; empty means none.
     cluster_announce_hostname: String = String::new(),
         "cluster-announce-hostname", Text { check: check_hostname };
@@ -123,6 +123,18 @@ topic! {
     /// The most connections to other nodes that serve one client alone, while it is blocked or watches keys.
     cluster_proxy_dedicated_connections: u32 = 1000,
         "cluster-proxy-dedicated-connections", int(0, INT_MAX), OWN;
+}
+
+/// Accepts what fits into a message of the bus and into `nodes.conf`. The errors are those of Valkey.
+fn check_ip(address: &str) -> Result<(), &'static str> {
+    const BYTES_MAX: usize = 45;
+    if address.len() > BYTES_MAX {
+        return Err("cluster-announce-ip is too long");
+    }
+    match address.as_bytes().iter().all(is_address_byte) {
+        true => Ok(()),
+        false => Err("cluster-announce-ip contains invalid character"),
+    }
 }
 
 fn check_hostname(name: &str) -> Result<(), &'static str> {

@@ -2,7 +2,7 @@
 
 use crate::config::directive::topic;
 use crate::config::kind::{
-    INT_MAX, LONG_MAX, OneOf, PORT, Password, Secret, TEXT, YesNo, choices, int, memory,
+    INT_MAX, LONG_MAX, OneOf, PORT, Password, Secret, Text, YesNo, choices, int, memory,
 };
 use crate::config::special::{PrimaryAddress, PrimaryHostPort};
 
@@ -85,7 +85,8 @@ topic! {
     /// Show this replica in ROLE and INFO of the primary.
     replica_announced: bool = true, "replica-announced", YesNo;
     /// Address told to the primary; empty lets it see for itself.
-    replica_announce_ip: String = String::new(), "replica-announce-ip" | "slave-announce-ip", TEXT;
+    replica_announce_ip: String = String::new(),
+        "replica-announce-ip" | "slave-announce-ip", Text { check: check_address };
     /// Port told to the primary; 0 means the client port.
     replica_announce_port: u16 = 0, "replica-announce-port" | "slave-announce-port", PORT;
     /// Go on replicating when the append-only file cannot be written.
@@ -96,4 +97,13 @@ topic! {
     min_replicas_max_lag: u32 = 10, "min-replicas-max-lag" | "min-slaves-max-lag", int(0, INT_MAX);
     /// Whose serialized values are checked in full.
     sanitize_dump_payload: SanitizeDump = SanitizeDump::Never, "sanitize-dump-payload", OneOf;
+}
+
+/// The primary writes the address into a line of INFO, which sentinels split at commas.
+fn check_address(address: &str) -> Result<(), &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && byte != b',';
+    match address.bytes().all(is_allowed) {
+        true => Ok(()),
+        false => Err("replica-announce-ip contains invalid character"),
+    }
 }
