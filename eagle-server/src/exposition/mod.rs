@@ -17,7 +17,6 @@ use crate::metrics::{CommandTotals, Counter, WorkerStats, process};
 use crate::node::Node;
 use crate::tls::LiveTls;
 use eagle_core::store::DATABASES_MAX;
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -238,21 +237,13 @@ fn totals(page: &mut Exposition, node: &Node, totals: &[Total]) {
 
 fn network(page: &mut Exposition, node: &Node) {
     totals(page, node, NETWORK);
-    // Labels must be text, and each may occur only once.
-    let mut errors: BTreeMap<String, u64> = BTreeMap::new();
-    for (code, count) in node.errors.counts() {
-        let code = String::from_utf8(code.into()).unwrap_or_else(|error| {
-            let bytes = error.as_bytes();
-            bytes.escape_ascii().to_string()
-        });
-        *errors.entry(code).or_default() += count;
-    }
+    let errors = node.errors.public_counts().into_iter();
     page.labelled(
         MetricKind::Counter,
         "eagledb_errors_total",
-        "Error replies by code.",
+        "Error replies by code. Codes that scripts make up count as 'other'.",
         "error",
-        errors.into_iter().map(|(code, count)| (code, count as f64)),
+        errors.map(|(code, count)| (code.to_owned(), count as f64)),
     );
 }
 

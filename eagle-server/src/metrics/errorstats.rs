@@ -8,6 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// their length.
 const CODES_MAX: usize = 128;
 
+/// The codes of the server's own errors. A script can make any word a code, also the name of a key.
+const OWN_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT INVALIDOBJ IOERR LOADING \
+    MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOMASTERLINK NOPERM NOPROTO NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT \
+    TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
+
 #[derive(Default)]
 pub struct ErrorStats {
     counts: Mutex<BTreeMap<Box<[u8]>, u64>>,
@@ -43,6 +48,19 @@ impl ErrorStats {
             .iter()
             .map(|(code, count)| (code.clone(), *count))
             .collect()
+    }
+
+    /// The counts for readers who have not logged in: all codes that are not the server's own count as `other`.
+    pub(crate) fn public_counts(&self) -> BTreeMap<&'static str, u64> {
+        let mut counts = BTreeMap::new();
+        for (code, count) in self.counts() {
+            let own = OWN_CODES.split(' ').find(|own| *own.as_bytes() == *code);
+            *counts.entry(own.unwrap_or("other")).or_default() += count;
+        }
+        if self.overflowed() > 0 {
+            *counts.entry("other").or_default() += self.overflowed();
+        }
+        counts
     }
 
     /// Counts and logs a reply if it is an error for a peer that does not read replies: a primary, a replica, or the

@@ -87,7 +87,8 @@ reasons! {
 pub struct Finding {
     pub reason: Reason,
     pub level: Level,
-    /// Sentences with the names and figures, in one line.
+    /// Sentences with the names and figures, in one line. Anybody may read them on the monitoring pages, so they must
+    /// have no key, value or argument, and no text of an error reply, which may quote these.
     pub detail: String,
     /// This node refuses reads too, for a cause that other nodes need not have. So clients should go elsewhere.
     pub sends_away: bool,

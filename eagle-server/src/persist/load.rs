@@ -79,6 +79,24 @@ impl LoadError {
                 | LoadError::MemberExpiry { .. }
         )
     }
+
+    /// The text without the names of keys and members, for reports that need no login.
+    pub(crate) fn without_keys(&self) -> String {
+        match self {
+            LoadError::Read(ReadError::Module { name, .. }) => {
+                let name = name.clone();
+                ReadError::Module { name, key: None }.to_string()
+            }
+            LoadError::MemberExpiry { .. } => {
+                "A member of a set or sorted set expires (KeyDB's EXPIREMEMBER)".to_owned()
+            }
+            LoadError::Duplicate(_) => "RDB has a duplicated key".to_owned(),
+            LoadError::Read(_)
+            | LoadError::Store(_)
+            | LoadError::Databases(_)
+            | LoadError::Cancelled => self.to_string(),
+        }
+    }
 }
 
 impl std::error::Error for LoadError {}

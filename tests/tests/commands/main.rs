@@ -29,6 +29,7 @@ mod one_order;
 mod order;
 mod output_limits;
 mod page;
+mod public_pages;
 mod pubsub;
 mod script_commands;
 mod script_counts;

@@ -172,10 +172,7 @@ fn stage(
         Err(error) => {
             let _ = node.keyspace.drop_staged();
             if error.is_unsupported() {
-                return Err(io::Error::new(
-                    io::ErrorKind::Unsupported,
-                    error.to_string(),
-                ));
+                return Err(io::Error::new(io::ErrorKind::Unsupported, error));
             }
             tracing::warn!("Failed trying to load the MASTER synchronization DB: {error}");
             Err(match error {

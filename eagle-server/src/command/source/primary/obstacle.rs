@@ -75,6 +75,18 @@ pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
     }
 }
 
+/// `cause` for the health report, which needs no login. An unknown command may be a known one under a secret name, by the
+/// primary's `rename-command`. So only subcommands and the commands of modules, which have a dot, keep their names.
+pub(super) fn without_secrets(cause: &str) -> String {
+    let parts = cause.split_once("the command '");
+    match parts.and_then(|(before, rest)| Some((before, rest.rsplit_once('\'')?))) {
+        Some((before, (name, after))) if !name.contains(['.', ' ']) => {
+            format!("{before}a command that the log names{after}")
+        }
+        _ => cause.to_owned(),
+    }
+}
+
 /// The pause after so many snapshots in a row that could not be loaded.
 pub(super) fn rest(snapshots: u32) -> Duration {
     Duration::from_millis(500 << snapshots.min(16)).min(REST_MAX)

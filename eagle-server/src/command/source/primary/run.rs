@@ -6,6 +6,7 @@ use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::command::source::primary::{load, obstacle};
 use crate::config::Config;
 use crate::node::{Node, Thread};
+use crate::persist::load::LoadError;
 use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet};
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_core::store::{Access, Guard};
@@ -51,7 +52,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 refused_snapshots += 1;
                 rest = obstacle::rest(refused_snapshots);
-                note_refused_snapshot(link, error.to_string());
+                note_refused_snapshot(link, &error);
             }
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 tracing::warn!("{}", silence(phase))
@@ -78,18 +79,20 @@ fn stand_still(node: &Node, link: &Link, cause: &str) {
         "The link to the master is ended: {cause}. This replica has all before that, and does not ask again. To go on \
          without it, set replica-skip-unknown-commands yes"
     );
-    link.set_obstacle(Some(cause.to_owned()));
+    link.set_obstacle(Some(obstacle::without_secrets(cause)));
     let skips = || node.config.load().replication.replica_skip_unknown_commands;
     while !link.has_ended() && !node.shutdown.is_requested() && !skips() {
         std::thread::sleep(LOOK);
     }
 }
 
-/// Logs an [obstacle] in a snapshot, unless it is the same as before.
-fn note_refused_snapshot(link: &Link, cause: String) {
+/// Logs an [obstacle] in a snapshot, unless it is the same as before. Only the log names the key.
+fn note_refused_snapshot(link: &Link, error: &io::Error) {
+    let refusal = error.get_ref().and_then(|inner| inner.downcast_ref());
+    let cause = refusal.map_or_else(|| error.to_string(), LoadError::without_keys);
     if link.obstacle().as_ref() != Some(&cause) {
         tracing::warn!(
-            "Failed trying to load the MASTER synchronization DB: {cause}. The pause between two attempts doubles, up to \
+            "Failed trying to load the MASTER synchronization DB: {error}. The pause between two attempts doubles, up to \
              an hour; REPLICAOF tries at once"
         );
         link.set_obstacle(Some(cause));
