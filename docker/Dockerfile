@@ -10,7 +10,7 @@ ARG RUST_IMAGE=rust:1.95-bookworm
 ARG BINARY_IMAGE=build
 
 FROM ${RUST_IMAGE} AS build
-RUN rustup component add llvm-tools && apt-get update && apt-get install --yes --no-install-recommends redis-tools
+RUN rustup component add llvm-tools && apt-get update && apt-get install --yes --no-install-recommends libssl-dev pkg-config redis-tools
 WORKDIR /source
 COPY . .
 RUN eagle-server/package/optimise.sh \
@@ -19,9 +19,9 @@ RUN eagle-server/package/optimise.sh \
 FROM ${BINARY_IMAGE} AS binary
 
 FROM ${DEBIAN_IMAGE} AS runtime
-# redis-cli is what one looks at a server with, and what health checks run. The base may have it.
-RUN command -v redis-cli \
- || { apt-get update && apt-get install --yes --no-install-recommends redis-tools && rm -rf /var/lib/apt/lists/*; }
+# redis-cli is what one looks at a server with, and what health checks run. The server needs libssl. The base may have both.
+RUN { command -v redis-cli && ldconfig -p | grep libssl.so.3; } \
+ || { apt-get update && apt-get install --yes --no-install-recommends libssl3 redis-tools && rm -rf /var/lib/apt/lists/*; }
 # The numbers are those of the official Redis image, so that its volumes can be taken over. Whoever the container is run as
 # may write to /data; the files there are their owner's alone. redis-tools has made a user of that name with another number.
 RUN { ! getent passwd redis || userdel redis; } && { ! getent group redis || groupdel redis; } \

@@ -190,6 +190,7 @@ changed() {
 
 case ${1:-} in
   one | changed)
+    tests/setup.sh build
     "$@"
     exit
     ;;

@@ -14,15 +14,18 @@ needs() {
   done
 }
 
+# For the build, and so for every phase.
+needs cc=gcc pkg-config=pkg-config
+pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
 # The reference that replies are compared with, and its tools.
 reference=(redis-server=redis-server redis-cli=redis-tools redis-benchmark=redis-tools)
+compares=
 case $phases in
-  *" unit "* | *" integration "* | *" redis "*) needs "${reference[@]}" ;;
-  *) exit 0 ;;
+  *" unit "* | *" integration "* | *" redis "*) compares=yes ;;
 esac
+# openssl is for certificates, and for Redis's suite with TLS.
+[[ -z $compares ]] || needs "${reference[@]}" openssl=openssl
 [[ $phases != *" redis "* ]] || needs tclsh=tcl
-# For certificates, and for Redis's suite with TLS.
-needs openssl=openssl
 [[ $phases != *" redis "* ]] || tclsh <<<'exit [catch {package require tls}]' 2>/dev/null || missing+=(tcl-tls)
 if [[ $phases == *" integration "* ]]; then
   # For Python clients, counted instructions and networks that are cut.
@@ -37,7 +40,7 @@ if ((${#missing[@]})); then
   # The package starts a server of its own, which nobody here asked for.
   [[ " ${missing[*]} " != *" redis-server "* ]] || "${as_root[@]}" service redis-server stop 2>/dev/null || true
 fi
-if ! redis-server --version | grep -q 'v=7\.0\.15'; then
+if [[ $compares ]] && ! redis-server --version | grep -q 'v=7\.0\.15'; then
   echo "warning: the reference should be redis-server 7.0.15, this is $(redis-server --version)" >&2
 fi
 if [[ $phases == *" integration "* ]]; then

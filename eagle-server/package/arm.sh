@@ -1,6 +1,7 @@
 # shellcheck shell=bash disable=SC2034
 # Sourced by scripts that build EagleDB for 64-bit ARM and run it. On another machine that takes a cross compiler, the C library
 # for ARM, qemu-user, and Rust's standard library for the target; what is missing is installed, through apt (as root) and rustup.
+# Such a machine has no libssl for ARM, so OpenSSL is built from source into the binary, with make and perl.
 #
 #   prepare_arm                  or says what cannot be had, and fails
 #   build_arm PACKAGE OPTION...  cargo build; sets built to the folder with the result
@@ -15,7 +16,7 @@ tools=
 prepare_arm() {
   local tool missing=
   if [[ $(uname -m) != aarch64 ]]; then
-    for tool in aarch64-linux-gnu-gcc qemu-aarch64; do
+    for tool in aarch64-linux-gnu-gcc qemu-aarch64 make perl; do
       command -v $tool >/dev/null || missing=yes
     done
     [[ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ]] || missing=yes
@@ -23,7 +24,7 @@ prepare_arm() {
       ((EUID == 0)) || { echo "the cross compiler and qemu-user are not installed, and installing them takes root" >&2; return 1; }
       apt-get -qq update
       DEBIAN_FRONTEND=noninteractive apt-get -qq install --yes --no-install-recommends \
-        gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user >/dev/null ||
+        gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user make perl >/dev/null ||
         { echo "the cross compiler and qemu-user cannot be installed" >&2; return 1; }
     fi
     runner=(qemu-aarch64)
@@ -37,9 +38,10 @@ prepare_arm() {
 }
 
 build_arm() {
-  local package=$1 profile=debug
+  local package=$1 profile=debug features=()
   shift
+  [[ -z $tools ]] || features=(--features vendored-openssl)
   [[ " $* " != *" --release "* ]] || profile=release
-  cargo build --locked --package "$package" --target $target "$@"
+  cargo build --locked --package "$package" --target $target "${features[@]}" "$@"
   built=${CARGO_TARGET_DIR:-target}/$target/$profile
 }

@@ -4,6 +4,7 @@
 # usage: eagle-server/package/build.sh [FOLDER]     (default: target/package)
 #   ARCHITECTURE  amd64 or arm64, as Debian calls them; by default this machine's. For arm64 elsewhere see arm.sh
 #   EAGLEDB_BIN   a binary for it that is built already; otherwise optimise.sh builds one, or where it cannot, the release profile
+#   FEATURES      vendored-openssl builds OpenSSL into the binary, which then needs no libssl
 set -euo pipefail
 files=$(realpath "$(dirname "$0")")/files
 cd "$files/../../.."
@@ -24,7 +25,7 @@ if [[ -z ${EAGLEDB_BIN:-} ]]; then
     built=${CARGO_TARGET_DIR:-target}/optimised
   else
     echo "so this is a plain release build, which is slower" >&2
-    cargo build --release --locked --package eagledb
+    cargo build --release --locked --package eagledb --features "${FEATURES:-}"
     built=${CARGO_TARGET_DIR:-target}/release
   fi
   EAGLEDB_BIN=$built/eagledb
@@ -83,15 +84,20 @@ for script in postinst prerm postrm; do
   install --mode 755 "$files/$script" "$root/DEBIAN/"
 done
 printf '%s\n' /etc/eagledb/eagledb.conf /etc/logrotate.d/eagledb >"$root/DEBIAN/conffiles"
-# The C library the binary was linked with: the newest of the versions that its symbols name.
-libc=$("${tools}objdump" -T "$work/eagledb" | sed -n 's/.*GLIBC_\([0-9.]*\).*/\1/p' | sort --version-sort | tail -n 1)
+# linked_version PREFIX: of a library that the binary was linked with, the newest of the versions that its symbols name.
+linked_version() {
+  "${tools}objdump" -T "$work/eagledb" | sed -n "s/.*[ (]$1_\([0-9][0-9.]*\).*/\1/p" | sort --version-sort | tail -n 1
+}
+libc=$(linked_version GLIBC)
+# Empty if OpenSSL is in the binary.
+libssl=$(linked_version OPENSSL)
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: eagledb
 Version: $version
 Architecture: $architecture
 Maintainer: EagleDB developers <eagledb@localhost>
 Installed-Size: $(du --summarize --block-size 1024 "$root" | cut -f 1)
-Depends: libc6 (>= $libc), libgcc-s1, adduser
+Depends: libc6 (>= $libc), libgcc-s1, ${libssl:+libssl${libssl%%.*} (>= $libssl), }adduser
 Recommends: redis-tools
 Suggests: bash-completion, logrotate
 Section: database

@@ -4,6 +4,7 @@
 #
 # usage: eagle-server/package/optimise.sh [--check]     (--check only says whether the tools are there)
 #   LLVM_PROFDATA  the program that merges the counts. Its LLVM must be the compiler's
+#   FEATURES       of cargo: vendored-openssl
 #
 # It needs redis-tools, and llvm-profdata: `rustup component add llvm-tools`, or the system's package of the version that
 # `rustc --version --verbose` names.
@@ -31,7 +32,8 @@ build() {
   local flags
   read -ra flags <<<"${RUSTFLAGS:-}"
   flags+=("$1")
-  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") cargo build --release --locked --package eagledb --target "$host"
+  CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") cargo build --release --locked --package eagledb --target "$host" \
+    --features "${FEATURES:-}"
 }
 
 built=$target/$host/release/eagledb out=$target/optimised

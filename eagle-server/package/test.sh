@@ -27,7 +27,7 @@ fail() { echo "FAILED: $*" >&2 && exit 1; }
 command -v debootstrap >/dev/null || fail "this needs debootstrap: apt-get install debootstrap"
 
 say "a fresh Debian"
-debootstrap --variant=minbase --include=adduser,redis-tools,man-db bookworm "$root" "$mirror" >"$work/log" || {
+debootstrap --variant=minbase --include=adduser,libssl3,redis-tools,man-db bookworm "$root" "$mirror" >"$work/log" || {
   tail "$work/log" && exit 1
 }
 cp "$package" "$root/eagledb.deb"

@@ -7,6 +7,7 @@
 
 pub mod admin;
 pub mod binary;
+pub mod chains;
 pub mod client;
 pub mod cluster;
 pub mod code;

@@ -1,86 +1,91 @@
 //! The certificates that are trusted: those of `tls-ca-cert-file` and `tls-ca-cert-dir`.
 
-use super::certificate::{self, Summary};
+use super::certificate::{self, Summary, name_text};
 use crate::config::special::os_error_text;
-use rustls::pki_types::{CertificateDer, TrustAnchor};
+use openssl::error::ErrorStack;
+use openssl::stack::Stack;
+use openssl::x509::store::{X509Store, X509StoreBuilder};
+use openssl::x509::verify::X509VerifyParam;
+use openssl::x509::{X509, X509Ref, X509StoreContext, X509VerifyResult};
+use std::cmp::Ordering;
 use std::io;
 use std::path::{Path, PathBuf};
-use x509_parser::prelude::{X509Certificate, X509Version};
 
-/// One trusted certificate.
-#[derive(Debug)]
-pub(super) struct Authority {
-    pub der: CertificateDer<'static>,
-    pub summary: Summary,
-    /// Its subject, as the certificates that it has issued name it.
-    pub name: Vec<u8>,
-    /// Set if it may issue certificates. If not, it vouches only for itself.
-    pub anchor: Option<TrustAnchor<'static>>,
-    /// How many authorities may stand between it and a peer's certificate.
-    pub between_max: usize,
-}
+/// The trusted certificates, in the order of their files.
+pub(super) struct Authorities(Vec<X509>);
 
-impl Authority {
-    pub fn new(der: CertificateDer<'static>) -> Option<Authority> {
-        let parsed = certificate::parse(&der)?;
-        let anchor = webpki::anchor_from_trusted_cert(&der).ok();
-        let anchor = anchor.filter(|_| may_issue(&parsed) || is_old_root(&parsed));
-        Some(Authority {
-            summary: Summary::of(&parsed),
-            name: parsed.subject().as_raw().to_vec(),
-            anchor: anchor.map(|anchor| anchor.to_owned()),
-            between_max: between_max(&parsed),
-            der: der.clone(),
-        })
-    }
-}
-
-/// Whether the certificate says that its key may sign certificates.
-pub(super) fn may_issue(certificate: &X509Certificate<'_>) -> bool {
-    let usage = certificate.key_usage();
-    certificate.is_ca() && usage.is_ok_and(|usage| usage.is_none_or(|u| u.value.key_cert_sign()))
-}
-
-/// A self-signed certificate that cannot say, or does not say, whether it is an authority. OpenSSL takes it for one.
-fn is_old_root(certificate: &X509Certificate<'_>) -> bool {
-    let signs = matches!(certificate.key_usage(), Ok(Some(usage)) if usage.value.key_cert_sign());
-    certificate.subject().as_raw() == certificate.issuer().as_raw()
-        && matches!(certificate.basic_constraints(), Ok(None))
-        && (signs || certificate.version() == X509Version::V1)
-}
-
-/// How many authorities may stand between this one and a peer's certificate.
-pub(super) fn between_max(certificate: &X509Certificate<'_>) -> usize {
-    let constraints = certificate.basic_constraints().ok().flatten();
-    let limit = constraints.and_then(|constraints| constraints.value.path_len_constraint);
-    limit.map_or(usize::MAX, |limit| limit as usize)
-}
-
-/// Reads the authorities of a file and of a folder.
-pub(super) fn read(file: Option<&Path>, dir: Option<&Path>) -> Result<Vec<Authority>, String> {
-    let failed = |path: &Path, cause: &str| {
-        let path = path.display();
-        format!("Failed to configure CA certificate(s) file/directory: {path}: {cause}")
-    };
-    let mut all = Vec::new();
-    if let Some(file) = file {
-        all = certificate::read_all(file).map_err(|cause| failed(file, &cause))?;
-    }
-    if let Some(dir) = dir {
-        let files = files_in(dir).map_err(|error| failed(dir, &os_error_text(&error)))?;
-        for file in files {
-            match certificate::read_all(&file) {
-                Ok(certificates) => all.extend(certificates),
-                Err(cause) => tracing::info!("TLS: {} is not used: {cause}", file.display()),
+impl Authorities {
+    /// Reads the authorities of a file and of a folder.
+    pub fn read(file: Option<&Path>, dir: Option<&Path>) -> Result<Authorities, String> {
+        let failed = |path: &Path, cause: &str| {
+            let path = path.display();
+            format!("Failed to configure CA certificate(s) file/directory: {path}: {cause}")
+        };
+        let mut all = Vec::new();
+        if let Some(file) = file {
+            all = certificate::read_all(file).map_err(|cause| failed(file, &cause))?;
+        }
+        if let Some(dir) = dir {
+            let files = files_in(dir).map_err(|error| failed(dir, &os_error_text(&error)))?;
+            for file in files {
+                match certificate::read_all(&file) {
+                    Ok(certificates) => all.extend(certificates),
+                    Err(cause) => tracing::info!("TLS: {} is not used: {cause}", file.display()),
+                }
+            }
+            if all.is_empty() {
+                return Err(failed(dir, "the folder has no certificate"));
             }
         }
-        if all.is_empty() {
-            return Err(failed(dir, "the folder has no certificate"));
-        }
+        Ok(Authorities(all))
     }
-    all.sort_unstable_by(|a, b| a[..].cmp(&b[..]));
-    all.dedup();
-    Ok(all.into_iter().filter_map(Authority::new).collect())
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The authority that expires first.
+    pub fn first_to_expire(&self) -> Option<Summary> {
+        let summaries = self.0.iter().map(|authority| Summary::of(authority));
+        summaries.min_by_key(|summary| summary.ends_at_s)
+    }
+
+    /// A store with which OpenSSL verifies chains by these rules.
+    pub fn store(&self, rules: &X509VerifyParam) -> Result<X509Store, ErrorStack> {
+        let mut store = X509StoreBuilder::new()?;
+        store.set_param(rules)?;
+        for authority in &self.0 {
+            store.add_cert(authority.clone())?;
+        }
+        Ok(store.build())
+    }
+
+    /// The authorities between `own` and its root, from `own` upward. A peer has no use for the root: it must have that
+    /// one itself.
+    pub fn intermediates_above(&self, own: &X509Ref) -> Result<Vec<X509>, ErrorStack> {
+        let (store, none) = (self.store(&X509VerifyParam::new()?)?, Stack::new()?);
+        X509StoreContext::new()?.init(&store, own, &none, |context| {
+            // This builds the chain as far as it can. Whether the chain is good is for the peer to say.
+            context.verify_cert()?;
+            let above = context.chain().into_iter().flatten().skip(1);
+            let between = above.filter(|issuer| issuer.issued(issuer) != X509VerifyResult::OK);
+            Ok(between.map(X509Ref::to_owned).collect())
+        })
+    }
+
+    /// A line for the log if an authority lacks its issuer. OpenSSL trusts only chains that end at a self-signed authority.
+    pub fn note_missing_root(&self) -> Option<String> {
+        let is_present = |name| {
+            let mut subjects = self.0.iter().map(|authority| authority.subject_name());
+            subjects.any(|subject| matches!(subject.try_cmp(name), Ok(Ordering::Equal)))
+        };
+        let alone = self.0.iter().find(|a| !is_present(a.issuer_name()))?;
+        Some(format!(
+            "no peer is trusted through the authority '{}', because its issuer '{}' is not among the authorities",
+            name_text(alone.subject_name()),
+            name_text(alone.issuer_name())
+        ))
+    }
 }
 
 /// The files of a folder of authorities, sorted. If `openssl rehash` has prepared the folder, only those that it has

@@ -1,10 +1,14 @@
-//! Certificates: reading them from files, and what they say.
+//! Certificates: reading them from files and from peers, and what they say.
 
+use super::authorities::Authorities;
 use super::{key, pem};
+use openssl::asn1::{Asn1Time, Asn1TimeRef};
+use openssl::x509::{X509, X509NameRef, X509Ref};
+use parking_lot::RwLock;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
+use std::collections::BTreeMap;
 use std::path::Path;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// What people want to know of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,13 +24,14 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub(super) fn of(certificate: &X509Certificate<'_>) -> Summary {
-        let digits = certificate.serial.to_bytes_be().into_iter();
+    pub(super) fn of(certificate: &X509Ref) -> Summary {
+        let serial = certificate.serial_number().to_bn();
+        let digits = serial.and_then(|serial| serial.to_hex_str());
         Summary {
-            subject: printable(&certificate.subject().to_string()),
-            serial: digits.map(|byte| format!("{byte:02X}")).collect(),
-            begins_at_s: certificate.validity().not_before.timestamp(),
-            ends_at_s: certificate.validity().not_after.timestamp(),
+            subject: name_text(certificate.subject_name()),
+            serial: digits.map_or_else(|_| String::new(), |digits| format!("{:0>2}", &**digits)),
+            begins_at_s: unix_s(certificate.not_before()).unwrap_or(0),
+            ends_at_s: unix_s(certificate.not_after()).unwrap_or(0),
         }
     }
 
@@ -35,32 +40,62 @@ impl Summary {
     }
 }
 
-/// A text from a certificate, fit for one line of the log.
-pub(super) fn printable(text: &str) -> String {
+/// `None` if the time is malformed.
+fn unix_s(time: &Asn1TimeRef) -> Option<i64> {
+    let since = Asn1Time::from_unix(0).ok()?.diff(time).ok()?;
+    Some(i64::from(since.days) * 24 * 3600 + i64::from(since.secs))
+}
+
+/// A subject or an issuer as `O=Example, CN=name`, fit for one line of the log.
+pub(super) fn name_text(name: &X509NameRef) -> String {
     const CHARS_MAX: usize = 200;
+    let parts = name.entries().map(|entry| {
+        let field = entry.object().nid().short_name().unwrap_or("?");
+        format!("{field}={}", entry.data().to_string().unwrap_or_default())
+    });
+    let text = parts.collect::<Vec<_>>().join(", ");
     let shown = text.chars().take(CHARS_MAX);
     shown
         .map(|c| if c.is_control() { '?' } else { c })
         .collect()
 }
 
+/// Parsed certificates of peers that were trusted, by their bytes. OpenSSL 3 takes longer to parse a certificate than to
+/// verify it, and most peers come again. No verdict is kept: each handshake verifies its chain.
+static PARSED: RwLock<BTreeMap<Vec<u8>, X509>> = RwLock::new(BTreeMap::new());
+
 /// Parses a certificate of any version. `None` if it is none, or if bytes follow it.
-pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
-    match X509Certificate::from_der(der) {
-        Ok(([], certificate)) => Some(certificate),
-        _ => None,
+pub(super) fn parse(der: &[u8]) -> Option<X509> {
+    if let Some(known) = PARSED.read().get(der) {
+        return Some(known.clone());
     }
+    let certificate = X509::from_der(der).ok()?;
+    (certificate.to_der().ok()?.len() == der.len()).then_some(certificate)
 }
 
-/// All certificates in a file. There is at least one, and [`parse`] accepts each.
-pub(super) fn read_all(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+/// Lets [`parse`] return `certificate` for `der` without work.
+pub(super) fn remember(der: &[u8], certificate: &X509) {
+    const COUNT_MAX: usize = 256;
+    const BYTES_MAX: usize = 4096;
+    if der.len() > BYTES_MAX || PARSED.read().contains_key(der) {
+        return;
+    }
+    let mut parsed = PARSED.write();
+    if parsed.len() >= COUNT_MAX {
+        parsed.clear();
+    }
+    parsed.insert(der.to_vec(), certificate.clone());
+}
+
+/// All certificates in a file. There is at least one.
+pub(super) fn read_all(path: &Path) -> Result<Vec<X509>, String> {
     const LABELS: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
     let sections = pem::read(path)?;
     let mut certificates = Vec::new();
     for section in sections.iter().filter(|s| LABELS.contains(&&*s.label)) {
         let number = certificates.len() + 1;
         match parse(&section.der) {
-            Some(_) => certificates.push(CertificateDer::from(section.der.to_vec())),
+            Some(certificate) => certificates.push(certificate),
             None if section.label == "TRUSTED CERTIFICATE" => {
                 return Err(format!(
                     "certificate {number} has OpenSSL's trust settings, which are not supported; \
@@ -82,36 +117,50 @@ pub(super) fn read_all(path: &Path) -> Result<Vec<CertificateDer<'static>>, Stri
 /// A certificate with its chain and its private key: what one side shows to the other.
 pub(super) struct Identity {
     pub key: CertifiedKey,
-    /// Of the certificate in the chain that expires first.
+    /// Of the certificate in its file that expires first.
     pub summary: Summary,
 }
 
 impl Identity {
-    /// `pass` is empty if there is no pass phrase.
-    pub fn read(cert_file: &Path, key_file: &Path, pass: &[u8]) -> Result<Identity, String> {
+    /// `pass` is empty if there is no pass phrase. As in Redis, a certificate that is alone in its file gets its chain
+    /// from `authorities`.
+    pub fn read(
+        cert_file: &Path,
+        key_file: &Path,
+        pass: &[u8],
+        authorities: &Authorities,
+    ) -> Result<Identity, String> {
         let of_key = |cause| {
             let file = key_file.display();
             format!("Failed to load private key: {file}: {cause}")
         };
-        let chain = read_all(cert_file).map_err(|cause| {
+        let of_certificate = |cause| {
             let file = cert_file.display();
             format!("Failed to load certificate: {file}: {cause}")
-        })?;
+        };
+        let mut chain = read_all(cert_file).map_err(of_certificate)?;
         let key = key::read(key_file, pass).map_err(of_key)?;
-        let parsed: Vec<_> = chain.iter().filter_map(|der| parse(der)).collect();
+        let public = chain[0].public_key().and_then(|k| k.public_key_to_der());
         // rustls has a check of its own, but only for certificates of version 3.
-        if key.public_key().as_deref() != Some(parsed[0].public_key().raw) {
+        if !public.is_ok_and(|public| key.public_key().as_deref() == Some(&public[..])) {
             return Err(of_key(format!(
                 "the key does not belong to the first certificate in {} ({})",
                 cert_file.display(),
-                Summary::of(&parsed[0]).subject
+                Summary::of(&chain[0]).subject
             )));
         }
-        let summaries = parsed.iter().map(Summary::of);
+        let summaries = chain.iter().map(|certificate| Summary::of(certificate));
         let summary = summaries.min_by_key(|summary| summary.ends_at_s);
+        if let [own] = &chain[..] {
+            let intermediates = authorities.intermediates_above(own);
+            chain.extend(intermediates.map_err(|error| of_certificate(error.to_string()))?);
+        }
+        let shown = chain.iter().map(|c| c.to_der().map(CertificateDer::from));
+        let shown = shown.collect::<Result<_, _>>();
+        let shown = shown.map_err(|error| of_certificate(error.to_string()))?;
         Ok(Identity {
             summary: summary.expect("a chain has a certificate"),
-            key: CertifiedKey::new(chain, key),
+            key: CertifiedKey::new(shown, key),
         })
     }
 }

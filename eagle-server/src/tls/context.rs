@@ -1,19 +1,20 @@
 //! A context: all that the `tls-*` directives and their files say, ready for handshakes. It never changes; a new one
 //! replaces it.
 
-use super::authorities::{self, Authority};
+use super::authorities::Authorities;
 use super::certificate::{Identity, Summary};
 use super::renewal::Stamp;
 use super::resumption;
 use super::stream::{Acceptor, Connector};
 use super::suites::Offer;
-use super::verify::Verifier;
+use super::verify::{Trust, Verifier};
 use crate::config::topic::Tls;
 use crate::config::{ClientCertificates, MetricsTls, Secret};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub struct Context {
     /// For the metrics port, if it speaks TLS.
     pub(super) for_metrics: Option<Acceptor>,
     pub(super) connector: Connector,
-    /// What was asked for and is not offered, for the log.
+    /// What was asked for and is not offered or has no effect, for the log.
     pub(super) notes: Vec<String>,
     /// Of the certificate in `tls-cert-file` that expires first.
     pub(super) server_certificate: Summary,
@@ -65,13 +66,16 @@ impl Context {
             );
         }
         let offer = Offer::of(settings)?;
-        let server = Identity::read(cert_file, key_file, settings.tls_key_file_pass.as_bytes())?;
+        let authorities = Authorities::read(path(ca_file), path(ca_dir))?;
+        let pass = settings.tls_key_file_pass.as_bytes();
+        let server = Identity::read(cert_file, key_file, pass, &authorities)?;
         let client = identity_if_any(
             path(&settings.tls_client_cert_file),
             path(&settings.tls_client_key_file),
             &settings.tls_client_key_file_pass,
+            &authorities,
         )?;
-        let parts = Parts::new(offer, authorities::read(path(ca_file), path(ca_dir))?);
+        let parts = Parts::new(offer, &authorities, &settings.tls_ciphers)?;
 
         let serve = |clients| parts.server(&server, clients, settings.tls_prefer_server_ciphers);
         let acceptor = |config| Acceptor(Arc::new(config));
@@ -85,7 +89,8 @@ impl Context {
             MetricsTls::Yes => Some(acceptor(serve(ClientCertificates::Ignored)?)),
             MetricsTls::Mutual => Some(for_bus.clone()),
         };
-        let authorities = parts.authorities.iter().map(|known| &known.summary);
+        let mut notes = parts.offer.notes.clone();
+        notes.extend(authorities.note_missing_root());
         Ok(Context {
             settings: settings.clone(),
             stamp,
@@ -95,8 +100,8 @@ impl Context {
             connector: parts.connector(client.as_ref().or(Some(&server)))?,
             server_certificate: server.summary,
             client_certificate: client.map(|client| client.summary),
-            authority: authorities.min_by_key(|summary| summary.ends_at_s).cloned(),
-            notes: parts.offer.notes,
+            authority: authorities.first_to_expire(),
+            notes,
         })
     }
 
@@ -150,7 +155,7 @@ pub struct ClientFiles {
 impl ClientFiles {
     /// Reads the files. The error is a line for the user.
     pub fn connector(&self) -> Result<Connector, String> {
-        let authorities = authorities::read(self.ca_file.as_deref(), self.ca_dir.as_deref())?;
+        let authorities = Authorities::read(self.ca_file.as_deref(), self.ca_dir.as_deref())?;
         if authorities.is_empty() {
             return Err("TLS needs the certificate of an authority to verify servers".to_owned());
         }
@@ -158,8 +163,8 @@ impl ClientFiles {
         if cert_file.is_some() != key_file.is_some() {
             return Err("A client's certificate and its key must be given together".to_owned());
         }
-        let identity = identity_if_any(cert_file, key_file, &self.key_pass)?;
-        Parts::new(Offer::of(&Tls::default())?, authorities).connector(identity.as_ref())
+        let identity = identity_if_any(cert_file, key_file, &self.key_pass, &authorities)?;
+        Parts::new(Offer::of(&Tls::default())?, &authorities, "")?.connector(identity.as_ref())
     }
 }
 
@@ -167,7 +172,7 @@ impl ClientFiles {
 struct Parts {
     offer: Offer,
     provider: Arc<CryptoProvider>,
-    authorities: Arc<[Authority]>,
+    trust: Arc<Trust>,
 }
 
 impl Parts {
@@ -175,22 +180,21 @@ impl Parts {
         deprecated,
         reason = "ring has no post-quantum key exchange; aws-lc has, and takes minutes to build"
     )]
-    fn new(offer: Offer, authorities: Vec<Authority>) -> Parts {
+    fn new(offer: Offer, authorities: &Authorities, ciphers: &str) -> Result<Parts, String> {
         let provider = CryptoProvider {
             cipher_suites: offer.suites.clone(),
             ..ring::default_provider()
         };
-        Parts {
+        Ok(Parts {
             offer,
             provider: Arc::new(provider),
-            authorities: authorities.into(),
-        }
+            trust: Arc::new(Trust::new(authorities, ciphers).map_err(not_configured)?),
+        })
     }
 
     fn verifier(&self, is_required: bool) -> Arc<Verifier> {
         Arc::new(Verifier {
-            authorities: self.authorities.clone(),
-            algorithms: self.provider.signature_verification_algorithms,
+            trust: self.trust.clone(),
             is_required,
         })
     }
@@ -238,9 +242,10 @@ fn identity_if_any(
     cert_file: Option<&Path>,
     key_file: Option<&Path>,
     pass: &Secret,
+    authorities: &Authorities,
 ) -> Result<Option<Identity>, String> {
     let files = cert_file.zip(key_file);
-    let read = files.map(|(cert, key)| Identity::read(cert, key, pass.as_bytes()));
+    let read = files.map(|(cert, key)| Identity::read(cert, key, pass.as_bytes(), authorities));
     read.transpose()
 }
 
@@ -249,6 +254,6 @@ pub(super) fn path(value: &str) -> Option<&Path> {
     (!value.is_empty()).then(|| Path::new(value))
 }
 
-fn not_configured(error: rustls::Error) -> String {
+fn not_configured(error: impl Display) -> String {
     format!("Failed to configure TLS: {error}")
 }

@@ -1,7 +1,8 @@
 //! Why a peer was refused, or a connection has failed, in words for the log.
 
-use super::certificate::Summary;
-use super::key::SUPPORTED;
+use super::certificate::{Summary, name_text};
+use openssl::error::ErrorStack;
+use openssl::x509::X509StoreContextRef;
 use rustls::{
     AlertDescription, CertificateError, Error, InvalidMessage, OtherError, PeerIncompatible,
 };
@@ -15,9 +16,8 @@ pub(super) enum Distrust {
     UnknownAuthority,
     /// The certificate itself or one in its chain.
     OutOfDate(Summary),
+    /// The peer has not shown that it has the key of its certificate.
     BadSignature,
-    /// A key or a signature is of a kind that cannot be verified.
-    Algorithm,
     /// It is for clients and a server shows it, or the other way round.
     Purpose,
     Other(String),
@@ -36,14 +36,7 @@ impl fmt::Display for Distrust {
                 date(summary.begins_at_s),
                 date(summary.ends_at_s)
             ),
-            Distrust::BadSignature => {
-                write!(f, "a signature is wrong, or its key is weak; {SUPPORTED}")
-            }
-            Distrust::Algorithm => write!(
-                f,
-                "it is signed with SHA-1 or another unsupported algorithm; {SUPPORTED}, with SHA-256 or SHA-384, and \
-                 RSA also with SHA-512"
-            ),
+            Distrust::BadSignature => f.write_str("the peer's signature does not fit its key"),
             Distrust::Purpose => f.write_str("its key usage does not allow this side of TLS"),
             Distrust::Other(cause) => f.write_str(cause),
         }
@@ -52,21 +45,41 @@ impl fmt::Display for Distrust {
 
 impl std::error::Error for Distrust {}
 
-impl From<webpki::Error> for Distrust {
-    fn from(error: webpki::Error) -> Distrust {
-        use webpki::Error::*;
-        match error {
-            UnknownIssuer => Distrust::UnknownAuthority,
-            BadDer | BadDerTime | TrailingData(_) => Distrust::Damaged,
-            InvalidSignatureForPublicKey => Distrust::BadSignature,
-            UnsupportedSignatureAlgorithmContext(_)
-            | UnsupportedSignatureAlgorithmForPublicKeyContext(_) => Distrust::Algorithm,
-            RequiredEkuNotFoundContext(_) => Distrust::Purpose,
-            EndEntityUsedAsCa | UnsupportedCertVersion => Distrust::Other(
-                "an issuer in its chain is not marked as an authority (CA:TRUE)".to_owned(),
-            ),
-            other => Distrust::Other(format!("{other:?}")),
+impl Distrust {
+    /// Why OpenSSL has refused a chain.
+    pub fn found_by(context: &X509StoreContextRef) -> Distrust {
+        use openssl_sys::{
+            X509_V_ERR_CERT_HAS_EXPIRED, X509_V_ERR_CERT_NOT_YET_VALID,
+            X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, X509_V_ERR_INVALID_PURPOSE,
+            X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT,
+            X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY,
+            X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE,
+        };
+        let cause = context.error();
+        let Some(certificate) = context.current_cert() else {
+            return Distrust::Other(cause.to_string());
+        };
+        let subject = name_text(certificate.subject_name());
+        match cause.as_raw() {
+            X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
+            | X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN
+            | X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+            | X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE => Distrust::UnknownAuthority,
+            X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT => Distrust::Other(format!(
+                "the issuer of the authority '{subject}' is not among the authorities"
+            )),
+            X509_V_ERR_CERT_HAS_EXPIRED | X509_V_ERR_CERT_NOT_YET_VALID => {
+                Distrust::OutOfDate(Summary::of(certificate))
+            }
+            X509_V_ERR_INVALID_PURPOSE if context.error_depth() == 0 => Distrust::Purpose,
+            _ => Distrust::Other(format!("{cause}, in the certificate of '{subject}'")),
         }
+    }
+}
+
+impl From<ErrorStack> for Distrust {
+    fn from(error: ErrorStack) -> Distrust {
+        Distrust::Other(error.to_string())
     }
 }
 

@@ -17,8 +17,8 @@ const WRONG_PASS: &str = "the pass phrase is wrong";
 const NO_PASS: &str = "the key is encrypted, and no pass phrase is set";
 const OTHER_CIPHER: &str = "encrypt it anew with 'openssl pkcs8 -topk8 -v2 aes256'";
 
-/// The kinds of keys that can sign and be verified.
-pub(super) const SUPPORTED: &str =
+/// The kinds of keys that this side can sign with.
+const SUPPORTED: &str =
     "supported are RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, and Ed25519";
 
 type Der = Zeroizing<Vec<u8>>;

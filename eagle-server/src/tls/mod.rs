@@ -7,8 +7,9 @@
 //!                    stream: links between nodes, metrics port <----+
 //! ```
 //!
-//! As in Redis, a peer is trusted if one of the configured authorities vouches for its certificate. The names in the
-//! certificate are not compared with the peer's address: nodes know each other by IP addresses that change.
+//! As in Redis, a peer is trusted if one of the configured authorities vouches for its certificate, and OpenSSL
+//! decides that. The names in the certificate are not compared with the peer's address: nodes know each other by IP
+//! addresses that change.
 
 mod authorities;
 mod certificate;
@@ -16,11 +17,11 @@ mod context;
 mod failure;
 mod key;
 mod live;
-mod old_chain;
 mod pem;
 mod port;
 mod renewal;
 mod resumption;
+mod signature;
 mod stream;
 mod suites;
 mod tally;

@@ -187,7 +187,8 @@ fn tls12_suites(list: &str) -> (Vec<usize>, Vec<&str>) {
             }
         }
         match command {
-            "" | "SECLEVEL=0" | "SECLEVEL=1" | "SECLEVEL=2" => {}
+            // The level counts for certificates. Up to 3 it forbids none of these suites.
+            "" | "SECLEVEL=0" | "SECLEVEL=1" | "SECLEVEL=2" | "SECLEVEL=3" => {}
             "STRENGTH" => all.sort_by_key(|&(at, is_chosen)| is_chosen && is_meant(at, "AES128")),
             _ => missing.push(command),
         }

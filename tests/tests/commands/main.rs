@@ -41,6 +41,7 @@ mod server_commands;
 mod subscribers;
 mod threads;
 mod tls;
+mod tls_chains;
 mod tls_files;
 mod tls_page;
 mod type_dialects;

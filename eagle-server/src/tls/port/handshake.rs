@@ -10,6 +10,7 @@ use crate::config::CertificateUser;
 use crate::tls::certificate::{self, Summary};
 use crate::tls::failure::{Distrust, explained};
 use crate::tls::stream::{Acceptor, HANDSHAKE_TIME_MAX, of_handshake, too_slow};
+use openssl::nid::Nid;
 use rustls::pki_types::CertificateDer;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData};
@@ -20,7 +21,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
-use x509_parser::prelude::GeneralName;
 
 /// The most bytes that a client may send during its handshake.
 const RECEIVED_BYTES_MAX: usize = 128 << 10;
@@ -197,19 +197,16 @@ impl Accepted {
             return Vec::new();
         };
         if field == CertificateUser::CommonName {
-            let first = parsed.subject().iter_common_name().take(1);
-            return first
-                .flat_map(|name| name.as_str())
-                .map(str::to_owned)
-                .collect();
+            // As in Valkey, the bytes of the name count, whatever their encoding.
+            let first = parsed.subject_name().entries_by_nid(Nid::COMMONNAME).next();
+            let name = first.and_then(|name| str::from_utf8(name.data().as_slice()).ok());
+            let name = name.filter(|name| !name.is_empty());
+            return name.map(str::to_owned).into_iter().collect();
         }
-        let names = parsed.subject_alternative_name().ok().flatten();
-        let names = names.iter().flat_map(|names| &names.value.general_names);
-        let uris = names.filter_map(|name| match name {
-            GeneralName::URI(uri) => Some((*uri).to_owned()),
-            _ => None,
-        });
-        uris.collect()
+        let names = parsed.subject_alt_names();
+        let uris = names.iter().flatten().filter_map(|name| name.uri());
+        let uris = uris.filter(|uri| !uri.is_empty() && !uri.contains('\0'));
+        uris.map(str::to_owned).collect()
     }
 }
 
