@@ -41,13 +41,12 @@ fn a_replica_that_missed_an_epoch_is_elected_all_the_same() {
     scenario::miss_an_epoch(number("CLUSTER_SIM_SEED").unwrap_or(1));
 }
 
-/// `CLUSTER_SIM_MOVES=n` runs the first n seeds.
+/// `CLUSTER_SIM_MOVES=n` runs n seeds, from `CLUSTER_SIM_SEED` on.
 #[test]
 fn slots_that_move_amid_faults_lose_no_write() {
-    match number("CLUSTER_SIM_SEED") {
-        Some(seed) => moves::run(seed..seed + 1),
-        None => moves::run(0..number("CLUSTER_SIM_MOVES").unwrap_or(100)),
-    }
+    let first = number("CLUSTER_SIM_SEED");
+    let count = number("CLUSTER_SIM_MOVES").unwrap_or(if first.is_some() { 1 } else { 100 });
+    moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count);
 }
 
 #[test]

@@ -14,7 +14,7 @@ const ATTEMPTS_MAX: u32 = 4;
 /// How long a job waits for the other node before the grant.
 const PATIENCE_MS: u64 = 3000;
 
-/// The time between two calls of `drop_copies`, unless a move has just taken a step.
+/// The time between two calls of `drop_copies`, and a tenth of it after a move has taken a step.
 const TIDY_MS: u64 = 100;
 
 /// The ends of a [`Connection`].
@@ -173,12 +173,14 @@ impl Run {
             }
         }
         let now_ms = self.world.now_ms;
-        if now_ms < self.eventful_until_ms || now_ms >= self.jobs[host].tidied_ms + TIDY_MS {
+        let period_ms = [TIDY_MS, TIDY_MS / 10][usize::from(now_ms < self.eventful_until_ms)];
+        if now_ms >= self.jobs[host].tidied_ms + period_ms {
             self.jobs[host].tidied_ms = now_ms;
             let filled = self.filled_slots(host);
             self.world.with(host, |state, _| {
                 state.drop_copies(|slot| filled.contains(slot));
             });
+            self.announce(host);
         }
     }
 
@@ -291,6 +293,8 @@ impl Run {
     }
 
     fn import(&mut self, host: HostIndex, unit: Unit, tip: Tip) {
+        // The replicas hear of the copies before they get any.
+        self.announce(host);
         let store = &mut self.stores[host];
         store.set(unit, tip);
         (store.keys.imported[unit], store.is_replaced[unit]) = (tip, false);

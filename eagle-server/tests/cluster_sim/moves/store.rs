@@ -185,6 +185,13 @@ impl Run {
             .for_each(|at| at.set_replication(view));
     }
 
+    /// A primary tells its replicas which slots have copies.
+    pub(super) fn announce(&mut self, host: HostIndex) {
+        if let Some(state) = self.running(host).filter(|state| state.my_claim().0) {
+            self.stores[host].keys.announced = state.copies_in_use();
+        }
+    }
+
     fn write(&mut self, host: HostIndex) {
         let Some(state) = self.running(host) else {
             return;
@@ -193,7 +200,6 @@ impl Run {
             return;
         }
         let is_ok = state.is_ok();
-        self.stores[host].keys.announced = state.copies_in_use();
         for unit in 0..UNITS {
             if is_ok && self.owns(host, unit) && !self.jobs[host].pauses(unit) {
                 let store = &mut self.stores[host];
