@@ -41,9 +41,18 @@ impl ClusterState {
         &self.moves.saved.copies
     }
 
-    /// The marked slots that may have keys. A primary announces them to its replicas.
+    /// The slots that a primary announces to its replicas: its copies, and the slots that are about to leave. A replica may not
+    /// see those leave, if it joins at that moment.
     #[doc(hidden)]
-    pub fn copies_in_use(&self) -> SlotSet {
+    pub fn copies_to_announce(&self) -> SlotSet {
+        let mut copies = self.copies_in_use();
+        let leaving = self.moves().iter().filter(|one| one.stage.is_outgoing());
+        leaving.for_each(|one| copies.union_with(&one.slots));
+        copies
+    }
+
+    /// The marked slots that may have keys.
+    pub(crate) fn copies_in_use(&self) -> SlotSet {
         let mut copies = self.copies().clone();
         copies.subtract(&self.moves.copies.emptied);
         copies

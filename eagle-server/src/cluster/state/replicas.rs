@@ -16,6 +16,7 @@ impl ClusterState {
         if primary_id == header.sender {
             return;
         }
+        let had_slots = self.node(key).slot_count > 0;
         if self.node(key).is_primary() {
             self.unassign_all(key);
             self.node_mut(key)
@@ -39,7 +40,23 @@ impl ClusterState {
             self.attach_replica(key, primary);
             self.pending.topology = true;
             self.save(false);
+            // A primary with slots was replaced, and the claim of its successor is still to come.
+            if self.me().primary == Some(key) && !had_slots {
+                self.follow_primary_of_primary();
+            }
         }
+    }
+
+    /// If this node's primary has itself become a replica, follows that one's primary. Returns whether it has.
+    pub(super) fn follow_primary_of_primary(&mut self) -> bool {
+        let above = self.me().primary.and_then(|key| self.node(key).primary);
+        let Some(primary) = above.filter(|key| *key != self.myself) else {
+            return false;
+        };
+        let text = "My primary is a replica now: following its primary.";
+        self.log(LogLevel::Warning, text);
+        self.become_replica_of(primary, false);
+        true
     }
 
     /// Records that a node is a primary, unless that is known.

@@ -167,33 +167,37 @@ impl ClusterState {
         }
         let all_is_ours = taken_from_us.len() == claimed.len();
         let is_other_shard = self.shard_of(claimant) != self.shard_of(self.myself);
-        // An import has failed after its claim. The shard is as empty as before, and the move may begin again.
+        // On a primary: its import has failed after the claim, and may begin again. On a replica: the slots are moving, and
+        // it goes wherever its primary goes.
         let were_copies = is_other_shard && self.copies_in_use().contains_all(&taken_from_us);
         // A node that cannot replicate must not count as a replica. Otherwise a spare replica would not move where it
         // is needed.
-        let follow = self.config.can_replicate
+        let has_lost_all = self.config.can_replicate
             && !taken_from_us.is_empty()
-            && !were_copies
-            && self.node(my_primary).slot_count == 0
-            && (self.config.allow_replica_migration || all_is_ours);
+            && self.node(my_primary).slot_count == 0;
+        // The shard's other slots went to an elected replica, which did not get these because they were moving.
+        let were_moving = self
+            .moves()
+            .iter()
+            .any(|one| one.slots.intersects(&taken_from_us));
+        let may_be_replaced = were_moving || self.node(my_primary).is_failed();
+        let successor = (has_lost_all && is_other_shard && may_be_replaced)
+            .then(|| self.successor_of(my_primary))
+            .flatten();
+        let follow =
+            has_lost_all && !were_copies && (self.config.allow_replica_migration || all_is_ours);
         // Unless another replica has replaced the primary, with whom the moves go on.
         let keeps_open_slots = follow && all_is_ours && self.me().is_replica();
-        if follow {
-            let id = self.node(claimant).id;
+        if let Some(primary) = successor.or(follow.then_some(claimant)) {
+            let id = self.node(primary).id;
             self.log(
                 LogLevel::Warning,
                 format!("All slots went to {id}: reconfiguring myself as its replica."),
             );
-            self.become_replica_of(claimant, all_is_ours);
-        } else if let Some(primary) = self.primary_of_my_primary() {
-            self.log(
-                LogLevel::Warning,
-                "My primary is a replica now: following its primary.",
-            );
-            self.become_replica_of(primary, false);
+            self.become_replica_of(primary, all_is_ours && successor.is_none());
         } else if self.me().is_primary() {
             self.note_lost(taken_from_us.clone(), claimant);
-        } else if is_other_shard && !taken_from_us.is_empty() {
+        } else if !self.follow_primary_of_primary() && is_other_shard && !taken_from_us.is_empty() {
             self.mark_copies(&taken_from_us);
         }
         if !keeps_open_slots {
@@ -201,11 +205,12 @@ impl ClusterState {
         }
     }
 
-    /// If this node's primary has itself become a replica: that one's primary.
-    fn primary_of_my_primary(&self) -> Option<NodeKey> {
-        self.node(self.me().primary?)
-            .primary
-            .filter(|key| *key != self.myself)
+    /// Another primary with slots in the shard of this one.
+    fn successor_of(&self, primary: NodeKey) -> Option<NodeKey> {
+        let shard = self.shard_of(primary);
+        let mut others = self.nodes.iter().filter(|(key, _)| **key != primary);
+        let found = others.find(|(_, node)| node.is_voter() && node.shard_id == Some(shard));
+        found.map(|(key, _)| *key)
     }
 
     /// If the sender claims a slot that another node owns with a higher epoch, tells it so.

@@ -98,6 +98,7 @@ impl Run {
         {
             let job = self.job(name, target, unit, Step::Connect { at_ms: 0 });
             self.jobs[source].list.push(job);
+            self.announce(source);
             self.count("move begun");
         }
     }

@@ -187,7 +187,12 @@ impl Run {
                     let state = self.world.hosts[host].state.as_ref();
                     let view = state.map(|at| (at.nodes_text(false), at.moves().len()));
                     let (nodes, moves) = view.unwrap_or_default();
-                    self.note(host, &format!("has {moves} moves, and sees\n{nodes}"));
+                    let has_keys = |unit: &Unit| self.stores[host].has_keys(*unit);
+                    let filled: Vec<Unit> = (0..UNITS).filter(has_keys).collect();
+                    self.note(
+                        host,
+                        &format!("has {moves} moves and units {filled:?}\n{nodes}"),
+                    );
                 }
                 return Err("the cluster does not come to rest".to_owned());
             }

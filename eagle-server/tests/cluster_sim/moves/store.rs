@@ -120,7 +120,8 @@ impl Run {
     /// As `cluster/slot_cleaner.rs`.
     fn delete(&mut self, host: HostIndex, slots: &SlotSet) {
         for unit in 0..UNITS {
-            let is_primary = self.running(host).is_some_and(|state| state.my_claim().0);
+            let state = self.world.hosts[host].state.as_ref();
+            let is_primary = state.is_some_and(|state| state.my_claim().0);
             if is_primary && slots.intersects(&self.units[unit]) && !self.owns(host, unit) {
                 self.note(host, &format!("deletes unit {unit}"));
                 self.stores[host].set(unit, None);
@@ -188,7 +189,7 @@ impl Run {
     /// A primary tells its replicas which slots have copies.
     pub(super) fn announce(&mut self, host: HostIndex) {
         if let Some(state) = self.running(host).filter(|state| state.my_claim().0) {
-            self.stores[host].keys.announced = state.copies_in_use();
+            self.stores[host].keys.announced = state.copies_to_announce();
         }
     }
 

@@ -1,7 +1,8 @@
-//! Telling replicas which slots are hidden, so that they hide them too, and drop their keys if they are elected.
+//! Telling replicas which slots are hidden or about to leave. A replica hides those that are not its shard's, and drops their keys if
+//! it is elected.
 //!
 //! The news is a request in the replication stream, `PING "eagledb-copies 0-99+200-200"`, since every version of Redis and
-//! Valkey runs that without harm, also from an append-only file. It names all hidden slots, so it can be repeated.
+//! Valkey runs that without harm, also from an append-only file. It names all such slots, so it can be repeated.
 
 use crate::cluster::moves::{self, Job, Role, parse_ranges, ranges_text};
 use crate::cluster::{Cluster, NodeId, SlotSet};
@@ -17,7 +18,7 @@ const WORD: &str = "eagledb-copies ";
 /// Tells the replicas the hidden slots, if they have changed. Returns false if that must be done later.
 pub(in crate::command) fn announce(node: &Node, cluster: &Cluster) -> bool {
     let mut announced = cluster.jobs.announced.lock();
-    let copies = cluster.look(|state| state.copies_in_use());
+    let copies = cluster.look(|state| state.copies_to_announce());
     match &*announced {
         Some(before) if *before == copies => return true,
         None if copies.is_empty() => return true,
