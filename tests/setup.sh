@@ -27,6 +27,8 @@ needs openssl=openssl
 if [[ $phases == *" integration "* ]]; then
   # For Python clients, counted instructions and networks that are cut.
   needs python3=python3 valgrind=valgrind ip=iproute2 nft=nftables setpriv=util-linux timeout=coreutils
+  # For disks that fail or fill up.
+  needs mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs mkfs.btrfs=btrfs-progs losetup=mount
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
 fi
 if ((${#missing[@]})); then

@@ -20,6 +20,7 @@ use crate::eviction::Candidates;
 use crate::give_back;
 use crate::memory_bound;
 use crate::node::Node;
+use crate::pool_disk;
 use crate::read_ahead;
 use crate::session::ClientKind;
 use crate::spare_time::SpareTime;
@@ -206,12 +207,13 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    /// Starts the thread of [`memory_bound`], which is needed while a file is loaded already.
+    /// Starts the threads of [`memory_bound`] and [`pool_disk`], which are needed while a file is loaded already.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
-        Background::of(
-            node,
-            &[("memory", |node, stop| memory_bound::run(node, stop))],
-        )
+        let jobs: [(&str, Job); 2] = [
+            ("memory", |node, stop| memory_bound::run(node, stop)),
+            ("disk", |node, stop| pool_disk::run(node, stop)),
+        ];
+        Background::of(node, &jobs)
     }
 
     fn of(node: &Arc<Node>, jobs: &[(&str, Job)]) -> std::io::Result<Background> {

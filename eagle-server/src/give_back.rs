@@ -1,8 +1,9 @@
 //! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait
 //! for its disk for each piece, and expiry and eviction must not wait for that. The thread also looks how much room
-//! that disk has left, and keeps the pool's reserve filled.
+//! that disk has left, keeps the pool's reserve filled, and unshares blocks that a copy has come to share.
 
 use crate::node::Node;
+use crate::pool_disk::Unsharing;
 use crate::spare_time::SpareTime;
 use eagle_core::process::give_back_heap;
 use std::sync::atomic::Ordering::Relaxed as RELAXED;
@@ -24,12 +25,14 @@ const BUFFER_BYTES_MIN: u64 = 16 << 20;
 /// Releases free memory until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
     let mut spare = SpareTime::default();
+    let mut unsharing = Unsharing::default();
     let mut release_below = 0;
     let (mut released, mut given_back) = (0, 0);
     while !stop.load(Ordering::Acquire) {
         std::thread::sleep(PERIOD);
         node.keyspace.survey();
         node.keyspace.fill_reserve();
+        unsharing.follow(node);
         let clients = node.clients.len();
         if clients >= CROWD_MIN {
             release_below = release_below.max(clients / 2);

@@ -8,6 +8,7 @@
 pub mod acl;
 mod admin;
 mod affinity;
+mod bus_error;
 mod clock;
 pub mod cluster;
 pub mod command;
@@ -29,6 +30,7 @@ mod opening;
 mod ordered;
 mod paging;
 pub mod persist;
+mod pool_disk;
 pub mod pressure;
 mod proc_title;
 mod propagation;

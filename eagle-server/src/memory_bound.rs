@@ -112,8 +112,6 @@ impl<'n> Keeper<'n> {
         let is_on = keyspace.is_paging();
         // Not at the same size, or it would go on and off with each key.
         let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };
-        // A page that could not be written is right only as long as it stays in memory.
-        let is_wanted = is_wanted && keyspace.sync_error().is_none();
         let (pool, bound) = (human_bytes(pool), human_bytes(bound));
         if is_wanted && !is_on && self.start_readers(scope) {
             self.is_surveying = keyspace.set_paging(true);
@@ -153,6 +151,16 @@ impl<'n> Keeper<'n> {
             return Duration::ZERO;
         }
         let (bound, resident) = (paging.bytes_max.load(Relaxed), pager.resident_bytes());
+        // A page that could not be written is right only as long as it stays in memory. Beyond what the machine has, the
+        // kernel would drop pages itself.
+        let is_failing = keyspace.sync_error().is_some();
+        let machine = is_failing.then(process::available_bytes).flatten();
+        let is_out = machine.is_some_and(|bytes| resident > bound.max(default_bytes_max(bytes)));
+        paging.is_out_of_memory.store(is_out, Relaxed);
+        if is_failing {
+            paging.is_behind.store(false, Relaxed);
+            return PERIOD;
+        }
         let is_stuck = self.refused_since.is_some_and(|at| at.elapsed() > STUCK);
         paging
             .is_behind

@@ -199,11 +199,13 @@ impl Node {
     }
 
     /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
-    /// a replica, whose primary sends the deletions, and in `import-mode`, where a client does.
+    /// a replica, whose primary sends the deletions, and in `import-mode`, where a client does; and while the disk
+    /// has no room for changes.
     pub fn keeps_expired(&self, now_ms: u64) -> bool {
         self.following.is_replica()
             || self.pause.current(now_ms).is_some()
             || self.config.load().memory.import_mode
+            || self.keyspace.disk().lacks_room()
     }
 
     /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.

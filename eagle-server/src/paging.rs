@@ -32,6 +32,12 @@ pub struct Paging {
     pub is_on: AtomicBool,
     /// Writes come faster than their pages can be written out, and have to wait.
     pub is_behind: AtomicBool,
+    /// The disk fails to write, so that no page can be dropped, and the memory is used up.
+    pub(crate) is_out_of_memory: AtomicBool,
+    /// When a read of the pool has failed last, in Unix milliseconds; 0 if none has.
+    pub(crate) read_failed_at_ms: AtomicU64,
+    /// Bytes of the pool's file whose blocks a copy shares.
+    pub(crate) shared_bytes: AtomicU64,
     /// How much of the pool may be in memory; 0 if there is no bound.
     pub bytes_max: AtomicU64,
     /// How often requests have waited for the disk, and for how long.
@@ -136,8 +142,8 @@ impl Paging {
             self.queue.lock().awake -= 1;
             self.has_asks.notify_one();
         }
-        if let Some(pager) = keyspace.pager() {
-            pager.fetch(&ask.lacking);
+        if (keyspace.pager()).is_some_and(|pager| pager.try_fetch(&ask.lacking).is_err()) {
+            ask.client.has_read_failed.store(true, Relaxed);
         }
         if ask.is_large() {
             self.queue.lock().awake += 1;

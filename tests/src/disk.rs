@@ -12,8 +12,10 @@ use crate::tool;
 
 /// The file that fills a disk.
 const FILLING: &str = "filling";
-/// The file that holds an ext4 file system.
+/// The file that holds a file system.
 const IMAGE: &str = "image";
+/// XFS is no smaller than this.
+const XFS_BYTES: u64 = 300 << 20;
 
 /// A mounted file system of a given size, which is unmounted when dropped.
 pub struct Disk {
@@ -42,6 +44,50 @@ impl Disk {
         let format = "mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0,nodiscard";
         make_image(&below.path(IMAGE), bytes, format)?;
         Disk::mount_again(below)
+    }
+
+    /// The same, but its journal and other metadata have their space on `below`, so that only the data of files are lost, and the
+    /// file system does not turn read-only. It must fit on `below` at first.
+    pub fn mount_ext4_with_safe_metadata(below: &Disk, bytes: u64) -> Option<Disk> {
+        let format = "mkfs.ext4 -q -b 4096 -E lazy_itable_init=0,lazy_journal_init=0,nodiscard";
+        let image = make_image(&below.path(IMAGE), bytes, format)?;
+        let run = |name, line: &[&str]| tool::run(name, line, "", Duration::from_secs(60));
+        run("fallocate", &["-l", &bytes.to_string(), &image]).success();
+        let disk = Disk::mount_again(below)?;
+        run("fstrim", &[&disk.dir().display().to_string()]).success();
+        Some(disk)
+    }
+
+    /// The same with XFS, whose files can share blocks. Its log takes 64 MB of `below`, and about 200 MB are free.
+    pub fn mount_xfs(below: &Disk) -> Option<Disk> {
+        make_image(&below.path(IMAGE), XFS_BYTES, "mkfs.xfs -q -K -m reflink=1")?;
+        Disk::mount_again(below)
+    }
+
+    /// An overlayfs that writes to `below`, as in a container.
+    pub fn mount_overlay(below: &Disk) -> Option<Disk> {
+        let options = ["lowerdir", "upperdir", "workdir"].map(|name| {
+            fs::create_dir_all(below.path(name)).expect("room for a name");
+            format!("{name}={}", below.path(name).display())
+        });
+        Disk::mount_by(
+            &["-t", "overlay", "-o", &options.join(","), "overlay"],
+            None,
+        )
+    }
+
+    /// The file on this disk that holds another file system.
+    pub fn image(&self) -> PathBuf {
+        self.path(IMAGE)
+    }
+
+    /// The name of its loop device, such as `loop3`.
+    pub fn device(&self) -> String {
+        let line = ["-n", "-o", "SOURCE", &self.dir().display().to_string()];
+        let source = tool::run("findmnt", &line, "", Duration::from_secs(20)).success();
+        let name = source.trim().strip_prefix("/dev/");
+        let name = name.filter(|name| name.starts_with("loop"));
+        name.expect("it is on a loop device").to_owned()
     }
 
     /// The same file system, as it is after [`Disk::unmount`].
@@ -80,7 +126,30 @@ impl Disk {
 
     /// Fills all free space.
     pub fn fill(&self) {
-        let mut file = File::create(self.path(FILLING)).expect("room for a name");
+        File::create(self.path(FILLING)).expect("room for a name");
+        self.fill_rest();
+    }
+
+    /// Takes all free space but about `left` bytes, without writing it.
+    pub fn reserve_all_but(&self, left: u64) {
+        let file = File::create(self.path(FILLING)).expect("room for a name");
+        let mut len = 0;
+        let free = || {
+            let disk = rustix::fs::fstatvfs(&file).expect("mounted");
+            disk.f_bavail * disk.f_frsize
+        };
+        for piece in [16 << 20, 1 << 20, 4096] {
+            let how = rustix::fs::FallocateFlags::empty();
+            while free() >= left + piece && rustix::fs::fallocate(&file, how, len, piece).is_ok() {
+                len += piece;
+            }
+        }
+    }
+
+    /// Fills what [`Disk::reserve_all_but`] has left.
+    pub fn fill_rest(&self) {
+        let file = File::options().append(true).open(self.path(FILLING));
+        let mut file = file.expect("space was reserved");
         for piece in [1 << 20, 512] {
             while file.write_all(&vec![b'x'; piece]).is_ok() {}
         }

@@ -29,8 +29,9 @@ pub enum OpenError {
     Damaged(String),
     /// Another process has the pool open.
     Locked,
-    /// The machine was restarted while the pool was open, and the medium does not survive that: its contents cannot be
-    /// trusted. Rename the file with [`quarantine`](super::quarantine), and drop this only after that. It keeps the
+    /// The machine was restarted while the pool was open, and the medium does not survive that; or the disk has failed
+    /// to write some of it. Its contents cannot be trusted.
+    /// Rename the file with [`quarantine`](super::quarantine), and drop this only after that. It keeps the
     /// file locked. Otherwise another process could put a new pool in its place meanwhile, and that one would be
     /// renamed.
     Unclean(File),
@@ -61,7 +62,7 @@ impl fmt::Display for OpenError {
             OpenError::Damaged(what) => write!(f, "the pool is damaged: {what}"),
             OpenError::Locked => f.write_str("the pool is open in another process"),
             OpenError::Unclean(_) => f.write_str(
-                "the pool was not closed before the machine restarted, its contents are not trusted",
+                "the pool was not closed before the machine restarted or its disk failed, its contents are not trusted",
             ),
             OpenError::Copied(_) => f.write_str(
                 "the pool is a copy of one that was not closed, its contents are not trusted",

@@ -7,7 +7,9 @@
 use super::{
     Lane, Offset, OpenError, OutOfSpace, Pool, PoolOptions, check,
     faults::{self, Failure},
+    is_unstored,
     layout::SUPERBLOCK_BYTES,
+    map::may_have_failed_writes,
     set_aside,
     tests::open_again,
 };
@@ -146,6 +148,10 @@ fn a_pool_that_cannot_be_opened_keeps_what_it_has() {
             assert_eq!(opened.is_err(), came_up, "no failure goes unheard");
             match opened {
                 Ok(pool) => drop(pool),
+                // On overlayfs a failed sync cannot be told from a page that was not written.
+                Err(OpenError::Unclean(file)) if !is_clean && may_have_failed_writes(&file) => {
+                    return came_up;
+                }
                 Err(error) => says_what_failed(&error),
             }
             drop(opens_with(&path, 3));
@@ -194,7 +200,7 @@ fn a_pool_that_cannot_grow_is_out_of_space_and_goes_on() {
 }
 
 #[test]
-fn a_pool_that_cannot_be_closed_is_as_after_a_crash() {
+fn a_pool_that_cannot_be_closed_is_trusted_if_its_data_were_written() {
     each_call_fails(|number, error| {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("pool");
@@ -202,25 +208,19 @@ fn a_pool_that_cannot_be_closed_is_as_after_a_crash() {
         let pool = opens_with(&path, 3);
         let (closed, came_up) = with_failure(number, error, || pool.close());
         assert_eq!(closed.is_err(), came_up, "no failure goes unheard");
-        drop(opens_with(&path, 3));
+        // The first call is the sync of the data.
+        match number {
+            0 => is_not_trusted(&path),
+            _ => drop(opens_with(&path, 3)),
+        }
         came_up
     });
 }
 
-/// The system tells of a failed write once, by the next sync of any part of the file. Whatever sync that is, the pool
-/// must never again count as closed, in this process or the next ones: after a reboot it may lack what was not written.
+/// The system tells of a failed write once, by the next sync of any part of the file. Whatever sync that is, no other
+/// process may trust the pool: the page may have left the memory.
 #[test]
-fn a_pool_that_was_not_written_once_is_never_taken_for_closed() {
-    let after_reboot = |path: &Path| {
-        let other_boot = PoolOptions {
-            boot_id: [9; 16],
-            ..options(path)
-        };
-        assert!(matches!(
-            Pool::open(&other_boot),
-            Err(OpenError::Unclean(_))
-        ));
-    };
+fn a_pool_that_was_not_written_is_not_opened_again() {
     for is_killed in [true, false] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("pool");
@@ -235,23 +235,22 @@ fn a_pool_that_was_not_written_once_is_never_taken_for_closed() {
         } else {
             assert!(pool.close().is_err());
         }
-        let pool = opens_with(&path, 3);
-        assert_eq!(pool.left(), [1, 2, 3]);
-        assert!(pool.sync_error().is_some() && pool.close().is_err());
-        after_reboot(&path);
+        is_not_trusted(&path);
     }
-    // A start hears of what the process before it has written.
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("pool");
-    make(&path, false);
-    let syncs = |number| with_failure(number, Errno::IO, || Pool::open(&options(&path)).err());
-    let failed = (0..CALLS_MAX).find(|number| {
-        let (error, _) = syncs(*number);
-        error.is_some_and(|error| error.to_string().starts_with("writing the superblock"))
-    });
-    assert!(failed.is_some());
-    assert!(opens_with(&path, 3).close().is_err());
-    after_reboot(&path);
+}
+
+/// The pool says that it is not stored, and is refused in the same boot of the machine.
+fn is_not_trusted(path: &Path) {
+    assert!(is_unstored(path));
+    // A child process of another test may have the file open for a moment.
+    let until = Instant::now() + Duration::from_secs(60);
+    let refusal = loop {
+        match Pool::open(&options(path)).err() {
+            Some(OpenError::Locked) if Instant::now() < until => std::thread::yield_now(),
+            refusal => break refusal,
+        }
+    };
+    assert!(matches!(refusal, Some(OpenError::Unclean(_))));
 }
 
 /// Removes the newest block from the list.

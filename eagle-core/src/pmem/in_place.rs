@@ -7,6 +7,8 @@ use std::fs::File;
 const BTRFS: u32 = 0x9123_683e;
 const ZFS: u32 = 0x2fc1_2fc1;
 const BCACHEFS: u32 = 0xca45_1a4e;
+const XFS: u32 = 0x5846_5342;
+pub(super) const OVERLAY: u32 = 0x794c_7630;
 
 /// Since this Linux version, btrfs keeps mapped files in place too.
 const KEPT_SINCE: (u32, u32) = (6, 16);
@@ -23,8 +25,7 @@ pub enum Mover {
 
 /// Which file system moves the data of this file when it is written; `None` if the data stays in place.
 pub fn moved_by(file: &File) -> Option<Mover> {
-    // The field's width differs between targets, and the numbers have 32 bits.
-    match fs::fstatfs(file).ok()?.f_type as u32 {
+    match file_system(file)? {
         BTRFS => {
             let is_marked = fs::ioctl_getflags(file).is_ok_and(|is| is.contains(IFlags::NOCOW));
             match is_marked {
@@ -34,6 +35,36 @@ pub fn moved_by(file: &File) -> Option<Mover> {
         }
         ZFS | BCACHEFS => Some(Mover::Other),
         _ => None,
+    }
+}
+
+/// The magic number of a file's file system. For overlayfs over btrfs it is that of btrfs: overlayfs reports the figures of the
+/// file system that it writes to, and btrfs has no number of inodes.
+fn file_system(file: &File) -> Option<u32> {
+    let system = fs::fstatfs(file).ok()?;
+    // The field's width differs between targets, and the numbers have 32 bits.
+    Some(match system.f_type as u32 {
+        OVERLAY if system.f_files == 0 && system.f_blocks > 0 => BTRFS,
+        magic => magic,
+    })
+}
+
+/// Whether a file that stays in place may share its blocks with other files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Sharing {
+    Never,
+    /// It may, and can be given blocks of its own again.
+    Undoable,
+    /// It may, until each block is written.
+    Lasting,
+}
+
+pub(super) fn sharing(file: &File) -> Sharing {
+    match file_system(file) {
+        // XFS may be below overlayfs.
+        Some(XFS | OVERLAY) => Sharing::Undoable,
+        Some(BTRFS) => Sharing::Lasting,
+        _ => Sharing::Never,
     }
 }
 

@@ -10,18 +10,17 @@
 //! are discarded.
 
 mod cache;
+mod write_back;
 
-use super::{MediumKind, dax, faults};
-use crate::process::SyncErrors;
+use super::{MediumKind, dax, faults, in_place, own_blocks};
 use rustix::{
     fs::{self, FallocateFlags, SeekFrom},
-    io::{Errno, ReadWriteFlags, preadv2},
+    io::Errno,
     mm::{self, MapFlags, MprotectFlags, ProtFlags},
 };
 use std::{
     fs::File,
-    io::{self, IoSliceMut},
-    num::NonZeroU64,
+    io,
     ops::Range,
     os::{
         fd::AsRawFd,
@@ -29,7 +28,10 @@ use std::{
     },
     path::{Path, PathBuf},
     ptr,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
+use write_back::WriteErrors;
+pub use write_back::may_have_failed_writes;
 
 const TMPFS_MAGIC: i64 = 0x0102_1994;
 
@@ -45,7 +47,7 @@ const GROWTH_TMPFS: u64 = 4 << 20;
 #[derive(Debug, Clone, Copy)]
 pub struct Disk {
     pub total: u64,
-    /// What the file has, and what is free.
+    /// What the file has, and what it may take of the free space.
     pub for_file: u64,
 }
 
@@ -55,7 +57,17 @@ pub struct Mapping {
     base: *mut u8,
     reserved: usize,
     file: Option<File>,
-    sync_errors: SyncErrors,
+    errors: Box<WriteErrors>,
+    /// Whether `sync_file_range` works for the file.
+    syncs_ranges: bool,
+    /// How many reads have failed, and the offset of the last one.
+    read_errors: AtomicU64,
+    unreadable_at: AtomicU64,
+    /// Changes of stored pages need new blocks: the file system copies on write, or the file shares blocks with another.
+    is_moved: bool,
+    is_shared: AtomicBool,
+    /// And the disk has too few.
+    lacks_room: AtomicBool,
     kind: MediumKind,
     /// Bytes of the system's pages.
     page_bytes: u64,
@@ -96,11 +108,18 @@ impl Mapping {
                 MapFlags::PRIVATE | MapFlags::NORESERVE,
             )?
         };
+        let on_disk = file.as_ref().filter(|_| kind == MediumKind::File);
         Ok(Mapping {
             base: base.cast(),
             reserved,
+            errors: Box::default(),
+            syncs_ranges: on_disk.is_some_and(write_back::syncs_ranges),
+            read_errors: AtomicU64::new(0),
+            unreadable_at: AtomicU64::new(0),
+            is_moved: on_disk.and_then(in_place::moved_by).is_some(),
+            is_shared: AtomicBool::new(false),
+            lacks_room: AtomicBool::new(false),
             file,
-            sync_errors: SyncErrors::default(),
             kind,
             page_bytes: rustix::param::page_size() as u64,
         })
@@ -148,10 +167,37 @@ impl Mapping {
         let file = self.file.as_ref()?;
         let stored = file.metadata().ok()?.blocks() * 512;
         let stat = fs::fstatvfs(file).ok().filter(|stat| stat.f_blocks > 0)?;
+        let total = stat.f_blocks.saturating_mul(stat.f_frsize);
+        let mut free = stat.f_bavail.saturating_mul(stat.f_frsize);
+        if self.needs_new_blocks() {
+            free = free.saturating_sub(own_blocks::kept_free(total));
+        }
         Some(Disk {
-            total: stat.f_blocks.saturating_mul(stat.f_frsize),
-            for_file: stored.saturating_add(stat.f_bavail.saturating_mul(stat.f_frsize)),
+            total,
+            for_file: stored.saturating_add(free),
         })
+    }
+
+    /// Whether a change of a stored page may need new blocks; see [`own_blocks`].
+    pub fn needs_new_blocks(&self) -> bool {
+        self.is_moved || self.is_shared.load(Relaxed)
+    }
+
+    /// Notes whether the file shares blocks with another.
+    pub fn set_shared(&self, is_shared: bool) {
+        self.is_shared.store(is_shared, Relaxed);
+    }
+
+    /// Whether the disk had too few blocks for changes when it was last looked at.
+    #[inline]
+    pub fn lacks_room(&self) -> bool {
+        self.lacks_room.load(Relaxed)
+    }
+
+    pub fn set_lacks_room(&self, lacks_room: bool) {
+        if self.lacks_room() != lacks_room {
+            self.lacks_room.store(lacks_room, Relaxed);
+        }
     }
 
     /// By how many bytes a pool with `bytes` accessible bytes should grow.
@@ -186,16 +232,29 @@ impl Mapping {
         }
     }
 
+    /// Like [`Mapping::allocate`], for more room. It leaves a margin of the disk free if changes need new blocks.
+    pub fn allocate_more(&self, at: u64, len: u64) -> io::Result<()> {
+        match self.file.as_ref().filter(|_| self.needs_new_blocks()) {
+            Some(file) if !own_blocks::may_allocate(file, len) => Err(Errno::NOSPC.into()),
+            _ => self.allocate(at, len),
+        }
+    }
+
     /// Writes bytes to the file by a system call; the mapping shows them at once. Returns whether that worked. For
     /// whole pages this takes a fraction of the time for page faults and clearing. Not for DAX, which needs flushes.
     #[cold]
     pub fn write(&self, at: u64, bytes: &[u8]) -> bool {
-        match (&self.file, self.kind) {
-            (Some(file), MediumKind::File | MediumKind::Tmpfs) => {
-                file.write_all_at(bytes, at).is_ok()
-            }
-            _ => false,
-        }
+        // After a failed write, changed pages must be mapped: only then are they held in memory.
+        matches!(self.kind, MediumKind::File | MediumKind::Tmpfs)
+            && self.sync_error().is_none()
+            && self.write_to_file(at, bytes).is_ok()
+    }
+
+    /// Writes bytes by a system call, which returns an error where a store would end the process.
+    pub fn write_to_file(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        let file = self.file.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let _shared = self.errors.calls.read();
+        file.write_all_at(bytes, at)
     }
 
     /// Returns the storage of the whole pages in `at..at + len` to the operating system. The content of the range is
@@ -261,41 +320,6 @@ impl Mapping {
         Ok(())
     }
 
-    /// Writes `at..at + len`, and what the file system needs to find it, to stable storage. Not the rest of the file:
-    /// after a crash that could be gigabytes, and a start must not wait for it.
-    ///
-    /// Fails for good once the system has failed to store any part of the file; see [`Mapping::sync_error`].
-    pub fn sync(&self, at: u64, len: u64) -> io::Result<()> {
-        if self.file.is_none() {
-            return Ok(());
-        }
-        let address = self.base.wrapping_add(at as usize).cast();
-        let outcome = faults::call().and_then(|()| {
-            loop {
-                // Not by rustix, which takes the -1 that every failure returns for the error itself.
-                // SAFETY: the range is mapped; msync changes no contents.
-                if unsafe { libc::msync(address, len as usize, libc::MS_SYNC) } == 0 {
-                    return Ok(());
-                }
-                let error = io::Error::last_os_error();
-                if error.kind() != io::ErrorKind::Interrupted {
-                    return Err(error);
-                }
-            }
-        });
-        self.sync_errors.record(outcome)
-    }
-
-    /// The first failure to store the file, if there was one: any part of it may be missing on the disk.
-    pub fn sync_error(&self) -> Option<io::Error> {
-        self.sync_errors.first()
-    }
-
-    /// Notes that an earlier process has had such a failure.
-    pub fn inherit_sync_error(&self) {
-        let _ = self.sync_errors.record(Err(Errno::IO.into()));
-    }
-
     /// Whether `path` leads to the file.
     pub fn is_at(&self, path: &Path) -> bool {
         let own = self.file.as_ref().and_then(|file| file.metadata().ok());
@@ -312,7 +336,7 @@ impl Mapping {
     }
 
     /// Reads up to `len` bytes of a file on a disk into memory, if they are not there: the next ones that are stored, from `at` on.
-    /// Returns where they end; `None` if there are none before `end`.
+    /// Returns where they end; `None` if there are none before `end`, up to which the file must be mapped.
     ///
     /// The mapping itself reads pages one by one, as they are needed: see [`Mapping::map`].
     pub fn read_ahead(&self, at: u64, len: u64, end: u64) -> io::Result<Option<u64>> {
@@ -325,13 +349,24 @@ impl Mapping {
             Ok(_) | Err(Errno::NXIO) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let len = len.min(end - at);
-        if !is_cached(file, at) || !is_cached(file, at + len / 2) {
-            fs::fadvise(file, at, NonZeroU64::new(len), fs::Advice::WillNeed)?;
+        let bytes = pages_around(at..end.min(at + len), self.page_bytes);
+        // The kernel reads only as much for one piece of advice as the disk takes in one request, or as it reads ahead. If
+        // that is less than usual, the second round asks for the rest page by page.
+        for piece_bytes in [cache::ADVISED_BYTES_MAX, self.page_bytes] {
+            let absent = self.runs(bytes.clone(), false)?;
+            let Some(last) = absent.last() else {
+                break;
+            };
+            for run in &absent {
+                self.begin_reading_in(run.clone(), piece_bytes);
+            }
             // Waits for it: requests that need other pages must not find a long queue at the disk.
-            file.read_at(&mut [0], at + len - 1)?;
+            if file.read_at(&mut [0], last.end - 1).is_err() {
+                self.note_unreadable(last.end - self.page_bytes);
+                break;
+            }
         }
-        Ok(Some(at + len))
+        Ok(Some(bytes.end))
     }
 
     /// The file, unless the memory is anonymous.
@@ -353,18 +388,6 @@ impl Drop for Mapping {
         // the `Medium` that owns this mapping.
         let _ = unsafe { mm::munmap(self.base.cast(), self.reserved) };
     }
-}
-
-/// Whether a byte of a file is in memory.
-fn is_cached(file: &File, at: u64) -> bool {
-    let mut byte = [0];
-    let read = preadv2(
-        file,
-        &mut [IoSliceMut::new(&mut byte)],
-        at,
-        ReadWriteFlags::NOWAIT,
-    );
-    read != Err(Errno::AGAIN)
 }
 
 /// The pages that overlap a range.
@@ -451,12 +474,13 @@ mod tests {
         file.sync_all().unwrap();
         fs::fadvise(&file, 0, None, fs::Advice::DontNeed).unwrap();
         let map = Mapping::file(file.try_clone().unwrap(), BYTES).unwrap();
+        map.map(0, BYTES).unwrap();
         let is_on_disk = map.kind() == MediumKind::File;
         let read = map.read_ahead(0, BYTES, BYTES).unwrap();
         assert_eq!(read, is_on_disk.then_some(BYTES));
         assert_eq!(map.read_ahead(BYTES, BYTES, BYTES).unwrap(), None);
         let until = Instant::now() + Duration::from_secs(60);
-        while !(0..BYTES / FRAME_BYTES).all(|page| is_cached(&file, page * FRAME_BYTES)) {
+        while !map.runs(0..BYTES, false).unwrap().is_empty() {
             assert!(Instant::now() < until, "it is not read");
             std::thread::yield_now();
         }

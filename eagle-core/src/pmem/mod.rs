@@ -6,6 +6,7 @@
 //! - `map` reserves addresses and maps the file; `medium` is the only access to what is mapped. `dax` and `sim` are
 //!   two special kinds of medium: persistent memory, and a simulation for crash tests.
 //! - `paging` keeps only a part of a file in memory.
+//! - `pool_disk` keeps a pool whole while its disk fails; `own_blocks` keeps a full disk from failing a store.
 //! - `layout`, `superblock` and `class` say where things are; `file_id` tells a pool's file from copies.
 //! - `log` is the undo log of a lane.
 //! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table;
@@ -29,6 +30,7 @@ mod extents;
 #[cfg(test)]
 mod fault_tests;
 mod faults;
+mod file_extents;
 mod file_id;
 mod in_place;
 mod lane;
@@ -38,11 +40,13 @@ mod map;
 mod medium;
 mod note;
 mod open;
+mod own_blocks;
 mod page_walk;
 mod paged_pool;
 mod pages;
 mod paging;
 mod pool;
+mod pool_disk;
 mod ptr;
 mod recovery;
 #[cfg(test)]
@@ -72,11 +76,12 @@ pub use lane::Lane;
 pub use layout::{NOTE_WORDS, RING_LABEL, RING_LABEL_BYTES};
 pub use medium::Site;
 pub use open::{OpenReport, PoolOptions, addressable, quarantine, set_aside};
-pub use paging::{Lacking, Pager, PagingCounts, Passing, Swept, Worth};
+pub use paging::{Lacking, Pager, PagingCounts, Passing, Swept, Worth, try_reading};
 pub use pool::{MediumKind, Pool, Usage};
+pub use pool_disk::{DiskState, PoolDisk, Rewrite};
 pub use ptr::{GRANULE, GRANULE_BITS, Offset};
 pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
 pub use room::{Headroom, Lack};
 pub use sim::Sim;
-pub use summary::{Summary, rename};
+pub use summary::{Summary, distrust, is_unstored, rename};
 pub use tx::Tx;

@@ -4,7 +4,8 @@
 //! the very file that was mapped: a copy made meanwhile has parts of different times (see `file_id.rs`). DAX always keeps
 //! them. Anything else does if the machine has not been restarted since (see the boot id in the superblock): then only
 //! the process died, and the kernel still has every store. If the machine died, the page cache may have been written
-//! back in any order, and the file is worthless.
+//! back in any order, and the file is worthless. So it is if the disk has failed to write pages that were not written again
+//! (see `pool_disk.rs`).
 //!
 //! Nothing is written before everything that recovery relies on has been checked.
 
@@ -15,12 +16,14 @@ use super::{
     file_id::FileId,
     in_place,
     layout::{FRONTIER, Geometry, LANES_MAX, PAGE_BYTES, PAGES_MAX, SUPERBLOCK_BYTES},
-    map::Mapping,
+    map::{Mapping, may_have_failed_writes},
     medium::{Medium, Site},
+    own_blocks::{self, Provenance},
     pool::MediumKind,
     recovery,
     sim::Sim,
     space::{self, allocate_page_table},
+    summary::mark_unstored,
     superblock::Superblock,
 };
 use rustix::fs::{self, FlockOperation};
@@ -35,6 +38,8 @@ use std::{
 /// The page table of a new file has room for at least this many pages, so that `size_max` can be raised later. It
 /// costs address space and a hole in the file.
 const FILE_PAGES_MIN: u64 = (1 << 40) / PAGE_BYTES;
+
+const WRITING_SUPERBLOCK: &str = "writing the superblock";
 
 /// How to open or create a pool. Random values and the boot id are passed in here.
 #[derive(Debug, Clone)]
@@ -239,8 +244,8 @@ fn open_file(
     let superblock = Superblock::choose(&pages)?;
     // First, as a file that is not trusted may also be shorter than it should be.
     if !superblock.clean {
-        let is_kept_by_dax = !superblock.unstored && Mapping::is_dax(&file);
-        if superblock.boot_id != options.boot_id && !is_kept_by_dax {
+        let is_kept = superblock.boot_id == options.boot_id || Mapping::is_dax(&file);
+        if superblock.unstored || !is_kept {
             return Err(OpenError::Unclean(file));
         }
         if superblock.file.was_copied_to(&FileId::of(&file)) {
@@ -273,22 +278,39 @@ fn open_file(
     let reach = space::spread(pages_max).min(geometry.pages());
     let reserved = geometry.heap() + reach.max(mapped) * PAGE_BYTES;
     let id = FileId::claim(&file);
+    let provenance = Provenance {
+        was_closed: superblock.clean,
+        is_copy: superblock.file.was_copied_to(&id),
+    };
+    // A second opening is told of a failed write by itself, and the duplicate keeps the lock.
+    let second = OpenOptions::new().read(true).write(true).open(path);
+    let second = second.map_err(io("opening the pool"))?;
+    let locked = file.try_clone().map_err(io("opening the pool"))?;
     let map = Mapping::file(file, reserved).map_err(mapping)?;
     let end = geometry.heap() + mapped * PAGE_BYTES;
     map.map(0, end).map_err(mapping)?;
     let medium = Medium::new(map, end);
+    own_blocks::claim(&medium, geometry, frontier as u32, provenance)
+        .map_err(io("allocating space for the pool"))?;
     let superblock = Superblock {
         boot_id: options.boot_id,
         file: id,
         ..superblock
     };
-    assemble(
-        medium,
-        superblock,
-        mapped as u32,
-        pages_max,
-        Found::Existing,
-    )
+    let mapped = mapped as u32;
+    match assemble(medium, superblock, mapped, pages_max, Found::Existing) {
+        // The first sync has reported a page of an earlier process, which may have left the memory since.
+        Err(OpenError::Io { doing, .. })
+            if doing == WRITING_SUPERBLOCK
+                && !provenance.was_closed
+                && may_have_failed_writes(&second) =>
+        {
+            // The system tells it only once, so this note is for the next process, in case the file is not set aside.
+            let _ = mark_unstored(&locked);
+            Err(OpenError::Unclean(locked))
+        }
+        opened => opened,
+    }
 }
 
 /// See [`Pool::simulated`].
@@ -347,7 +369,7 @@ fn assemble(
     found: Found,
 ) -> Result<(Pool, OpenReport), OpenError> {
     let io = |error| OpenError::Io {
-        doing: "writing the superblock",
+        doing: WRITING_SUPERBLOCK,
         error,
     };
     let geometry = superblock.geometry;
@@ -359,16 +381,7 @@ fn assemble(
     }
     let recovered = found == Found::Existing && !superblock.clean;
     superblock.clean = false;
-    let marked = write_superblock(&medium, &mut superblock);
-    if marked.is_err() && recovered {
-        // The error may be about what an earlier process has written. The system tells it only once, so this note is for
-        // the next process.
-        let _ = write_superblock(&medium, &mut superblock);
-    }
-    marked.map_err(io)?;
-    if superblock.unstored {
-        medium.map().inherit_sync_error();
-    }
+    write_superblock(&medium, &mut superblock).map_err(io)?;
     if found == Found::Created {
         write_superblock(&medium, &mut superblock).map_err(io)?;
     }
@@ -414,15 +427,24 @@ fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Su
 /// Writes the next copy of the superblock and waits until it is on stable storage. A pool that the system could not
 /// store as a whole is not marked as closed cleanly.
 pub(super) fn write_superblock(medium: &Medium, superblock: &mut Superblock) -> io::Result<()> {
-    superblock.unstored |= medium.map().sync_error().is_some();
+    superblock.unstored = medium.map().sync_error().is_some();
     superblock.clean &= !superblock.unstored;
     superblock.sequence += 1;
     let bytes = superblock.encode();
     let home = Offset::from_raw(superblock.home());
-    // SAFETY: the superblocks are read at open only and written under their lock.
-    unsafe { medium.write_owned(home, &bytes) };
-    medium.flush(home, bytes.len(), Site::Superblock);
-    medium.fence(Site::Superblock);
+    if medium.kind() == MediumKind::File {
+        // A store would end the process if the file system has shut down, or needs a new block and has none.
+        if let Err(error) = medium.map().write_to_file(home.raw(), &bytes) {
+            // The next update must not overwrite the only good copy.
+            superblock.sequence -= 1;
+            return medium.map().sync(0, 2 * SUPERBLOCK_BYTES).and(Err(error));
+        }
+    } else {
+        // SAFETY: the superblocks are read at open only and written under their lock.
+        unsafe { medium.write_owned(home, &bytes) };
+        medium.flush(home, bytes.len(), Site::Superblock);
+        medium.fence(Site::Superblock);
+    }
     medium.map().sync(0, 2 * SUPERBLOCK_BYTES)
 }
 

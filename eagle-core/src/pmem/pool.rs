@@ -12,6 +12,7 @@ use super::{
     log::Identity,
     medium::Medium,
     open,
+    pool_disk::{DiskState, DiskWatch},
     reserve::Draw,
     ring::Ring,
     sim::Sim,
@@ -86,6 +87,8 @@ pub(super) struct Shared {
     superblock: Mutex<Superblock>,
     /// Held while the owner's note is read or replaced.
     pub noting: parking_lot::Mutex<()>,
+    /// Lock it before `superblock`.
+    pub disk: parking_lot::Mutex<DiskWatch>,
     /// Lanes that are not checked out; the one returned last is at the end.
     lanes: Mutex<Vec<LaneState>>,
     lane_returned: Condvar,
@@ -146,6 +149,7 @@ impl Pool {
         }
         let log_pages_max = heap.usage().pages_max / LOG_SHARE;
         let shared = Shared {
+            disk: parking_lot::Mutex::new(DiskWatch::new(heap.medium.kind())),
             heap,
             ring,
             superblock: Mutex::new(superblock),
@@ -186,15 +190,15 @@ impl Pool {
         Ok(())
     }
 
-    /// Writes everything to stable storage, beside running transactions. Fails for good once the system has failed to
-    /// store any part of the pool.
+    /// Writes everything to stable storage, beside running transactions. Also fails as long as there is a
+    /// [`Pool::sync_error`].
     pub fn sync(&self) -> io::Result<()> {
         let medium = self.medium();
         medium.map().sync(0, medium.end())
     }
 
-    /// The first failure of the system to store the pool, if there was one. Such a pool survives the process, but it is
-    /// not trusted once the machine has been restarted.
+    /// The error if the system has failed to store a part of the pool, and [`PoolDisk`](super::PoolDisk) has not written it
+    /// again. If the process ends meanwhile, the pool is not trusted.
     pub fn sync_error(&self) -> Option<io::Error> {
         self.medium().map().sync_error()
     }
@@ -247,25 +251,39 @@ impl Pool {
 
     /// Makes this a pool of version 5, whose new slabs have their bitmaps apart.
     pub(super) fn keep_bitmaps_apart(&self) {
-        if !self.superblock().has_bitmaps_apart {
-            // It does not fail.
-            let _ = self.note_down(|superblock| superblock.has_bitmaps_apart = true);
+        let is_noted = self.superblock().has_bitmaps_apart;
+        if !is_noted && (self.note_down(|superblock| superblock.has_bitmaps_apart = true)).is_ok() {
             self.heap().keep_bitmaps_apart();
         }
     }
 
-    /// Changes the superblock. It is no error if the system cannot store it: the pool is then not served after a restart
-    /// of the machine, and until then nobody needs the disk. A snapshot must not fail for that, as it is what will be
-    /// served instead.
+    /// Changes the superblock. It is no error if the disk is failing: the next start then does not serve the pool, and a
+    /// snapshot must not fail for that, as it is what will be served instead. But it is an error if pages may have been lost:
+    /// a snapshot of such a pool must not replace a sound one.
     fn note_down(&self, change: impl FnOnce(&mut Superblock)) -> io::Result<()> {
-        let mut superblock = self.superblock();
-        change(&mut superblock);
-        let was_known = superblock.unstored;
-        if open::write_superblock(self.medium(), &mut superblock).is_err() && !was_known {
-            // Notes the failure, for the next process.
-            let _ = open::write_superblock(self.medium(), &mut superblock);
+        if self.disk().check(true) == DiskState::Lost {
+            return Err(io::Error::other("the pool may have lost pages"));
         }
-        Ok(())
+        let written = self.write_superblock(change);
+        written.or_else(|error| self.sync_error().map(drop).ok_or(error))
+    }
+
+    /// Changes the superblock and writes it, with a note of whether the disk is failing. The change is taken back if the
+    /// write fails for another reason, as on a full disk.
+    pub(super) fn write_superblock(&self, change: impl FnOnce(&mut Superblock)) -> io::Result<()> {
+        let mut superblock = self.superblock();
+        let before = superblock.clone();
+        change(&mut superblock);
+        let written = open::write_superblock(self.medium(), &mut superblock);
+        match (&written, self.sync_error()) {
+            (Err(_), None) => *superblock = before,
+            (Err(_), Some(_)) if !superblock.unstored => {
+                // Notes the failure, for the next process.
+                let _ = open::write_superblock(self.medium(), &mut superblock);
+            }
+            _ => {}
+        }
+        written
     }
 
     fn superblock(&self) -> MutexGuard<'_, Superblock> {
@@ -307,10 +325,12 @@ impl Pool {
     }
 
     /// Stores a word that may be outdated or lost without harm (an access clock): atomically, but neither logged nor
-    /// flushed. Panics when out of bounds or not aligned.
+    /// flushed, and not at all while the disk lacks room for it. Panics when out of bounds or not aligned.
     #[inline]
     pub fn store_hint_u64(&self, at: Offset, value: u64) {
-        self.medium().store(at, value);
+        if !self.medium().map().lacks_room() {
+            self.medium().store(at, value);
+        }
     }
 
     /// Hints that the line at `at` will be read soon. Any offset is allowed.

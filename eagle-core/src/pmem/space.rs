@@ -310,7 +310,7 @@ impl Space {
         let page_at = |page| on.geometry.page(page).raw();
         let (from, to) = (page_at(mapped), page_at(end));
         allocate_page_table(on.medium, on.geometry, mapped, end)?;
-        on.medium.map().allocate(from, to - from)?;
+        on.medium.map().allocate_more(from, to - from)?;
         on.medium.map().map(from, to - from)?;
         on.medium.raise_end(to);
         frames.map.extend(end);
@@ -352,7 +352,7 @@ impl Ground<'_> {
     fn allocate(self, first: u32, count: u32) -> io::Result<()> {
         let at = self.geometry.frame(first).raw();
         let map = self.medium.map();
-        map.allocate(at, u64::from(count) * FRAME_BYTES)
+        map.allocate_more(at, u64::from(count) * FRAME_BYTES)
     }
 
     /// Returns the storage of frames to the operating system. Returns whether that worked.

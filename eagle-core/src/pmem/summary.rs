@@ -1,4 +1,5 @@
-//! What a pool file says of itself, read without opening the pool, and giving the file another name.
+//! What a pool file says of itself, read without opening the pool, and giving the file another name or marking it as
+//! not trusted.
 
 use super::{
     OpenError,
@@ -10,6 +11,7 @@ use super::{
 use std::{
     fs::{File, OpenOptions},
     io::{self, Read},
+    os::unix::fs::FileExt,
     path::Path,
 };
 
@@ -51,6 +53,41 @@ pub fn rename(path: &Path, to: &Path) -> Result<(), OpenError> {
     let file = OpenOptions::new().read(true).write(true).open(path);
     lock(&file.map_err(failed)?, path)?;
     rename_new(path, to).map_err(failed)
+}
+
+fn superblock_of(file: &File) -> Option<Superblock> {
+    let mut pages = vec![0; 2 * SUPERBLOCK_BYTES as usize];
+    file.read_exact_at(&mut pages, 0).ok()?;
+    Superblock::choose(&pages).ok()
+}
+
+/// Whether the file at `path` is a pool that says that its disk has failed to write some of it.
+pub fn is_unstored(path: &Path) -> bool {
+    let superblock = File::open(path).ok().as_ref().and_then(superblock_of);
+    superblock.is_some_and(|superblock| superblock.unstored)
+}
+
+/// Notes in the pool at `path`, unless it was closed, that its disk has failed to write some of it. This is for a failure that
+/// the disk could not store itself. No process may have the pool open.
+pub fn distrust(path: &Path) -> Result<(), OpenError> {
+    let failed = |error| OpenError::Io {
+        doing: "marking the pool as not stored",
+        error,
+    };
+    let file = OpenOptions::new().read(true).write(true).open(path);
+    let file = file.map_err(failed)?;
+    lock(&file, path)?;
+    mark_unstored(&file).map_err(failed)
+}
+
+/// The same for a file that the caller has locked.
+pub(super) fn mark_unstored(file: &File) -> io::Result<()> {
+    let Some(mut superblock) = superblock_of(file).filter(|superblock| !superblock.clean) else {
+        return Ok(());
+    };
+    superblock.unstored = true;
+    superblock.sequence += 1;
+    file.write_all_at(&superblock.encode(), superblock.home())
 }
 
 #[cfg(test)]

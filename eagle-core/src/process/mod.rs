@@ -1,14 +1,18 @@
 //! Process-level functions: signals, sockets, errors of syncs, the heap, and the title that `ps` shows.
 
+mod bus_error;
 mod hangup;
 mod heap;
+mod reclaim;
 mod sender;
 mod signals;
 mod sync_errors;
 pub mod title;
 
+pub use bus_error::report_bus_errors;
 pub use hangup::hung_up;
 pub use heap::give_back_heap;
+pub(crate) use reclaim::Reclaim;
 pub use sender::{MESSAGES_MAX, Sender};
 pub use signals::Signals;
 pub use sync_errors::SyncErrors;

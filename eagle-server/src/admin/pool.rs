@@ -32,8 +32,13 @@ pub fn run(action: Action) -> ExitCode {
     }
 }
 
+/// These tools close the pool cleanly, which must not hide that its disk has failed.
+fn with_note(file: &Path) -> Result<(), store::OpenError> {
+    Ok(crate::opening::FailureNote::apply(file)?)
+}
+
 fn log(file: &Path, raw: bool) -> ExitCode {
-    let (floor, bytes) = match store::read_ring(file, boot_id()) {
+    let (floor, bytes) = match with_note(file).and_then(|()| store::read_ring(file, boot_id())) {
         Ok(ring) => ring,
         Err(error) => {
             eprintln!("{}: {error}", file.display());
@@ -94,7 +99,7 @@ fn quote(word: &[u8], text: &mut Vec<u8>) {
 }
 
 fn check(file: &Path) -> ExitCode {
-    match store::check(file, boot_id()) {
+    match with_note(file).and_then(|()| store::check(file, boot_id())) {
         Err(error) => {
             eprintln!("{}: {error}", file.display());
             ExitCode::FAILURE

@@ -1,7 +1,8 @@
-//! Metrics of a pool that is larger than its memory.
+//! Metrics of a pool that is larger than its memory, and of its disk.
 
 use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
+use std::sync::atomic::Ordering;
 
 pub(super) fn paging(page: &mut Exposition, node: &Node) {
     let figures = node.paging.figures(&node.keyspace);
@@ -20,6 +21,11 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
             "eagledb_pool_cold_bytes",
             "Pool space that is only on the disk.",
             figures.cold_bytes,
+        ),
+        (
+            "eagledb_pool_shared_bytes",
+            "Pool space whose blocks on the disk a copy of the file shares.",
+            node.paging.shared_bytes.load(Ordering::Relaxed),
         ),
     ] {
         page.value(MetricKind::Gauge, name, help, bytes as f64);
@@ -49,6 +55,16 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
             "eagledb_pool_disk_wait_seconds_total",
             "How long those requests waited.",
             figures.wait_ns as f64 / 1e9,
+        ),
+        (
+            "eagledb_pool_write_errors_total",
+            "How often the system has reported that it could not write the pool.",
+            node.keyspace.disk().write_errors() as f64,
+        ),
+        (
+            "eagledb_pool_read_errors_total",
+            "How often the disk could not read a page of the pool.",
+            node.keyspace.disk().read_errors().0 as f64,
         ),
     ] {
         page.value(MetricKind::Counter, name, help, count);

@@ -11,6 +11,7 @@
 //! renamed, never deleted, and a new one is filled from the file.
 
 mod append_only;
+mod failure_note;
 mod own_pool;
 mod place;
 
@@ -21,8 +22,9 @@ use crate::persist::aof::found_files::ns;
 use crate::persist::lineage::{self, LOADING};
 use crate::persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 use append_only::Files;
-use eagle_core::pmem::{MediumKind, Mover, addressable, moved_by, set_aside};
+use eagle_core::pmem::{MediumKind, Mover, addressable, is_unstored, moved_by, set_aside};
 use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions};
+pub use failure_note::FailureNote;
 pub use place::settle_place;
 use std::fs::File;
 use std::io;
@@ -58,6 +60,10 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
     let pool = place::pool_file(settings);
     let used_at = pool.as_ref().and_then(|pool| pool.metadata().ok());
     let used_at_ns = used_at.map_or(0, |pool| ns(pool.mtime(), pool.mtime_nsec()));
+    if let Some(pool) = &pool {
+        FailureNote::apply(pool)
+            .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
+    }
     let (mut keyspace, mut report) = open_pool(settings)?;
     let reopen = |keyspace: Keyspace, reason: &str| {
         let pool = pool.as_deref().expect("only a file is opened again");
@@ -271,6 +277,11 @@ fn log_opened(report: &OpenReport, took_ms: u128) {
              aside as {} and an empty one begun",
             aside.display()
         );
+    } else if let Some(aside) = (report.quarantined.as_ref()).filter(|aside| is_unstored(aside)) {
+        tracing::warn!(
+            "The disk has failed to write pages of the pool, which may be lost; it was set aside as {} and an empty one begun",
+            aside.display()
+        );
     } else if let Some(aside) = &report.quarantined {
         tracing::warn!(
             "The pool was not closed cleanly before the machine went down; it was set aside as {} and an empty one \
@@ -326,8 +337,8 @@ fn warn_of_full_disks(pool: &Path) {
         _ => return,
     };
     tracing::warn!(
-        "If the disk of the pool is full the system ends this server (SIGBUS), as its file system writes to another place \
-         what is written again. Nothing is lost, but it cannot go on: {way_out}"
+        "The file system of the pool needs new blocks for each change. Writes are refused while its disk is nearly full, and \
+         if another program fills it at once the system ends this server (SIGBUS), which loses nothing. To avoid that, {way_out}"
     );
 }
 

@@ -25,6 +25,8 @@ pub struct Saving {
 const SNAPSHOT: u8 = 1;
 /// The append-only file cannot be written.
 const LOG: u8 = 2;
+/// The disk of the pool fails, or has no room for changes.
+const POOL: u8 = 4;
 
 #[derive(Default)]
 struct SavingState {
@@ -197,7 +199,7 @@ impl Saving {
         self.trouble.load(Relaxed) & SNAPSHOT != 0
     }
 
-    /// Whether the last snapshot failed or the append-only file cannot be written.
+    /// Whether the last snapshot failed, or the append-only file or the pool cannot be written.
     #[inline]
     pub fn is_troubled(&self) -> bool {
         self.trouble.load(Relaxed) != 0
@@ -206,6 +208,11 @@ impl Saving {
     /// Records whether the append-only file can be written.
     pub fn note_log(&self, is_failing: bool) {
         self.set_trouble(LOG, is_failing);
+    }
+
+    /// Records whether the pool can be written.
+    pub(crate) fn note_pool(&self, is_failing: bool) {
+        self.set_trouble(POOL, is_failing);
     }
 
     fn set_trouble(&self, bit: u8, is_there: bool) {

@@ -7,6 +7,7 @@
 //!   timeline        records what the page for people shows                  (no runtime)
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
 //!   health          measures disks, and judges once a second                (no runtime)
+//!   disk            notices when the pool's disk fails                      (no runtime)
 //! ```
 
 mod bus_listener;
@@ -21,6 +22,7 @@ use self::process::{raise_descriptor_limit, remove_pidfile, write_pidfile};
 use self::serving::serve_until_shutdown;
 use crate::acl::{Acl, Declaration};
 use crate::affinity;
+use crate::bus_error;
 use crate::clock::unix_ms;
 use crate::cluster;
 use crate::command;
@@ -171,6 +173,7 @@ fn serve(
         tracing::info!("TLS is spoken on port {}", settings.tls.tls_port);
     }
     let observed = Observed::default();
+    bus_error::report(&observed, !settings.process.logfile.is_empty());
     let monitoring = exposition::start(&settings, &observed, &tls)?;
     opening::settle_place(&config)?;
     let opened = opening::open(&config.snapshot())?;
@@ -232,6 +235,7 @@ fn serve(
 fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Result<(), String> {
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
+    let note = opening::FailureNote::of(&node);
     let Node {
         keyspace, cluster, ..
     } = Arc::into_inner(node).ok_or(IN_USE)?;
@@ -239,7 +243,11 @@ fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Resul
     if let Some(running) = running {
         running.join();
     }
-    let closed = Arc::into_inner(keyspace).ok_or(IN_USE)?.close();
+    let keyspace = Arc::into_inner(keyspace).ok_or(IN_USE)?;
+    if keyspace.sync().is_err() {
+        note.leave();
+    }
+    let closed = keyspace.close();
     closed.map_err(|error| format!("Can't close the pool: {error}"))?;
     tracing::warn!("EagleDB is now ready to exit, bye bye...");
     Ok(())

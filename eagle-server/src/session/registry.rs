@@ -110,6 +110,8 @@ pub struct ClientInfo {
     /// Its present request waits for pages of the pool; and they have come, but it has not been alerted yet.
     waits_for_disk: AtomicBool,
     has_pages: AtomicBool,
+    /// The disk could not read some of these pages.
+    pub(crate) has_read_failed: AtomicBool,
     pub(super) share: Share,
     /// Ends the client's WAIT (or another wait that is not for a key).
     wait: Mutex<Option<oneshot::Sender<WaitEnd>>>,
@@ -207,6 +209,7 @@ impl ClientInfo {
             trim: AtomicBool::new(false),
             waits_for_disk: AtomicBool::new(false),
             has_pages: AtomicBool::new(false),
+            has_read_failed: AtomicBool::new(false),
             share: Share::default(),
             wait: Mutex::default(),
             ends_after_reply: AtomicBool::new(false),

@@ -30,11 +30,13 @@ pub const CRATES: [Layers; 2] = [
             &["startup"],
             &["server", "admin"],
             &[
+                "bus_error",
                 "cron",
                 "defrag",
                 "give_back",
                 "memory_bound",
                 "opening",
+                "pool_disk",
                 "read_ahead",
                 "reconfigure",
                 "exposition",

@@ -8,6 +8,8 @@ use eagledb_tests::disk::Disk;
 use eagledb_tests::{Launch, Server, wait_until};
 use tempfile::TempDir;
 
+use crate::write_errors::unless_reclaimed;
+
 /// The timeout of waits, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const KEYS: usize = 20;
@@ -28,6 +30,10 @@ fn has_all(server: &Server) {
 /// closed at the end: after a reboot it lacks data, and the last snapshot is loaded.
 #[test]
 fn a_pool_that_was_not_stored_is_not_served_after_a_reboot() {
+    unless_reclaimed(ends_unstored_and_reboots);
+}
+
+fn ends_unstored_and_reboots() {
     let Some(below) = Disk::mount("96m") else {
         return;
     };
@@ -48,7 +54,6 @@ fn a_pool_that_was_not_stored_is_not_served_after_a_reboot() {
         client.call(&["BGSAVE"]);
         client.info("pool_status").contains("could not write all")
     });
-    below.empty();
     has_all(&server);
     server.signal(rustix::process::Signal::TERM);
     let _ = server.wait_exit();
@@ -57,6 +62,7 @@ fn a_pool_that_was_not_stored_is_not_served_after_a_reboot() {
             .log()
             .contains("A snapshot is written before exiting")
     );
+    below.empty();
 
     // The machine restarts: nothing is in memory, and its boot has another identity.
     disk.unmount();

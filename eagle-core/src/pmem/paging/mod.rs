@@ -20,14 +20,17 @@
 //!
 //! In this module, "page" means a page of the system, usually 4 KiB.
 
+mod fallible;
 mod marks;
 mod sweep;
 
 use super::map::Mapping;
+pub use fallible::try_reading;
 use marks::{Mark, Marks};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::cell::Cell;
+use std::io;
 use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -213,23 +216,36 @@ impl Pager<'_> {
         }
     }
 
-    /// Reads what is lacking, many pages at a time, and waits for it.
+    /// Reads what is lacking, many pages at a time, and waits for it. Pages that cannot be read stay lacking.
     pub fn fetch(&self, lacking: &Lacking) {
+        let _ = self.try_fetch(lacking);
+    }
+
+    /// Like [`Pager::fetch`], and returns the first error of the disk.
+    pub fn try_fetch(&self, lacking: &Lacking) -> io::Result<()> {
         let mut waited_for = lacking.0.iter().map(|(pages, _)| pages.clone());
+        let mut outcome = Ok(());
         for (index, (pages, worth)) in lacking.0.iter().enumerate() {
             if index >= FETCHED_TOGETHER {
-                self.wait_for(waited_for.next().unwrap_or_default());
+                outcome = outcome.and(self.wait_for(waited_for.next().unwrap_or_default()));
             }
             self.read(pages.clone(), Mark::coming(*worth as u8));
         }
-        waited_for.for_each(|pages| self.wait_for(pages));
+        for pages in waited_for {
+            outcome = outcome.and(self.wait_for(pages));
+        }
+        outcome
     }
 
-    fn wait_for(&self, pages: Range<u64>) {
+    fn wait_for(&self, pages: Range<u64>) -> io::Result<()> {
+        let loaded = self.map.load(self.bytes(&pages));
         for page in pages {
-            self.map.touch(page << self.paging.shift);
-            self.paging.marks.change(page, Mark::arrived);
+            self.paging.marks.change(page, |mark| match loaded {
+                Ok(()) => mark.arrived(),
+                Err(_) => Mark::ABSENT,
+            });
         }
+        loaded
     }
 
     /// Has the system begin to read bytes that the caller will soon use. Returns whether there were none to read.
@@ -270,7 +286,8 @@ impl Pager<'_> {
     #[inline(never)]
     fn note_first_access(&self, pages: Range<u64>) {
         let marks = &self.paging.marks;
-        if (pages.clone()).any(|page| !marks.get(page).is_present()) {
+        let were_absent = (pages.clone()).any(|page| !marks.get(page).is_present());
+        if were_absent {
             let is_present = |back| pages.start.checked_sub(back).map(|page| marks.get(page));
             let is_row = (1..=3).all(|back| is_present(back).is_some_and(Mark::is_present));
             let count = self.read(pages.clone(), Mark::present(1));
@@ -280,6 +297,7 @@ impl Pager<'_> {
                 self.read_ahead(behind.start, behind.end - behind.start);
             }
         }
+        self.ensure_readable(&pages, were_absent);
         if !IS_PASSING.get() {
             for page in pages {
                 marks.change(page, Mark::used);

@@ -3,9 +3,9 @@
 //! A sweep drops all of these in its step, and not only as many as are too many. One pair of system calls then covers
 //! a range from one hot page to the next, which takes a third of the time of single pages.
 //!
-//! The system does not drop a page that has changed: it begins to write it. Such a page stays *leaving*, like those that
-//! walks have brought. While there are many of them, a second hand goes round for these only. It takes no heat from the
-//! others, so neither a walk nor a slow disk costs a hot page its place.
+//! A page that has changed is written first, and the step waits for that. A page that the system does not drop stays
+//! *leaving*, like those that walks have brought. While there are many of them, a second hand goes round for these only. It
+//! takes no heat from the others, so a walk costs no hot page its place.
 
 use super::Pager;
 use super::marks::Mark;
@@ -15,9 +15,6 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The most and the fewest pages of one step.
 const STEP_PAGES_MAX: u64 = 4096;
 const STEP_PAGES_MIN: u64 = 64;
-
-/// So many ranges are dropped together.
-const RUNS_AT_ONCE: usize = 32;
 
 /// One part in this many of the memory may be taken by pages that are leaving.
 const LEAVING_SHARE: u64 = 16;
@@ -40,7 +37,7 @@ pub(super) struct Hands {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Swept {
     pub dropped: u64,
-    /// Not dropped yet, mostly because they must be written first.
+    /// Not dropped yet, because they were used meanwhile, or could not be written.
     pub refused: u64,
     /// The step was only for pages that were leaving already.
     pub is_again: bool,
@@ -48,7 +45,7 @@ pub struct Swept {
 
 impl Pager<'_> {
     /// Makes one step towards keeping no more than `bytes_max` in memory. Calls `give_way` now and then.
-    pub fn sweep_step(&self, bytes_max: u64, mut give_way: impl FnMut()) -> Swept {
+    pub fn sweep_step(&self, bytes_max: u64, give_way: impl FnMut()) -> Swept {
         let marks = &self.paging.marks;
         let share = (bytes_max >> self.paging.shift) / LEAVING_SHARE;
         let ages = marks.leaving() <= share;
@@ -68,11 +65,8 @@ impl Pager<'_> {
             return swept;
         }
         let runs = self.leaving_runs(step.clone(), ages);
-        for runs in runs.chunks(RUNS_AT_ONCE) {
-            let ranges: Vec<_> = runs.iter().map(|run| self.bytes(run)).collect();
-            self.map.drop_cached(&ranges);
-            give_way();
-        }
+        let ranges: Vec<_> = runs.iter().map(|run| self.bytes(run)).collect();
+        self.map.drop_cached(&ranges, give_way);
         if ages {
             self.compare(step, &runs, &mut swept);
         } else {

@@ -10,7 +10,7 @@
 use std::cell::RefCell;
 
 use super::{Guard, Keyspace};
-use crate::pmem::{Lacking, Offset, Pager, PagingCounts, Passing, Pool, Worth};
+use crate::pmem::{Lacking, Offset, Pager, PagingCounts, Passing, Pool, PoolDisk, Worth};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{NodeRef, Record};
@@ -86,6 +86,12 @@ impl Keyspace {
     /// What reads and drops pages, if the pool is paged or has been.
     pub fn pager(&self) -> Option<Pager<'_>> {
         self.pool.pager()
+    }
+
+    /// See [`Pool::disk`].
+    #[inline]
+    pub fn disk(&self) -> PoolDisk<'_> {
+        self.pool.disk()
     }
 
     /// What paging has done since the pool was opened.

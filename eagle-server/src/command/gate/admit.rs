@@ -28,7 +28,7 @@ pub(super) fn admit(
     session: &Session,
     request: &Request<'_>,
 ) -> Result<(), Stop> {
-    // A primary has run all of its requests already. Only a pause holds them.
+    // A primary has run all of its requests already. Only a pause or a full disk holds them.
     if !session.is_primary {
         pass_gates(batch, session, request).map_err(Stop::Refuse)?;
         if let Err(error) = pass_gates_here(batch, session, request) {
@@ -44,13 +44,17 @@ pub(super) fn admit(
         {
             return Err(Stop::Wait(flow));
         }
+    } else if batch.thread.node.saving.is_troubled()
+        && let Some(flow) = disk::wait_for_room(batch, session, request)
+    {
+        return Err(Stop::Wait(flow));
     }
     if let Some(flow) = pause(batch, session, request) {
         return Err(Stop::Wait(flow));
     }
     if batch.thread.node.paging.is_on()
         && !session.is_primary
-        && let Some(flow) = disk::wait(batch, session, request)
+        && let Some(flow) = disk::wait(batch, session, request).map_err(Stop::Refuse)?
     {
         return Err(Stop::Wait(flow));
     }

@@ -11,6 +11,7 @@ use crate::command::run::batch::Batch;
 use crate::command::run::script;
 use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::follow;
+use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
 use crate::config::Permission;
 use crate::node::Node;
@@ -128,7 +129,7 @@ fn denies_oom(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bo
     request.has(Flags::DENYOOM) || is_queued && !batch.config.manners().queues_above_maxmemory
 }
 
-/// Refuses writes while snapshots are configured and fail, or the append-only file fails. Errors in the log alone
+/// Refuses writes while snapshots are configured and fail, or the append-only file or the pool fails. Errors in the log alone
 /// might go unnoticed.
 #[cold]
 pub(super) fn on_failing_disk(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
@@ -145,6 +146,10 @@ pub(super) fn on_failing_disk(batch: &Batch<'_>, request: &Request<'_>) -> Check
         return Err(CommandError::owned(format!(
             "MISCONF Errors writing to the AOF file: {error}"
         )));
+    }
+    // Not PING: a supervisor that kills the server for it would cost the pool.
+    if request.has(Flags::WRITE) {
+        return pool_file::refusal(node).map_or(Ok(()), Err);
     }
     Ok(())
 }

@@ -1,11 +1,14 @@
 //! While the pool is [paged](crate::paging), a request whose data are on the disk steps aside until they are in memory.
 //! Nothing of it has run by then, and it is looked at anew. So this changes when a request runs, never what it does.
+//! It is refused if the disk cannot read its data.
 
 use super::ahead::{changes_keys, named_at};
 use crate::command::request::Request;
 use crate::command::request::context::{Flow, Hold};
-use crate::command::request::spec::{KeyFlags, Traits};
+use crate::command::request::errors::CommandError;
+use crate::command::request::spec::{Flags, KeyFlags, Traits};
 use crate::command::run::batch::Batch;
+use crate::command::service::pool_file;
 use crate::session::Session;
 use eagle_core::resp::{Ahead, Limits};
 use eagle_core::store::{Lacking, Need};
@@ -15,6 +18,10 @@ use std::time::Duration;
 /// How often one request steps aside: once for each link of the longest chain. After that its thread waits for the disk.
 /// There may be too little memory for all that it needs.
 const ROUNDS_MAX: u8 = 8;
+
+/// A thread that reads more pages than this for a request does not look whether they lead to others. The memory may be too small
+/// for all of them.
+const FOLLOWED_PAGES_MAX: u64 = 256;
 
 /// How many requests of a primary's stream are read for together.
 pub(in crate::command) const STREAM_AHEAD: usize = 128;
@@ -30,12 +37,25 @@ const WAIT_FOR_MEMORY: Flow = Flow::Paused(Hold {
     ends_with_client: false,
 });
 
-/// Returns a pause if the request has to wait for the disk.
+const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
+    wait_ms: 100,
+    ends_with_client: true,
+});
+
+const OUT_OF_MEMORY: CommandError = CommandError::new(
+    "MISCONF The data are on the disk, and no memory can be freed for them while the disk fails to write",
+);
+
+/// Returns a pause if the request has to wait for the disk, and an error if its data cannot be read.
 #[inline(never)]
-pub(super) fn wait(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Option<Flow> {
+pub(super) fn wait(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Result<Option<Flow>, CommandError> {
     let (node, rounds) = (&batch.thread.node, &session.disk_rounds);
     if session.in_multi() && !request.is(Traits::RUNS_QUEUE) {
-        return None;
+        return Ok(None);
     }
     // Nobody may come between the requests of a section.
     let may_wait = batch.section.is_none() && rounds.get() < ROUNDS_MAX;
@@ -44,27 +64,77 @@ pub(super) fn wait(batch: &Batch<'_>, session: &Session, request: &Request<'_>) 
         // has stepped aside.
         rounds.set(rounds.get().max(1));
         batch.awaits_disk.set(true);
-        return Some(WAIT_FOR_PAGES);
+        return Ok(Some(WAIT_FOR_PAGES));
     }
-    let lacking = lacking(batch, session.db, request);
-    if may_wait && !lacking.is_empty() {
+    let mut lacking = lacking(batch, session.db, request, true);
+    if !lacking.is_empty()
+        && node.paging.is_out_of_memory.load(Relaxed)
+        && node.keyspace.sync_error().is_some()
+    {
+        rounds.set(0);
+        return match self::lacking(batch, session.db, request, false).is_empty() {
+            true => Ok(None),
+            false => Err(OUT_OF_MEMORY),
+        };
+    }
+    // The failed read may have been for a later request, so this one reads its own pages itself.
+    let has_failed = !lacking.is_empty() && session.info.has_read_failed.swap(false, Relaxed);
+    if has_failed {
+        lacking = self::lacking(batch, session.db, request, false);
+    } else if may_wait && !lacking.is_empty() {
         rounds.set(rounds.get() + 1);
         node.paging.ask(lacking, &session.info);
         batch.awaits_disk.set(true);
-        return Some(WAIT_FOR_PAGES);
-    }
-    if may_wait && request.is(Traits::MAY_WRITE) && node.paging.is_behind.load(Relaxed) {
-        return Some(WAIT_FOR_MEMORY);
-    }
-    if !lacking.is_empty() {
-        node.keyspace.pager()?.fetch(&lacking);
+        return Ok(Some(WAIT_FOR_PAGES));
+    } else if may_wait && request.is(Traits::MAY_WRITE) && node.paging.is_behind.load(Relaxed) {
+        return Ok(Some(WAIT_FOR_MEMORY));
     }
     rounds.set(0);
-    None
+    if !lacking.is_empty() {
+        read_now(batch, session.db, request, lacking, has_failed)?;
+    }
+    Ok(None)
 }
 
-/// What the request lacks. If there is any, or it begins a run, also what the next requests of its client lack.
-fn lacking(batch: &Batch<'_>, db: u8, request: &Request<'_>) -> Lacking {
+/// Reads pages on this thread, and then those that they lead to. Fails if a page of the request itself cannot be read. Unless
+/// `lacking` `is_own`, it also has pages of later requests.
+#[cold]
+fn read_now(
+    batch: &Batch<'_>,
+    db: u8,
+    request: &Request<'_>,
+    mut lacking: Lacking,
+    mut is_own: bool,
+) -> Result<(), CommandError> {
+    let Some(pager) = batch.thread.node.keyspace.pager() else {
+        return Ok(());
+    };
+    for _ in 0..ROUNDS_MAX {
+        match pager.try_fetch(&lacking) {
+            Err(error) if is_own => return Err(pool_file::unreadable(&error)),
+            Ok(()) if lacking.is_empty() || lacking.pages() > FOLLOWED_PAGES_MAX => break,
+            _ => (lacking, is_own) = (self::lacking(batch, db, request, false), true),
+        }
+    }
+    Ok(())
+}
+
+/// Returns a pause for a write of this server's primary while the disk has no room for changes. It cannot be refused.
+#[cold]
+pub(super) fn wait_for_room(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Option<Flow> {
+    let is_queued = session.in_multi() && !request.is(Traits::RUNS_QUEUE);
+    let writes = request.has(Flags::WRITE) || request.has(Flags::MAY_REPLICATE);
+    let lacks_room = batch.thread.node.keyspace.disk().lacks_room();
+    (writes && lacks_room && !is_queued && !session.is_file).then_some(WAIT_FOR_ROOM)
+}
+
+/// What the request lacks. If it `looks_ahead`, and lacks anything or begins a run, also what the next requests of its client
+/// lack.
+fn lacking(batch: &Batch<'_>, db: u8, request: &Request<'_>, looks_ahead: bool) -> Lacking {
     let (keyspace, guard) = (&batch.thread.node.keyspace, batch.guard);
     let (mut lacking, mut need) = (Lacking::default(), Need::default());
     for command in request.commands() {
@@ -81,6 +151,9 @@ fn lacking(batch: &Batch<'_>, db: u8, request: &Request<'_>) -> Lacking {
                 keyspace.find_lacking(guard, db, &keyspace.know(key.name), &need, &mut lacking);
             }),
         }
+    }
+    if !looks_ahead {
+        return lacking;
     }
     let begins_run = batch.section.is_none()
         && (request.only_slot().zip(request.argv.last()))

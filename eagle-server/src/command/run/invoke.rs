@@ -14,8 +14,10 @@ use crate::command::request::event::{Events, EventsMark};
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::command::service::follow;
+use crate::command::service::pool_file;
 use crate::metrics::Counter;
 use crate::session::CachingFlags;
+use eagle_core::pmem::try_reading;
 use eagle_core::resp::Mark;
 use eagle_core::store::{Savepoint, SlotHeld, SlotShared};
 use std::any::Any;
@@ -157,8 +159,23 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepo
 
 #[inline(always)]
 fn call_handler(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    if cx.node.paging.is_on() {
+        return call_paged(cx, request);
+    }
     let entry = request.entry;
     (entry.command.handler)(cx, Args::new(request.argv, entry.name_words()))
+}
+
+/// Calls the handler while the pool is paged. A command that only reads fails if the disk cannot read its data.
+#[cold]
+#[inline(never)]
+fn call_paged(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    let entry = request.entry;
+    let mut call = || (entry.command.handler)(cx, Args::new(request.argv, entry.name_words()));
+    if !entry.has(Flags::READONLY) || entry.has(Flags::MAY_REPLICATE) || entry.runs_script() {
+        return call();
+    }
+    try_reading(call).unwrap_or_else(|error| Err(pool_file::unreadable(&error)))
 }
 
 /// Adds a call to the statistics of its command.

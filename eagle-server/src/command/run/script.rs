@@ -16,6 +16,7 @@ use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
+use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
 use crate::script::{
     Busy, Failure, Finished, Given, Host, Refusal, ScriptError, ScriptFlags, SlowScript,
@@ -309,6 +310,14 @@ impl ScriptHost<'_, '_> {
         {
             let error = told_error::<()>(&errors::NO_REPLICAS);
             return Err((some, error.unwrap_err()));
+        }
+        // A script that has written goes on, so that it is not cut in two.
+        if entry.has(Flags::WRITE)
+            && cx.node.saving.is_troubled()
+            && !(self.wrote || cx.session.is_primary)
+            && let Some(error) = pool_file::refusal(cx.node)
+        {
+            return Err((some, told_error::<()>(&error).unwrap_err()));
         }
         if self.out_of_memory && !self.wrote && entry.has(Flags::DENYOOM) {
             let error = told_error::<()>(&errors::OUT_OF_MEMORY);

@@ -5,6 +5,7 @@
 
 use crate::metrics::key_sizes::{Counts, add};
 use crate::node::{Node, unix_ms};
+use eagle_core::pmem::try_reading;
 use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View, Worker};
 use std::time::{Duration, Instant};
 
@@ -74,8 +75,11 @@ impl Census {
                 ..Progress::default()
             });
         }
-        if let Some(done) = self.0.take_if(|progress| progress.advance(node, worker)) {
-            node.key_sizes.publish(done.counts, done.began_at_ms);
+        match try_reading(|| self.0.take_if(|progress| progress.advance(node, worker))) {
+            Ok(Some(done)) => node.key_sizes.publish(done.counts, done.began_at_ms),
+            Ok(None) => {}
+            // The disk cannot read a key, so the counts would be wrong.
+            Err(_) => self.0 = None,
         }
     }
 }

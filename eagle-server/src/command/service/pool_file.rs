@@ -2,9 +2,11 @@
 //!
 //! The server uses its pool through the open file, and notices nothing if that loses its name: a folder is cleaned up,
 //! or another file is put in its place. Then all is there until the server ends, and nothing afterwards. It is the same
-//! when the system cannot write the file to the disk, only that it is lost when the machine restarts.
+//! while the system cannot write the file to the disk.
 
+use crate::command::request::errors::CommandError;
 use crate::node::Node;
+use eagle_core::pmem::MediumKind;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -66,6 +68,32 @@ pub fn loss_after_sync(node: &Node) -> Option<Loss> {
     loss(node).or_else(|| node.keyspace.sync().err().map(Loss::Unstored))
 }
 
+/// The reply to a write while the pool's disk fails, or has no room for changes.
+#[cold]
+pub(crate) fn refusal(node: &Node) -> Option<CommandError> {
+    if let Some(error) = write_error(node) {
+        return Some(CommandError::owned(format!(
+            "MISCONF Errors writing the pool to its disk: {error}"
+        )));
+    }
+    node.keyspace.disk().lacks_room().then(|| {
+        CommandError::new(
+            "MISCONF The disk of the pool is nearly full, and each change needs new blocks",
+        )
+    })
+}
+
+/// The reply to a request whose data the disk cannot read.
+pub(crate) fn unreadable(error: &io::Error) -> CommandError {
+    CommandError::owned(format!("IOERR The disk cannot read the data: {error}"))
+}
+
+/// The error of a disk that the pool is written to again and again, until that succeeds.
+pub(crate) fn write_error(node: &Node) -> Option<io::Error> {
+    let is_on_disk = node.opened.0.medium == MediumKind::File;
+    node.keyspace.sync_error().filter(|_| is_on_disk)
+}
+
 /// Logs a loss when it is first noticed.
 #[derive(Default)]
 pub struct Watch {
@@ -80,7 +108,10 @@ impl Watch {
             return;
         }
         self.looked_at = Some(Instant::now());
-        let found = loss(node).map(|loss| loss.to_string());
+        // The thread that watches a disk logs its failures.
+        let is_on_disk = node.opened.0.medium == MediumKind::File;
+        let found = loss(node).filter(|loss| !(is_on_disk && matches!(loss, Loss::Unstored(_))));
+        let found = found.map(|loss| loss.to_string());
         if found == self.told {
             return;
         }

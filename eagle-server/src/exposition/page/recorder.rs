@@ -9,6 +9,7 @@ use crate::command::health;
 use crate::metrics::health::Level;
 use crate::metrics::timeline::{Change, SAMPLE_S, TimelineFile, Tone};
 use crate::node::Node;
+use eagle_core::pmem::try_reading;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -66,14 +67,16 @@ fn run(records: &Records, ended: &Receiver<()>) {
         let is_viewed = records.viewed_at_s.load(Ordering::Relaxed).abs_diff(now_s) <= VIEWED_S;
         if is_viewed && is_sound && node.is_serving.load(Ordering::Acquire) {
             let survey = survey.get_or_insert_with(|| Survey::new(&node));
-            // A damaged value makes its reader panic. Then the timeline matters all the more.
+            // A damaged value makes its reader panic, and the disk may fail. Then the timeline matters all the more.
             let stepped = catch_unwind(AssertUnwindSafe(|| {
-                survey.step(&node);
-                if now_s != before_s {
-                    *records.keys.lock() = survey.rank(&node);
-                }
+                try_reading(|| {
+                    survey.step(&node);
+                    if now_s != before_s {
+                        *records.keys.lock() = survey.rank(&node);
+                    }
+                })
             }));
-            is_sound = stepped.is_ok();
+            is_sound = matches!(stepped, Ok(Ok(())));
         } else if survey.take().is_some() {
             *records.keys.lock() = Default::default();
         }

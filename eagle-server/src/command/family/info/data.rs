@@ -9,6 +9,7 @@ use crate::persist::aof::{Figures, Mode};
 use crate::persist::loading;
 use crate::persist::snapshot::Progress;
 use crate::repl::{Link, LinkPhase, Phase};
+use eagle_core::pmem::try_reading;
 use eagle_core::store::DATABASES_MAX;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -292,11 +293,14 @@ fn ttl_mean_ms(cx: &Context<'_>, db: u8) -> u64 {
         return 0;
     }
     let (mut sum_ms, mut count) = (0u128, 0u128);
-    cx.view.scan(db, 0, KEYS_LOOKED_AT, &mut |entry, is_live| {
-        if let Some(at_ms) = entry.ttl_at().filter(|_| is_live) {
-            sum_ms += u128::from(at_ms.saturating_sub(cx.now_ms));
-            count += 1;
-        }
+    // A key that the disk cannot read ends the sample.
+    let _ = try_reading(|| {
+        cx.view.scan(db, 0, KEYS_LOOKED_AT, &mut |entry, is_live| {
+            if let Some(at_ms) = entry.ttl_at().filter(|_| is_live) {
+                sum_ms += u128::from(at_ms.saturating_sub(cx.now_ms));
+                count += 1;
+            }
+        })
     });
     sum_ms.checked_div(count).unwrap_or(0) as u64
 }
@@ -323,6 +327,12 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_open_usec", took.as_micros() as u64),
         ("lock_waits", stats.sum(|w| &w.lock_waits)),
         ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
+    ]);
+    let (disk, shared) = (cx.node.keyspace.disk(), &cx.node.paging.shared_bytes);
+    report.fields(&[
+        ("pool_write_errors", disk.write_errors()),
+        ("pool_read_errors", disk.read_errors().0),
+        ("pool_shared_bytes", shared.load(Ordering::Relaxed)),
     ]);
     let paging = cx.node.paging.figures(&cx.node.keyspace);
     report.fields(&[

@@ -122,8 +122,22 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn pool_file(case: &Case<'_>) -> Option<Finding> {
-    let loss = case.measured.pool_loss.as_ref()?;
-    let detail = format!("The next start may not find the data: {loss}. BGSAVE writes a snapshot.");
+    /// For so long a failed read is shown.
+    const READ_ERROR_MS: u64 = 60_000;
+    let read_failed_at_ms = case.node.paging.read_failed_at_ms.load(Ordering::Relaxed);
+    let detail = if let Some(error) = super::pool_file::write_error(case.node) {
+        format!(
+            "Writes are refused with MISCONF until the disk takes the pages that it has failed to write ({error}). Do not \
+             kill the server. BGSAVE writes a snapshot."
+        )
+    } else if let Some(loss) = &case.measured.pool_loss {
+        format!("The next start may not find the data: {loss}. BGSAVE writes a snapshot.")
+    } else if case.now_ms.saturating_sub(read_failed_at_ms) < READ_ERROR_MS {
+        "The disk cannot read some of the pool. Requests for those data are refused with IOERR."
+            .to_owned()
+    } else {
+        return None;
+    };
     Some(Finding::critical(Reason::PoolLost, detail))
 }
 

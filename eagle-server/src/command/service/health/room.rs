@@ -63,6 +63,10 @@ pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
 }
 
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
+    if case.node.keyspace.disk().lacks_room() {
+        let detail = "Writes are refused with MISCONF: each change of the pool needs new blocks, and its disk has too few.";
+        return Some(Finding::critical(Reason::DiskNearlyFull, detail));
+    }
     let measured = &case.measured;
     let is_low = |disk: &DiskSpace| disk.free < AMPLE_BYTES && is_nearly_gone(disk.free, disk.size);
     let has = |disk: DiskSpace| format!("has {} free of {}", size(disk.free), size(disk.size));

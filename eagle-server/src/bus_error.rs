@@ -1,0 +1,77 @@
+//! The last resort when the system cannot read or store a page of the pool: it ends the server by SIGBUS, and the log names
+//! the file, the offset and the likely cause.
+
+use crate::exposition::Observed;
+use crate::opening::FailureNote;
+use eagle_core::pmem::DiskState;
+use eagle_core::process::report_bus_errors;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::sync::Weak;
+
+/// A disk with less free space than this counts as full.
+const FULL_BYTES: u64 = 8 << 20;
+
+const DISK_IS_FULL: &str = "its disk is full, and the change needs a new block: the file shares blocks with a copy, or has \
+                            holes, or the file system copies on write";
+
+/// Has a SIGBUS logged from now on. If the log `is_file`, the line goes to standard error too: the file may be on the same disk.
+pub fn report(observed: &Observed, is_file: bool) {
+    let observed = observed.clone();
+    let reporting = report_bus_errors(move |address| {
+        let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+        let place = address.and_then(|address| place_in(&maps, address as u64));
+        let cause = place.map(|(path, offset)| cause(path, offset));
+        let line = match (place.zip(cause.as_ref()), address) {
+            (Some(((path, offset), cause)), _) => format!(
+                "SIGBUS: the system cannot provide the page at offset {offset} of {path}. The likely cause: {cause}. Exiting."
+            ),
+            (None, Some(address)) => format!("SIGBUS at the address {address:#x}. Exiting."),
+            (None, None) => "SIGBUS was sent by a process. Exiting.".to_owned(),
+        };
+        if is_file {
+            let _ = writeln!(io::stderr(), "{line}");
+        }
+        tracing::error!("{line}");
+        // A file system that has shut down discards the changed pages. A full one keeps them.
+        if cause.is_some_and(|cause| cause != DISK_IS_FULL)
+            && let Some(node) = observed.get().and_then(Weak::upgrade)
+            && node.keyspace.disk().probe() != DiskState::Sound
+        {
+            FailureNote::of(&node).leave();
+            tracing::error!("The disk has failed to write: the next start sets the pool aside");
+        }
+    });
+    if let Err(error) = reporting {
+        tracing::warn!("A SIGBUS would not be logged: {error}");
+    }
+}
+
+/// The file that is mapped at an address, and the offset in it. `maps` is the text of `/proc/self/maps`.
+fn place_in(maps: &str, address: u64) -> Option<(&str, u64)> {
+    let number = |digits| u64::from_str_radix(digits, 16).ok();
+    maps.lines().find_map(|line| {
+        let mut fields = line.splitn(6, ' ');
+        let (start, end) = fields.next()?.split_once('-')?;
+        let range = number(start)?..number(end)?;
+        let (offset, path) = (number(fields.nth(1)?)?, fields.nth(2)?.trim_start());
+        (range.contains(&address) && path.starts_with('/'))
+            .then(|| (path, offset + (address - range.start)))
+    })
+}
+
+fn cause(path: &str, offset: u64) -> String {
+    let file = match File::open(path) {
+        Ok(file) => file,
+        Err(error) => return format!("its file system has failed or is full ({error})"),
+    };
+    let is_full = rustix::fs::fstatvfs(&file)
+        .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_BYTES);
+    match file.read_at(&mut [0], offset) {
+        Err(error) => format!("the disk cannot read it ({error})"),
+        Ok(0) => "the file has been truncated".to_owned(),
+        Ok(_) if is_full => DISK_IS_FULL.to_owned(),
+        Ok(_) => "its file system has failed or become read-only, or a quota is used up".to_owned(),
+    }
+}

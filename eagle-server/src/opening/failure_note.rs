@@ -1,0 +1,63 @@
+//! A note outside of the pool's disk that this disk has failed to write.
+//!
+//! The pool notes that in its superblock. But a file system that has shut down stores nothing, and discards all changed pages
+//! when it is unmounted. Mounted again, it has a pool that looks as after kill -9. So an empty file in `/dev/shm` says so too.
+//! It lasts until the machine restarts, and after that no pool is trusted that was not closed.
+
+use crate::node::Node;
+use eagle_core::pmem::{self, OpenError, Summary};
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The path of the note for one pool; none if the pool has no file.
+pub struct FailureNote(Option<PathBuf>);
+
+impl FailureNote {
+    /// The note for the pool of a node.
+    pub fn of(node: &Node) -> FailureNote {
+        let (pool, id) = (node.opened.0.path.as_ref(), node.keyspace.disk().pool_id());
+        FailureNote(pool.map(|pool| path_of(pool, id)))
+    }
+
+    /// Notes that the disk has failed.
+    pub fn leave(&self) {
+        if let Some(path) = &self.0
+            && let Err(error) = File::create_new(path)
+            && error.kind() != ErrorKind::AlreadyExists
+        {
+            tracing::warn!("Can't note the failure in {}: {error}", path.display());
+        }
+    }
+
+    /// Takes that back.
+    pub fn remove(&self) {
+        if let Some(path) = &self.0 {
+            let _ = fs::remove_file(path);
+        }
+    }
+
+    /// Before the pool at `pool` is opened: moves its note, if there is one, into its superblock.
+    pub fn apply(pool: &Path) -> Result<(), OpenError> {
+        let Ok(Some(summary)) = Summary::read(pool) else {
+            return Ok(());
+        };
+        let path = path_of(pool, summary.id);
+        // Every user may create files there.
+        let user = rustix::process::geteuid().as_raw();
+        if (path.symlink_metadata()).is_ok_and(|note| note.uid() == user) {
+            pmem::distrust(pool)?;
+            FailureNote(Some(path)).remove();
+        }
+        Ok(())
+    }
+}
+
+/// Copies of a pool have the same identity, so the name depends on the pool's path too.
+fn path_of(pool: &Path, id: [u8; 16]) -> PathBuf {
+    let pool = std::path::absolute(pool).unwrap_or_else(|_| pool.to_owned());
+    let hash = xxh3_128(&[&id[..], pool.as_os_str().as_encoded_bytes()].concat());
+    PathBuf::from(format!("/dev/shm/eagledb-unstored-{hash:032x}"))
+}
