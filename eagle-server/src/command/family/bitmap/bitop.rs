@@ -90,5 +90,28 @@ fn bitop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         )?;
         cx.notify(EventClasses::STRING, "set", target);
     }
+    if (compares_first || operation == Operation::One) && cx.effects.are_wanted() {
+        replicate_result(cx, db, target, len)?;
+    }
     cx.reply_integer(len as i64)
+}
+
+/// Replicates the result instead of the command. Valkey and Redis before 8.2 would drop an operation that they lack.
+fn replicate_result(
+    cx: &mut Context<'_>,
+    db: u8,
+    target: &[u8],
+    len: u64,
+) -> Result<(), CommandError> {
+    let mut value = Vec::new();
+    let found = cx.view.with_string(db, target, |string| {
+        string.pieces(0..len, &mut |piece| {
+            piece.for_each(|bytes| value.extend_from_slice(bytes));
+        });
+    })?;
+    match found {
+        Some(()) => cx.effects.instead(db, &[b"SET", target, &value]),
+        None => cx.effects.removal_instead(db, target, false),
+    }
+    Ok(())
 }
