@@ -203,6 +203,12 @@ fn a_cluster_with_one_command_while_clients_write() {
             }
         }
     });
+    // A node that is down for a millisecond logs that, whether or not a client has got CLUSTERDOWN from it.
+    for node in &new {
+        let log = node.log();
+        let (_, since_up) = log.split_once("Cluster state changed: ok").unwrap();
+        assert!(!since_up.contains("Cluster state changed: fail"), "{log}");
+    }
 }
 
 #[test]

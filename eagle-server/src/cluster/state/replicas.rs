@@ -3,7 +3,7 @@
 use super::effect::{Effect, LogLevel};
 use super::node::NodeKey;
 use super::open::ClusterState;
-use crate::cluster::bus::Header;
+use crate::cluster::bus::{Body, Header, MessageFlags, SlotClaim};
 use crate::cluster::{NodeFlags, NodeId, SlotSet};
 
 impl ClusterState {
@@ -17,6 +17,18 @@ impl ClusterState {
             return;
         }
         if self.node(key).is_primary() {
+            let successor = self.lookup(&primary_id);
+            if successor.is_some_and(|successor| self.node(successor).primary == Some(key))
+                && header.config_epoch > self.node(key).config_epoch
+            {
+                // Its replica has replaced it, and that node's claim has not arrived yet. The header repeats the claim.
+                // Without it the slots would have no owner for a moment, and clients would get CLUSTERDOWN.
+                self.on_update(&SlotClaim {
+                    config_epoch: header.config_epoch,
+                    owner: primary_id,
+                    slots: header.slots.clone(),
+                });
+            }
             self.unassign_all(key);
             self.node_mut(key)
                 .flags
@@ -87,6 +99,16 @@ impl ClusterState {
         if self.me().is_primary() || !has_my_data {
             self.slots.migrating_to.clear();
             self.slots.importing_from.clear();
+        }
+        if succeeds && self.me().is_primary() {
+            // A Redis that hears of this node's new role before the successor's claim takes the slots for unserved.
+            let successor = self.node(primary);
+            let claim = SlotClaim {
+                config_epoch: successor.config_epoch,
+                owner: successor.id,
+                slots: successor.slots.clone(),
+            };
+            self.broadcast(MessageFlags::default(), &Body::Update(claim));
         }
         let me = self.me_mut();
         if me.is_primary() {
