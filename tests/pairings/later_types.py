@@ -179,7 +179,11 @@ def same_streams(seed, ours, follower):
         pending = [server("XPENDING", "s", group, "-", "+", 999) for group in "gh"]
         return server("XRANGE", "s", "-", "+"), progress, [[(p[0], p[3]) for p in each] for each in pending if isinstance(each, list)]
 
-    assert ours("WAIT", 1, 30000) == 1
+    def offset(server: Server) -> bytes:
+        return server("INFO", "replication").split(b"master_repl_offset:")[1].split()[0]
+
+    # WAIT does not count a follower that lacks the arrays of earlier rounds.
+    wait("the follower", lambda: offset(follower) == offset(ours))
     assert state(ours) == state(follower), (seed, state(ours), state(follower))
 
 

@@ -117,6 +117,14 @@ impl<W: Write> Encoder<W> {
         }
     }
 
+    /// What was left out so far, because the reader has no form for it.
+    pub fn take_left_out(&mut self) -> LeftOut {
+        match self {
+            Encoder::Snapshot { left_out, .. } => std::mem::take(left_out),
+            Encoder::Requests { .. } => LeftOut::default(),
+        }
+    }
+
     /// The output.
     pub fn out(&mut self) -> &mut W {
         match self {

@@ -14,7 +14,7 @@ use super::lineage;
 use super::pace::Pace;
 use super::staged::Staged;
 use crate::persist::rdb::writer::Use;
-use crate::persist::rdb::{Compression, Format};
+use crate::persist::rdb::{Compression, Format, LeftOut};
 use crate::propagation::label;
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::store::{
@@ -173,6 +173,18 @@ pub fn stream<W: Write + Send + 'static>(
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
     pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
 ) -> io::Result<W> {
+    stream_counting(keyspace, form, progress, out, at_cut, pause).map(|(out, _)| out)
+}
+
+/// The same as [`stream`]. Also returns what the format had no form for.
+pub(crate) fn stream_counting<W: Write + Send + 'static>(
+    keyspace: &Keyspace,
+    form: &Form,
+    progress: &Arc<Progress>,
+    out: W,
+    at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
+    pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
+) -> io::Result<(W, LeftOut)> {
     let sink = Arc::new(Sink {
         output: Mutex::new(Some(Output {
             encoder: Encoder::begin(
@@ -189,9 +201,10 @@ pub fn stream<W: Write + Send + 'static>(
     });
     let written = write_keys(&sink, keyspace, at_cut, pause);
     // A client that is about to pass a key may still hold the sink, so take the output away from it.
-    let output = sink.output.lock().take().expect(OPEN);
+    let mut output = sink.output.lock().take().expect(OPEN);
     written.and(output.outcome)?;
-    output.encoder.finish()
+    let left_out = output.encoder.take_left_out();
+    Ok((output.encoder.finish()?, left_out))
 }
 
 fn write_keys<W: Write + Send + 'static>(

@@ -71,7 +71,7 @@ impl Feed {
             Start::Partial { answer, reader } => {
                 feed.out.extend_from_slice(answer.as_bytes());
                 feed.unsent().open(reader);
-                feed.replica().set_online(unix_ms() / 1000);
+                feed.membership.set_online(unix_ms() / 1000);
             }
         }
         feed
@@ -189,7 +189,7 @@ impl Feed {
         }
         self.awaits_ack = end == End::Marked;
         self.transfer = None;
-        replica.set_online(unix_ms() / 1000);
+        self.membership.set_online(unix_ms() / 1000);
         tracing::info!("Synchronization with replica {} succeeded", replica.name());
         Ok(())
     }

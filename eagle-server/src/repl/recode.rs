@@ -12,6 +12,8 @@
 //! | RESTORE | the value in a form that it reads; DEL if there is none |
 //! | commands of arrays, XNACK | nothing |
 //! | what Valkey tells its replicas of slots that move | nothing |
+//!
+//! A replica that loses something by this is [no full copy](super::omissions).
 
 use crate::persist::rdb::{Format, Lack, LeftOut, VERSION_MAX, VERSION_VALKEY, convert};
 use crate::propagation::filler::{padded_request, stand_in};
@@ -25,9 +27,10 @@ pub(super) struct DoesNotFit;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
     Pass,
-    LeaveOut(Lack),
+    /// With what the replica lacks because of that, if anything.
+    LeaveOut(Option<Lack>),
     /// The plain command gets the key, and all that follows `FIELDS count`.
-    Plain(&'static [u8], Option<Lack>),
+    Plain(&'static [u8]),
     Restore,
     Cluster,
 }
@@ -38,23 +41,28 @@ impl Rule {
         let (lacks_expiry, is_newest) =
             (!format.keeps_field_expiry(), format.version == VERSION_MAX);
         match name.first().map(u8::to_ascii_lowercase) {
-            Some(b'h') if lacks_expiry && (is("hpexpireat") || is("hpersist")) => {
-                Rule::LeaveOut(Lack::FieldExpiry)
+            Some(b'h') if lacks_expiry && is("hpexpireat") => {
+                Rule::LeaveOut(Some(Lack::FieldExpiry))
             }
-            Some(b'h') if lacks_expiry && is("hsetex") => {
-                Rule::Plain(b"HSET", Some(Lack::FieldExpiry))
-            }
-            Some(b'h') if lacks_expiry && is("hgetdel") => Rule::Plain(b"HDEL", None),
+            Some(b'h') if lacks_expiry && is("hpersist") => Rule::LeaveOut(None),
+            Some(b'h') if lacks_expiry && is("hsetex") => Rule::Plain(b"HSET"),
+            Some(b'h') if lacks_expiry && is("hgetdel") => Rule::Plain(b"HDEL"),
             Some(b'r') if is("restore") || is("restore-asking") => Rule::Restore,
             // Only the commands of arrays begin like this.
             Some(b'a') if !is_newest && matches!(name.get(1), Some(b'r' | b'R')) => {
-                Rule::LeaveOut(Lack::ARRAYS)
+                Rule::LeaveOut(Some(Lack::ARRAYS))
             }
-            Some(b'x') if !is_newest && is("xnack") => Rule::LeaveOut(Lack::GivenBack),
+            Some(b'x') if !is_newest && is("xnack") => Rule::LeaveOut(Some(Lack::GivenBack)),
             Some(b'c') if format.version != VERSION_VALKEY && is("cluster") => Rule::Cluster,
             _ => Rule::Pass,
         }
     }
+}
+
+fn is_expiry_option(word: &[u8]) -> bool {
+    ["ex", "px", "exat", "pxat"]
+        .iter()
+        .any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
 }
 
 /// Whether a request of a primary only says how far the move of a slot is, and changes no data.
@@ -89,6 +97,11 @@ impl Recoder {
     /// Bytes that were taken, and have no output yet.
     pub fn held_bytes(&self) -> usize {
         self.held.len()
+    }
+
+    /// The writes that the replica has not got, or got only in part.
+    pub fn left_out(&self) -> &LeftOut {
+        &self.left_out
     }
 
     /// Takes the next bytes of the stream, and appends what the replica gets.
@@ -132,14 +145,15 @@ impl Recoder {
         let (words, len) = parse_request(bytes).ok_or(DoesNotFit)?;
         match rule {
             Rule::LeaveOut(lack) => {
-                self.note(Some(lack));
+                self.note(lack);
                 out.extend(stand_in(len).ok_or(DoesNotFit)?);
             }
             Rule::Cluster if tells_of_slots(&words) => out.extend(stand_in(len).ok_or(DoesNotFit)?),
-            Rule::Plain(name, lack) => {
-                self.note(lack);
+            Rule::Plain(name) => {
                 let is_mark = |at: &usize| words[*at].eq_ignore_ascii_case(b"fields");
                 let mark = (2..words.len() - 1).find(is_mark).ok_or(DoesNotFit)?;
+                let sets_expiry = words[2..mark].iter().any(|word| is_expiry_option(word));
+                self.note(sets_expiry.then_some(Lack::FieldExpiry));
                 let plain = [&[name, words[1]][..], &words[mark + 2..]].concat();
                 padded_request(out, &plain, len)
                     .then_some(())

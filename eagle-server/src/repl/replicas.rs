@@ -15,9 +15,9 @@
 //! While there are replicas, a separate thread makes sure that a slow one does not block writers ([`Unsent`]). The
 //! threads that serve clients cannot do that: they may be the ones that are blocked.
 
+use super::omissions::{Account, Accounts};
 use super::source::{Barrier, Recoding};
 use super::unsent::Unsent;
-use crate::persist::rdb::Format;
 use crate::session::{ClientInfo, ReplicaOffer};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -71,11 +71,16 @@ pub struct Replica {
     took_at_s: AtomicU64,
     /// The part of the stream that has not been sent yet.
     pub(super) unsent: Mutex<Unsent>,
+    /// What was left out for it; `None` if it takes everything.
+    pub(crate) account: Option<Arc<Account>>,
 }
 
 impl Replica {
     fn new(client: Arc<ClientInfo>, offer: ReplicaOffer, acknowledges: bool) -> Replica {
         Replica {
+            account: offer
+                .limit
+                .map(|version| Account::new(offer.name(&client), version)),
             client,
             offer,
             acknowledges,
@@ -96,6 +101,11 @@ impl Replica {
             2 => Phase::Sending,
             _ => Phase::Online,
         }
+    }
+
+    /// Whether nothing was left out for it. Otherwise its offset does not say that it has the primary's data.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.account.as_deref().is_none_or(Account::is_whole)
     }
 
     pub fn set_phase(&self, phase: Phase) {
@@ -196,6 +206,8 @@ pub struct Replicas {
     left_at_s: AtomicU64,
     /// For replicas whose stream is recoded.
     pub barrier: Barrier,
+    /// What was left out for such replicas, also for those that are not connected now.
+    pub(crate) accounts: Accounts,
     /// Number of full, partial, and refused partial synchronisations.
     pub full: AtomicU64,
     pub partial: AtomicU64,
@@ -221,6 +233,7 @@ impl Replicas {
             asked_at: AtomicU64::new(0),
             left_at_s: AtomicU64::new(now_s),
             barrier: Barrier::default(),
+            accounts: Accounts::default(),
             full: AtomicU64::new(0),
             partial: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -235,8 +248,8 @@ impl Replicas {
         acknowledges: bool,
     ) -> Membership {
         let replica = Arc::new(Replica::new(client.clone(), offer, acknowledges));
-        if let Some(version) = replica.offer.limit {
-            let recoding = Recoding::new(Format::limited(version), &self.barrier);
+        if let Some(account) = &replica.account {
+            let recoding = Recoding::new(account, &self.barrier);
             replica.unsent.lock().recoding = Some(recoding);
         }
         if !replica.offer.snapshot_only {
@@ -318,10 +331,13 @@ impl Replicas {
         now_s.saturating_sub(self.left_at_s.load(RELAXED)) <= ttl_s
     }
 
+    /// Only replicas that are online and whole count.
     fn count(&self, is_meant: impl Fn(&Replica) -> bool) -> usize {
         let list = self.list.read();
         let online = connected(&list).filter(|replica| replica.phase() == Phase::Online);
-        online.filter(|replica| is_meant(replica)).count()
+        online
+            .filter(|replica| is_meant(replica) && replica.is_whole())
+            .count()
     }
 
     /// How many have acknowledged everything before `position`.
@@ -360,6 +376,18 @@ fn connected(list: &[Arc<Replica>]) -> impl Iterator<Item = &Arc<Replica>> {
 pub struct Membership {
     replicas: Arc<Replicas>,
     pub replica: Arc<Replica>,
+}
+
+impl Membership {
+    /// The replica has its data, and receives the stream from now on.
+    pub(super) fn set_online(&self, now_s: u64) {
+        let replica = &self.replica;
+        if replica.acknowledges {
+            let accounts = &self.replicas.accounts;
+            accounts.replace(&replica.name(), replica.account.as_ref());
+        }
+        replica.set_online(now_s);
+    }
 }
 
 impl Drop for Membership {

@@ -1,6 +1,7 @@
 //! The log ring as one replica reads it: byte for byte, or [recoded](super::recode) for a server of another kind. Both
 //! have the same positions.
 
+use super::omissions::Account;
 use super::recode::{DoesNotFit, Recoder};
 use crate::config::topic::OldestRedis;
 use crate::persist::rdb::{
@@ -46,6 +47,7 @@ impl Barrier {
 pub(super) struct Recoding {
     recoder: Recoder,
     barrier: Barrier,
+    account: Arc<Account>,
     piece: Vec<u8>,
     /// Recoded bytes, and how many of them were read.
     ready: Vec<u8>,
@@ -54,9 +56,10 @@ pub(super) struct Recoding {
 }
 
 impl Recoding {
-    pub fn new(format: Format, barrier: &Barrier) -> Box<Recoding> {
+    pub fn new(account: &Arc<Account>, barrier: &Barrier) -> Box<Recoding> {
         Box::new(Recoding {
-            recoder: Recoder::new(format),
+            recoder: Recoder::new(Format::limited(account.version)),
+            account: account.clone(),
             barrier: barrier.clone(),
             piece: vec![0; PIECE_BYTES],
             ready: Vec::new(),
@@ -87,7 +90,15 @@ impl Recoding {
         self.ready.shrink_to(2 * PIECE_BYTES);
         self.taken = 0;
         let len = ring.read(&mut self.piece)?;
-        if let Err(DoesNotFit) = self.recoder.recode(&self.piece[..len], &mut self.ready) {
+        let before = self.recoder.left_out().count();
+        let outcome = self.recoder.recode(&self.piece[..len], &mut self.ready);
+        // Before the bytes are sent, so that the replica cannot acknowledge them while it still counts.
+        let left_out = self.recoder.left_out();
+        if left_out.count() > before {
+            self.account
+                .note_writes(left_out.count() - before, left_out.lacks());
+        }
+        if let Err(DoesNotFit) = outcome {
             tracing::warn!(
                 "A request in the stream is too short for the form that a replica of another version needs. That replica \
                  is disconnected, and gets a snapshot"

@@ -14,7 +14,7 @@ use super::history::{History, random_hex_id};
 use super::replicas::{Phase, Replica};
 use super::transfer::{End, Transfer};
 use crate::affinity::Work;
-use crate::persist::rdb::{Format, VERSION_TIMED};
+use crate::persist::rdb::{Format, LeftOut, VERSION_TIMED};
 use crate::persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
 use bytes::Bytes;
 use eagle_core::store::{Keyspace, Snapshot};
@@ -244,7 +244,9 @@ impl Job<'_> {
             Ok(Some(Box::new(move || hand_on(&members, &bytes, &progress))))
         };
         let (form, progress) = (&self.form, self.progress);
-        let mut rest = snapshot::stream(self.keyspace, form, progress, Vec::new(), at_cut, pause)?;
+        let (mut rest, left_out) =
+            snapshot::stream_counting(self.keyspace, form, progress, Vec::new(), at_cut, pause)?;
+        self.note_left_out(&left_out);
         rest.extend_from_slice(mark.as_bytes());
         hand_on(&self.batch.members, &rest.into(), progress)
     }
@@ -254,7 +256,9 @@ impl Job<'_> {
         let at_cut = |snapshot: &Snapshot<'_>| self.open_transfers(snapshot);
         let pause = |_: &mut BufWriter<File>| self.look_for_members().map(|()| None);
         let (form, progress) = (&self.form, self.progress);
-        let file = snapshot::stream(self.keyspace, form, progress, file, at_cut, pause)?;
+        let (file, left_out) =
+            snapshot::stream_counting(self.keyspace, form, progress, file, at_cut, pause)?;
+        self.note_left_out(&left_out);
         let mut file = file.into_inner()?;
         let len = file.stream_position()?;
         file.rewind()?;
@@ -290,6 +294,15 @@ impl Job<'_> {
             replica.set_phase(Phase::Saving);
         }
         Ok(snapshot::stream_notes(&self.keyspace.ring_label(), head))
+    }
+
+    /// Records what the snapshot lacks. This comes before any member is online.
+    fn note_left_out(&self, left_out: &LeftOut) {
+        for member in &self.batch.members {
+            if let Some(account) = &member.replica.account {
+                account.note_snapshot(left_out);
+            }
+        }
     }
 
     fn push(&self, bytes: Bytes, of_payload: bool) {

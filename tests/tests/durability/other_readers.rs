@@ -24,6 +24,15 @@ fn at_once() -> Launch {
     Launch::eagledb().option("repl-diskless-sync-delay", "0")
 }
 
+/// Waits until the replica has the primary's offset. WAIT does not count a replica that lacks something.
+fn wait_applied(primary: &mut Client, replica: &Server) {
+    let mut replica = replica.client();
+    wait_until("the same offset", LONG, || {
+        replica.info("master_link_status") == "up"
+            && number(&mut replica, "slave_repl_offset") == number(primary, "master_repl_offset")
+    });
+}
+
 /// Makes the hash of [`OF_VALKEY`].
 fn timed_hash(client: &mut Client, key: &str) {
     call(client, &format!("HSET {key} f a g b"));
@@ -116,9 +125,8 @@ fn redis_7_0_follows_whatever_is_stored_and_has_the_same_offsets() {
     write_later_things(&mut client);
     call(&mut client, "CLIENT KILL TYPE replica");
     call(&mut client, "HSETEX last EX 1000 FIELDS 1 f v");
-    wait_until("both to have everything", LONG, || {
-        call(&mut client, "WAIT 2 100").int() == 2
-    });
+    wait_applied(&mut client, &old);
+    wait_applied(&mut client, &own);
     let (mut theirs, mut ours) = (old.client(), own.client());
     for key in "snapshot stream plain fields float short valkey packed restored last".split(' ') {
         assert_eq!(fields(&mut theirs, key), fields(&mut client, key), "{key}");
@@ -131,12 +139,18 @@ fn redis_7_0_follows_whatever_is_stored_and_has_the_same_offsets() {
     assert_eq!(number(&mut theirs, "unexpected_error_replies"), 0);
     // Once for the snapshot, and once for each connection.
     let log = primary.log();
-    assert_eq!(log.matches("the expiry of hash fields").count(), 3, "{log}");
+    assert_eq!(
+        log.matches("version 10: the expiry of hash fields").count(),
+        3,
+        "{log}"
+    );
 
-    // It takes over, and the others go on from their own offsets.
+    // It lacks the expiry of fields, so it takes over only by force. The others go on from their own offsets.
+    call(&mut client, "CONFIG SET repl-ping-replica-period 3600");
+    wait_applied(&mut client, &old);
     call(
         &mut client,
-        &format!("FAILOVER TO 127.0.0.1 {}", old.port()),
+        &format!("FAILOVER TO 127.0.0.1 {} FORCE TIMEOUT 1", old.port()),
     );
     wait_until("the handover", LONG, || theirs.info("role") == "master");
     wait_linked(&primary);
@@ -164,9 +178,7 @@ fn arrays_are_left_out_by_name_for_a_replica_without_them() {
         call(&mut client, &format!("DEBUG REPLICATE ARSET a 0 {value}"));
     }
     call(&mut client, "SET last 1");
-    wait_until("the replica to have everything", LONG, || {
-        call(&mut client, "WAIT 1 100").int() == 1
-    });
+    wait_applied(&mut client, &old);
     let keys = old.client().call(&["KEYS", "*"]);
     assert_eq!(
         keys.items().iter().map(Reply::text).collect::<Vec<_>>(),

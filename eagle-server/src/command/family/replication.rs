@@ -9,6 +9,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::failover;
 use crate::command::service::follow;
+use crate::command::service::older_replicas;
 use crate::command::service::replication;
 use crate::config::special::PrimaryAddress;
 use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer, limit_of};
@@ -109,9 +110,18 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     })?;
     tracing::info!("Replica {} asks for synchronization", offer.name(&info));
     if let Some((id, offset)) = offset {
-        if let Some(start) = partial(cx, id, offset, offer.limit.is_some()) {
+        let earlier = replicas.accounts.find(&offer.name(&info));
+        if earlier
+            .as_ref()
+            .is_none_or(|earlier| earlier.may_continue(offer.limit))
+            && let Some(start) = partial(cx, id, offset, offer.limit.is_some())
+        {
             replicas.partial.fetch_add(1, Relaxed);
             let feed = Feed::new(join(), start);
+            // Under another ID it may have followed another primary, which has left out more.
+            let is_own_id = cx.node.history.identity().id.as_bytes() == id;
+            let earlier = earlier.filter(|earlier| is_own_id || !earlier.is_whole());
+            older_replicas::resume(&cx.thread.node, feed.replica(), earlier.as_deref());
             tracing::info!(
                 "Partial resynchronization request from {} accepted, from offset {offset} on.",
                 feed.replica().name()
@@ -517,6 +527,9 @@ fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             Some(replica) if replica.phase() != Phase::Online => {
                 Some("ERR FAILOVER target replica is not online.")
             }
+            Some(replica) if !replica.is_whole() && !handover.is_forced => Some(
+                "ERR FAILOVER target replica lacks data that its version cannot hold. See INFO replication.",
+            ),
             Some(_) => None,
         }
     } else {

@@ -115,7 +115,9 @@ pub fn go_on(node: &Arc<Node>) {
 }
 
 fn has_everything(node: &Node, replica: &Replica) -> bool {
-    replica.phase() == Phase::Online && replica.acked() == node.keyspace.ring_head()
+    replica.phase() == Phase::Online
+        && replica.acked() == node.keyspace.ring_head()
+        && replica.is_whole()
 }
 
 /// The replica has taken over.

@@ -11,6 +11,7 @@ pub mod health;
 pub mod key_sizes;
 pub mod libraries;
 pub mod moves;
+pub(crate) mod older_replicas;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;

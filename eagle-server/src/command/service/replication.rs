@@ -2,6 +2,7 @@
 //! for them at shutdown.
 
 use super::failover;
+use super::older_replicas;
 use super::saving;
 use crate::config::Config;
 use crate::node::{Node, unix_ms};
@@ -40,6 +41,7 @@ impl Rounds {
         self.looked_at_s = now_s;
         let replication = &node.config.load().replication;
         end_silent(node, replication.repl_timeout.into(), now_s);
+        older_replicas::reconnect_outdated(node);
         let period_s = u64::from(replication.repl_ping_replica_period);
         let is_due = now_s.saturating_sub(self.pinged_at_s) >= period_s;
         // A replica's stream is that of its primary, which has pings already. And during a FAILOVER the stream must

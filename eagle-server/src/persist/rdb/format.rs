@@ -145,15 +145,28 @@ impl Lack {
 
 /// What was left out of a snapshot or a stream for replicas.
 #[derive(Debug, Default)]
-pub struct LeftOut(Vec<Lack>);
+pub struct LeftOut {
+    lacks: Vec<Lack>,
+    count: u64,
+}
 
 impl LeftOut {
+    /// How many keys or writes were left out, as a whole or in part.
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub(crate) fn lacks(&self) -> &[Lack] {
+        &self.lacks
+    }
+
     /// Writes a line to the log, unless the same was left out before.
     pub fn note(&mut self, lack: Lack, format: Format) {
-        if self.0.contains(&lack) {
+        self.count += 1;
+        if self.lacks.contains(&lack) {
             return;
         }
-        self.0.push(lack);
+        self.lacks.push(lack);
         let outcome = match lack {
             Lack::FieldExpiry => "It gets the fields, and their deletion when they expire",
             Lack::GivenBack => "There such entries stay with their consumer",

@@ -3,12 +3,12 @@
 use crate::cluster::{Topology, TopologyNode};
 use crate::command::family::within;
 use crate::command::request::context::Context;
-use crate::command::service::{health, pool_file};
+use crate::command::service::{health, older_replicas, pool_file};
 use crate::metrics::info::Report;
 use crate::persist::aof::{Figures, Mode};
 use crate::persist::loading;
 use crate::persist::snapshot::Progress;
-use crate::repl::{Link, LinkPhase, Phase};
+use crate::repl::{Link, LinkPhase, Phase, Replica};
 use eagle_core::store::DATABASES_MAX;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -230,6 +230,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
                 replica.acked(),
             ),
         );
+        older_replica(report, cx, index, replica);
     }
     report.field("master_failover_state", cx.node.failover.phase().name());
     let identity = cx.node.history.identity();
@@ -253,6 +254,33 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         ),
         ("repl_backlog_histlen", kept),
     ]);
+}
+
+/// For a replica of another version: what was left out for it.
+fn older_replica(report: &mut Report, cx: &Context<'_>, index: usize, replica: &Replica) {
+    let Some(account) = &replica.account else {
+        return;
+    };
+    let omissions = account.omissions();
+    let is_open = replica.phase() != Phase::Online
+        || omissions.is_searching
+        || older_replicas::is_outdated(replica, &cx.config);
+    let copy = match (is_open, omissions.is_empty()) {
+        (true, _) => "checking",
+        (false, true) => "whole",
+        (false, false) => "incomplete",
+    };
+    report.field(
+        &format!("older_replica{index}"),
+        format_args!(
+            "client_id={},rdb_version={},copy={copy},keys_left_out={},writes_left_out={},lacks={}",
+            replica.client.id,
+            account.version,
+            omissions.keys,
+            omissions.writes,
+            omissions.names(),
+        ),
+    );
 }
 
 pub(super) fn cluster(report: &mut Report, cx: &Context<'_>) {

@@ -89,7 +89,13 @@ pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
     let behind = servers.filter_map(|replica| {
         let bytes = written.saturating_sub(replica.acked());
         let silent_s = replica.lag_s(case.now_ms / 1000);
+        let omissions = replica.account.as_ref().map(|account| account.omissions());
+        let omissions = omissions.unwrap_or_default();
         let how = match replica.phase() {
+            Phase::Online if !omissions.is_empty() => format!(
+                "is not a full copy: its version cannot hold {}",
+                omissions.names()
+            ),
             Phase::Online if silent_s > BEHIND_S => format!("has said nothing for {silent_s} s"),
             Phase::Online if bytes > BEHIND_BYTES => format!("lacks {}", size(bytes)),
             Phase::Online => return None,

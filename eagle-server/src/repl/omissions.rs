@@ -1,0 +1,176 @@
+//! What a replica of another version lacks, because it has no form for it.
+//!
+//! The primary leaves such keys out of the snapshot, and such writes out of the [stream](super::recode). The replica
+//! notices nothing and acknowledges the same offsets as any other. So the primary keeps the account, and does not count
+//! that replica as a copy of its data until a later snapshot has brought it everything.
+//!
+//! The account outlives the connection, as a partial synchronisation continues the old data. If the primary has no
+//! account of a replica that continues, as after a restart or a failover, it searches its keyspace for such keys.
+
+use crate::persist::rdb::{Lack, LeftOut};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// How many replicas are remembered.
+const ACCOUNTS_MAX: usize = 256;
+
+/// What one replica lacks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Omissions {
+    /// Keys that it lacks, or has only in part.
+    pub keys: u64,
+    /// Writes that it did not get, or got only in part.
+    pub writes: u64,
+    lacks: Vec<Lack>,
+    /// The search of the keyspace has not ended.
+    pub is_searching: bool,
+    /// It lacks something, but a new snapshot would give it everything.
+    pub needs_snapshot: bool,
+}
+
+impl Omissions {
+    pub fn is_empty(&self) -> bool {
+        self.lacks.is_empty()
+    }
+
+    /// Adds a key with something that the replica cannot hold.
+    pub fn add_key(&mut self, lack: Lack) {
+        self.keys += 1;
+        self.add_lacks(&[lack]);
+    }
+
+    fn add_lacks(&mut self, lacks: &[Lack]) {
+        for lack in lacks {
+            if !self.lacks.contains(lack) {
+                self.lacks.push(*lack);
+            }
+        }
+    }
+
+    /// The names of what it lacks. There is no comma in it, so that it fits into a field of INFO.
+    pub fn names(&self) -> String {
+        let names: Vec<&str> = self.lacks.iter().map(|lack| lack.name()).collect();
+        names.join(" and ")
+    }
+}
+
+/// The account of one connection of a replica.
+#[derive(Debug)]
+pub(crate) struct Account {
+    /// The replica's address.
+    name: String,
+    /// The RDB version that the replica was taken to read.
+    pub version: u16,
+    omissions: Mutex<Omissions>,
+}
+
+impl Account {
+    pub(super) fn new(name: String, version: u16) -> Arc<Account> {
+        Arc::new(Account {
+            name,
+            version,
+            omissions: Mutex::default(),
+        })
+    }
+
+    pub fn omissions(&self) -> Omissions {
+        self.omissions.lock().clone()
+    }
+
+    /// Whether nothing is known to be left out.
+    pub fn is_whole(&self) -> bool {
+        self.omissions.lock().is_empty()
+    }
+
+    /// Records what the replica's snapshot lacks.
+    pub(super) fn note_snapshot(&self, left_out: &LeftOut) {
+        self.change(|own| {
+            own.keys += left_out.count();
+            own.add_lacks(left_out.lacks());
+        });
+    }
+
+    /// Records that `count` more writes were left out of its stream.
+    pub(super) fn note_writes(&self, count: u64, lacks: &[Lack]) {
+        self.change(|own| {
+            own.writes += count;
+            own.add_lacks(lacks);
+        });
+    }
+
+    /// The replica continues with the data that it had. `earlier` is the account of its last connection, if that covers
+    /// these data. Returns whether the keyspace must be searched, which [`Account::end_search`] ends.
+    pub fn resume(&self, earlier: Option<&Account>) -> bool {
+        let earlier = earlier.map(Account::omissions);
+        let is_known_whole = earlier
+            .as_ref()
+            .is_some_and(|earlier| earlier.is_empty() && !earlier.is_searching);
+        let earlier = earlier.unwrap_or_default();
+        self.change(|own| {
+            own.keys += earlier.keys;
+            own.writes += earlier.writes;
+            own.add_lacks(&earlier.lacks);
+            own.is_searching = !is_known_whole;
+        });
+        !is_known_whole
+    }
+
+    /// Records the keys of the primary that the replica cannot hold. `was_whole`: nothing was known to be left out when
+    /// the search began. Returns whether the replica must be disconnected, to get a snapshot.
+    pub fn end_search(&self, found: &Omissions, was_whole: bool) -> bool {
+        let needs_snapshot = !was_whole && found.is_empty();
+        self.change(|own| {
+            own.keys = own.keys.max(found.keys);
+            own.add_lacks(&found.lacks);
+            own.needs_snapshot = needs_snapshot;
+            // Until it is disconnected, the outcome is still open.
+            own.is_searching = needs_snapshot;
+        });
+        needs_snapshot
+    }
+
+    /// Whether the replica may continue by a partial synchronisation, now that it is taken to read `version`. It may
+    /// not if a snapshot can give it what it lacks.
+    pub fn may_continue(&self, version: Option<u16>) -> bool {
+        let own = self.omissions.lock();
+        let may_lack = !own.is_empty() || own.is_searching;
+        !own.needs_snapshot && (!may_lack || version == Some(self.version))
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Omissions)) {
+        let mut own = self.omissions.lock();
+        let was_whole = own.is_empty();
+        change(&mut own);
+        if was_whole && !own.is_empty() {
+            let names = own.names();
+            drop(own);
+            tracing::warn!(
+                "Replica {} is not a full copy: it lacks {names}. It does not count for WAIT, WAITAOF, \
+                 min-replicas-to-write or FAILOVER",
+                self.name
+            );
+        }
+    }
+}
+
+/// The last account of each replica, the oldest first.
+#[derive(Default)]
+pub(crate) struct Accounts(Mutex<VecDeque<Arc<Account>>>);
+
+impl Accounts {
+    pub fn find(&self, name: &str) -> Option<Arc<Account>> {
+        let accounts = self.0.lock();
+        accounts.iter().find(|known| known.name == name).cloned()
+    }
+
+    /// Replaces the account of the replica `name`. One that takes everything has none.
+    pub(super) fn replace(&self, name: &str, account: Option<&Arc<Account>>) {
+        let mut accounts = self.0.lock();
+        accounts.retain(|known| known.name != name);
+        accounts.extend(account.cloned());
+        if accounts.len() > ACCOUNTS_MAX {
+            accounts.pop_front();
+        }
+    }
+}
