@@ -32,6 +32,16 @@ pub fn main() -> ExitCode {
     if words.first().is_some_and(|word| admin::is_subcommand(word)) {
         return admin::run(&args);
     }
+    // A configuration file of such a name comes first.
+    if let Some(word) = words.first().filter(|_| !Path::new(&args[1]).exists()) {
+        if *word == b"help" {
+            print!("{}", help_text(&program));
+            return ExitCode::SUCCESS;
+        }
+        if let Some(hint) = admin::hint_for_missing_file(&program, word) {
+            eprintln!("{hint}");
+        }
+    }
     match Invocation::from_args(&words) {
         Invocation::Version => {
             let mut sources = Sources::from_args(&words[1..]);

@@ -143,11 +143,18 @@ impl Access {
     pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
         let name = self.tls.sni.as_deref().unwrap_or(host);
         let connector = self.tls.connector()?;
-        Client::over(BlockingStream::connect(
-            client::connect(host, port)?,
-            connector,
-            name,
-        )?)
+        let stream = BlockingStream::connect(client::connect(host, port)?, connector, name);
+        Client::over(stream.map_err(|error| {
+            // A port without TLS waits for the end of a line. If the handshake happens to have one, it replies an error.
+            let may_be_plain = error.kind() == ErrorKind::TimedOut
+                || error.to_string().contains("does not speak TLS");
+            let hint = if may_be_plain {
+                "; if this is a port without TLS, leave out --tls"
+            } else {
+                ""
+            };
+            io::Error::new(error.kind(), format!("{error}{hint}"))
+        })?)
     }
 
     /// Signs in. Returns whether the server took a password: one that has none is used without. An error of the kind

@@ -2,7 +2,8 @@
 
 use super::access::Access;
 use super::address::Address;
-use super::outcome::{Failure, fail};
+use super::full_copy;
+use super::outcome::{Failure, counted, fail};
 use super::peer::Peer;
 use super::waiting::{self, wait_for};
 use crate::cluster::config_file::{ClusterFile, NodeLine};
@@ -35,7 +36,7 @@ pub struct Layout {
 impl Layout {
     /// Asks a node. From then on, a node that forwards tells this connection of its own keys only.
     pub fn of(peer: &mut Peer<'_>) -> Result<Layout, Failure> {
-        let text = peer.text(&["CLUSTER", "NODES"])?;
+        let text = peer.ask_cluster("NODES")?;
         let unreadable = |why: &str| format!("{}: can't read CLUSTER NODES: {why}", peer.address);
         let file = ClusterFile::parse(&text).map_err(|error| unreadable(&error.to_string()))?;
         let lines = file.map_or_else(Vec::new, |file| file.nodes).into_iter();
@@ -70,6 +71,14 @@ impl Layout {
         self.members
             .iter()
             .filter(|member| !member.line.slots.is_empty())
+    }
+
+    /// The slots that have no owner.
+    pub fn unowned_slots(&self) -> SlotSet {
+        let mut slots = SlotSet::full();
+        self.primaries()
+            .for_each(|primary| slots.subtract(&primary.line.slots));
+        slots
     }
 
     pub fn replicas_of(&self, primary: NodeId) -> impl Iterator<Item = &Member> {
@@ -152,7 +161,8 @@ impl Layout {
     }
 
     /// Lets the replica `heir` take the place of `primary`, by CLUSTER FAILOVER: the primary holds writes back until
-    /// the replica has them all. The nodes do that by themselves, so nothing depends on this process meanwhile.
+    /// the replica has them all. The nodes do that by themselves, so nothing depends on this process meanwhile. Fails if
+    /// `heir` is not a full copy.
     pub fn hand_over(
         &self,
         access: &Access,
@@ -167,18 +177,30 @@ impl Layout {
             seen.line.primary == Some(primary.line.id)
         })?;
         let mut peer = Peer::new(&heir.address, access);
+        // A node that has just joined may not know all others yet, and would refuse clients with CLUSTERDOWN.
+        wait_for(
+            &format!("{} to know the whole cluster", heir.address),
+            AGREE_TIMEOUT,
+            || match peer.cluster_info()?.text("cluster_state") {
+                "ok" => Ok(()),
+                _ => fail("it says that the cluster is down"),
+            },
+        )?;
+        let mut former = Peer::new(&primary.address, access);
         let what = format!("{} to take over", heir.address);
         for attempt in 1.. {
             waiting::go_on()?;
-            peer.call(&["CLUSTER", "FAILOVER"])?;
-            let taken = waiting::uninterrupted(|| {
-                wait_for(&what, ATTEMPT, || {
-                    match peer.section("replication")?.is_primary() {
-                        true => Ok(()),
-                        false => fail("it is still a replica; its log says why"),
-                    }
-                })
-            });
+            let taken = full_copy::if_whole(&mut former, &mut peer, |_, peer| {
+                peer.call(&["CLUSTER", "FAILOVER"])?;
+                Ok(waiting::uninterrupted(|| {
+                    wait_for(&what, ATTEMPT, || {
+                        match peer.section("replication")?.is_primary() {
+                            true => Ok(()),
+                            false => fail("it is still a replica; its log says why"),
+                        }
+                    })
+                }))
+            })?;
             if taken.is_ok() || attempt == ATTEMPTS_MAX {
                 taken?;
                 break;
@@ -198,4 +220,15 @@ pub fn slot_ranges(slots: &SlotSet) -> String {
         false => format!("{first}-{last}"),
     };
     slots.ranges().map(range).collect::<Vec<_>>().join(",")
+}
+
+/// `101 slots (0-99,200)`. A long list is cut.
+pub fn slots_named(slots: &SlotSet) -> String {
+    const LIST_BYTES_MAX: usize = 60;
+    let mut list = slot_ranges(slots);
+    if list.len() > LIST_BYTES_MAX {
+        list.truncate(list[..LIST_BYTES_MAX].rfind(',').unwrap_or(0));
+        list.push_str(",...");
+    }
+    format!("{} ({list})", counted(slots.len() as u64, "slot"))
 }

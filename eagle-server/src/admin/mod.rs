@@ -9,11 +9,14 @@ mod backup;
 mod client;
 mod cluster;
 mod diagnose;
+mod footprint;
+mod full_copy;
 mod layout;
 mod moving;
 mod outcome;
 mod peer;
 mod pool;
+mod release;
 mod snapshot;
 mod system;
 mod waiting;
@@ -52,6 +55,20 @@ pub fn is_subcommand(word: &[u8]) -> bool {
         word,
         b"cluster" | b"backup" | b"restore" | b"move" | b"pool"
     )
+}
+
+/// What to tell somebody who has typed `word` as a command, where the name of a configuration file belongs.
+pub fn hint_for_missing_file(program: &str, word: &[u8]) -> Option<String> {
+    let word = std::str::from_utf8(word).ok()?;
+    match word {
+        "start" | "stop" | "restart" | "status" | "upgrade" => Some(format!(
+            "'{word}' is no command of {program} and no file. Did you mean `{program} cluster {word}`?"
+        )),
+        _ if word.bytes().all(|byte| byte.is_ascii_alphabetic()) => Some(format!(
+            "'{word}' is no command of {program} and no file. `{program} --help` lists the commands."
+        )),
+        _ => None,
+    }
 }
 
 /// Runs the administrative command in `args`, which include the program's name.

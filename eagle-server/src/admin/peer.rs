@@ -7,16 +7,25 @@ use super::outcome::{Failure, fail, shell_word};
 use super::waiting;
 use eagle_core::resp::Reply;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a server may take to reply. It may be busy with just what the command has asked of it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// It connects when it is first used, and again after its connection was lost. No request is sent twice.
+/// A connection that was idle for longer is not used again: a server with `timeout 1` may close it at any moment.
+const IDLE_MAX: Duration = Duration::from_millis(500);
+
+/// It connects when it is first used, and again after its connection was lost or idle. No request is sent twice. A new
+/// connection has database 0 selected.
 pub struct Peer<'a> {
     pub address: Address,
     pub access: &'a Access,
     client: Option<Client>,
+    /// When the last request was sent.
+    sent_at: Instant,
+    /// The subcommand by which it has asked about the cluster. Each new connection repeats that, as a node that forwards
+    /// tells such a connection of its own keys only.
+    cluster_question: Option<&'static str>,
     /// The server took a password.
     has_password: bool,
     /// The server did not let this client in.
@@ -29,6 +38,8 @@ impl<'a> Peer<'a> {
             address: address.clone(),
             access,
             client: None,
+            sent_at: Instant::now(),
+            cluster_question: None,
             has_password: false,
             is_denied: false,
         }
@@ -55,7 +66,11 @@ impl<'a> Peer<'a> {
         let connect = || {
             let mut client = self.access.open(&self.address.host, self.address.port)?;
             client.set_timeout(TIMEOUT);
-            Ok((self.access.sign_in(&mut client)?, client))
+            let has_password = self.access.sign_in(&mut client)?;
+            if let Some(question) = self.cluster_question {
+                client.request(&["CLUSTER", question])?;
+            }
+            Ok((has_password, client))
         };
         let connected: io::Result<_> = connect();
         // The second is what TLS makes of a certificate that one side does not accept.
@@ -66,6 +81,19 @@ impl<'a> Peer<'a> {
         let (has_password, client) = connected?;
         self.has_password = has_password;
         Ok(client)
+    }
+
+    /// Sends encoded requests. All earlier replies must have been read.
+    pub fn send(&mut self, requests: &[u8]) -> Result<(), Failure> {
+        self.close_if_idle();
+        self.with(|client| client.send(requests))
+    }
+
+    /// Call it before each request.
+    fn close_if_idle(&mut self) {
+        if std::mem::replace(&mut self.sent_at, Instant::now()).elapsed() > IDLE_MAX {
+            self.close();
+        }
     }
 
     /// The beginning of a command line that talks to this server.
@@ -97,6 +125,7 @@ impl<'a> Peer<'a> {
         &mut self,
         words: &[impl AsRef<[u8]>],
     ) -> Result<Result<Reply, String>, Failure> {
+        self.close_if_idle();
         Ok(match self.with(|client| client.request(words))? {
             Reply::Error(text) => Err(String::from_utf8_lossy(&text).into_owned()),
             reply => Ok(reply),
@@ -125,7 +154,14 @@ impl<'a> Peer<'a> {
     }
 
     pub fn cluster_info(&mut self) -> Result<Info, Failure> {
-        self.text(&["CLUSTER", "INFO"]).map(Info)
+        self.ask_cluster("INFO").map(Info)
+    }
+
+    /// The reply to `CLUSTER question`. From then on, a node that forwards tells of its own keys only.
+    pub fn ask_cluster(&mut self, question: &'static str) -> Result<String, Failure> {
+        let reply = self.text(&["CLUSTER", question])?;
+        self.cluster_question = Some(question);
+        Ok(reply)
     }
 
     /// The value of a directive; `None` if the server does not know it, or does not tell.

@@ -1,14 +1,19 @@
 //! Snapshots: fetching one from a running server as a replica does, and reading one through to learn what it holds.
 
+use super::address::Address;
 use super::client::Client;
-use super::outcome::{Failure, percent};
-use super::peer::Peer;
+use super::footprint::Footprint;
+use super::outcome::{Failure, fail, percent};
+use super::peer::{Info, Peer};
+use super::release::Release;
 use super::waiting;
-use crate::cluster::SlotSet;
+use crate::cluster::{SLOT_COUNT, SlotSet};
 use crate::persist::load::LoadError;
 use crate::persist::member_expiry;
-use crate::persist::rdb::Value;
+use crate::persist::rdb::array::ARRAY;
+use crate::persist::rdb::read_error::ReadError;
 use crate::persist::rdb::reader::{Reader, Record};
+use crate::persist::rdb::{Format, Lack, VERSION_TIMED, Value};
 use crate::repl::follow::{AS_VALKEY, Length};
 use eagle_core::store::key_slot;
 use eagle_core::text::human_bytes::human_bytes;
@@ -29,6 +34,45 @@ pub struct Contents {
     pub bytes: u64,
     /// Of the whole file, in hex digits.
     pub sha256: String,
+    /// The first key that is an array, and the first with fields that expire.
+    first_array: Option<Vec<u8>>,
+    first_timed_hash: Option<Vec<u8>>,
+    /// It has streams in a form of Redis 8.6 or later.
+    pub has_later_streams: bool,
+    /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
+    memory: Vec<Footprint>,
+}
+
+impl Contents {
+    /// About how many bytes the keys of these slots take in a server of this release.
+    pub fn memory_of(&self, slots: &SlotSet, release: Release) -> u64 {
+        let footprints = slots
+            .iter()
+            .filter_map(|slot| self.memory.get(usize::from(slot)));
+        footprints
+            .map(|footprint| footprint.bytes_in(release))
+            .sum()
+    }
+
+    /// Fails if the server at `address`, which has replied `info`, has no form for some of the data.
+    pub fn check_held_by(&self, address: &Address, info: &Info) -> Result<(), Failure> {
+        /// As much of a key as a message shows.
+        const NAME_BYTES_MAX: usize = 100;
+        let Some(format) = Release::of(info).format() else {
+            return Ok(());
+        };
+        let (lack, key) = match (&self.first_array, &self.first_timed_hash) {
+            (Some(key), _) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
+            (_, Some(key)) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
+            _ => return Ok(()),
+        };
+        let (product, version) = info.product();
+        fail(format!(
+            "{address} is {product} {version}, which does not have {}; the key \"{}\" needs that",
+            lack.name(),
+            key[..key.len().min(NAME_BYTES_MAX)].escape_ascii()
+        ))
+    }
 }
 
 /// How far the reading of some snapshots is.
@@ -90,10 +134,10 @@ pub fn survey(
         tally,
     };
     let mut surveyor = Surveyor::default();
-    let mut reader = Reader::begin(&mut input, bytes, true).map_err(io::Error::other)?;
+    let mut reader = Reader::begin(&mut input, bytes, true).map_err(explained)?;
     while let Some(is_key) = reader
         .next(|record| surveyor.take(record, slots))
-        .map_err(io::Error::other)?
+        .map_err(explained)?
     {
         tally.keys.fetch_add(is_key?.into(), Relaxed);
     }
@@ -111,11 +155,24 @@ pub fn survey(
     })
 }
 
+/// Names damage as such. The reader has the words of Redis for it, which begin with "Internal error".
+fn explained(error: ReadError) -> io::Error {
+    let damaged = |how: String| io::Error::other(format!("the snapshot is damaged: {how}"));
+    match error {
+        ReadError::Damaged { at, error } => damaged(format!("{error}, in the record at byte {at}")),
+        ReadError::Unknown { at, opcode, writer } => io::Error::other(format!(
+            "the snapshot is damaged, or of a later version: unknown record {opcode} at byte {at}{writer}"
+        )),
+        ReadError::Checksum { .. } => damaged("its checksum does not match its content".to_owned()),
+        other => io::Error::other(other),
+    }
+}
+
 #[derive(Default)]
 struct Surveyor {
     contents: Contents,
-    /// The last key, unless it is a hash.
-    other_key: Option<Vec<u8>>,
+    /// The last key, if it counts, and whether it is a hash.
+    last_key: Option<(Vec<u8>, bool)>,
 }
 
 impl Surveyor {
@@ -127,16 +184,42 @@ impl Surveyor {
                 contents.keys += 1;
                 contents.last_db = contents.last_db.max(key.db);
                 contents.value_bytes_max = contents.value_bytes_max.max(key.encoded.len() as u64);
+                contents
+                    .memory
+                    .resize(SLOT_COUNT.into(), Footprint::default());
+                let memory = &mut contents.memory[usize::from(key_slot(&key.key))];
+                *memory = *memory + Footprint::of(&key);
+                match &key.value {
+                    Value::Array(_) => {
+                        contents.first_array.get_or_insert_with(|| key.key.to_vec());
+                    }
+                    Value::TimedHash(fields) if fields.iter().any(|(_, _, at)| at.is_some()) => {
+                        contents
+                            .first_timed_hash
+                            .get_or_insert_with(|| key.key.to_vec());
+                    }
+                    Value::Stream(_) => {
+                        contents.has_later_streams |=
+                            !Format::limited(VERSION_TIMED).knows(key.kind);
+                    }
+                    _ => {}
+                }
                 let is_hash = matches!(key.value, Value::Hash(_) | Value::PackedHash(_));
-                self.other_key = (!is_hash).then(|| key.key.into_owned());
+                self.last_key = Some((key.key.into_owned(), is_hash));
                 return Ok(true);
             }
-            Record::Key(_) | Record::Empty { .. } => self.other_key = None,
+            Record::Key(_) | Record::Empty { .. } => self.last_key = None,
             Record::Function(code) => contents.functions.push(code.into_owned()),
             Record::Note(name, member) if *name == *member_expiry::MEMBER => {
-                if let Some(key) = self.other_key.take() {
-                    let member = member.into_owned();
-                    return Err(io::Error::other(LoadError::MemberExpiry { key, member }));
+                match self.last_key.take() {
+                    Some((key, true)) => {
+                        contents.first_timed_hash.get_or_insert(key);
+                    }
+                    Some((key, false)) => {
+                        let member = member.into_owned();
+                        return Err(io::Error::other(LoadError::MemberExpiry { key, member }));
+                    }
+                    None => {}
                 }
             }
             Record::Note(..) => {}

@@ -7,7 +7,10 @@ use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, binary, tool, wait_unt
 
 fn status(node: &Server) -> String {
     let words = ["cluster", "status", "--port", &node.port().to_string()];
-    tool::run(binary::eagledb(), &words, "", LONG).success()
+    let finished = tool::run(binary::eagledb(), &words, "", LONG);
+    let is_up = finished.text.starts_with("cluster_state:ok");
+    assert_eq!(finished.code, i32::from(!is_up), "{}", finished.text);
+    finished.text
 }
 
 /// Three primaries, of which the first has its pages at `port`.

@@ -1,5 +1,6 @@
 //! Several nodes: topology, failover, moved slots, redirection and forwarding.
 
+mod admin_commands;
 mod atomic_moves;
 mod client_networks;
 mod cluster_later;

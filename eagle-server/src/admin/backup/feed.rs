@@ -1,16 +1,20 @@
 //! Sending the keys of a backup to the servers that own them, by RESTORE, in pipelines.
 //!
 //! Each server has one batch under way while the next is filled, so memory does not grow with the backup.
+//!
+//! A *rehearsal* sends the same keys with a time of expiry that has long passed, and without REPLACE. The server checks
+//! the user's rights and the payload, and stores nothing.
 
 use super::stored::{Stored, StoredFile};
 use crate::admin::client::append_request;
 use crate::admin::outcome::{Failure, Progress, fail, percent};
 use crate::admin::peer::Peer;
+use crate::admin::release::Release;
 use crate::cluster::{SLOT_COUNT, SlotSet};
 use crate::persist::member_expiry;
-use crate::persist::rdb::dump;
 use crate::persist::rdb::reader::{Key, Reader, Record};
 use crate::persist::rdb::writer::Use;
+use crate::persist::rdb::{Compression, Format, convert, dump, value};
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_core::store::key_slot;
 use std::fs::File;
@@ -20,35 +24,84 @@ const BATCH_REQUESTS: usize = 1000;
 /// As much of a key as a message shows.
 const NAME_BYTES_MAX: usize = 100;
 
+/// In a rehearsal: a time of expiry in 1970.
+const PAST_MS: &[u8] = b"1";
+/// The refusals that do not count in a rehearsal. The key is there and will be replaced; room is checked apart.
+const REHEARSED: &[&str] = &["BUSYKEY", "OOM"];
+/// The same for a sample of a type. It has a made-up name, which the user may not be allowed to write.
+const SAMPLED: &[&str] = &["BUSYKEY", "OOM", "NOPERM"];
+
+/// A request whose reply has not been read.
+struct Pending {
+    /// The beginning of its key.
+    key: Vec<u8>,
+    /// The codes of errors that are no failure.
+    harmless: &'static [&'static str],
+}
+
 /// A server that gets keys.
 pub struct Target<'a> {
     pub peer: Peer<'a>,
-    slots: SlotSet,
-    db: u64,
+    pub slots: SlotSet,
+    /// The ID of its process when it was found.
+    pub run_id: String,
+    /// It has keys or functions of its own.
+    pub has_data: bool,
+    /// What it reads; `None` if it reads everything.
+    format: Option<Format>,
+    /// The database that the batch has selected so far.
+    db: Option<u64>,
+    /// Some batch has selected another database than 0. A batch may go over a new connection, so each selects its own.
+    has_selected: bool,
+    /// The type bytes of which a rehearsal has sent a sample.
+    sampled: Vec<u8>,
     batch: Writer,
-    /// The key of each request in the batch.
-    batch_keys: Vec<Vec<u8>>,
+    /// The requests in the batch.
+    batched: Vec<Pending>,
     /// The same for the batch under way.
-    sent_keys: Vec<Vec<u8>>,
+    sent: Vec<Pending>,
 }
 
 impl<'a> Target<'a> {
-    pub fn new(peer: Peer<'a>, slots: SlotSet) -> Target<'a> {
-        Target {
+    pub fn new(mut peer: Peer<'a>, slots: SlotSet) -> Result<Target<'a>, Failure> {
+        let info = peer.section("server")?;
+        Ok(Target {
             peer,
             slots,
-            db: 0,
+            run_id: info.text("run_id").to_owned(),
+            has_data: false,
+            format: Release::of(&info).format(),
+            db: None,
+            has_selected: false,
+            sampled: Vec::new(),
             batch: Writer::new(Protocol::Resp2),
-            batch_keys: Vec::new(),
-            sent_keys: Vec::new(),
-        }
+            batched: Vec::new(),
+            sent: Vec::new(),
+        })
     }
 
-    fn add(&mut self, key: &[u8], words: &[&[u8]]) -> Result<(), Failure> {
+    /// Adds a request whose second word is a key of `db`.
+    fn add(
+        &mut self,
+        db: u64,
+        words: &[&[u8]],
+        harmless: &'static [&'static str],
+    ) -> Result<(), Failure> {
+        let key = &words[1][..words[1].len().min(NAME_BYTES_MAX)];
+        self.has_selected |= db != 0;
+        if self.has_selected && self.db.replace(db) != Some(db) {
+            append_request(&mut self.batch, &["SELECT", &db.to_string()]);
+            self.batched.push(Pending {
+                key: key.to_vec(),
+                harmless: &[],
+            });
+        }
         append_request(&mut self.batch, words);
-        self.batch_keys
-            .push(key[..key.len().min(NAME_BYTES_MAX)].to_vec());
-        match self.batch.len() >= BATCH_BYTES || self.batch_keys.len() >= BATCH_REQUESTS {
+        self.batched.push(Pending {
+            key: key.to_vec(),
+            harmless,
+        });
+        match self.batch.len() >= BATCH_BYTES || self.batched.len() >= BATCH_REQUESTS {
             true => self.send(),
             false => Ok(()),
         }
@@ -56,9 +109,12 @@ impl<'a> Target<'a> {
 
     /// Reads the replies to the batch under way, and sends the next.
     fn send(&mut self) -> Result<(), Failure> {
-        for key in self.sent_keys.drain(..) {
+        for Pending { key, harmless } in self.sent.drain(..) {
             if let Reply::Error(refusal) = self.peer.with(|client| client.receive())? {
                 let refusal = String::from_utf8_lossy(&refusal);
+                if harmless.iter().any(|code| refusal.starts_with(code)) {
+                    continue;
+                }
                 let (address, key) = (&self.peer.address, key.escape_ascii());
                 return fail(format!(
                     "{address} refuses the key \"{key}\": {refusal}{}",
@@ -66,11 +122,56 @@ impl<'a> Target<'a> {
                 ));
             }
         }
-        self.peer
-            .with(|client| client.send(self.batch.as_bytes()))?;
+        if !self.batched.is_empty() {
+            self.peer.send(self.batch.as_bytes())?;
+        }
         self.batch.clear();
-        std::mem::swap(&mut self.sent_keys, &mut self.batch_keys);
+        self.db = None;
+        std::mem::swap(&mut self.sent, &mut self.batched);
         Ok(())
+    }
+
+    /// The value of `key` as a payload of RESTORE, in a form that this server reads.
+    fn payload(&self, key: &Key<'_>) -> Result<Vec<u8>, Failure> {
+        let payload = dump::seal([&[key.kind], key.encoded].concat());
+        let Some(format) = self.format.filter(|format| !format.knows(key.kind)) else {
+            return Ok(payload);
+        };
+        // Data that would be lost by this were refused before: see `fit`.
+        match convert::convert(&payload, format) {
+            Ok(converted) => Ok(dump::seal(converted.value)),
+            Err(lack) => fail(format!(
+                "{} does not have {}",
+                self.peer.address,
+                lack.name()
+            )),
+        }
+    }
+
+    /// Has the server check that it would take `key`.
+    fn rehearse(&mut self, key: &Key<'_>) -> Result<(), Failure> {
+        let mut empty = Vec::new();
+        value::write_string(&mut empty, b"", Compression::Off);
+        self.add(
+            key.db,
+            &[b"RESTORE", &key.key, PAST_MS, &dump::seal(empty), b"ABSTTL"],
+            REHEARSED,
+        )?;
+        if self.sampled.contains(&key.kind) {
+            return Ok(());
+        }
+        self.sampled.push(key.kind);
+        // A server reads no payload for a key that it has, so the sample gets another name in one of its slots.
+        let name = |number: u32| [&key.key[..], format!(":rehearsal-{number}").as_bytes()].concat();
+        let name = (0..u32::MAX)
+            .map(name)
+            .find(|name| self.slots.contains(key_slot(name)));
+        let (name, payload) = (name.unwrap_or_default(), self.payload(key)?);
+        self.add(
+            key.db,
+            &[b"RESTORE", &name, PAST_MS, &payload, b"ABSTTL"],
+            SAMPLED,
+        )
     }
 }
 
@@ -85,17 +186,26 @@ fn hint(refusal: &str) -> &'static str {
     }
 }
 
+/// What the servers do with the keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// They check them, and store nothing.
+    Rehearse,
+    /// They store them, and refuse a key that is there.
+    Add,
+    Overwrite,
+}
+
 /// The sending of one backup.
 pub struct Feed<'t, 'a> {
     targets: &'t mut [Target<'a>],
     /// The index of each slot's target.
     owners: Vec<usize>,
-    /// Keys that are there are overwritten.
-    replaces: bool,
+    mode: Mode,
     /// The time at the targets, Unix milliseconds.
     now_ms: u64,
-    /// The last key that was sent, and a field of it that expires.
-    last_key: Option<Vec<u8>>,
+    /// The last key that was sent with its database, and a field of it that expires.
+    last_key: Option<(u64, Vec<u8>)>,
     field: Vec<u8>,
     pub sent: u64,
     pub expired: u64,
@@ -103,7 +213,7 @@ pub struct Feed<'t, 'a> {
 
 impl<'t, 'a> Feed<'t, 'a> {
     /// The targets must have all slots.
-    pub fn new(targets: &'t mut [Target<'a>], replaces: bool, now_ms: u64) -> Feed<'t, 'a> {
+    pub fn new(targets: &'t mut [Target<'a>], mode: Mode, now_ms: u64) -> Feed<'t, 'a> {
         let mut owners = vec![0; SLOT_COUNT.into()];
         for (index, target) in targets.iter().enumerate() {
             target
@@ -114,7 +224,7 @@ impl<'t, 'a> Feed<'t, 'a> {
         Feed {
             targets,
             owners,
-            replaces,
+            mode,
             now_ms,
             last_key: None,
             field: Vec::new(),
@@ -126,6 +236,10 @@ impl<'t, 'a> Feed<'t, 'a> {
     /// Returns when every key is acknowledged.
     pub fn run(&mut self, stored: &Stored) -> Result<(), Failure> {
         let (keys, mut progress) = (stored.keys(), Progress::begin());
+        let doing = match self.mode {
+            Mode::Rehearse => "Checking that the keys can be restored",
+            _ => "Restoring",
+        };
         for file in &stored.files {
             let unreadable =
                 |error: &dyn std::fmt::Display| format!("{}: {error}", file.path.display());
@@ -139,7 +253,7 @@ impl<'t, 'a> Feed<'t, 'a> {
                 taken?;
                 let done = self.sent + self.expired;
                 progress
-                    .show(|| format!("Restoring: {}, {done} of {keys} keys", percent(done, keys)));
+                    .show(|| format!("{doing}: {}, {done} of {keys} keys", percent(done, keys)));
             }
         }
         // The first round sends the last batches, the second reads their replies.
@@ -162,7 +276,7 @@ impl<'t, 'a> Feed<'t, 'a> {
                 }
                 self.restore(&key)?;
                 self.sent += 1;
-                self.last_key = Some(key.key.into_owned());
+                self.last_key = Some((key.db, key.key.into_owned()));
             }
             Record::Empty { .. } => self.last_key = None,
             // KeyDB notes the expiry of fields after their hash.
@@ -170,12 +284,21 @@ impl<'t, 'a> Feed<'t, 'a> {
                 self.field = field.into_owned()
             }
             Record::Note(name, at_ms) if *name == *member_expiry::TIME => {
-                if let Some(key) = &self.last_key {
+                if let Some((db, key)) = &self.last_key {
                     let target = &mut self.targets[self.owners[usize::from(key_slot(key))]];
-                    target.add(
-                        key,
-                        &[b"HPEXPIREAT", key, &at_ms, b"FIELDS", b"1", &self.field],
-                    )?;
+                    match self.mode {
+                        // Rights are checked before arguments, and this time is no number.
+                        Mode::Rehearse => target.add(
+                            *db,
+                            &[b"HPEXPIREAT", key, b"never", b"FIELDS", b"1", b""],
+                            &["ERR value", "WRONGTYPE", "OOM"],
+                        )?,
+                        _ => target.add(
+                            *db,
+                            &[b"HPEXPIREAT", key, &at_ms, b"FIELDS", b"1", &self.field],
+                            &[],
+                        )?,
+                    }
                 }
             }
             Record::Note(..) | Record::Function(_) => {}
@@ -186,14 +309,13 @@ impl<'t, 'a> Feed<'t, 'a> {
     fn restore(&mut self, key: &Key<'_>) -> Result<(), Failure> {
         let name = &key.key[..];
         let target = &mut self.targets[self.owners[usize::from(key_slot(name))]];
-        if target.db != key.db {
-            target.db = key.db;
-            target.add(name, &[b"SELECT", key.db.to_string().as_bytes()])?;
+        if self.mode == Mode::Rehearse {
+            return target.rehearse(key);
         }
-        let payload = dump::seal([&[key.kind], key.encoded].concat());
+        let payload = target.payload(key)?;
         let at_ms = key.expires_at_ms.unwrap_or(0).to_string();
         let mut words: Vec<&[u8]> = vec![b"RESTORE", name, at_ms.as_bytes(), &payload, b"ABSTTL"];
-        if self.replaces {
+        if self.mode == Mode::Overwrite {
             words.push(b"REPLACE");
         }
         let last_use = match key.last_use {
@@ -204,6 +326,6 @@ impl<'t, 'a> Feed<'t, 'a> {
         if let Some((option, value)) = &last_use {
             words.extend([option.as_bytes(), value.as_bytes()]);
         }
-        target.add(name, &words)
+        target.add(key.db, &words, &[])
     }
 }

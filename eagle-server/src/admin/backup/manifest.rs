@@ -35,6 +35,15 @@ pub struct ShardSnapshot {
 }
 
 impl Manifest {
+    /// The slots that are in none of its files.
+    pub fn gaps(&self) -> SlotSet {
+        let mut gaps = SlotSet::full();
+        self.files
+            .iter()
+            .for_each(|file| gaps.subtract(&file.slots));
+        gaps
+    }
+
     pub fn parse(text: &str) -> Result<Manifest, String> {
         let mut lines = (1..).zip(text.lines());
         if lines.next().map(|(_, line)| line.trim()) != Some(HEAD) {

@@ -4,6 +4,7 @@
 //! manifest is written last: a folder without one is no backup.
 
 mod feed;
+mod fit;
 mod folder;
 mod manifest;
 mod restore;

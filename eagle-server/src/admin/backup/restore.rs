@@ -1,25 +1,27 @@
 //! `eagledb restore`: checks the backup and the servers, and only then changes anything.
 
-use super::feed::{Feed, Target};
+use super::feed::{Feed, Mode, Target};
+use super::fit;
 use super::stored::Stored;
 use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
 use crate::admin::layout::Layout;
 use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::admin::peer::{Peer, items_of, text_of};
-use crate::admin::waiting;
+use crate::admin::waiting::{self, wait_for};
 use crate::cluster::{SLOT_COUNT, SlotSet};
 use clap::Args;
 use eagle_core::resp::Reply;
-use eagle_core::text::human_bytes::human_bytes;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Put a backup into a running server, or a cluster of any number of nodes.
 ///
 /// Each key goes to the node that owns its slot, with its database and its times of expiry; functions go to all nodes.
 /// The whole backup is checked first. Servers that have keys or functions are refused, unless --replace or --merge says
-/// what becomes of these. Keep applications away meanwhile: they would see a part of the data.
+/// what becomes of these; they are changed only if they have the types, the rights and the room for the whole backup.
+/// Keep applications away meanwhile: they would see a part of the data.
 ///
 /// A user who lives in a namespace (user-namespaces) restores into that, and leaves all other keys alone.
 #[derive(Args)]
@@ -40,11 +42,20 @@ pub struct Restore {
     /// Keep the keys and functions that are there, but overwrite those that the backup has too.
     #[arg(long)]
     merge: bool,
+    /// Accept a backup that lacks slots, because they had no owner when it was taken.
+    #[arg(long)]
+    allow_gaps: bool,
+    /// Go on although the backup is estimated not to fit into maxmemory or the pool.
+    #[arg(long)]
+    ignore_size: bool,
     #[command(flatten)]
     help: LongHelp,
     #[command(flatten)]
     access: Access,
 }
+
+/// The code of each function library, by its name.
+type Libraries = BTreeMap<String, Vec<u8>>;
 
 /// Where a backup goes.
 struct Destination<'a> {
@@ -55,11 +66,11 @@ struct Destination<'a> {
 
 impl Restore {
     pub fn run(&self) -> Result<(), Failure> {
-        let (stored, mut destination) = self
+        let (stored, libraries, mut destination) = self
             .prepare()
             .map_err(|failure| failure.and("Nothing was changed."))?;
         let again = if self.merge { "--merge" } else { "--replace" };
-        let (sent, expired) = self.write(&stored, &mut destination).map_err(|failure| {
+        let (sent, expired) = self.write(&stored, &libraries, &mut destination).map_err(|failure| {
             failure.and(format!(
                 "THE RESTORE IS NOT COMPLETE: a part of the backup may be there. Run it again with {again}."
             ))
@@ -80,23 +91,63 @@ impl Restore {
         Ok(())
     }
 
-    fn prepare(&self) -> Result<(Stored, Destination<'_>), Failure> {
+    fn prepare(&self) -> Result<(Stored, Libraries, Destination<'_>), Failure> {
         // Before the backup is read, which takes long; and after it, because much may have changed.
         if self.backup.exists() {
             self.destination()?;
         }
-        let stored = Stored::check(&self.backup)?;
-        say(&format!(
-            "{} is whole: {}.",
-            self.backup.display(),
-            stored.summary()
-        ));
+        let stored = Stored::check(&self.backup, self.allow_gaps)?;
+        say(&stored.summary(&self.backup));
         let mut destination = self.destination()?;
-        for target in &mut destination.targets {
-            check_fit(&mut target.peer, &stored)?;
-        }
+        let libraries = libraries(&stored);
+        self.check_fit(&stored, &libraries, &mut destination)?;
         waiting::go_on()?;
-        Ok((stored, destination))
+        Ok((stored, libraries, destination))
+    }
+
+    /// Fails unless the servers can take the whole backup. It changes nothing.
+    fn check_fit(
+        &self,
+        stored: &Stored,
+        libraries: &Libraries,
+        destination: &mut Destination<'_>,
+    ) -> Result<(), Failure> {
+        // In a namespace, the keys of all other namespaces stay.
+        let owns_all = destination.namespace.is_none();
+        let targets = &mut destination.targets;
+        let has_data = targets.iter().any(|target| target.has_data);
+        for target in targets.iter_mut() {
+            fit::check_values(&mut target.peer, stored)?;
+            match fit::lack_of_room(target, stored, self.replace && owns_all)? {
+                Some(lack) if has_data && !self.ignore_size => {
+                    return fail(format!(
+                        "{lack}. Raise that limit. The size is an estimate: --ignore-size tries it all the same"
+                    ));
+                }
+                Some(lack) => warn(&format!("{lack}.")),
+                None => {}
+            }
+            let peer = &mut target.peer;
+            if self.replace {
+                fit::check_allowed(peer, "FLUSHALL", &["FLUSHALL", "ASYNC", "REHEARSAL"])?;
+                if owns_all && has_functions(peer)? {
+                    fit::check_allowed(
+                        peer,
+                        "FUNCTION FLUSH",
+                        &["FUNCTION", "FLUSH", "REHEARSAL"],
+                    )?;
+                }
+            }
+            for (name, code) in libraries {
+                fit::check_library(peer, name, code)?;
+            }
+        }
+        let now_ms = now_ms(&mut targets[0].peer)?;
+        // Empty servers have nothing to lose, and are spared the time.
+        match has_data {
+            true => Feed::new(targets, Mode::Rehearse, now_ms).run(stored),
+            false => Ok(()),
+        }
     }
 
     /// Finds the servers, and checks that they may be written to.
@@ -116,9 +167,9 @@ impl Restore {
         };
         let mut targets = match namespace.is_none() && seed.info()?.is_cluster() {
             true => self.primaries(&Layout::of(&mut seed)?)?,
-            false => vec![Target::new(seed, SlotSet::full())],
+            false => vec![Target::new(seed, SlotSet::full())?],
         };
-        for Target { peer, .. } in &mut targets {
+        for Target { peer, has_data, .. } in &mut targets {
             let info = peer.info()?;
             if !info.is_primary() {
                 let primary = info.primary();
@@ -127,13 +178,12 @@ impl Restore {
                     peer.address
                 ));
             }
-            let libraries = match peer.try_call(&["FUNCTION", "LIST"])? {
-                Ok(list) if namespace.is_none() => items_of(&list).len() as u64,
-                _ => 0,
-            };
-            let found = match (peer.section("keyspace")?.keys(), libraries) {
+            let has_libraries = namespace.is_none() && has_functions(peer)?;
+            let keys = peer.section("keyspace")?.keys();
+            *has_data = keys > 0 || has_libraries;
+            let found = match (keys, has_libraries) {
                 _ if self.replace || self.merge => continue,
-                (0, 0) => continue,
+                (0, false) => continue,
                 (0, _) => "functions".to_owned(),
                 (keys, _) => counted(keys, "key"),
             };
@@ -164,7 +214,7 @@ impl Restore {
             if peer.cluster_info()?.text("cluster_state") != "ok" {
                 return fail(format!("{} says that the cluster is down", peer.address));
             }
-            targets.push(Target::new(peer, primary.line.slots.clone()));
+            targets.push(Target::new(peer, primary.line.slots.clone())?);
         }
         Ok(targets)
     }
@@ -173,19 +223,20 @@ impl Restore {
     fn write(
         &self,
         stored: &Stored,
+        libraries: &Libraries,
         destination: &mut Destination<'_>,
     ) -> Result<(u64, u64), Failure> {
-        let libraries = libraries(stored);
         let is_shared = destination.namespace.is_some();
         let targets = &mut destination.targets;
         for Target { peer, .. } in targets.iter_mut() {
             if self.replace {
                 peer.call(&["FLUSHALL", "ASYNC"])?;
-                if !is_shared && peer.try_call(&["FUNCTION", "LIST"])?.is_ok() {
+                if !is_shared && has_functions(peer)? {
                     peer.call(&["FUNCTION", "FLUSH"])?;
                 }
+                wait_until_freed(peer)?;
             }
-            for (name, code) in &libraries {
+            for (name, code) in libraries {
                 let words: &[&[u8]] = match self.replace || self.merge {
                     true => &[b"FUNCTION", b"LOAD", b"REPLACE", code],
                     false => &[b"FUNCTION", b"LOAD", code],
@@ -199,13 +250,25 @@ impl Restore {
             }
         }
         let evicted_before = evicted(targets)?;
-        let time = targets[0].peer.call(&["TIME"])?;
-        let now_s = items_of(&time)
-            .first()
-            .and_then(|seconds| text_of(seconds).parse::<u64>().ok());
-        let mut feed = Feed::new(targets, self.merge, now_s.unwrap_or(0).saturating_mul(1000));
+        let mode = if self.merge {
+            Mode::Overwrite
+        } else {
+            Mode::Add
+        };
+        let now_ms = now_ms(&mut targets[0].peer)?;
+        let mut feed = Feed::new(targets, mode, now_ms);
         feed.run(stored)?;
         let counts = (feed.sent, feed.expired);
+        // A new connection does not show that the server is still the one that took the earlier keys.
+        for Target { peer, run_id, .. } in targets.iter_mut() {
+            let info = peer.info()?;
+            if info.text("run_id") != run_id || !info.is_primary() {
+                return fail(format!(
+                    "{} was restarted or replaced meanwhile",
+                    peer.address
+                ));
+            }
+        }
         match evicted(targets)?.saturating_sub(evicted_before) {
             0 => Ok(counts),
             keys => fail(format!(
@@ -216,44 +279,41 @@ impl Restore {
     }
 }
 
-/// Fails if the server cannot take what the backup has.
-fn check_fit(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
-    let last_db = stored
-        .contents()
-        .map(|contents| contents.last_db)
-        .max()
-        .unwrap_or(0);
-    if !peer.has_database(last_db)? {
-        let directive = match peer.info()?.is_cluster() {
-            true => "cluster-databases",
-            false => "databases",
-        };
-        return fail(format!(
-            "the backup has keys in database {last_db}, which {} does not have; start it with `{directive} {}`",
-            peer.address,
-            last_db.saturating_add(1)
-        ));
-    }
-    let longest = stored
-        .contents()
-        .map(|contents| contents.value_bytes_max)
-        .max()
-        .unwrap_or(0);
-    for limit in ["proto-max-bulk-len", "client-query-buffer-limit"] {
-        /// The rest of a RESTORE, for a key of usual length.
-        const REQUEST_BYTES: u64 = 1024;
-        if peer
-            .number_setting(limit)?
-            .is_some_and(|bytes| bytes < longest + REQUEST_BYTES)
-        {
-            return fail(format!(
-                "the backup has a value of {}, more than {limit} of {} lets in; raise that",
-                human_bytes(longest),
-                peer.address
-            ));
-        }
-    }
-    Ok(())
+/// The server's time, Unix milliseconds.
+fn now_ms(peer: &mut Peer<'_>) -> Result<u64, Failure> {
+    let time = peer.call(&["TIME"])?;
+    let now_s = items_of(&time)
+        .first()
+        .and_then(|seconds| text_of(seconds).parse::<u64>().ok());
+    Ok(now_s.unwrap_or(0).saturating_mul(1000))
+}
+
+/// Whether the server has function libraries. INFO tells that also to a user who may not list them.
+fn has_functions(peer: &mut Peer<'_>) -> Result<bool, Failure> {
+    Ok(peer.section("memory")?.number("number_of_libraries") > 0)
+}
+
+/// Waits until the memory of deleted keys is free. Until then it counts against `maxmemory`.
+fn wait_until_freed(peer: &mut Peer<'_>) -> Result<(), Failure> {
+    const LIMIT: Duration = Duration::from_secs(3600);
+    wait_for(
+        &format!("{} to free its old keys", peer.address),
+        LIMIT,
+        || {
+            let memory = match peer.section("memory") {
+                Ok(memory) => memory,
+                // A server that is gone is not waited for.
+                Err(failure) => return Ok(Err(failure)),
+            };
+            match (
+                memory.number("maxmemory"),
+                memory.number("lazyfree_pending_objects"),
+            ) {
+                (0, _) | (_, 0) => Ok(Ok(())),
+                (_, left) => fail(format!("{left} are left")),
+            }
+        },
+    )?
 }
 
 fn evicted(targets: &mut [Target<'_>]) -> Result<u64, Failure> {
@@ -261,9 +321,9 @@ fn evicted(targets: &mut [Target<'_>]) -> Result<u64, Failure> {
     targets.iter_mut().map(count).sum()
 }
 
-/// The code of each function library, by its name. Every shard has its own copy, and normally the same.
-fn libraries(stored: &Stored) -> BTreeMap<String, &[u8]> {
-    let mut libraries: BTreeMap<String, &[u8]> = BTreeMap::new();
+/// Every shard has its own copy of the libraries, and normally the same.
+fn libraries(stored: &Stored) -> Libraries {
+    let mut libraries = Libraries::new();
     for file in &stored.files {
         for code in &file.contents.functions {
             let head = String::from_utf8_lossy(
@@ -273,7 +333,11 @@ fn libraries(stored: &Stored) -> BTreeMap<String, &[u8]> {
                 .split_whitespace()
                 .find_map(|word| word.strip_prefix("name="));
             let name = name.unwrap_or(&head);
-            if *libraries.entry(name.to_owned()).or_insert(code) != &code[..] {
+            if libraries
+                .entry(name.to_owned())
+                .or_insert_with(|| code.clone())
+                != code
+            {
                 warn(&format!(
                     "{} has other code for the library {name} than a file before it; the first is restored.",
                     file.path.display()

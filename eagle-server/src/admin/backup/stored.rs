@@ -2,6 +2,7 @@
 
 use super::folder::PARTIAL;
 use super::manifest::{self, Manifest, ShardSnapshot};
+use crate::admin::layout::slots_named;
 use crate::admin::outcome::{Failure, counted, fail, percent};
 use crate::admin::snapshot::{self, Contents, Tally};
 use crate::admin::waiting;
@@ -20,6 +21,8 @@ pub struct Stored {
     /// When it was taken, if that is known.
     taken: Option<String>,
     pub files: Vec<StoredFile>,
+    /// The slots that had no owner when it was taken.
+    gaps: SlotSet,
 }
 
 pub struct StoredFile {
@@ -30,8 +33,8 @@ pub struct StoredFile {
 }
 
 impl Stored {
-    /// Checks the backup in a folder, or a single RDB file.
-    pub fn check(path: &Path) -> Result<Stored, Failure> {
+    /// Checks the backup in a folder, or a single RDB file. One that lacks slots is refused, unless `allows_gaps`.
+    pub fn check(path: &Path, allows_gaps: bool) -> Result<Stored, Failure> {
         if !path.is_dir() {
             if path
                 .extension()
@@ -46,13 +49,23 @@ impl Stored {
             return Ok(Stored {
                 taken: None,
                 files: vec![file],
+                gaps: SlotSet::new(),
             });
         }
         let manifest = read_manifest(path)?;
+        let gaps = manifest.gaps();
+        if !gaps.is_empty() && !allows_gaps {
+            return fail(format!(
+                "{} is NOT WHOLE: it lacks {}, which had no owner when it was taken. --allow-gaps accepts that",
+                path.display(),
+                slots_named(&gaps)
+            ));
+        }
         let files = manifest.files.iter().map(|entry| check_file(path, entry));
         Ok(Stored {
             files: files.collect::<Result<_, _>>()?,
             taken: Some(manifest.taken),
+            gaps,
         })
     }
 
@@ -64,16 +77,27 @@ impl Stored {
         self.contents().map(|contents| contents.keys).sum()
     }
 
-    pub fn summary(&self) -> String {
+    /// A sentence that says what was found at `path`.
+    pub fn summary(&self, path: &Path) -> String {
         let bytes = self.contents().map(|contents| contents.bytes).sum();
         let taken = self.taken.as_ref().map(|time| format!(", taken {time}"));
         format!(
-            "{} in {}, {}{}",
+            "{} {}: {} in {}, {}{}.",
+            path.display(),
+            wholeness(&self.gaps),
             counted(self.keys(), "key"),
             counted(self.files.len() as u64, "file"),
             human_bytes(bytes),
             taken.unwrap_or_default()
         )
+    }
+}
+
+/// `is whole`, or what is missing.
+pub fn wholeness(gaps: &SlotSet) -> String {
+    match gaps.is_empty() {
+        true => "is whole".to_owned(),
+        false => format!("LACKS {} that had no owner, and has", slots_named(gaps)),
     }
 }
 

@@ -2,10 +2,10 @@
 
 use super::folder::{Folder, file_name};
 use super::manifest::{Manifest, ShardSnapshot};
-use super::stored::Stored;
+use super::stored::{Stored, wholeness};
 use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
-use crate::admin::layout::Layout;
+use crate::admin::layout::{Layout, slots_named};
 use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, program, say, shell_word};
 use crate::admin::peer::Peer;
 use crate::admin::snapshot::{self, Tally};
@@ -42,6 +42,9 @@ pub struct Backup {
     /// Take no backup; check that the one in the folder is whole.
     #[arg(long)]
     check: bool,
+    /// Accept that some slots have no owner. The backup lacks their keys, and says so.
+    #[arg(long)]
+    allow_gaps: bool,
     #[command(flatten)]
     help: LongHelp,
     #[command(flatten)]
@@ -58,12 +61,8 @@ struct Shard {
 impl Backup {
     pub fn run(&self) -> Result<(), Failure> {
         if self.check {
-            let stored = Stored::check(&self.folder)?;
-            say(&format!(
-                "{} is whole: {}.",
-                self.folder.display(),
-                stored.summary()
-            ));
+            let stored = Stored::check(&self.folder, self.allow_gaps)?;
+            say(&stored.summary(&self.folder));
             return Ok(());
         }
         let manifest = self
@@ -78,8 +77,11 @@ impl Backup {
         }
         let keys = counted(manifest.files.iter().map(|file| file.keys).sum(), "key");
         let folder = shell_word(&self.folder.to_string_lossy());
+        let gaps = manifest.gaps();
+        let option = if gaps.is_empty() { "" } else { " --allow-gaps" };
         say(&format!(
-            "The backup in {folder} is whole: {keys}. `{} restore {folder}` brings it back.",
+            "The backup in {folder} {}: {keys}. `{} restore{option} {folder}` brings it back.",
+            wholeness(&gaps),
             program()
         ));
         Ok(())
@@ -102,6 +104,15 @@ impl Backup {
         let shards = shards(&seed.address, layout.as_ref());
         if shards.is_empty() {
             return fail(format!("{} is in no cluster that has slots", seed.address));
+        }
+        let unowned = layout.as_ref().map(Layout::unowned_slots);
+        if let Some(unowned) = unowned.filter(|slots| !slots.is_empty() && !self.allow_gaps) {
+            return fail(format!(
+                "{} have no owner, as {} sees it, so the backup would lack their keys. Bring their node back; \
+                 --allow-gaps takes a backup of the other slots",
+                slots_named(&unowned),
+                seed.address
+            ));
         }
         let folder = Folder::claim(&self.folder).map_err(at_folder)?;
         let drafts: io::Result<Vec<Draft>> = shards

@@ -6,6 +6,7 @@
 //! of the cluster in the manifest. Later runs find each node's `nodes.conf` and pool. Then `supervisor` keeps the nodes
 //! running, and takes the orders that come through `control`.
 
+mod carried;
 mod certificates;
 mod control;
 mod form;
@@ -18,7 +19,7 @@ mod status;
 mod supervisor;
 mod upgrade;
 
-use super::outcome::{EXIT_CODES, Failure, say};
+use super::outcome::{EXIT_CODES, Failure};
 use clap::Subcommand;
 use control::Order;
 use start::Start;
@@ -56,6 +57,9 @@ pub enum Action {
         dir: PathBuf,
     },
     /// Show the nodes of a running cluster, and what they do.
+    #[command(
+        after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node cannot be asked, 2 wrong command line."
+    )]
     Status(Status),
     Upgrade(Upgrade),
 }
@@ -72,7 +76,7 @@ pub fn run(action: &Action) -> Result<(), Failure> {
             control::give(dir, order)
         }
         Action::Restart { port, dir } => control::give(dir, Order::Restart(*port)),
-        Action::Status(status) => Ok(status.run().map(|text| say(text.trim_end()))?),
+        Action::Status(status) => status.run(),
         Action::Upgrade(upgrade) => upgrade.run(),
     }
 }

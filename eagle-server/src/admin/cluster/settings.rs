@@ -31,6 +31,8 @@ pub struct Settings {
     /// The nodes have no pool file, so one that is started again has lost data.
     pub is_volatile: bool,
     pub node_timeout: Duration,
+    /// The nodes have a password, or users.
+    pub has_login: bool,
     /// What is added to a node's port to get the port of its page.
     pub metrics_offset: Option<i32>,
     /// Lines for every node.
@@ -75,6 +77,7 @@ impl Settings {
             log_file: startup.config.process.logfile.clone(),
             is_volatile: startup.config.pool.pool_path.is_empty(),
             node_timeout: Duration::from_millis(startup.config.cluster.cluster_node_timeout),
+            has_login: has_login(&startup),
             metrics_offset: None,
             lines,
         })
@@ -171,15 +174,19 @@ fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {
     })
 }
 
+fn has_login(startup: &Startup) -> bool {
+    let security = &startup.config.security;
+    !startup.users.is_empty() || !security.aclfile.is_empty() || !security.requirepass.is_empty()
+}
+
 /// How this command signs in. The nodes sign in to each other in the same way, unless `masterauth` says otherwise.
 fn sign_in_by(startup: &Startup, given: &Access, lines: &mut Vec<u8>) -> Access {
     let (security, replication) = (&startup.config.security, &startup.config.replication);
-    let has_users = !startup.users.is_empty() || !security.aclfile.is_empty();
     let mut access = given.clone();
     if given.user.is_none() && given.pass.is_none() && !security.requirepass.is_empty() {
         access.pass = Some(security.requirepass.clone());
     }
-    if !has_users && security.requirepass.is_empty() {
+    if !has_login(startup) {
         if given.pass.is_some() {
             warn(
                 "--pass only signs in, and the nodes have no password. `-- --requirepass PASSWORD` gives them one.",

@@ -68,6 +68,7 @@ impl Start {
         settings.metrics_offset = self
             .metrics_port
             .map(|first| i32::from(first) - i32::from(manifest.base_port));
+        self.compare_login(&settings)?;
         let mut supervisor = Supervisor::start(&settings, &self.dir, &manifest)?;
         let served = self
             .bring_up(&mut supervisor, &settings, &manifest, found.is_none())
@@ -136,6 +137,21 @@ impl Start {
             "\n{state}\n{}",
             self.how_to_use(settings, manifest, ports[0])
         ));
+        Ok(())
+    }
+
+    /// Warns if the nodes had a password or users at an earlier start, and have none now. An empty file records that they had.
+    fn compare_login(&self, settings: &Settings) -> Result<(), Failure> {
+        let mark = self.dir.join("had-password");
+        if settings.has_login {
+            std::fs::write(&mark, "").map_err(|error| format!("{}: {error}", mark.display()))?;
+        } else if mark.exists() {
+            warn(&format!(
+                "this cluster had a password or users, and now has NO PASSWORD: options after `--` are not remembered. \
+                 Give them again, or delete {} if that is meant.",
+                mark.display()
+            ));
+        }
         Ok(())
     }
 

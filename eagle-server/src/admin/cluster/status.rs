@@ -3,6 +3,7 @@
 
 use super::super::access::Access;
 use super::super::client::Client;
+use super::super::outcome::{Failure, fail, say};
 use super::form::{SLOTS, field};
 use crate::cluster::NodeFlags;
 use crate::cluster::config_file::{ClusterFile, NodeLine};
@@ -39,7 +40,21 @@ struct Load {
 }
 
 impl Status {
-    pub fn run(&self) -> Result<String, String> {
+    /// Prints the report. Fails if the node that was asked takes the cluster for down.
+    pub fn run(&self) -> Result<(), Failure> {
+        let (text, is_up) = self.report()?;
+        say(text.trim_end());
+        match is_up {
+            true => Ok(()),
+            false => fail(format!(
+                "{}:{} says that the cluster is down",
+                self.host, self.port
+            )),
+        }
+    }
+
+    /// Returns the report, and whether `cluster_state` is ok.
+    fn report(&self) -> Result<(String, bool), String> {
         let failed = |error: io::Error| format!("node {}:{}: {error}", self.host, self.port);
         let mut client = self.connect(&self.host, self.port).map_err(failed)?;
         let info = client.text(&["CLUSTER", "INFO"]).map_err(failed)?;
@@ -47,6 +62,7 @@ impl Status {
         let found = ClusterFile::parse(&nodes).map_err(|error| error.to_string())?;
         let nodes = found.map_or_else(Vec::new, |found| found.nodes);
         let state = info.lines().next().unwrap_or_default().trim();
+        let is_up = state == "cluster_state:ok";
         let served = field(&info, "cluster_slots_ok").unwrap_or(0);
         let mut text = format!("{state}, {served} of {SLOTS} slots served\n\n");
         row(
@@ -69,7 +85,7 @@ impl Status {
                 }
             }
         }
-        text += if findings.is_empty() {
+        text += if findings.is_empty() && is_up {
             "\nall well\n"
         } else {
             "\n"
@@ -77,7 +93,7 @@ impl Status {
         for (finding, nodes) in findings {
             text += &format!("{finding}\n    at {}\n", listed(&nodes));
         }
-        Ok(text)
+        Ok((text, is_up))
     }
 
     fn connect(&self, host: &str, port: u16) -> io::Result<Client> {

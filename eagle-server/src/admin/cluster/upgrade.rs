@@ -1,9 +1,11 @@
 //! `eagledb cluster upgrade`: restarts the nodes of a cluster one by one, each while it is a replica.
 
+use super::carried::Carried;
 use crate::admin::access::{Access, LongHelp};
 use crate::admin::address::Address;
+use crate::admin::full_copy::Verdict;
 use crate::admin::layout::{AGREE_TIMEOUT, Layout, Member};
-use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, say};
+use crate::admin::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::admin::peer::Peer;
 use crate::admin::waiting::{self, wait_for};
 use crate::cluster::NodeId;
@@ -16,6 +18,8 @@ use std::time::Duration;
 /// Replicas come first. A primary hands its slots to a replica, is restarted, and takes them back; no acknowledged
 /// write is lost. The next node's turn comes only when the whole cluster is healthy again. At the first failure the
 /// command stops, and the cluster goes on serving.
+///
+/// Each node gets the settings and users again that it had before its restart, unless --from-files is given.
 #[derive(Args)]
 #[command(disable_help_flag = true, after_help = format!(
     "Example: eagledb cluster upgrade --host db1 --port 6379 --to-version 0.2.0 \\\n           \
@@ -39,6 +43,10 @@ pub struct Upgrade {
     /// Restart primaries without a replica too. Their slots are not served meanwhile.
     #[arg(long)]
     allow_gaps: bool,
+    /// Let each node keep the settings and users that it starts with. What CONFIG SET and ACL SETUSER have made is LOST,
+    /// unless it was saved. Use it to bring edited files into force.
+    #[arg(long)]
+    from_files: bool,
     /// How long a node may take to come back, and again to catch up with its primary.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u32,
@@ -53,9 +61,10 @@ impl Upgrade {
         let due = self
             .plan()
             .map_err(|failure| failure.and("Nothing was changed."))?;
+        let mut has_unsaved = false;
         for (index, member) in due.iter().enumerate() {
             say(&format!("[{}/{}] {}", index + 1, due.len(), member.address));
-            self.upgrade(member).map_err(|failure| {
+            has_unsaved |= self.upgrade(member).map_err(|failure| {
                 failure.and(format!(
                     "The upgrade has stopped at {}, after {index} of {} nodes; `cluster status` shows how they \
                      are. With --to-version, a second run leaves out those that are done.",
@@ -63,6 +72,12 @@ impl Upgrade {
                     due.len()
                 ))
             })?;
+        }
+        if has_unsaved {
+            warn(
+                "the settings and users named above are not in the nodes' files, and the next restart loses them. CONFIG \
+                 REWRITE and ACL SAVE keep them. If you have edited the files on purpose, run this again with --from-files.",
+            );
         }
         say(&format!(
             "The cluster is healthy; restarted {}.",
@@ -81,15 +96,51 @@ impl Upgrade {
             if self.to_version.as_deref() == Some(peer.section("server")?.product().1) {
                 continue;
             }
-            if !member.line.slots.is_empty() && layout.replicas_of(member.line.id).next().is_none()
-            {
-                self.check_gap(&mut peer)?;
-            }
+            self.stand_in(&layout, member)?;
+            self.carried(&mut peer)?;
             due.push(member.clone());
         }
         // A replica of a new version understands a primary of an old one; the other way round is less sure.
         due.sort_by_key(|member| !member.line.slots.is_empty());
         Ok(due)
+    }
+
+    /// The replica that serves the slots of `node` while that restarts; `None` if it has no slots, or may leave them unserved.
+    fn stand_in<'l>(
+        &self,
+        layout: &'l Layout,
+        node: &Member,
+    ) -> Result<Option<&'l Member>, Failure> {
+        if node.line.slots.is_empty() {
+            return Ok(None);
+        }
+        let (mut primary, mut refusal) = (self.peer(&node.address), None);
+        for replica in layout.replicas_of(node.line.id) {
+            let mut peer = self.peer(&replica.address);
+            let verdict =
+                wait_for(
+                    "the primary to check its replica",
+                    self.limit(),
+                    || match Verdict::ask(&mut primary, &mut peer)? {
+                        Verdict::Checking => fail(format!("{} is at it", primary.address)),
+                        verdict => Ok(verdict),
+                    },
+                )?;
+            match verdict.require_whole(&replica.address) {
+                Ok(()) => return Ok(Some(replica)),
+                Err(failure) => refusal = Some(failure),
+            }
+        }
+        match refusal {
+            // Such a replica would be elected while the primary restarts, so --allow-gaps does not help.
+            Some(failure) => Err(failure),
+            None => self.check_gap(&mut primary).map(|()| None),
+        }
+    }
+
+    /// The settings and users to give the node again after its restart.
+    fn carried(&self, node: &mut Peer<'_>) -> Result<Option<Carried>, Failure> {
+        (!self.from_files).then(|| Carried::read(node)).transpose()
     }
 
     /// Fails unless a primary without replicas may be restarted.
@@ -112,31 +163,32 @@ impl Upgrade {
         }
     }
 
-    fn upgrade(&self, member: &Member) -> Result<(), Failure> {
+    /// Returns whether the node had settings or users that are not in its files.
+    fn upgrade(&self, member: &Member) -> Result<bool, Failure> {
         // Roles may have changed since the plan was made.
         let layout = self.healthy(&member.address, AGREE_TIMEOUT)?;
         let node = layout.myself();
-        let stand_in = match layout.replicas_of(node.line.id).next() {
-            _ if node.line.slots.is_empty() => None,
-            None => self
-                .check_gap(&mut self.peer(&node.address))
-                .map(|()| None)?,
-            replica => replica,
-        };
+        let stand_in = self.stand_in(&layout, node)?;
         if let Some(stand_in) = stand_in {
             layout.hand_over(&self.access, node, stand_in)?;
             say(&format!("  {} has taken over its slots", stand_in.address));
             self.healthy(&node.address, self.limit())?;
         }
         waiting::go_on()?;
+        let carried = self.carried(&mut self.peer(&node.address))?;
         self.restart(&node.address, node.line.id)?;
+        // This comes first: without `masterauth` the node may not be able to follow its primary.
+        let has_unsaved = match carried {
+            Some(carried) => carried.put_back(&mut self.peer(&node.address))?,
+            None => false,
+        };
         self.healthy(&node.address, self.limit())?;
         if let Some(stand_in) = stand_in {
             layout.hand_over(&self.access, stand_in, node)?;
             say("  it has its slots back");
             self.healthy(&node.address, self.limit())?;
         }
-        Ok(())
+        Ok(has_unsaved)
     }
 
     /// Has the node restarted, and waits until it answers again.
@@ -149,11 +201,20 @@ impl Upgrade {
             None => say(&format!("  Upgrade and restart {address} now.")),
         }
         let after = wait_for(&format!("{address} to come back"), self.limit(), || {
-            let info = peer.section("server")?;
-            match info.text("run_id") == before.text("run_id") {
-                true => fail("the old process still runs"),
-                false => Ok(info),
+            match peer.section("server") {
+                Ok(info) if info.text("run_id") == before.text("run_id") => {
+                    fail("the old process still runs")
+                }
+                Err(failure) if !peer.is_denied() => Err(failure),
+                // Waiting does not help against a login that is refused.
+                outcome => Ok(outcome),
             }
+        })?;
+        let after = after.map_err(|failure| {
+            failure.and(
+                "This login worked before the restart, so it was made at run time and is lost at this node. The other \
+                 nodes still have it: keep it there by CONFIG REWRITE or ACL SAVE, and make it again here.",
+            )
         })?;
         let ((product, version), (_, old_version)) = (after.product(), before.product());
         say(&format!(

@@ -2,6 +2,7 @@
 
 use crate::admin::outcome::{Failure, counted, fail, say, warn};
 use crate::admin::peer::{Info, Peer, items_of, part, text_of};
+use crate::admin::release::Release;
 use crate::admin::snapshot::{self, Tally};
 use crate::admin::waiting;
 use crate::cluster::SlotSet;
@@ -77,6 +78,21 @@ impl Findings {
                 human_bytes(limit)
             ));
         }
+        if limit != old_info.number("maxmemory") {
+            let shown = |bytes| {
+                if bytes == 0 {
+                    "not set".to_owned()
+                } else {
+                    human_bytes(bytes)
+                }
+            };
+            self.warning(format!(
+                "maxmemory is {} at the old server and {} at the new one.",
+                shown(old_info.number("maxmemory")),
+                shown(limit)
+            ));
+        }
+        self.check_dialect((old, &old_info), (new, &new_info))?;
         for name in ["maxmemory-policy", "appendonly", "notify-keyspace-events"] {
             if let (Some(before), Some(after)) = (old.setting(name)?, new.setting(name)?)
                 && before != after
@@ -86,6 +102,29 @@ impl Findings {
                     "{name} is \"{before}\" at the old server and \"{after}\" at the new one."
                 ));
             }
+        }
+        Ok(())
+    }
+
+    /// Warns if clients will get the replies of another server than they are used to.
+    fn check_dialect(
+        &mut self,
+        old: (&mut Peer<'_>, &Info),
+        new: (&mut Peer<'_>, &Info),
+    ) -> Result<(), Failure> {
+        let advice = match Release::of(new.1) {
+            Release::EagleDb => {
+                " Start the new server with the other `dialect` if clients depend on it."
+            }
+            _ => "",
+        };
+        if let (Some(before), Some(after)) = (dialect_of(old.0, old.1)?, dialect_of(new.0, new.1)?)
+            && before != after
+        {
+            self.warning(format!(
+                "the old server answers in the dialect {before}, and the new one in {after}: some replies, errors and \
+                 defaults differ.{advice}"
+            ));
         }
         Ok(())
     }
@@ -179,6 +218,16 @@ impl Findings {
     }
 }
 
+/// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not tell.
+fn dialect_of(peer: &mut Peer<'_>, info: &Info) -> Result<Option<String>, Failure> {
+    Ok(match Release::of(info).dialect() {
+        Some(dialect) => Some(dialect.to_owned()),
+        None => peer
+            .setting("dialect")?
+            .map(|name| String::from_utf8_lossy(&name).into_owned()),
+    })
+}
+
 /// Whether a server has a command.
 pub enum Known {
     /// With these flags.
@@ -199,11 +248,15 @@ pub fn flags_of(peer: &mut Peer<'_>, command: &str) -> Result<Known, Failure> {
     })
 }
 
-/// Reads a whole snapshot of the server as EagleDB would load it, and keeps nothing.
-pub fn read_all_data(old: &mut Peer<'_>) -> Result<u64, Failure> {
+/// Reads a whole snapshot of `old` as EagleDB would load it, and keeps nothing. Fails if `new` cannot hold all of it.
+/// Returns the number of keys.
+pub fn read_all_data(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
     let (keys, tally) = (old.section("keyspace")?.keys(), Tally::default());
     let read = || snapshot::fetch(old, &SlotSet::full(), io::sink(), &tally);
-    Ok(waiting::showing(|| tally.line(keys), read)?.keys)
+    let contents = waiting::showing(|| tally.line(keys), read)?;
+    let info = new.section("server")?;
+    contents.check_held_by(&new.address, &info)?;
+    Ok(contents.keys)
 }
 
 pub fn introduce(role: &str, peer: &Peer<'_>, info: &Info) {

@@ -3,10 +3,13 @@
 use super::checks::{self, Findings};
 use super::command::Move;
 use super::follow::{self, Changed};
+use super::versions;
 use crate::admin::access::Access;
+use crate::admin::address::Address;
 use crate::admin::layout::{AGREE_TIMEOUT, Layout, Member};
 use crate::admin::outcome::{Failure, counted, fail, program, say};
 use crate::admin::peer::Peer;
+use crate::admin::release::Release;
 use crate::admin::waiting::{self, wait_for};
 
 /// What becomes of a shard.
@@ -36,7 +39,10 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
         let read = |shard: &Shard| {
             let mut primary = Peer::new(&shard.primary.address, access);
             primary.cluster_info()?;
-            checks::read_all_data(&mut primary)
+            checks::read_all_data(
+                &mut primary,
+                &mut Peer::new(&shard.newcomers[0].address, access),
+            )
         };
         let keys = counted(due().map(read).sum::<Result<u64, Failure>>()?, "key");
         say(&format!(
@@ -188,42 +194,78 @@ fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), 
                 .map(move |new| (&shard.primary, new))
         })
     };
-    for (primary, new) in pairs().filter(|(primary, new)| new.line.primary != Some(primary.line.id))
-    {
-        join(primary, new, access)?;
-    }
     // Every node may come to follow another now, also a primary that never had to sign in.
-    for member in &layout.members {
-        give_login(&mut Peer::new(&member.address, access))?;
+    let strangers = pairs()
+        .map(|(_, new)| new)
+        .filter(|new| layout.find(new.line.id).is_none());
+    let nodes = layout.members.iter().chain(strangers);
+    let mut nodes: Vec<Peer<'_>> = nodes
+        .map(|member| Peer::new(&member.address, access))
+        .collect();
+    let release = |node: &mut Peer<'_>| Ok(Release::of(&node.section("server")?));
+    let releases = nodes
+        .iter_mut()
+        .map(release)
+        .collect::<Result<Vec<_>, Failure>>()?;
+    let mut given_login = Vec::new();
+    for node in &mut nodes {
+        versions::tell(node, &releases, true)?;
     }
+    let mut sign_in_and_join = || {
+        for (primary, new) in
+            pairs().filter(|(primary, new)| new.line.primary != Some(primary.line.id))
+        {
+            join(primary, new, access, &mut given_login)?;
+        }
+        for node in &mut nodes {
+            if give_login(node)? {
+                given_login.push(node.address.clone());
+            }
+        }
+        Ok::<(), Failure>(())
+    };
+    let joined = sign_in_and_join();
+    follow::warn_of_unsaved_login(&given_login);
+    joined?;
     for (primary, member) in pairs() {
         let (mut old, mut new) = (
             Peer::new(&primary.address, access),
             Peer::new(&member.address, access),
         );
-        follow::wait_until_linked(&mut old, &mut new)?;
-        follow::wait_until_in_step(&mut old, &mut new)?;
+        follow::wait_until_whole(&mut old, &mut new)?;
         say(&format!("{} is in step with {}", new.address, old.address));
     }
     Ok(())
 }
 
-fn give_login(node: &mut Peer<'_>) -> Result<(), Failure> {
+/// Sets `masterauth`, if the node needs it and has none. Returns whether it did.
+fn give_login(node: &mut Peer<'_>) -> Result<bool, Failure> {
     match (node.setting("masterauth")?, follow::login_at(node)) {
         (Some(password), login @ Some(_)) if password.is_empty() => {
-            Changed::default().give_login(node, login)
+            Changed::default().give_login(node, login)?;
+            Ok(true)
         }
-        _ => Ok(()),
+        _ => Ok(false),
     }
 }
 
-fn join(primary: &Member, member: &Member, access: &Access) -> Result<(), Failure> {
+/// Makes `member` a replica of `primary`. If that needs a new `masterauth`, its address is added to `given_login`.
+fn join(
+    primary: &Member,
+    member: &Member,
+    access: &Access,
+    given_login: &mut Vec<Address>,
+) -> Result<(), Failure> {
     let (mut old, mut new) = (
         Peer::new(&primary.address, access),
         Peer::new(&member.address, access),
     );
     old.cluster_info()?;
-    Changed::default().give_login(&mut new, follow::login_at(&old))?;
+    let mut changed = Changed::default();
+    changed.give_login(&mut new, follow::login_at(&old))?;
+    if changed.has_password() && old.has_password() {
+        given_login.push(new.address.clone());
+    }
     let ips = primary.address.ips();
     let ip = ips.iter().find(|ip| ip.is_ipv4()).or(ips.first());
     let ip = ip
@@ -265,7 +307,7 @@ fn hand_over(shard: &Shard, access: &Access) -> Result<(), Failure> {
     if layout.myself().line.slots.is_empty() {
         return fail(format!("{} is no primary any more", old.address));
     }
-    follow::wait_until_in_step(&mut old, &mut new)?;
+    follow::wait_until_whole(&mut old, &mut new)?;
     waiting::go_on()?;
     layout.hand_over(access, primary, heir)?;
     say(&format!(

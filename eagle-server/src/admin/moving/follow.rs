@@ -2,7 +2,9 @@
 
 use super::checks;
 use crate::admin::access::Access;
-use crate::admin::outcome::{Failure, Progress, fail, percent};
+use crate::admin::address::Address;
+use crate::admin::full_copy::{Verdict, wait_for_offset};
+use crate::admin::outcome::{Failure, Progress, fail, percent, warn};
 use crate::admin::peer::{Info, Peer, part};
 use crate::admin::waiting::{self, wait_for};
 use crate::config::Secret;
@@ -52,11 +54,28 @@ impl Changed {
         )
     }
 
+    /// Whether a password was set.
+    pub fn has_password(&self) -> bool {
+        self.0.iter().any(|(name, _)| *name == "masterauth")
+    }
+
     pub fn undo(self, peer: &mut Peer<'_>) -> Result<(), Failure> {
         self.0
             .iter()
             .rev()
             .try_for_each(|(name, value)| peer.set(name, value))
+    }
+}
+
+/// Warns that these servers have got `masterauth` from this command, and lose it when they restart.
+pub fn warn_of_unsaved_login(servers: &[Address]) {
+    let servers: Vec<String> = servers.iter().map(Address::to_string).collect();
+    if !servers.is_empty() {
+        warn(&format!(
+            "`masterauth` was set at {} only until a restart; after that, a replica cannot sign in to its primary. \
+             Put it into the configuration file, with `masteruser` if there is one, or send CONFIG REWRITE.",
+            servers.join(", ")
+        ));
     }
 }
 
@@ -66,7 +85,7 @@ pub fn login_at<'a>(primary: &Peer<'a>) -> Option<&'a Access> {
 }
 
 /// Waits until `new` has the snapshot of `old`, for as long as it gets on.
-pub fn wait_until_linked(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+fn wait_until_linked(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     let first = old.info()?;
     let (mut contact_at, mut progress) = (Instant::now(), Progress::begin());
     loop {
@@ -138,9 +157,9 @@ fn state_of(replica: &Info, primary: &Info) -> String {
 }
 
 /// The replica says why only in its log, so the snapshot is read here too.
-fn why_not_loaded(old: &mut Peer<'_>, new: &Peer<'_>) -> Failure {
-    let address = &new.address;
-    match checks::read_all_data(old) {
+fn why_not_loaded(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Failure {
+    let address = new.address.clone();
+    match checks::read_all_data(old, new) {
         Err(failure) => failure.and(format!("So {address} cannot follow it.")),
         Ok(_) => Failure::from(format!(
             "{address} begins to synchronise again and again; its log says why. It may lack room, or \
@@ -151,7 +170,7 @@ fn why_not_loaded(old: &mut Peer<'_>, new: &Peer<'_>) -> Failure {
 }
 
 /// Waits until `new` is only a moment behind `old`. Fails if it has left out writes.
-pub fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     const MOMENT: Duration = Duration::from_secs(1);
     const LIMIT: Duration = Duration::from_secs(300);
     wait_for(&format!("{} to catch up", new.address), LIMIT, || {
@@ -169,26 +188,40 @@ pub fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), 
     check_nothing_refused(new)
 }
 
-/// Waits until the replica has applied the stream up to `offset`.
-pub fn wait_for_offset(
-    replica: &mut Peer<'_>,
-    offset: u64,
-    limit: Duration,
-) -> Result<(), Failure> {
-    let begun = Instant::now();
+/// Waits until `new` has all data of `old`, and is only a moment behind. Fails if something was left out at either end.
+pub fn wait_until_whole(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    let (mut is_checked_again, mut progress) = (false, Progress::begin());
+    let mut shown_at = Instant::now();
     loop {
-        let is_last = begun.elapsed() > limit;
-        match offset.saturating_sub(replica.section("replication")?.number("slave_repl_offset")) {
-            0 => return Ok(()),
-            behind if is_last => {
-                return fail(format!(
-                    "{} is {} behind",
-                    replica.address,
-                    human_bytes(behind)
-                ));
+        wait_until_linked(old, new)?;
+        match Verdict::ask(old, new) {
+            Ok(Verdict::Whole) => return wait_until_in_step(old, new),
+            Ok(Verdict::Checking) => shown_at = Instant::now(),
+            Ok(Verdict::Incomplete { reason, .. }) if is_checked_again => return fail(reason),
+            Ok(Verdict::Incomplete { client_id, reason }) => {
+                // The operator may have removed these data since. When the replica connects again, its primary checks
+                // that, and sends a new snapshot if so.
+                if old
+                    .try_call(&["CLIENT", "KILL", "ID", &client_id])?
+                    .is_err()
+                {
+                    return fail(reason);
+                }
+                (is_checked_again, shown_at) = (true, Instant::now());
             }
-            _ => std::thread::sleep(Duration::from_millis(5)),
+            Err(failure) if failure.is_interrupted() => return Err(failure),
+            // The replica is not shown while it connects again. If it loads a snapshot then, that may take long.
+            Err(_) if !new.section("replication")?.is_linked() => shown_at = Instant::now(),
+            Err(failure) if shown_at.elapsed() > CONTACT_TIMEOUT => return Err(failure),
+            Err(_) => {}
         }
+        progress.show(|| {
+            format!(
+                "{} checks whether {} has all its data",
+                old.address, new.address
+            )
+        });
+        waiting::pause()?;
     }
 }
 

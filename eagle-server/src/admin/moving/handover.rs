@@ -16,8 +16,9 @@
 use super::checks::{Known, flags_of};
 use super::follow::{self, Changed};
 use crate::admin::address::Address;
+use crate::admin::full_copy::{self, wait_for_offset};
 use crate::admin::outcome::{Failure, fail, warn};
-use crate::admin::peer::{Info, Peer, part};
+use crate::admin::peer::{Info, Peer};
 use crate::admin::waiting::wait_for;
 use std::time::Duration;
 
@@ -29,9 +30,13 @@ const FENCE: &str = "min-slaves-to-write";
 const FENCE_REPLICAS: &[u8] = b"1000000";
 
 /// Makes `new` the primary, and `old` its replica. It ends within a time limit, and must not be interrupted.
-pub fn exchange(old: &mut Peer<'_>, new: &mut Peer<'_>, old_at: &Address) -> Result<(), Failure> {
+pub fn exchange<'a>(
+    old: &mut Peer<'a>,
+    new: &mut Peer<'a>,
+    old_at: &Address,
+) -> Result<(), Failure> {
     let new_at = wait_for("the old server to know its replica", PAUSE_MAX, || {
-        address_of_replica(old, new)
+        full_copy::find_replica(old, new).map(|(_, _, address)| address)
     })?;
     let has_failover = matches!(flags_of(old, "failover")?, Known::Yes(_));
     let mut changed = Changed::default();
@@ -43,11 +48,16 @@ pub fn exchange(old: &mut Peer<'_>, new: &mut Peer<'_>, old_at: &Address) -> Res
             None => Ok(()),
         }
     };
-    let outcome = prepare().and_then(|()| match has_failover {
-        true => by_failover(old, new, &new_at),
-        false => by_hand(old, new, &new_at),
+    let outcome = prepare().and_then(|()| {
+        full_copy::if_whole(old, new, |old, new| match has_failover {
+            true => by_failover(old, new, &new_at),
+            false => by_hand(old, new, &new_at),
+        })
     });
     let Err(failure) = outcome else {
+        if changed.has_password() && new.has_password() {
+            follow::warn_of_unsaved_login(std::slice::from_ref(&old.address));
+        }
         return Ok(());
     };
     let is_primary = |peer: &mut Peer<'_>| {
@@ -96,39 +106,6 @@ pub fn replicate(replica: &mut Peer<'_>, primary: &Address) -> Result<(), Failur
         .map(drop)
 }
 
-/// The address under which `old` knows `new`.
-fn address_of_replica(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Address, Failure> {
-    let uses_tls = new.is_on("tls-replication")?;
-    let port = match new.number_setting("slave-announce-port")? {
-        Some(port @ 1..) => port,
-        _ => new
-            .number_setting(if uses_tls { "tls-port" } else { "port" })?
-            .unwrap_or(new.address.port.into()),
-    };
-    let info = old.section("replication")?;
-    let lines = info.numbered("slave").map(|(_, line)| line);
-    let mut lines: Vec<&str> = lines
-        .filter(|line| part(line, "port") == port.to_string())
-        .collect();
-    if lines.len() > 1 {
-        let mut names: Vec<String> = new.address.ips().iter().map(ToString::to_string).collect();
-        names.extend(
-            new.setting("slave-announce-ip")?
-                .map(|name| String::from_utf8_lossy(&name).into_owned()),
-        );
-        lines.retain(|line| names.iter().any(|name| name == part(line, "ip")));
-    }
-    match lines[..] {
-        [line] if part(line, "state") == "online" => {
-            Ok(Address::new(part(line, "ip"), port as u16))
-        }
-        _ => fail(format!(
-            "{} does not show which of its replicas is {}; set `replica-announce-ip` there",
-            old.address, new.address
-        )),
-    }
-}
-
 fn by_failover(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(), Failure> {
     let (port, timeout_ms) = (new_at.port.to_string(), PAUSE_MAX.as_millis().to_string());
     old.call(&[
@@ -174,11 +151,11 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
         }
         fence.set(old, FENCE, FENCE_REPLICAS)?;
         let offset = old.section("replication")?.number("master_repl_offset");
-        follow::wait_for_offset(new, offset, PAUSE_MAX)?;
+        wait_for_offset(new, offset, PAUSE_MAX)?;
         // Not of the new server yet: if that lacked a write, a full synchronisation would delete it here too.
         replicate(old, &Address::local(NO_PORT))?;
         let offset = old.section("replication")?.number("master_repl_offset");
-        follow::wait_for_offset(new, offset, Duration::from_secs(2))?;
+        wait_for_offset(new, offset, Duration::from_secs(2))?;
         follow::check_nothing_refused(new)
     };
     if let Err(failure) = stop_writes() {

@@ -9,6 +9,7 @@ mod command;
 mod follow;
 mod handover;
 mod single;
+mod versions;
 
 pub use command::Move;
 

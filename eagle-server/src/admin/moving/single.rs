@@ -4,9 +4,11 @@ use super::checks::{self, Findings, Known, flags_of};
 use super::command::Move;
 use super::follow::{self, Changed};
 use super::handover;
+use super::versions;
 use crate::admin::address::Address;
 use crate::admin::outcome::{Failure, counted, fail, program, say, warn};
 use crate::admin::peer::{Info, Peer, items_of};
+use crate::admin::release::Release;
 use crate::admin::waiting::{self, wait_for};
 use std::time::Duration;
 
@@ -44,12 +46,17 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
         return Ok(());
     }
     if options.check {
-        let keys = counted(checks::read_all_data(&mut single.old)?, "key");
+        let keys = counted(single.read_all_data()?, "key");
         say(&format!(
             "It can be moved, with its {keys}. Nothing was changed."
         ));
         return Ok(());
     }
+    if stage == Stage::Apart && single.new.section("keyspace")?.keys() > 0 {
+        // Following deletes these keys, so first find out whether the move can succeed.
+        single.read_all_data()?;
+    }
+    single.tell_versions(stage)?;
     single.follow(stage)?;
     single
         .agree()
@@ -160,6 +167,24 @@ impl Single<'_> {
         }
     }
 
+    fn read_all_data(&mut self) -> Result<u64, Failure> {
+        checks::read_all_data(&mut self.old, &mut self.new)
+            .map_err(|failure| failure.and("Nothing was changed."))
+    }
+
+    /// Each of the two follows the other in its time. Other replicas may be older than this command knows.
+    fn tell_versions(&mut self, stage: Stage) -> Result<(), Failure> {
+        let (old, new) = (
+            Release::of(&self.old.info()?),
+            Release::of(&self.new.info()?),
+        );
+        let is_linked = stage == Stage::Following && self.new.section("replication")?.is_linked();
+        let may_raise = versions::count_unknown(&mut self.old)? <= usize::from(is_linked);
+        versions::tell(&mut self.old, &[new], may_raise)?;
+        let may_raise = versions::count_unknown(&mut self.new)? == 0;
+        versions::tell(&mut self.new, &[old], may_raise)
+    }
+
     fn follow(&mut self, stage: Stage) -> Result<(), Failure> {
         let mut changed = Changed::default();
         if stage == Stage::Apart {
@@ -173,7 +198,10 @@ impl Single<'_> {
             "{} follows {}",
             self.new.address, self.old.address
         ));
-        let Err(failure) = follow::wait_until_linked(&mut self.old, &mut self.new) else {
+        let Err(failure) = follow::wait_until_whole(&mut self.old, &mut self.new) else {
+            if changed.has_password() && self.old.has_password() {
+                follow::warn_of_unsaved_login(std::slice::from_ref(&self.new.address));
+            }
             return Ok(());
         };
         if failure.is_interrupted() || stage != Stage::Apart {
@@ -186,7 +214,7 @@ impl Single<'_> {
             .and_then(|_| changed.undo(&mut self.new));
         Err(failure.and(match stopped {
             Ok(()) => format!(
-                "{} follows no more. The old server was not changed.",
+                "{} follows no more, and may have a part of the data. The old server was not changed.",
                 self.new.address
             ),
             Err(_) => self.still_following(),
@@ -194,7 +222,6 @@ impl Single<'_> {
     }
 
     fn agree(&mut self) -> Result<(), Failure> {
-        follow::wait_until_in_step(&mut self.old, &mut self.new)?;
         let (old, new) = (self.old.address.clone(), self.new.address.clone());
         let keys = counted(self.new.section("keyspace")?.keys(), "key");
         say(&format!("{new} is in step, with {keys}."));
@@ -208,8 +235,7 @@ impl Single<'_> {
         if !primary.is_primary() || replica.is_primary() {
             return fail("the roles of the two servers have changed meanwhile");
         }
-        follow::wait_until_linked(&mut self.old, &mut self.new)?;
-        follow::wait_until_in_step(&mut self.old, &mut self.new)
+        follow::wait_until_whole(&mut self.old, &mut self.new)
     }
 
     fn hand_over(&mut self) -> Result<(), Failure> {

@@ -37,6 +37,11 @@ pub struct ArrayImage<'a> {
 }
 
 impl ArrayImage<'_> {
+    /// The length of each element.
+    pub(crate) fn lengths(&self) -> impl Iterator<Item = usize> {
+        self.elements.iter().map(|(_, value)| value.len())
+    }
+
     /// Stores the array at `key`, replacing whatever that holds.
     pub fn store(
         &self,

@@ -1,0 +1,244 @@
+//! `eagledb move`, `cluster upgrade`, `cluster status` and `cluster start` lose nothing without a word.
+
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::port::Port;
+use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::tls::Certificates;
+use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Peer, Reply, Server, wait_until};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+fn call(client: &mut Client, line: &str) -> Reply {
+    let reply = client.call(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(reply.error(), None, "{line}");
+    reply
+}
+
+fn at_once(launch: Launch) -> Launch {
+    launch.option("repl-diskless-sync-delay", "0")
+}
+
+/// Whether the primary knows that another node is its replica.
+fn knows_replica(primary: &Server) -> bool {
+    let mut client = primary.client();
+    let id = call(&mut client, "CLUSTER MYID").text();
+    !client
+        .call(&["CLUSTER", "REPLICAS", &id])
+        .items()
+        .is_empty()
+}
+
+/// Runs `eagledb move --yes` from the cluster of `from` to the nodes `to`.
+fn move_to(from: &Server, to: &[Server]) -> eagledb_tests::tool::Finished {
+    let to: Vec<String> = to.iter().map(Server::address).collect();
+    admin::run(&[
+        "move",
+        "--yes",
+        "--from",
+        &from.address(),
+        "--to",
+        &to.join(","),
+    ])
+}
+
+#[test]
+fn a_cluster_goes_back_to_redis_8_8_with_its_arrays_and_is_never_down() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    let cluster = Cluster::create(vec![at_once(Launch::eagledb()); 3]).without_failures();
+    let mut client = cluster.client();
+    for key in KEYS_OF_ALL {
+        assert_eq!(
+            client.call(&["ARSET", key, "0", key]).unwrap().error(),
+            None
+        );
+    }
+    let new = [(); 3].map(|()| at_once(redis.clone()).cluster_node(15_000).start());
+    move_to(&cluster.nodes[0], &new).success();
+    let mut client = eagledb_tests::RoutedClient::new(new[0].port());
+    for key in KEYS_OF_ALL {
+        assert_eq!(
+            client.call(&["ARGET", key, "0"]).unwrap().bytes(),
+            Some(key.as_bytes())
+        );
+    }
+    // A node that is down for a millisecond logs that, whether or not a client has asked it then.
+    for node in cluster.nodes.iter().chain(&new) {
+        let log = node.log();
+        let (_, since_up) = log.split_once("Cluster state changed: ok").unwrap();
+        assert!(!since_up.contains("Cluster state changed: fail"), "{log}");
+    }
+}
+
+#[test]
+fn neither_a_move_nor_an_upgrade_hands_slots_to_a_replica_that_lacks_data() {
+    let node = at_once(Launch::eagledb()).start_alone();
+    call(&mut node.client(), "ARSET array 0 x");
+    call(&mut node.client(), "CONFIG RESETSTAT");
+    let old = [at_once(Launch::redis()).cluster_node(15_000).start()];
+    let said = move_to(&node, &old).failure();
+    assert!(
+        said.contains("it lacks arrays") && said.contains("0 of 1 shards"),
+        "{said}"
+    );
+    wait_until("the replica to be known", LONG, || knows_replica(&node));
+    let port = node.port().to_string();
+    let said = admin::run(&["cluster", "upgrade", "-p", &port, "--restart", "false"]).failure();
+    assert!(
+        said.contains("it lacks arrays") && said.contains("Nothing was changed"),
+        "{said}"
+    );
+    assert_eq!(node.client().info("role"), "master");
+}
+
+#[test]
+fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
+    let launch = at_once(Launch::eagledb()).config_file("user retired on nopass\n");
+    let mut nodes = [
+        launch.clone().start_alone(),
+        launch.cluster_node(15_000).start(),
+    ];
+    let (primary, replica) = (nodes[0].port().to_string(), &nodes[1]);
+    let id = call(&mut nodes[0].client(), "CLUSTER MYID").text();
+    call(
+        &mut replica.client(),
+        &format!("CLUSTER MEET 127.0.0.1 {primary}"),
+    );
+    wait_until("the nodes to meet", LONG, || {
+        replica
+            .client()
+            .call(&["CLUSTER", "REPLICATE", &id])
+            .error()
+            .is_none()
+            && knows_replica(&nodes[0])
+            && replica.client().cluster_info("cluster_state") == "ok"
+    });
+    wait_linked(replica);
+    for node in &nodes {
+        let mut client = node.client();
+        call(
+            &mut client,
+            "ACL SETUSER shop on >sesame ~cart:* +get (~log:* +set)",
+        );
+        call(&mut client, "ACL DELUSER retired");
+        call(
+            &mut client,
+            "CONFIG SET maxmemory 1gb masterauth sesame requirepass sesame",
+        );
+    }
+    let state = |node: &Server| {
+        let mut client = node.client();
+        call(&mut client, "AUTH sesame");
+        [
+            "ACL USERS",
+            "CONFIG GET maxmemory",
+            "CONFIG GET requirepass",
+        ]
+        .map(|line| call(&mut client, line))
+    };
+    let before = state(&nodes[0]);
+    let mut upgrade = Running::start(&["cluster", "upgrade", "-p", &primary, "--pass", "sesame"]);
+    for node in nodes.iter_mut().rev() {
+        upgrade.wait_said(&format!("restart {} now", node.address()));
+        node.kill9();
+        node.spawn();
+    }
+    let said = upgrade.finish().success();
+    for node in &nodes {
+        assert!(node.client().call(&["PING"]).error().is_some(), "{said}");
+        assert_eq!(state(node), before);
+        let mut shop = node.client();
+        call(&mut shop, "AUTH shop sesame");
+        let is_denied = |shop: &mut Client, words: &[&str]| {
+            shop.call(words)
+                .error()
+                .is_some_and(|error| error.starts_with("NOPERM"))
+        };
+        assert!(is_denied(&mut shop, &["SET", "cart:1", "x"]));
+        assert!(!is_denied(&mut shop, &["SET", "log:1", "x"]));
+    }
+    for words in ["masterauth, maxmemory", "shop, retired", "CONFIG REWRITE"] {
+        assert!(
+            said.contains(words) && !said.contains("sesame"),
+            "{words}\n{said}"
+        );
+    }
+}
+
+#[test]
+fn an_upgrade_from_files_takes_what_the_node_starts_with() {
+    let mut node = Launch::eagledb().start_alone();
+    call(
+        &mut node.client(),
+        "ACL SETUSER blind on nopass +@all -config",
+    );
+    let port = node.port().to_string();
+    let upgrade = ["cluster", "upgrade", "-p", &port, "--allow-gaps"];
+    let said =
+        admin::run(&[&upgrade[..], &["--user", "blind", "--restart", "false"]].concat()).failure();
+    assert!(said.contains("Nothing was changed"), "{said}");
+    let mut running = Running::start(&[&upgrade[..], &["--from-files"]].concat());
+    running.wait_said("now");
+    node.kill9();
+    node.set_option("maxclients", "77");
+    node.start();
+    running.finish().success();
+    assert_eq!(node.client().info("maxclients"), "77");
+}
+
+#[test]
+fn the_status_of_a_cluster_that_is_down_is_a_failure() {
+    for launch in [Launch::eagledb(), Launch::redis()] {
+        let node = launch.start_alone();
+        let status = || admin::run(&["cluster", "status", "-p", &node.port().to_string()]);
+        status().success();
+        call(&mut node.client(), "CLUSTER DELSLOTS 7");
+        wait_until("the cluster to be down", LONG, || {
+            node.client().cluster_info("cluster_state") == "fail"
+        });
+        let said = status().failure();
+        assert!(
+            said.starts_with("cluster_state:fail, 16383 of") && !said.contains("all well"),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn a_local_cluster_says_that_it_has_lost_its_password() {
+    let (ports, dir) = (Port::claim_row(1), TempDir::new().unwrap());
+    let port = ports[0].number().to_string();
+    let start = |options: &[&str]| {
+        let line = [
+            "cluster",
+            "start",
+            "--nodes",
+            "1",
+            "--base-port",
+            &port,
+            "--dir",
+            dir.path().to_str().unwrap(),
+        ];
+        let mut local = Running::start(&[&line[..], options].concat());
+        local.wait_said("Ctrl-C stops the cluster");
+        local.signal(Signal::INT);
+        local.finish().success()
+    };
+    assert!(!start(&["--", "--requirepass", "sesame"]).contains("NO PASSWORD"));
+    assert!(start(&[]).contains("now has NO PASSWORD"));
+}
+
+#[test]
+fn a_wrong_command_line_names_its_cause() {
+    assert!(admin::run(&["help"]).success().contains("Usage:"));
+    assert!(
+        admin::run(&["status"])
+            .failure()
+            .contains("cluster status`?")
+    );
+    let (plain, certificates) = (Launch::eagledb().start(), Certificates::make());
+    let (port, ca) = (plain.port().to_string(), certificates.path("ca.crt"));
+    let said = admin::run(&["cluster", "status", "-p", &port, "--tls", "--cacert", &ca]).failure();
+    assert!(said.contains("leave out --tls"), "{said}");
+}
