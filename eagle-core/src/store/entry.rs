@@ -331,6 +331,8 @@ pub struct KeyInfo<'a> {
     pub(super) ttl_at: Option<u64>,
     pub(super) clock: u32,
     pub(super) bytes: u64,
+    /// The value lies outside the entry, in blocks of its own.
+    pub(super) is_apart: bool,
 }
 
 impl<'a> KeyInfo<'a> {
@@ -358,6 +360,13 @@ impl<'a> KeyInfo<'a> {
     /// [`View::touch`](super::View::touch).
     pub fn clock(&self) -> u32 {
         self.clock
+    }
+
+    /// Whether the value may be large: it is not stored in the entry, or the entry itself is long.
+    #[inline]
+    pub fn may_be_large(&self) -> bool {
+        const LONG_BYTES_MIN: u64 = 16 << 10;
+        self.is_apart || self.bytes >= LONG_BYTES_MIN
     }
 
     /// Bytes of the pool that the entry itself takes, with what its block has beyond it (a large collection's table not

@@ -1,10 +1,13 @@
 //! Encoding the keys of a dataset for a file: as an RDB snapshot, or as requests that create them.
 
 use super::aof::requests;
+use super::pieces::{Budget, LOCKED};
 use super::rdb::keyspace::write_value_for;
-use super::rdb::writer::{RdbWriter, Use};
-use super::rdb::{Compression, Format, Lack, LeftOut, function};
-use eagle_core::store::{KeyInfo, View};
+use super::rdb::piece_writer::{self, Wrote};
+use super::rdb::writer::{self, RdbWriter, Use};
+use super::rdb::{Compression, Format, Lack, LeftOut, array, function};
+use eagle_core::store::{Encoding, KeyInfo, Kind, StoreError, View};
+use parking_lot::Mutex;
 use std::io::{self, Write};
 
 /// The format of a file.
@@ -18,127 +21,201 @@ pub enum Spelling {
     Requests { stamp_s: Option<u64> },
 }
 
-/// A file being written.
-pub(super) enum Encoder<W> {
-    Snapshot {
-        writer: RdbWriter<W>,
-        format: Format,
-        left_out: LeftOut,
-        compression: Compression,
-        /// Buffer for a value, reused.
-        value: Vec<u8>,
-    },
-    Requests {
-        out: W,
-        db: Option<u8>,
-        /// Buffer for requests, reused.
-        bytes: Vec<u8>,
-    },
+/// Strings up to this length are encoded at once.
+const WHOLE_STRING_BYTES_MAX: u64 = 256 << 10;
+
+/// Encodes keys, on any number of threads. A key becomes a *head* and a *body*. The head is made last, as it may have
+/// the length of the body.
+pub(super) struct Encoder {
+    is_rdb: bool,
+    format: Format,
+    compression: Compression,
+    left_out: Mutex<LeftOut>,
 }
 
-/// Buffer capacity kept between two values.
-const VALUE_ROOM_BYTES: usize = 1 << 20;
+/// A value of which some pieces are encoded.
+pub(super) enum PieceWriter {
+    Rdb(piece_writer::PieceWriter),
+    Requests(requests::PieceWriter),
+}
 
-impl<W: Write> Encoder<W> {
+impl Encoder {
+    pub fn new(spelling: Spelling, format: Format, compression: Compression) -> Encoder {
+        Encoder {
+            is_rdb: !matches!(spelling, Spelling::Requests { .. }),
+            format,
+            compression,
+            left_out: Mutex::default(),
+        }
+    }
+
+    /// Appends what selects the database of the following keys.
+    pub fn select(&self, out: &mut Vec<u8>, db: u8) {
+        match self.is_rdb {
+            true => writer::write_select(out, db),
+            false => requests::select(out, db),
+        }
+    }
+
+    /// Encodes a key of `db` at once, into an empty buffer. Returns its head and its body; `None` if it is left out.
+    pub fn whole<'b>(
+        &self,
+        buffer: &'b mut Vec<u8>,
+        view: &View<'_>,
+        db: u8,
+        entry: &KeyInfo<'_>,
+        last_use: Use,
+    ) -> Result<Option<[&'b [u8]; 2]>, StoreError> {
+        if !self.is_rdb {
+            requests::write_key(buffer, view, db, entry)?;
+            return Ok(Some([&[], buffer]));
+        }
+        let lack = write_value_for(buffer, view, db, entry, self.format, self.compression)?;
+        if self.is_left_out(lack) {
+            return Ok(None);
+        }
+        let (kind, end) = (buffer[0], buffer.len());
+        writer::write_key_head(
+            buffer,
+            entry.key(),
+            entry.ttl_at(),
+            last_use,
+            kind,
+            self.compression,
+        );
+        Ok(Some([&buffer[end..], &buffer[1..end]]))
+    }
+
+    /// Begins to encode a key of `db` in pieces. `None` if it is left out.
     pub fn begin(
-        out: W,
+        &self,
+        view: &View<'_>,
+        db: u8,
+        entry: &KeyInfo<'_>,
+    ) -> Result<Option<PieceWriter>, StoreError> {
+        if !self.is_rdb {
+            return Ok(Some(
+                PieceWriter::Requests(requests::PieceWriter::default()),
+            ));
+        }
+        if entry.kind() == Kind::Array && self.is_left_out(self.format.lack_of(array::ARRAY)) {
+            return Ok(None);
+        }
+        let (writer, lack) =
+            piece_writer::PieceWriter::begin(view, db, entry, self.format, self.compression)?;
+        Ok((!self.is_left_out(lack)).then_some(PieceWriter::Rdb(writer)))
+    }
+
+    /// Appends the head of a key whose last piece is encoded.
+    pub fn head(
+        &self,
+        out: &mut Vec<u8>,
+        writer: &PieceWriter,
+        entry: &KeyInfo<'_>,
+        last_use: Use,
+    ) {
+        if let PieceWriter::Rdb(value) = writer {
+            let (key, kind) = (entry.key(), value.kind());
+            writer::write_key_head(out, key, entry.ttl_at(), last_use, kind, self.compression);
+            value.write_head(out);
+        }
+    }
+
+    /// Logs what the reader lacks. Returns whether that is the whole value.
+    fn is_left_out(&self, lack: Option<Lack>) -> bool {
+        if let Some(lack) = lack {
+            self.left_out.lock().note(lack, self.format);
+        }
+        matches!(lack, Some(Lack::Type(_)))
+    }
+}
+
+/// Whether a value is encoded in pieces. Short strings and packed collections are not.
+#[inline]
+pub(super) fn has_pieces(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Result<bool, StoreError> {
+    Ok(match entry.encoding() {
+        _ if !entry.may_be_large() => false,
+        Encoding::Listpack | Encoding::ListpackEx | Encoding::Intset => false,
+        _ if entry.kind() != Kind::String => true,
+        _ => view.string_len(db, entry.key())?.expect(LOCKED) > WHOLE_STRING_BYTES_MAX,
+    })
+}
+
+impl PieceWriter {
+    /// Appends the next piece of the body.
+    pub fn piece(
+        &mut self,
+        out: &mut Vec<u8>,
+        view: &View<'_>,
+        db: u8,
+        entry: &KeyInfo<'_>,
+        budget: &mut Budget,
+    ) -> Result<Wrote, StoreError> {
+        match self {
+            PieceWriter::Rdb(writer) => writer.piece(out, view, db, entry, budget),
+            PieceWriter::Requests(writer) => {
+                writer.piece(out, view, db, entry, budget).map(Wrote::from)
+            }
+        }
+    }
+}
+
+/// A file being written.
+pub(super) enum Output<W> {
+    Rdb(RdbWriter<W>),
+    Requests(W),
+}
+
+impl<W: Write> Output<W> {
+    pub fn begin(
+        mut out: W,
         spelling: Spelling,
         format: Format,
         compression: Compression,
         is_checked: bool,
-    ) -> io::Result<Encoder<W>> {
-        Ok(match spelling {
-            Spelling::Snapshot | Spelling::Base => Encoder::Snapshot {
-                writer: RdbWriter::begin_for(out, format, compression, is_checked)?,
-                format,
-                left_out: LeftOut::default(),
-                compression,
-                value: Vec::new(),
-            },
-            Spelling::Requests { stamp_s } => Encoder::Requests {
-                out,
-                db: None,
-                bytes: stamp_s.map_or_else(Vec::new, requests::stamp),
-            },
-        })
+    ) -> io::Result<Output<W>> {
+        let Spelling::Requests { stamp_s } = spelling else {
+            return RdbWriter::begin_for(out, format, compression, is_checked).map(Output::Rdb);
+        };
+        out.write_all(&stamp_s.map_or_else(Vec::new, requests::stamp))?;
+        Ok(Output::Requests(out))
     }
 
     /// Adds the function libraries of a catalogue.
     pub fn functions(&mut self, catalogue: &[u8]) -> io::Result<()> {
         match self {
-            Encoder::Snapshot { writer, .. } => writer.functions(catalogue),
-            Encoder::Requests { out, bytes, .. } => {
+            Output::Rdb(writer) => writer.functions(catalogue),
+            Output::Requests(out) => {
+                let mut bytes = Vec::new();
                 for code in function::each(catalogue, 0) {
-                    requests::load_library(bytes, &code.map_err(io::Error::other)?);
+                    requests::load_library(&mut bytes, &code.map_err(io::Error::other)?);
                 }
-                put(out, bytes)
+                out.write_all(&bytes)
             }
         }
     }
 
-    /// Adds a key of `db`, whose slot is locked.
-    pub fn key(
-        &mut self,
-        view: &View<'_>,
-        db: u8,
-        entry: &KeyInfo<'_>,
-        last_use: Use,
-    ) -> io::Result<()> {
+    /// Adds bytes that an [`Encoder`] has made.
+    pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            Encoder::Snapshot {
-                writer,
-                format,
-                left_out,
-                compression,
-                value,
-            } => {
-                value.clear();
-                let lack = write_value_for(value, view, db, entry, *format, *compression);
-                let lack = lack.map_err(io::Error::other)?;
-                if let Some(lack) = lack {
-                    left_out.note(lack, *format);
-                }
-                let written = match lack {
-                    Some(Lack::Type(_)) => Ok(()),
-                    _ => writer.key(db, entry.key(), entry.ttl_at(), last_use, value),
-                };
-                if value.capacity() > VALUE_ROOM_BYTES {
-                    *value = Vec::new();
-                }
-                written
-            }
-            Encoder::Requests { out, db: at, bytes } => {
-                if at.replace(db) != Some(db) {
-                    requests::select(bytes, db);
-                }
-                requests::write_key(bytes, view, db, entry).map_err(io::Error::other)?;
-                put(out, bytes)
-            }
+            Output::Rdb(writer) => writer.encoded(bytes),
+            Output::Requests(out) => out.write_all(bytes),
         }
     }
 
-    /// The output.
+    /// The destination.
     pub fn out(&mut self) -> &mut W {
         match self {
-            Encoder::Snapshot { writer, .. } => writer.out(),
-            Encoder::Requests { out, .. } => out,
+            Output::Rdb(writer) => writer.out(),
+            Output::Requests(out) => out,
         }
     }
 
     /// Ends the file. It is not on disk yet.
     pub fn finish(self) -> io::Result<W> {
         match self {
-            Encoder::Snapshot { writer, .. } => writer.finish(),
-            Encoder::Requests { out, .. } => Ok(out),
+            Output::Rdb(writer) => writer.finish(),
+            Output::Requests(out) => Ok(out),
         }
     }
-}
-
-fn put(out: &mut impl Write, bytes: &mut Vec<u8>) -> io::Result<()> {
-    let written = out.write_all(bytes);
-    bytes.clear();
-    if bytes.capacity() > VALUE_ROOM_BYTES {
-        *bytes = Vec::new();
-    }
-    written
 }

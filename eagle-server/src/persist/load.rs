@@ -1,17 +1,18 @@
 //! Loading an RDB file into the keyspace.
 
+use crate::persist::large_key::LargeValue;
 use crate::persist::loading::LoadGuard;
 use crate::persist::member_expiry::MemberExpiry;
-use crate::persist::rdb::Versions;
 use crate::persist::rdb::keyspace::store_value;
 use crate::persist::rdb::read_error::ReadError;
-use crate::persist::rdb::reader::{Key, Reader, Record};
+use crate::persist::rdb::reader::{Key, LargeKey, Next, Reader, Record};
 use crate::persist::rdb::writer::Use;
+use crate::persist::rdb::{DecodeError, Versions, piece_reader};
 use crate::persist::snapshot::{NUMBER_NOTE, POOL_NOTE, rest};
 use crate::propagation::append_removal;
 use crate::propagation::label::ID_BYTES;
 use eagle_core::store::{
-    Access, DATABASES_MAX, Keyspace, StoreError, Ttl, Worker, key_slot, staged,
+    Access, DATABASES_MAX, Keyspace, StoreError, Ttl, View, Worker, key_slot, staged,
 };
 use eagle_core::text::integer::parse_u64;
 use std::fmt;
@@ -89,6 +90,12 @@ impl From<io::Error> for LoadError {
     }
 }
 
+impl From<ReadError> for LoadError {
+    fn from(error: ReadError) -> LoadError {
+        LoadError::Read(error)
+    }
+}
+
 /// How to load a file.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -137,8 +144,8 @@ pub fn load(
     load_from(keyspace, file, bytes, options, load_guard, || Ok(()))
 }
 
-/// Reads a snapshot of at most `bytes` bytes, with one transaction per key. Function libraries are only returned, not
-/// loaded. `beat` is called after each key, and can stop the loading by an error.
+/// Reads a snapshot of at most `bytes` bytes, with one transaction per key, or per piece of a large one. Function
+/// libraries are only returned, not loaded. `beat` is called after each transaction, and can stop the loading by an error.
 pub fn load_from(
     keyspace: &Keyspace,
     input: impl Read,
@@ -153,8 +160,12 @@ pub fn load_from(
     let mut worker = keyspace.worker();
     let mut members = MemberExpiry::default();
     let mut rested = 0;
+    let mut report = |position| match load_guard.has_read(position) {
+        true => beat().map_err(LoadError::from),
+        false => Err(LoadError::Cancelled),
+    };
     loop {
-        let outcome = reader.next(|record| {
+        let next = reader.next_small(|record| {
             if let Record::Note(name, value) = &record
                 && **name == *b"used-mem"
             {
@@ -174,17 +185,28 @@ pub fn load_from(
                 &mut loaded,
             )
         });
-        if let Err(ReadError::Damaged { error, .. }) = &outcome {
+        let outcome = match next {
+            Ok(Next::Taken(outcome)) => outcome,
+            Ok(Next::Large(key)) => {
+                let counted = (&mut members, &mut loaded);
+                take_large(
+                    keyspace,
+                    &mut worker,
+                    &mut reader,
+                    &key,
+                    options,
+                    counted,
+                    &mut report,
+                )
+            }
+            Ok(Next::End) => break,
+            Err(error) => Err(error.into()),
+        };
+        if let Err(LoadError::Read(ReadError::Damaged { error, .. })) = &outcome {
             tracing::warn!("rdb: {error}");
         }
-        let Some(outcome) = outcome.map_err(LoadError::Read)? else {
-            break;
-        };
         outcome?;
-        if !load_guard.has_read(reader.position()) {
-            return Err(LoadError::Cancelled);
-        }
-        beat()?;
+        report(reader.position())?;
         if options.key_delay != 0 {
             let keys = loaded.keys + loaded.expired;
             // If negative, sleep once for several keys.
@@ -212,32 +234,92 @@ fn take(
     match record {
         Record::Note(name, value) => loaded.notes.push((name.into_owned(), value.into_owned())),
         Record::Function(code) => loaded.functions.push(code.into_owned()),
-        Record::Empty { key, .. } => {
-            tracing::info!(
-                "rdb: skipping empty key: {}",
-                crate::log::user_data(key.escape_ascii())
-            );
-            members.behind(None);
-            loaded.empty += 1;
-        }
-        Record::Key(key)
-            if !options.keeps_expired
-                && key
-                    .expires_at_ms
-                    .is_some_and(|at_ms| at_ms < options.now_ms) =>
-        {
-            members.behind(None);
-            loaded.expired += 1;
-            if let Some(is_lazy) = options.tells_expired {
-                append_removal(keyspace, key.db as u8, &key.key, is_lazy);
-            }
+        Record::Empty { key, .. } => skip_empty(&key, members, loaded),
+        Record::Key(key) if options.skips(key.expires_at_ms) => {
+            skip_expired(keyspace, key.db, &key.key, options, members, loaded);
         }
         Record::Key(key) => {
             store(keyspace, worker, &key, options)?;
-            members.behind(Some(&key));
+            members.behind(Some((key.db, &key.key)));
             loaded.keys += 1;
         }
     }
+    Ok(())
+}
+
+fn skip_empty(key: &[u8], members: &mut MemberExpiry, loaded: &mut Loaded) {
+    tracing::info!(
+        "rdb: skipping empty key: {}",
+        crate::log::user_data(key.escape_ascii())
+    );
+    members.behind(None);
+    loaded.empty += 1;
+}
+
+fn skip_expired(
+    keyspace: &Keyspace,
+    db: u64,
+    key: &[u8],
+    options: &Options,
+    members: &mut MemberExpiry,
+    loaded: &mut Loaded,
+) {
+    members.behind(None);
+    loaded.expired += 1;
+    if let Some(is_lazy) = options.tells_expired {
+        append_removal(keyspace, db as u8, key, is_lazy);
+    }
+}
+
+impl Options {
+    /// Whether a key with this expiry is not loaded.
+    fn skips(&self, expires_at_ms: Option<u64>) -> bool {
+        !self.keeps_expired && expires_at_ms.is_some_and(|at_ms| at_ms < self.now_ms)
+    }
+
+    /// The database that takes the keys of the file's database `db`.
+    fn database(&self, db: u64) -> Result<u8, LoadError> {
+        let databases = self.databases.min(DATABASES_MAX as u64);
+        if db >= databases {
+            return Err(LoadError::Databases(databases));
+        }
+        Ok(if self.is_staged {
+            staged(db as u8)
+        } else {
+            db as u8
+        })
+    }
+
+    /// Fails if `key` exists and must not be replaced.
+    fn check_new(&self, view: &View<'_>, db: u8, key: &[u8]) -> Result<(), LoadError> {
+        match !self.replaces && view.find(db, key).is_some() {
+            true => Err(LoadError::Duplicate(key.to_vec())),
+            false => Ok(()),
+        }
+    }
+
+    /// Gives `key` the access clock for its last use.
+    fn touch(&self, view: &View<'_>, db: u8, key: &[u8], last_use: Use) {
+        if let Some(clock) = (self.clock)(last_use, self.now_ms) {
+            view.touch(db, key, clock);
+        }
+    }
+}
+
+/// Runs one transaction with the slot of `key` locked. It is undone if `change` fails.
+#[inline]
+fn transaction(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    key: &[u8],
+    options: &Options,
+    change: impl FnOnce(&mut View<'_>) -> Result<(), LoadError>,
+) -> Result<(), LoadError> {
+    let slots = [key_slot(key)];
+    let guard = keyspace.pin();
+    let mut view = keyspace.view(worker, &guard, Access::Slots(&slots), options.now_ms);
+    change(&mut view)?;
+    view.commit();
     Ok(())
 }
 
@@ -247,24 +329,68 @@ fn store(
     entry: &Key<'_>,
     options: &Options,
 ) -> Result<(), LoadError> {
-    let databases = options.databases.min(DATABASES_MAX as u64);
-    if entry.db >= databases {
-        return Err(LoadError::Databases(databases));
+    let (db, key) = (options.database(entry.db)?, &entry.key[..]);
+    transaction(keyspace, worker, key, options, |view| {
+        options.check_new(view, db, key)?;
+        let ttl = entry.expires_at_ms.map_or(Ttl::Clear, Ttl::At);
+        store_value(view, db, key, &entry.value, ttl).map_err(LoadError::Store)?;
+        options.touch(view, db, key, entry.last_use);
+        Ok(())
+    })
+}
+
+/// Reads and stores the value of a large key. `report` gets the position in the file after each piece. After an error,
+/// no part of the value is left.
+fn take_large(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    reader: &mut Reader<impl Read>,
+    entry: &LargeKey,
+    options: &Options,
+    (members, loaded): (&mut MemberExpiry, &mut Loaded),
+    report: &mut dyn FnMut(u64) -> Result<(), LoadError>,
+) -> Result<(), LoadError> {
+    let key = &entry.key[..];
+    if options.skips(entry.expires_at_ms) {
+        piece_reader::read(reader, entry.kind, &mut |_, position| report(position))?;
+        skip_expired(keyspace, entry.db, key, options, members, loaded);
+        return Ok(());
     }
-    let (db, key) = (entry.db as u8, &entry.key[..]);
-    let db = if options.is_staged { staged(db) } else { db };
-    let slots = [key_slot(key)];
-    let guard = keyspace.pin();
-    let mut view = keyspace.view(worker, &guard, Access::Slots(&slots), options.now_ms);
-    if !options.replaces && view.find(db, key).is_some() {
-        return Err(LoadError::Duplicate(key.to_vec()));
+    let db = options.database(entry.db)?;
+    let mut value = LargeValue::new(db, key);
+    let read = piece_reader::read(reader, entry.kind, &mut |piece, at| {
+        transaction(keyspace, worker, key, options, |view| {
+            if !value.is_begun {
+                options.check_new(view, db, key)?;
+            }
+            let stored = value.store(view, piece).map_err(LoadError::Store)?;
+            let damaged = |error| LoadError::Read(ReadError::Damaged { at, error });
+            stored.map_err(DecodeError::Corrupt).map_err(damaged)
+        })?;
+        value.is_begun = true;
+        report(at)
+    });
+    if !value.is_begun {
+        return read.map(|()| skip_empty(key, members, loaded));
     }
-    let ttl = entry.expires_at_ms.map_or(Ttl::Clear, Ttl::At);
-    store_value(&mut view, db, key, &entry.value, ttl).map_err(LoadError::Store)?;
-    if let Some(clock) = (options.clock)(entry.last_use, options.now_ms) {
-        view.touch(db, key, clock);
+    let finished = read.and_then(|()| {
+        transaction(keyspace, worker, key, options, |view| {
+            // First, as a key that has expired is not found.
+            options.touch(view, db, key, entry.last_use);
+            let set = view.set_ttl(db, key, entry.expires_at_ms);
+            set.map(drop).map_err(LoadError::Store)
+        })
+    });
+    if finished.is_err() {
+        // The first error is the one to report.
+        let _ = transaction(keyspace, worker, key, options, |view| {
+            view.use_reserve(true);
+            view.remove(db, key).map(drop).map_err(LoadError::Store)
+        });
+        return finished;
     }
-    view.commit();
+    members.behind(Some((entry.db, key)));
+    loaded.keys += 1;
     Ok(())
 }
 

@@ -9,7 +9,6 @@ use eagle_core::store::{Access, FieldRule, Keyspace, Kind, Worker, key_slot, sta
 use eagle_core::text::integer::parse_u64;
 
 use super::load::{LoadError, Options};
-use super::rdb::reader::Key;
 
 /// The note with the name of a member.
 pub const MEMBER: &[u8] = b"keydb-subexpire-key";
@@ -26,12 +25,12 @@ pub struct MemberExpiry {
 }
 
 impl MemberExpiry {
-    /// The notes that follow belong to this key; `None` if it was skipped.
-    pub fn behind(&mut self, entry: Option<&Key<'_>>) {
-        self.key = entry.map(|entry| entry.db as u8);
-        if let Some(entry) = entry {
+    /// The notes that follow belong to this key of this database; `None` if it was skipped.
+    pub fn behind(&mut self, entry: Option<(u64, &[u8])>) {
+        self.key = entry.map(|(db, _)| db as u8);
+        if let Some((_, key)) = entry {
             self.name.clear();
-            self.name.extend_from_slice(&entry.key);
+            self.name.extend_from_slice(key);
         }
     }
 

@@ -2,25 +2,23 @@
 //! fork.
 //!
 //! A thread walks the keyspace. A client that wants to change a key that the walk has not reached passes the old
-//! value to the snapshot first.
+//! value to the snapshot first. Both encode keys into a backlog (see `sink`), which the walk's thread writes between two
+//! steps, with nothing locked. So the output may block: only the walk waits for it.
 //!
 //! A file is written under a temporary name, synced, and renamed. So the snapshot's name always means a complete
-//! file, or none. [`stream`] writes snapshots elsewhere (to replicas), into any `Write`. That must never block, as
-//! clients pass their keys to it with slots locked; any waiting belongs into the pauses between two steps of the
-//! walk.
+//! file, or none. [`stream`] writes snapshots elsewhere (to replicas), into any `Write`.
 
-use super::encoder::{Encoder, Spelling};
+use super::backlog::Backlog;
+use super::encoder::{Output, Spelling};
 use super::lineage;
 use super::pace::Pace;
+use super::sink::Sink;
 use super::staged::Staged;
 use crate::persist::rdb::writer::Use;
 use crate::persist::rdb::{Compression, Format};
 use crate::propagation::label;
 use crate::whole_file::{Draft, sync_folder};
-use eagle_core::store::{
-    DATABASES_MAX, KeyInfo, Keyspace, RING_LABEL_BYTES, Snapshot, SnapshotSink, View,
-};
-use parking_lot::Mutex;
+use eagle_core::store::{DATABASES_MAX, Keyspace, RING_LABEL_BYTES, Snapshot};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -126,7 +124,8 @@ pub fn write(
         Ok(notes)
     };
     let (form, incremental_fsync) = (&plan.form, plan.incremental_fsync);
-    let draft = fill(keyspace, form, progress, draft, incremental_fsync, numbered)?;
+    let file = (draft, plan.path.as_path());
+    let draft = fill(keyspace, form, progress, file, incremental_fsync, numbered)?;
     lineage::leave(keyspace, &plan.path, number, || {
         draft.replace()?;
         sync_folder(&plan.path)
@@ -145,18 +144,18 @@ pub fn stream_notes(label: &[u8; RING_LABEL_BYTES], position: u64) -> Notes {
     ]
 }
 
-/// Writes a snapshot into a temporary file. `at_cut` is called once the content is fixed.
+/// Writes a snapshot into the draft of the file `path`. `at_cut` is called once the content is fixed.
 pub(super) fn fill(
     keyspace: &Keyspace,
     form: &Form,
     progress: &Arc<Progress>,
-    draft: Draft,
+    (draft, path): (Draft, &Path),
     incremental_fsync: bool,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
 ) -> io::Result<Draft> {
     let out = Staged::new(draft, incremental_fsync, keyspace.is_paging());
-    let pause = |out: &mut Staged| Ok(out.take_out());
-    stream(keyspace, form, progress, out, at_cut, pause)?.finish()
+    let dir = path.parent().unwrap_or(Path::new("."));
+    stream_in(dir, keyspace, form, progress, out, at_cut, |_| Ok(None))?.finish()
 }
 
 /// The temporary name of the snapshot `path`.
@@ -164,7 +163,8 @@ pub fn temporary(path: &Path) -> PathBuf {
     path.with_file_name(format!("temp-{}.rdb", std::process::id()))
 }
 
-/// Writes a snapshot into `out`. `at_cut` is called once its content is fixed, `pause` after each step.
+/// Writes a snapshot into `out`. `at_cut` is called once its content is fixed, `pause` after each step and each write.
+/// What waits for its turn and is too much for memory is kept in a temporary file in the working directory.
 pub fn stream<W: Write + Send + 'static>(
     keyspace: &Keyspace,
     form: &Form,
@@ -173,89 +173,77 @@ pub fn stream<W: Write + Send + 'static>(
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
     pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
 ) -> io::Result<W> {
-    let sink = Arc::new(Sink {
-        output: Mutex::new(Some(Output {
-            encoder: Encoder::begin(
-                out,
-                form.spelling,
-                form.format,
-                form.compression,
-                form.is_checked,
-            )?,
-            outcome: Ok(()),
-        })),
-        form: form.clone(),
-        progress: progress.clone(),
-    });
-    let written = write_keys(&sink, keyspace, at_cut, pause);
-    // A client that is about to pass a key may still hold the sink, so take the output away from it.
-    let output = sink.output.lock().take().expect(OPEN);
-    written.and(output.outcome)?;
-    output.encoder.finish()
+    stream_in(Path::new("."), keyspace, form, progress, out, at_cut, pause)
 }
 
-fn write_keys<W: Write + Send + 'static>(
-    sink: &Arc<Sink<W>>,
+/// Like [`stream`], with the temporary file in `dir`.
+pub(crate) fn stream_in<W: Write>(
+    dir: &Path,
     keyspace: &Keyspace,
+    form: &Form,
+    progress: &Arc<Progress>,
+    out: W,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
     mut pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
-) -> io::Result<()> {
-    let (form, progress) = (&sink.form, &sink.progress);
-    // Locked so that clients who pass keys wait until the head of the file is written.
-    let mut held = sink.output.lock();
-    let output = held.as_mut().expect(OPEN);
-    let mut snapshot = keyspace
-        .begin_snapshot(sink.clone())
-        .ok_or_else(|| io::Error::other("too many snapshots are under way"))?;
-    let notes = at_cut(&snapshot)?;
-    head(
-        &mut output.encoder,
-        keyspace,
-        form,
-        &snapshot,
-        &notes,
-        progress,
+) -> io::Result<W> {
+    let mut output = Output::begin(
+        out,
+        form.spelling,
+        form.format,
+        form.compression,
+        form.is_checked,
     )?;
-    drop(held);
-    let (mut keys, mut pace) = (0, Pace::new());
+    let sink = Arc::new(Sink::new(keyspace, form, progress, dir));
+    // Clients do not go far beyond the cut before those that follow the log ring from there have their place in it.
+    let (mut snapshot, notes) = sink.holding_clients(|| {
+        let snapshot = keyspace
+            .begin_snapshot(sink.clone())
+            .ok_or_else(|| io::Error::other("too many snapshots are under way"))?;
+        at_cut(&snapshot).map(|notes| (snapshot, notes))
+    })?;
+    head(&mut output, keyspace, form, &snapshot, &notes, progress)?;
+    let mut pace = Pace::new();
+    let mut write = |bytes: &[u8]| {
+        pace.give_way();
+        if progress.is_cancelled.load(Relaxed) {
+            return Err(io::Error::from(io::ErrorKind::Interrupted));
+        }
+        output.write(bytes)?;
+        pause(output.out())?.map_or(Ok(()), |work| work())
+    };
+    let (mut keys, mut backlog) = (0, Backlog::default());
     let mut is_more = form.parts.data;
     while is_more {
         is_more = snapshot.step(match keyspace.is_paging() {
             true => PAGED_STEP_BUCKETS,
             false => STEP_BUCKETS,
         });
-        pace.give_way();
-        if progress.is_cancelled.load(Relaxed) {
-            return Err(io::Error::from(io::ErrorKind::Interrupted));
-        }
         let now = progress.keys.load(Relaxed);
         let new = now - std::mem::replace(&mut keys, now);
         rest(form.key_delay, new, &progress.is_cancelled);
-        let mut held = sink.output.lock();
-        let output = held.as_mut().expect(OPEN);
-        std::mem::replace(&mut output.outcome, Ok(()))?;
-        let work = pause(output.encoder.out())?;
-        drop(held);
-        if let Some(work) = work {
-            work()?;
+        sink.take_backlog(&mut backlog)?;
+        for chunk in backlog.chunks.drain(..) {
+            write(&sink.spool.take(chunk)?)?;
         }
+        write(&backlog.tail)?;
+        backlog.tail.clear();
+        sink.make_room()?;
     }
-    Ok(())
+    drop(snapshot);
+    output.finish()
 }
-
-const OPEN: &str = "the file is closed at the end only";
 
 /// Writes everything that comes before the keys.
 fn head<W: Write>(
-    encoder: &mut Encoder<W>,
+    output: &mut Output<W>,
     keyspace: &Keyspace,
     form: &Form,
     snapshot: &Snapshot<'_>,
     notes: &Notes,
     progress: &Progress,
 ) -> io::Result<()> {
-    let Encoder::Snapshot { writer, .. } = encoder else {
-        return encoder.functions(snapshot.catalogue());
+    let Output::Rdb(writer) = output else {
+        return output.functions(snapshot.catalogue());
     };
     let (server, release) = form.format.author();
     writer.note(server, release.as_bytes())?;
@@ -304,46 +292,6 @@ pub(super) fn rest(key_delay: i32, keys: u64, is_cancelled: &AtomicBool) {
         let step = left.min(STEP);
         std::thread::sleep(step);
         left -= step;
-    }
-}
-
-struct Output<W> {
-    encoder: Encoder<W>,
-    /// The first error. Clients who pass keys cannot handle it, so the walk does.
-    outcome: io::Result<()>,
-}
-
-struct Sink<W> {
-    /// `None` once the file is finished.
-    output: Mutex<Option<Output<W>>>,
-    form: Form,
-    progress: Arc<Progress>,
-}
-
-impl<W: Write + Send> SnapshotSink for Sink<W> {
-    fn is_followed(&self) -> bool {
-        self.form.is_followed
-    }
-
-    fn at_cut(&self, keyspace: &Keyspace, ring_head: u64) {
-        // This can only be set once: each snapshot has one cut.
-        let _ = self.progress.cut.set(Cut {
-            position: ring_head,
-            label: keyspace.ring_label(),
-        });
-    }
-
-    fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
-        let mut held = self.output.lock();
-        let Some(output) = held.as_mut().filter(|output| output.outcome.is_ok()) else {
-            return;
-        };
-        if !self.form.parts.data {
-            return;
-        }
-        let last_use = (self.form.last_use)(entry.clock(), self.form.now_s * 1000);
-        output.outcome = output.encoder.key(view, db, entry, last_use);
-        self.progress.keys.fetch_add(1, Relaxed);
     }
 }
 

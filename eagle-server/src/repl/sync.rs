@@ -8,7 +8,7 @@
 //! ```
 //!
 //! There is one batch at a time; later replicas wait for the next. If replicas read slowly, the walk through the
-//! keyspace waits for them, and old values that clients change before the walk reaches them are kept in memory.
+//! keyspace waits for them, and old values that clients change before the walk reaches them are spooled.
 
 use super::history::{History, random_hex_id};
 use super::replicas::{Phase, Replica};
@@ -244,7 +244,8 @@ impl Job<'_> {
             Ok(Some(Box::new(move || hand_on(&members, &bytes, &progress))))
         };
         let (form, progress) = (&self.form, self.progress);
-        let mut rest = snapshot::stream(self.keyspace, form, progress, Vec::new(), at_cut, pause)?;
+        let (dir, out) = (&self.dir, Vec::new());
+        let mut rest = snapshot::stream_in(dir, self.keyspace, form, progress, out, at_cut, pause)?;
         rest.extend_from_slice(mark.as_bytes());
         hand_on(&self.batch.members, &rest.into(), progress)
     }
@@ -254,7 +255,15 @@ impl Job<'_> {
         let at_cut = |snapshot: &Snapshot<'_>| self.open_transfers(snapshot);
         let pause = |_: &mut BufWriter<File>| self.look_for_members().map(|()| None);
         let (form, progress) = (&self.form, self.progress);
-        let file = snapshot::stream(self.keyspace, form, progress, file, at_cut, pause)?;
+        let file = snapshot::stream_in(
+            &self.dir,
+            self.keyspace,
+            form,
+            progress,
+            file,
+            at_cut,
+            pause,
+        )?;
         let mut file = file.into_inner()?;
         let len = file.stream_position()?;
         file.rewind()?;

@@ -20,6 +20,7 @@ mod histories;
 mod in_step;
 mod kill9;
 mod kill9_commands;
+mod large_values;
 mod loading;
 mod log_ring;
 mod long_transfers;

@@ -286,6 +286,16 @@ pub(in crate::store) fn entry_of<'a>(
         ttl_at: blob.ttl_at(reader, record),
         clock: blob.clock(),
         bytes: blob.len(),
+        is_apart: matches!(
+            blob.encoding(),
+            Encoding::Hashtable
+                | Encoding::HashtableEx
+                | Encoding::Skiplist
+                | Encoding::Quicklist
+                | Encoding::Stream
+                | Encoding::Chunked
+                | Encoding::Sparse
+        ),
     }
 }
 

@@ -7,6 +7,7 @@
 mod dues;
 pub(super) mod notes;
 mod place;
+pub(super) mod snapshots;
 
 use parking_lot::MutexGuard;
 use std::cell::Cell;

@@ -107,7 +107,9 @@ impl Keyspace {
         view.use_reserve(true);
         for key in keys {
             // `remove` returns false for an expired key. A key that has got a later expiry meanwhile is left alone.
-            if view.find(db, key).is_none() && view.remove(db, key).is_err() {
+            // A large key stays until the snapshots have taken it.
+            let may_go = view.find(db, key).is_none() && view.hand_over_piece(db, key);
+            if may_go && view.remove(db, key).is_err() {
                 break;
             }
         }

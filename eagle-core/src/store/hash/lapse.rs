@@ -4,6 +4,7 @@ use super::edit::HashForm;
 use super::timed_table::{Gone, TimedTable};
 use crate::store::blocks::Blob;
 use crate::store::change::notes::Lapsed;
+use crate::store::change::snapshots::hand_over_piece;
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::entry::{HashField, Ttl};
 use crate::store::error::StoreError;
@@ -146,7 +147,12 @@ impl Change<'_, '_> {
         let Some(entry) = first.filter(|entry| self.now_ms > entry.a) else {
             return Ok(None);
         };
-        let place = self.place(db, Blob::read(&reader, entry.b).key(&reader));
+        let key = Blob::read(&reader, entry.b).key(&reader);
+        // The fields of a large hash stay until the snapshots have taken it. They are hidden meanwhile.
+        if !hand_over_piece(self.keyspace, &reader, db, slot, key) {
+            return Ok(None);
+        }
+        let place = self.place(db, key);
         match place.live().copied() {
             Some(here) => self.lapse_due(&place, &here, fields_max).map(Some),
             // The hash itself has expired too.

@@ -78,6 +78,14 @@ impl<'v, 'a> HashRef<'v, 'a> {
         })
     }
 
+    /// When the first field expires, in Unix milliseconds; `None` if no field has an expiry.
+    pub fn first_expiry(&self) -> Option<u64> {
+        self.read(None, |reader, form| match form {
+            HashForm::Timed(table) => table.earliest(reader),
+            _ => form.due(reader),
+        })
+    }
+
     /// The value of a field and when it expires, expired or not.
     fn find(&self, field: &[u8]) -> Option<(&'a [u8], Option<u64>)> {
         self.read(None, |reader, form| form.find(reader, field))
@@ -165,8 +173,23 @@ impl<'v, 'a> HashRef<'v, 'a> {
         count: usize,
         visit: &mut dyn FnMut(&'a [u8], &'a [u8]),
     ) -> u64 {
+        let now_ms = self.at.view.now_ms();
+        self.scan_fields(cursor, count, &mut |field| {
+            if !field.expired(now_ms) {
+                visit(field.name, field.value);
+            }
+        })
+    }
+
+    /// Like [`HashRef::scan`], but visits expired fields too, and tells when each field expires.
+    pub fn scan_fields(
+        &self,
+        cursor: u64,
+        count: usize,
+        visit: &mut impl FnMut(HashField<'a>),
+    ) -> u64 {
         if let HashForm::Packed(_) | HashForm::PackedTimed(_) = self.form {
-            self.iter().for_each(|(field, value)| visit(field, value));
+            self.fields().for_each(visit);
             return 0;
         }
         let step = |position| {
@@ -176,12 +199,9 @@ impl<'v, 'a> HashRef<'v, 'a> {
                 HashForm::Packed(_) | HashForm::PackedTimed(_) => (Vec::new(), None),
             })
         };
-        let (reader, now_ms) = (self.at.view.reader(), self.at.view.now_ms());
+        let reader = self.at.view.reader();
         key_ref::scan(cursor, count, step, &mut |record| {
-            let field = timed_table::field(&reader, record);
-            if !field.expired(now_ms) {
-                visit(field.name, field.value);
-            }
+            visit(timed_table::field(&reader, record));
         })
     }
 

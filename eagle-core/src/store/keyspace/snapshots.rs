@@ -25,6 +25,42 @@ use crate::sync::Guard;
 pub trait TakeKeys: Send + Sync {
     /// Takes keys of one slot as they were at the cut, expired or not.
     fn take_keys(&self, cut: &SlotAtCut<'_>, db: u8, entries: &[KeyInfo<'_>]);
+
+    /// Takes a part of a key that may be large. Returns whether the sink has the whole key now.
+    fn take_part(&self, cut: &SlotAtCut<'_>, db: u8, key: &[u8], part: Part) -> bool;
+}
+
+/// How much of a large key a sink is given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// As much as the sink takes in a short time.
+    Piece,
+    /// All that the sink does not have yet.
+    Rest,
+}
+
+/// A key of which the sink has only taken pieces. It is unchanged since the cut.
+#[derive(Clone)]
+pub(in crate::store) struct Unfinished {
+    pub(in crate::store) slot: u16,
+    /// Its database at the cut.
+    db: u8,
+    key: Box<[u8]>,
+}
+
+impl Unfinished {
+    fn is(&self, db: u8, key: &[u8]) -> bool {
+        self.db == db && *self.key == *key
+    }
+}
+
+/// The result of handing over a bucket.
+#[derive(Clone, Copy, Default)]
+pub(in crate::store) struct Advanced {
+    /// The slot has more buckets.
+    pub(in crate::store) is_more: bool,
+    /// The bucket had a key that may be large, so it may have taken longer than others.
+    pub(in crate::store) had_large: bool,
 }
 
 /// A slot as it was at the cut of a snapshot. The slot is locked as long as this lives.
@@ -64,6 +100,8 @@ pub(in crate::store) struct SnapshotRun {
     saved: [Mutex<Saved>; SHARDS],
     /// The memory that the names of saved keys take.
     saved_bytes: AtomicU64,
+    /// Oldest first. A key is added and removed only while its slot is locked.
+    unfinished: Mutex<Vec<Unfinished>>,
 }
 
 impl SnapshotRun {
@@ -89,6 +127,7 @@ impl SnapshotRun {
             progress,
             saved: std::array::from_fn(|_| Mutex::default()),
             saved_bytes: AtomicU64::new(0),
+            unfinished: Mutex::default(),
         }
     }
 
@@ -109,24 +148,61 @@ impl SnapshotRun {
         self.arrays.contains(&array)
     }
 
-    /// Hands keys of one slot to the sink. The caller has locked the slot.
-    fn hand_over(
-        &self,
-        keyspace: &Keyspace,
-        guard: &Guard,
+    /// A slot as it was at the cut. The caller has locked it.
+    fn at_cut<'a>(
+        &'a self,
+        keyspace: &'a Keyspace,
+        guard: &'a Guard,
         slot: u16,
         pending: Pending,
-        db: u8,
-        entries: &[KeyInfo<'_>],
-    ) {
-        let cut = SlotAtCut {
+    ) -> SlotAtCut<'a> {
+        SlotAtCut {
             keyspace,
             guard,
             slot,
             pending,
             arrays: &self.arrays,
-        };
-        self.sink.take_keys(&cut, db, entries);
+        }
+    }
+
+    /// Hands over the first piece of a key that may be large. Returns whether that was all of it.
+    fn begin_key(&self, cut: &SlotAtCut<'_>, db: u8, key: &[u8]) -> bool {
+        let is_whole = self.sink.take_part(cut, db, key, Part::Piece);
+        if !is_whole {
+            let (slot, key) = (cut.slot, key.into());
+            self.unfinished.lock().push(Unfinished { slot, db, key });
+        }
+        is_whole
+    }
+
+    /// Hands over more of a key if it is unfinished. Returns whether it is no longer unfinished.
+    fn continue_key(&self, cut: &SlotAtCut<'_>, db: u8, key: &[u8], part: Part) -> bool {
+        if !self.unfinished.lock().iter().any(|one| one.is(db, key)) {
+            return true;
+        }
+        let _passing = Passing::begin();
+        let is_whole = self.sink.take_part(cut, db, key, part);
+        if is_whole {
+            self.unfinished.lock().retain(|one| !one.is(db, key));
+        }
+        is_whole
+    }
+
+    /// The key that has been unfinished for the longest time.
+    pub(in crate::store) fn first_unfinished(&self) -> Option<Unfinished> {
+        self.unfinished.lock().first().cloned()
+    }
+
+    /// Hands over a part of an unfinished key, unless a writer has finished it meanwhile. The caller has locked its slot.
+    pub(in crate::store) fn hand_over_part(
+        &self,
+        keyspace: &Keyspace,
+        guard: &Guard,
+        key: &Unfinished,
+        part: Part,
+    ) {
+        let cut = self.at_cut(keyspace, guard, key.slot, Pending::NONE);
+        self.continue_key(&cut, key.db, &key.key, part);
     }
 
     /// Brings the next buckets of a slot into memory, if the pool is paged. The slot need not be locked.
@@ -138,18 +214,19 @@ impl SnapshotRun {
         }
     }
 
-    /// Hands over the next bucket of a slot; whether there is more. The caller has locked the slot.
+    /// Hands over the next bucket of a slot, and of each large key in it the first piece. The caller has locked the slot.
     pub(in crate::store) fn advance(
         &self,
         keyspace: &Keyspace,
         guard: &Guard,
         slot: u16,
         pending: Pending,
-    ) -> bool {
+    ) -> Advanced {
+        let mut advanced = Advanced::default();
         let progress = &self.progress[usize::from(slot)];
         let at = progress.load(Relaxed);
         if at == DONE {
-            return false;
+            return advanced;
         }
         let _passing = Passing::begin();
         let (db, position) = ((at >> POSITION_BITS) as u8, at & ((1 << POSITION_BITS) - 1));
@@ -161,7 +238,7 @@ impl SnapshotRun {
         let array = self.arrays[usize::from(db)];
         if array != 0 {
             let table = NodeRef::from_raw(reader.load(root::slot_at(array, slot)));
-            let mut entries = Vec::new();
+            let (mut entries, mut large) = (Vec::new(), Vec::new());
             let shard = self.saved(slot).lock();
             let saved = shard.get(&(slot, db));
             next = walk::scan(&reader, table, position, &mut |record| {
@@ -170,25 +247,33 @@ impl SnapshotRun {
                 // After a table has shrunk, the scan shows keys again that the walk has passed.
                 let is_passed = keyspace.hasher().hash(key).position() < position;
                 if !is_passed && saved.is_none_or(|saved| !saved.contains(key)) {
-                    entries.push(entry_of(&reader, record, &blob));
+                    let entry = entry_of(&reader, record, &blob);
+                    match entry.may_be_large() {
+                        true => large.push(key),
+                        false => entries.push(entry),
+                    }
                 }
             });
             // The sink may wait.
             drop(shard);
-            self.hand_over(keyspace, guard, slot, pending, db, &entries);
+            let cut = self.at_cut(keyspace, guard, slot, pending);
+            self.sink.take_keys(&cut, db, &entries);
+            for key in large {
+                self.begin_key(&cut, db, key);
+                advanced.had_large = true;
+            }
         }
         let later = || (db + 1..DATABASES_MAX as u8).find(|db| self.arrays[usize::from(*db)] != 0);
         let next = match next {
             Some(next) => Some(u64::from(db) << POSITION_BITS | next),
             None => later().map(|db| u64::from(db) << POSITION_BITS),
         };
-        if let Some(next) = next {
-            progress.store(next, Relaxed);
-            return true;
+        progress.store(next.unwrap_or(DONE), Relaxed);
+        advanced.is_more = next.is_some();
+        if !advanced.is_more {
+            self.forget_names(slot);
         }
-        progress.store(DONE, Relaxed);
-        self.forget_names(slot);
-        false
+        advanced
     }
 
     /// Releases the names of a slot's saved keys: the walk has finished it.
@@ -202,20 +287,24 @@ impl SnapshotRun {
         }
     }
 
-    /// Notes that a writer is about to change a key. Returns the key's database at the cut if the snapshot does not
-    /// have the key yet.
-    fn is_news(&self, slot: u16, array: u64, hash: Hash, key: &[u8]) -> Option<u8> {
-        let db = self.arrays.iter().position(|known| *known == array)? as u8;
+    /// The database that had this root array at the cut.
+    fn database_of(&self, array: u64) -> Option<u8> {
+        let db = self.arrays.iter().position(|known| *known == array)?;
+        Some(db as u8)
+    }
+
+    /// Notes that a writer is about to change a key. Returns whether the sink has been given nothing of it yet.
+    fn is_news(&self, slot: u16, db: u8, hash: Hash, key: &[u8]) -> bool {
         let at = u64::from(db) << POSITION_BITS | hash.position();
         if at < self.progress[usize::from(slot)].load(Relaxed) {
-            return None;
+            return false;
         }
         let mut saved = self.saved(slot).lock();
         let is_new = saved.entry((slot, db)).or_default().insert(key.into());
         if is_new {
             self.saved_bytes.fetch_add(name_bytes(key), Relaxed);
         }
-        is_new.then_some(db)
+        is_new
     }
 }
 
@@ -234,11 +323,18 @@ impl Keyspace {
     ) {
         let (key, hash) = key;
         for run in &self.runs() {
-            let Some(db) = run.is_news(slot, array, hash, key) else {
+            let Some(db) = run.database_of(array) else {
                 continue;
             };
+            let cut = run.at_cut(self, guard, slot, pending);
+            if !run.is_news(slot, db, hash, key) {
+                if entry.is_some_and(KeyInfo::may_be_large) {
+                    run.continue_key(&cut, db, key, Part::Rest);
+                }
+                continue;
+            }
             if let Some(entry) = entry {
-                run.hand_over(self, guard, slot, pending, db, slice::from_ref(entry));
+                run.sink.take_keys(&cut, db, slice::from_ref(entry));
             }
             // Otherwise the names of all keys that change before the walk comes by would pile up. But it takes time that the client
             // waits for.
@@ -249,13 +345,41 @@ impl Keyspace {
         }
     }
 
+    /// Hands a piece of a key that may be large to every snapshot that lacks some of it. Returns whether all have the
+    /// whole key now. The caller has locked its slot, and has found it in the table of `array`.
+    pub(in crate::store) fn save_piece_for_snapshot(
+        &self,
+        guard: &Guard,
+        slot: u16,
+        array: u64,
+        (key, hash): (&[u8], Hash),
+        pending: Pending,
+    ) -> bool {
+        let mut is_saved = true;
+        for run in &self.runs() {
+            let Some(db) = run.database_of(array) else {
+                continue;
+            };
+            let cut = run.at_cut(self, guard, slot, pending);
+            is_saved &= match run.is_news(slot, db, hash, key) {
+                true => run.begin_key(&cut, db, key),
+                false => run.continue_key(&cut, db, key, Part::Piece),
+            };
+        }
+        is_saved
+    }
+
     /// Hands over what is left of a slot that is about to be emptied.
     pub(in crate::store) fn save_slot_for_snapshot(&self, guard: &Guard, slot: u16) {
         if !self.snapshot_is_on() {
             return;
         }
         for run in &self.runs() {
-            while run.advance(self, guard, slot, Pending::NONE) {}
+            while run.advance(self, guard, slot, Pending::NONE).is_more {}
+            let unfinished = run.unfinished.lock().clone();
+            for key in unfinished.iter().filter(|key| key.slot == slot) {
+                run.hand_over_part(self, guard, key, Part::Rest);
+            }
         }
     }
 

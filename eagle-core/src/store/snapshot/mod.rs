@@ -21,6 +21,8 @@
 //!    FLUSHDB puts the array into the trash, where the run keeps it from the reaper ([`Keyspace::is_in_snapshot`]):
 //!    its tables change no more, and the walk finds them as they were.
 //! 4. FLUSHSLOT hands over what is left of its slot.
+//! 5. A key that the sink takes in pieces is *unfinished* until the last one, and does not change. Its slot is unlocked
+//!    between two pieces. A writer that looks up its place hands over the rest first.
 //!
 //! Extra memory, until the run ends: the names of keys that were changed before the walk reached them, what the sink
 //! keeps of them, and flushed databases. Once the names take more than `Settings::snapshot_names_bytes_max`, the writer
@@ -28,8 +30,10 @@
 //! as many first changes as it has buckets, and only the names of about a twentieth of its keys are kept beyond that,
 //! however long the walk is elsewhere.
 //!
-//! A writer that is about to change a huge collection waits until the sink has taken it; all other slots go on. A
-//! sink may block to slow things down: then the walk, and writers of keys that it has not seen, stand still.
+//! The rest of a huge collection takes long, and the writer has the slot locked meanwhile. So a writer that can wait
+//! calls [`View::hand_over_piece`] before it changes anything, and unlocks the slot and comes back later until that
+//! returns true. A sink may block to slow things down: then the walk, and writers of keys that it has not seen, stand
+//! still.
 //!
 //! Writers save keys, not buckets: that needs no word in the tables, and a writer hands over one value instead of
 //! twenty-seven.
@@ -43,15 +47,24 @@ use super::SLOTS;
 use super::blocks::Pending;
 use super::entry::KeyInfo;
 use super::keyspace::Keyspace;
-use super::keyspace::snapshots::{SlotAtCut, SnapshotRun, TakeKeys};
+use super::keyspace::snapshots::{Part, SlotAtCut, SnapshotRun, TakeKeys};
 use super::locks::Access;
 use super::view::View;
 
 /// Receives the keys of a snapshot.
 pub trait SnapshotSink: TakeKeys {
     /// Receives a key as it was at the cut, expired or not. `view` reads its value. The key's slot is locked, perhaps
-    /// by a writer, and no other slot may be read.
+    /// by a writer, and no other slot may be read. If [`SnapshotSink::piece`] has taken a part of the key, this call
+    /// takes the rest.
     fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>);
+
+    /// Like [`SnapshotSink::key`] for a key that may be large, but takes only as much as it can in a short time.
+    /// Returns whether the sink has the whole key now. If not, one of the two is called for it again, perhaps by another
+    /// thread. The value does not change until then, but its blocks may move.
+    fn piece(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
+        self.key(view, db, entry);
+        true
+    }
 
     /// Whether somebody reads the log ring from the cut on. Then the first record after it states its database again.
     fn is_followed(&self) -> bool {
@@ -68,6 +81,16 @@ impl<S: SnapshotSink> TakeKeys for S {
         for entry in entries {
             self.key(&view, db, entry);
         }
+    }
+
+    fn take_part(&self, cut: &SlotAtCut<'_>, db: u8, key: &[u8], part: Part) -> bool {
+        let view = View::at_cut(cut);
+        let entry = view.find(db, key).expect("it is unchanged since the cut");
+        if part == Part::Piece {
+            return self.piece(&view, db, &entry);
+        }
+        self.key(&view, db, &entry);
+        true
     }
 }
 
@@ -180,7 +203,8 @@ impl Snapshot<'_> {
         self.run.saved_keys()
     }
 
-    /// Hands over about `buckets_max` more buckets of keys; whether there are more. Call it until there are none.
+    /// Hands over about `buckets_max` more buckets of keys, or a piece of a large key; whether there is more. Call it
+    /// until there is none.
     pub fn step(&mut self, buckets_max: usize) -> bool {
         self.step_within(buckets_max, None).unwrap_or(false)
     }
@@ -191,31 +215,41 @@ impl Snapshot<'_> {
         buckets_max: usize,
         wait_max: Option<Duration>,
     ) -> Option<bool> {
+        let keyspace = self.keyspace;
+        let lock = |slot: u16| match wait_max {
+            None => Some(keyspace.slots().lock(Access::Slots(&[slot]))),
+            Some(wait_max) => keyspace
+                .slots()
+                .lock_within(Access::Slots(&[slot]), wait_max),
+        };
+        if let Some(key) = self.run.first_unfinished() {
+            let guard = keyspace.pin();
+            let _lock = lock(key.slot)?;
+            self.run.hand_over_part(keyspace, &guard, &key, Part::Piece);
+            return Some(true);
+        }
         let mut buckets = 0;
         while let Some(slot) = self.next_slot() {
             // Before the lock, so that no writer waits for the disk.
             let left = buckets_max.saturating_sub(buckets);
             self.run.fetch(self.keyspace, slot, left);
             let guard = self.keyspace.pin();
-            let (slots, wanted) = (self.keyspace.slots(), [slot]);
-            let _lock = match wait_max {
-                None => slots.lock(Access::Slots(&wanted)),
-                Some(wait_max) => slots.lock_within(Access::Slots(&wanted), wait_max)?,
-            };
+            let _lock = lock(slot)?;
             loop {
-                let is_more = self.run.advance(self.keyspace, &guard, slot, Pending::NONE);
-                self.passed += usize::from(!is_more);
+                let advanced = self.run.advance(keyspace, &guard, slot, Pending::NONE);
+                self.passed += usize::from(!advanced.is_more);
                 // The last bucket of a slot counts as well: most slots have no other.
                 buckets += 1;
-                if buckets >= buckets_max {
+                if buckets >= buckets_max || advanced.had_large {
                     return Some(true);
                 }
-                if !is_more {
+                if !advanced.is_more {
                     break;
                 }
             }
         }
-        Some(false)
+        // Writers may have begun large keys during this step.
+        Some(self.run.first_unfinished().is_some())
     }
 
     fn next_slot(&self) -> Option<u16> {

@@ -1,5 +1,6 @@
 //! A whole stream in ordinary memory: the form from which RESTORE and COPY make a stream.
 
+use super::edit::StreamEdit;
 use super::group::{make_consumer, make_group, make_pending, name_draft};
 use super::id::StreamId;
 use super::index::ById;
@@ -7,7 +8,7 @@ use super::node::NodeDraft;
 use super::read::{GroupRef, StreamNode, StreamRef};
 use super::{
     ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, Part, TABLE_AT, TABLE_LEN_AT, TREE_AT,
-    alloc_part,
+    alloc_part, store_changed, store_id,
 };
 use crate::store::blocks::{Blob, PoolWriter};
 use crate::store::btree::{Build, LeafEntry};
@@ -53,6 +54,11 @@ impl NodeImage {
     /// The id that the node goes by.
     pub fn id(&self) -> StreamId {
         self.0.first()
+    }
+
+    /// The bytes that the node takes.
+    pub fn bytes(&self) -> usize {
+        self.0.bytes()
     }
 
     /// Entries that live.
@@ -228,6 +234,25 @@ impl GroupImage {
             (root, self.pendings.len() as u64),
             (table.raw(), consumer_count),
         )
+    }
+}
+
+impl StreamEdit<'_, '_, '_> {
+    /// Appends a node, to load a stream piece by piece. Its id and entries are higher than all that the stream has.
+    /// The stream is sound again after [`StreamEdit::set_ids`] and [`StreamEdit::set_first_id`].
+    pub fn push_node(&mut self, node: NodeImage) -> Result<(), StoreError> {
+        let len = self.stream().len() + node.live();
+        let (id, nodes, writer) = (node.id(), self.nodes(), &mut self.change.writer);
+        let block = node.0.write(writer, 0)?;
+        nodes.insert(writer, id, block)?;
+        self.settle();
+        store_changed(&mut self.change.writer, self.at + LEN_AT, len)
+    }
+
+    /// Sets the id that the stream reports as its first one.
+    pub fn set_first_id(&mut self, id: StreamId) -> Result<(), StoreError> {
+        self.settle();
+        store_id(&mut self.change.writer, self.at + FIRST_AT, id)
     }
 }
 

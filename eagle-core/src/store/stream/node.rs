@@ -495,6 +495,11 @@ impl NodeDraft {
         self.state.live.into()
     }
 
+    /// The bytes that are used.
+    pub(in crate::store) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Writes the node to a fresh block with room for `capacity` bytes at least.
     pub(in crate::store) fn write(
         mut self,

@@ -64,8 +64,13 @@ impl<'a> StreamRef<'a> {
 
     /// The nodes, first to last.
     pub fn iter_nodes(&self) -> impl Iterator<Item = StreamNode<'a>> + use<'a> {
+        self.nodes_from(StreamId::MIN)
+    }
+
+    /// The nodes whose [id](StreamNode::id) is `from` or higher, first to last.
+    pub fn nodes_from(&self, from: StreamId) -> impl Iterator<Item = StreamNode<'a>> + use<'a> {
         let reader = self.reader;
-        let mut walk = self.nodes().from(&reader, StreamId::MIN);
+        let mut walk = self.nodes().from(&reader, from);
         std::iter::from_fn(move || {
             let at = walk.next(&reader)?;
             Some(StreamNode(Node::read(&reader, at)))

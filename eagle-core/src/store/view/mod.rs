@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::blocks::{Pending, PoolWriter, Reader, WriterState, entry_of};
 use super::change::notes::{Notes, NotesMark};
-use super::change::{Change, Contents, FoundEntry, Place};
+use super::change::{Change, Contents, FoundEntry, Place, snapshots};
 use super::entry::KeyInfo;
 use super::error::StoreError;
 use super::hashed_key::HashedKey;
@@ -415,6 +415,18 @@ impl<'a> View<'a> {
             state.later = !state.tx.is_empty();
         }
         self.notes.rewind(notes);
+    }
+
+    /// Prepares a change of `key`: if it is large, hands a piece of it to the snapshots that lack some of it. Returns
+    /// false if they still do. A change would then hand over all the rest with the slot locked, so a caller that can
+    /// wait drops the view and tries again later. Does nothing unless the view has the key's slot for itself.
+    pub fn hand_over_piece(&self, db: u8, key: &[u8]) -> bool {
+        if !self.keyspace.snapshot_is_on() || !self.locks.are_exclusive() {
+            return true;
+        }
+        let slot = super::key_slot(key);
+        !self.covers(slot)
+            || snapshots::hand_over_piece(self.keyspace, &self.reader(), db, slot, key)
     }
 
     /// Removes `key`; whether it existed (an expired key did not).

@@ -20,6 +20,7 @@ use crate::command::request::context::{Again, Flow};
 use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::execute::execute_locked;
 use crate::command::run::full_pool::{self, WAIT_FOR_ROOM};
+use crate::command::run::large_keys;
 use crate::command::run::lock::{NotLocked, PUT_OFF, Plan, lock};
 use crate::command::run::routing::{self, WAIT};
 use crate::command::run::script::BUSY_SCRIPT;
@@ -121,6 +122,12 @@ fn attempt(
                 Place::Here(locked) => locked,
                 Place::Elsewhere(flow) => return Ok(flow),
             };
+        }
+    }
+    if !plan.is_lock_free() && thread.node.keyspace.snapshot_is_on() {
+        match large_keys::hand_over(batch, session, request, locked) {
+            Some(kept) => locked = kept,
+            None => return Ok(PUT_OFF),
         }
     }
     let flow = execute_locked(batch, session, out, request, plan, locked, is_again)?;

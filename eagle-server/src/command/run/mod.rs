@@ -7,6 +7,7 @@ pub mod bulk;
 pub(in crate::command) mod execute;
 pub(in crate::command) mod full_pool;
 mod invoke;
+pub(in crate::command) mod large_keys;
 mod late_slots;
 pub(in crate::command) mod lock;
 pub(in crate::command) mod pause;

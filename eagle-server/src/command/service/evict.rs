@@ -61,7 +61,11 @@ impl Evictor<'_> {
             .maxmemory
             .saturating_sub(self.node.clients.counted_memory());
         // Nothing is evicted while clients are paused: they rely on the data not changing.
-        if self.fits(bytes_max) || self.node.pause.current(now_ms).is_some() {
+        // Nor while a file is loaded: a large key may have only some of its pieces.
+        if self.fits(bytes_max)
+            || self.node.pause.current(now_ms).is_some()
+            || self.node.loading.is_shown()
+        {
             return Room::Enough;
         }
         if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {

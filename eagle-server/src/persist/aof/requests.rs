@@ -1,12 +1,20 @@
 //! A base made of requests (`aof-use-rdb-preamble no`).
 
+use crate::persist::pieces::{
+    Budget, Element, LOCKED, Position, StreamPart, StreamPosition, copy_string,
+};
 use crate::propagation::request;
-use eagle_core::store::{ArrayRef, KeyInfo, Kind, StoreError, StreamId, StreamRef, View};
+use eagle_core::store::{
+    GroupRef, HashField, KeyInfo, Kind, Pending, StoreError, StreamId, StreamRef, View,
+};
 use eagle_core::text::double::DoubleText;
 use itoa::Buffer;
 
 /// The most elements to add with one request.
 const ELEMENTS_MAX: usize = 64;
+
+/// The most bytes of a string in one request of a base. A longer string is continued by APPEND.
+const STRING_BYTES_MAX: u64 = 1 << 20;
 
 /// A time stamp line, in Unix seconds.
 pub fn stamp(now_s: u64) -> Vec<u8> {
@@ -30,71 +38,144 @@ pub fn write_key(
     db: u8,
     entry: &KeyInfo<'_>,
 ) -> Result<(), StoreError> {
-    const LOCKED: &str = "the entry was found in this view, whose slot is locked";
+    let mut writer = PieceWriter {
+        string_bytes_max: u64::MAX,
+        ..PieceWriter::default()
+    };
+    writer
+        .piece(out, view, db, entry, &mut Budget::unlimited())
+        .map(drop)
+}
+
+/// Writes the requests that create a key, piece by piece.
+pub(in crate::persist) struct PieceWriter {
+    position: Position,
+    stream: StreamPosition,
+    /// The bytes of a string that are written, and the most to put into one request.
+    string_bytes: u64,
+    string_bytes_max: u64,
+}
+
+impl Default for PieceWriter {
+    fn default() -> PieceWriter {
+        PieceWriter {
+            position: Position::default(),
+            stream: StreamPosition::default(),
+            string_bytes: 0,
+            string_bytes_max: STRING_BYTES_MAX,
+        }
+    }
+}
+
+impl PieceWriter {
+    /// Appends the requests for the next piece of `entry`. Returns whether it was the last one.
+    pub fn piece(
+        &mut self,
+        out: &mut Vec<u8>,
+        view: &View<'_>,
+        db: u8,
+        entry: &KeyInfo<'_>,
+        budget: &mut Budget,
+    ) -> Result<bool, StoreError> {
+        let key = entry.key();
+        let mut elements =
+            |verb| write_elements(out, verb, &mut self.position, view, db, entry, budget);
+        let is_last = match entry.kind() {
+            Kind::List => elements(b"RPUSH")?,
+            Kind::Set => elements(b"SADD")?,
+            Kind::Zset => elements(b"ZADD")?,
+            Kind::Hash => elements(b"HMSET")?,
+            Kind::Array => elements(b"ARMSET")?,
+            Kind::String => self.string_piece(out, view, db, key)?,
+            Kind::Stream => {
+                let stream = view.stream(db, key)?.expect(LOCKED);
+                self.stream.visit(&stream, budget, |part| {
+                    if matches!(part, StreamPart::Ids) && stream.is_empty() {
+                        // Adding an entry that is trimmed at once creates an empty stream.
+                        request(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
+                    }
+                    write_stream_part(out, key, &stream, part);
+                })
+            }
+        };
+        if !is_last {
+            return Ok(false);
+        }
+        if entry.kind() == Kind::Array {
+            let next = view.array(db, key)?.expect(LOCKED).next_index();
+            if next > 0 {
+                request(out, &[b"ARSEEK", key, next.to_string().as_bytes()]);
+            }
+        }
+        if let Some(at_ms) = entry.ttl_at() {
+            request(out, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+        }
+        Ok(true)
+    }
+
+    fn string_piece(
+        &mut self,
+        out: &mut Vec<u8>,
+        view: &View<'_>,
+        db: u8,
+        key: &[u8],
+    ) -> Result<bool, StoreError> {
+        let (start, mut value) = (self.string_bytes, Vec::new());
+        let end = start.saturating_add(self.string_bytes_max);
+        copy_string(&mut value, view, db, key, start..end)?;
+        let verb: &[u8] = if start == 0 { b"SET" } else { b"APPEND" };
+        if start == 0 || !value.is_empty() {
+            request(out, &[verb, key, &value]);
+        }
+        self.string_bytes += value.len() as u64;
+        Ok(self.string_bytes < end)
+    }
+}
+
+/// Appends requests that add the next elements of a collection. Returns whether they were the last ones.
+fn write_elements(
+    out: &mut Vec<u8>,
+    verb: &'static [u8],
+    position: &mut Position,
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
+    budget: &mut Budget,
+) -> Result<bool, StoreError> {
     let key = entry.key();
-    match entry.kind() {
-        Kind::String => {
-            let mut value = Vec::new();
-            let found = view.with_string(db, key, |string| match string.text() {
-                Some(text) => value.extend_from_slice(text.as_bytes(&mut Buffer::new())),
-                None => string.pieces(0..string.len(), &mut |piece| {
-                    piece.for_each(|bytes| value.extend_from_slice(bytes));
-                }),
-            })?;
-            found.expect(LOCKED);
-            request(out, &[b"SET", key, &value]);
+    let (mut many, mut expiries) = (Many::new(out, verb, key), Vec::new());
+    let is_last = position.visit(view, db, entry, budget, |element| match element {
+        Element::Plain(element) => many.add(&[element]),
+        Element::Scored(member, score) => many.add(&[DoubleText::new(score).as_bytes(), member]),
+        Element::Indexed(index, value) => {
+            many.add(&[Buffer::new().format(index).as_bytes(), value])
         }
-        Kind::List => {
-            let list = view.list(db, key)?.expect(LOCKED);
-            let mut elements = Many::new(out, b"RPUSH", key);
-            list.iter().for_each(|element| elements.add(&[element]));
-            elements.end();
+        Element::Field(field) => {
+            many.add(&[field.name, field.value]);
+            write_field_expiry(&mut expiries, key, field);
         }
-        Kind::Set => {
-            let set = view.set(db, key)?.expect(LOCKED);
-            let mut members = Many::new(out, b"SADD", key);
-            for member in set.iter() {
-                members.add(&[member.as_bytes(&mut Buffer::new())]);
-            }
-            members.end();
-        }
-        Kind::Zset => {
-            let zset = view.zset(db, key)?.expect(LOCKED);
-            let mut members = Many::new(out, b"ZADD", key);
-            for (member, score) in zset.iter() {
-                members.add(&[DoubleText::new(score).as_bytes(), member]);
-            }
-            members.end();
-        }
-        Kind::Hash => {
-            let hash = view.hash(db, key)?.expect(LOCKED);
-            let mut fields = Many::new(out, b"HMSET", key);
-            for field in hash.fields() {
-                fields.add(&[field.name, field.value]);
-            }
-            fields.end();
-            for field in hash.fields() {
-                if let Some(at_ms) = field.ttl_at {
-                    let at_ms = at_ms.to_string();
-                    let words = [
-                        b"HPEXPIREAT",
-                        key,
-                        at_ms.as_bytes(),
-                        b"FIELDS",
-                        b"1",
-                        field.name,
-                    ];
-                    request(out, &words);
-                }
-            }
-        }
-        Kind::Array => write_array(out, key, &view.array(db, key)?.expect(LOCKED)),
-        Kind::Stream => write_stream(out, key, &view.stream(db, key)?.expect(LOCKED)),
+    })?;
+    many.end();
+    out.extend_from_slice(&expiries);
+    Ok(is_last)
+}
+
+/// Appends the request that lets a field expire, if it does.
+fn write_field_expiry(out: &mut Vec<u8>, key: &[u8], field: HashField<'_>) {
+    if let Some(at_ms) = field.ttl_at {
+        let at_ms = at_ms.to_string();
+        request(
+            out,
+            &[
+                b"HPEXPIREAT",
+                key,
+                at_ms.as_bytes(),
+                b"FIELDS",
+                b"1",
+                field.name,
+            ],
+        );
     }
-    if let Some(at_ms) = entry.ttl_at() {
-        request(out, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
-    }
-    Ok(())
 }
 
 /// Requests that add many elements to one key.
@@ -149,40 +230,55 @@ impl<'o> Many<'o> {
     }
 }
 
-fn write_array(out: &mut Vec<u8>, key: &[u8], array: &ArrayRef<'_>) {
-    let mut elements = Many::new(out, b"ARMSET", key);
-    for (index, value) in array.iter() {
-        elements.add(&[Buffer::new().format(index).as_bytes(), value]);
-    }
-    elements.end();
-    if array.next_index() > 0 {
-        let next = array.next_index().to_string();
-        request(out, &[b"ARSEEK", key, next.as_bytes()]);
-    }
-}
-
 pub(crate) fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
-fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
-    for entry in stream.range(StreamId::MIN, StreamId::MAX) {
-        let id = id_text(entry.id);
-        let mut words: Vec<&[u8]> = vec![b"XADD", key, &id];
-        for (name, value) in entry.fields {
-            words.extend([name, value]);
-        }
-        request(out, &words);
-    }
-    if stream.is_empty() {
-        // Adding an entry that is trimmed at once creates an empty stream.
-        request(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
-    }
-    write_stream_state(out, key, stream);
-}
-
 /// Appends the requests for all that a stream has besides its entries.
 pub(crate) fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
+    StreamPosition::after_nodes().visit(stream, &mut Budget::unlimited(), |part| {
+        write_stream_part(out, key, stream, part);
+    });
+}
+
+fn write_stream_part(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    stream: &StreamRef<'_>,
+    part: StreamPart<'_, '_>,
+) {
+    match part {
+        StreamPart::Node(node) => {
+            for entry in node.entries().filter(|entry| !entry.deleted) {
+                let id = id_text(entry.id);
+                let mut words: Vec<&[u8]> = vec![b"XADD", key, &id];
+                for (name, value) in entry.fields {
+                    words.extend([name, value]);
+                }
+                request(out, &words);
+            }
+        }
+        StreamPart::Ids => write_stream_ids(out, key, stream),
+        StreamPart::Group(group) => write_group(out, key, group),
+        StreamPart::Consumer(group, consumer) if consumer.pending_len() == 0 => {
+            request(
+                out,
+                &[
+                    b"XGROUP",
+                    b"CREATECONSUMER",
+                    key,
+                    group.name(),
+                    consumer.name(),
+                ],
+            );
+        }
+        // XCLAIM creates the consumer, and makes the entry pending in the group too.
+        StreamPart::Owned(group, pending) => write_claim(out, key, group, pending),
+        StreamPart::Pending(_) | StreamPart::Consumers(_) | StreamPart::Consumer(..) => {}
+    }
+}
+
+fn write_stream_ids(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     let (last, added) = (
         id_text(stream.last_id()),
         stream.entries_added().to_string(),
@@ -200,56 +296,48 @@ pub(crate) fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamR
             &deleted,
         ],
     );
-    for group in stream.groups() {
-        let last = id_text(group.last_id());
-        let read = group
-            .entries_read()
-            .map_or_else(|| "-1".to_owned(), |read| read.to_string());
-        let name = group.name();
-        request(
-            out,
-            &[
-                b"XGROUP",
-                b"CREATE",
-                key,
-                name,
-                &last,
-                b"ENTRIESREAD",
-                read.as_bytes(),
-            ],
-        );
-        for consumer in group.consumers() {
-            let consumer_name = consumer.name();
-            if consumer.pending_len() == 0 {
-                request(
-                    out,
-                    &[b"XGROUP", b"CREATECONSUMER", key, name, consumer_name],
-                );
-            }
-            for pending in consumer.pending_from(StreamId::MIN) {
-                let id = id_text(pending.id);
-                let (time, count) = (
-                    pending.delivered_ms.to_string(),
-                    pending.deliveries.to_string(),
-                );
-                request(
-                    out,
-                    &[
-                        b"XCLAIM",
-                        key,
-                        name,
-                        consumer_name,
-                        b"0",
-                        &id,
-                        b"TIME",
-                        time.as_bytes(),
-                        b"RETRYCOUNT",
-                        count.as_bytes(),
-                        b"JUSTID",
-                        b"FORCE",
-                    ],
-                );
-            }
-        }
-    }
+}
+
+fn write_group(out: &mut Vec<u8>, key: &[u8], group: &GroupRef<'_>) {
+    let last = id_text(group.last_id());
+    let read = group
+        .entries_read()
+        .map_or_else(|| "-1".to_owned(), |read| read.to_string());
+    request(
+        out,
+        &[
+            b"XGROUP",
+            b"CREATE",
+            key,
+            group.name(),
+            &last,
+            b"ENTRIESREAD",
+            read.as_bytes(),
+        ],
+    );
+}
+
+fn write_claim(out: &mut Vec<u8>, key: &[u8], group: &GroupRef<'_>, pending: &Pending<'_>) {
+    let id = id_text(pending.id);
+    let (time, count) = (
+        pending.delivered_ms.to_string(),
+        pending.deliveries.to_string(),
+    );
+    request(
+        out,
+        &[
+            b"XCLAIM",
+            key,
+            group.name(),
+            pending.consumer,
+            b"0",
+            &id,
+            b"TIME",
+            time.as_bytes(),
+            b"RETRYCOUNT",
+            count.as_bytes(),
+            b"JUSTID",
+            b"FORCE",
+        ],
+    );
 }

@@ -190,7 +190,7 @@ impl RewriteGuard {
             keyspace,
             &job.form,
             progress,
-            draft,
+            (draft, base.as_path()),
             job.incremental_fsync,
             at_cut,
         )?;

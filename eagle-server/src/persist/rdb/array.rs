@@ -32,8 +32,8 @@ const INTEGERS: std::ops::Range<i64> = -(1 << 61)..1 << 61;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArrayImage<'a> {
     /// At least one; the indexes ascend.
-    elements: Vec<(u64, Cow<'a, [u8]>)>,
-    next_index: u64,
+    pub(super) elements: Vec<(u64, Cow<'a, [u8]>)>,
+    pub(super) next_index: u64,
 }
 
 impl ArrayImage<'_> {
@@ -45,32 +45,48 @@ impl ArrayImage<'_> {
         key: &[u8],
         ttl: Ttl,
     ) -> Result<(), StoreError> {
-        let elements = self
-            .elements
-            .iter()
-            .map(|(index, value)| (*index, &value[..]));
-        let elements: Vec<ArrayElement<'_>> = elements.collect();
-        view.set_array(db, key, &elements, self.next_index, ttl)
+        view.set_array(db, key, &self.by_ref(), self.next_index, ttl)
+    }
+
+    /// Adds the elements to the array at `key`.
+    pub(super) fn add_to(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
+        view.array_set(db, key, &self.by_ref(), None).map(drop)
+    }
+
+    fn by_ref(&self) -> Vec<ArrayElement<'_>> {
+        let elements = self.elements.iter();
+        elements
+            .map(|(index, value)| (*index, &value[..]))
+            .collect()
     }
 }
 
 /// Appends an array with its type byte. Doubles are written as the strings that they are here.
 pub fn write(out: &mut Vec<u8>, array: &ArrayRef<'_>, compression: Compression) {
     out.push(ARRAY);
+    write_head(out, array);
+    for (index, value) in array.iter() {
+        write_element(out, index, value, compression);
+    }
+}
+
+/// Appends what comes between the type byte and the elements.
+pub(super) fn write_head(out: &mut Vec<u8>, array: &ArrayRef<'_>) {
     length::write(out, array.count());
     let last = array.next_index().checked_sub(1);
     length::write(out, last.is_some().into());
     last.into_iter().for_each(|last| length::write(out, last));
-    for (index, value) in array.iter() {
-        length::write(out, index);
-        if let Some(number) = integer::canonical(value).filter(|number| INTEGERS.contains(number)) {
-            length::write(out, INTEGER);
-            out.extend_from_slice(&number.to_le_bytes());
-        } else {
-            let is_short = value.len() <= SHORT_BYTES_MAX;
-            length::write(out, if is_short { SHORT_STRING } else { STRING });
-            string::write(out, value, compression);
-        }
+}
+
+pub(super) fn write_element(out: &mut Vec<u8>, index: u64, value: &[u8], compression: Compression) {
+    length::write(out, index);
+    if let Some(number) = integer::canonical(value).filter(|number| INTEGERS.contains(number)) {
+        length::write(out, INTEGER);
+        out.extend_from_slice(&number.to_le_bytes());
+    } else {
+        let is_short = value.len() <= SHORT_BYTES_MAX;
+        length::write(out, if is_short { SHORT_STRING } else { STRING });
+        string::write(out, value, compression);
     }
 }
 
@@ -78,30 +94,12 @@ pub fn write(out: &mut Vec<u8>, array: &ArrayRef<'_>, compression: Compression) 
 pub fn read<'a>(cursor: &mut Cursor<'a>) -> Result<ArrayImage<'a>, DecodeError> {
     const ELEMENT_BYTES_MIN: usize = 3;
     let count = length::read_count(cursor, ELEMENT_BYTES_MIN)?;
-    let next_index = match length::read_plain(cursor)? {
-        0 => 0,
-        // The highest number stands for none.
-        1 => length::read_plain(cursor)?.wrapping_add(1),
-        _ => return Err(DecodeError::Corrupt("array with an unknown flag")),
-    };
+    let next_index = read_next_index(cursor)?;
     // Grows as elements are read: one in memory is much larger than the shortest one in the input.
     let mut elements: Vec<(u64, Cow<'a, [u8]>)> = Vec::new();
     for _ in 0..count {
-        let index = length::read_plain(cursor)?;
-        if index == u64::MAX || elements.last().is_some_and(|last| last.0 >= index) {
-            return Err(DecodeError::Corrupt(
-                "array with an index out of order or range",
-            ));
-        }
-        let value = match length::read_plain(cursor)? {
-            STRING | SHORT_STRING => string::read(cursor)?,
-            INTEGER => integer::text(i64::from_le_bytes(cursor.array()?)).into(),
-            DOUBLE => double_text(double::read_binary(cursor)?)
-                .into_bytes()
-                .into(),
-            _ => return Err(DecodeError::Corrupt("array element of an unknown form")),
-        };
-        elements.push((index, value));
+        let before = elements.last().map(|last| last.0);
+        elements.push(read_element(cursor, before)?);
     }
     match elements.is_empty() {
         true => Err(DecodeError::EmptyCollection),
@@ -110,6 +108,38 @@ pub fn read<'a>(cursor: &mut Cursor<'a>) -> Result<ArrayImage<'a>, DecodeError> 
             next_index,
         }),
     }
+}
+
+/// Reads the index of the next insert, which follows the count.
+pub(super) fn read_next_index(cursor: &mut Cursor<'_>) -> Result<u64, DecodeError> {
+    match length::read_plain(cursor)? {
+        0 => Ok(0),
+        // The highest number stands for none.
+        1 => Ok(length::read_plain(cursor)?.wrapping_add(1)),
+        _ => Err(DecodeError::Corrupt("array with an unknown flag")),
+    }
+}
+
+/// Reads an element, whose index must be higher than the one `before`.
+pub(super) fn read_element<'a>(
+    cursor: &mut Cursor<'a>,
+    before: Option<u64>,
+) -> Result<(u64, Cow<'a, [u8]>), DecodeError> {
+    let index = length::read_plain(cursor)?;
+    if index == u64::MAX || before.is_some_and(|before| before >= index) {
+        return Err(DecodeError::Corrupt(
+            "array with an index out of order or range",
+        ));
+    }
+    let value = match length::read_plain(cursor)? {
+        STRING | SHORT_STRING => string::read(cursor)?,
+        INTEGER => integer::text(i64::from_le_bytes(cursor.array()?)).into(),
+        DOUBLE => double_text(double::read_binary(cursor)?)
+            .into_bytes()
+            .into(),
+        _ => return Err(DecodeError::Corrupt("array element of an unknown form")),
+    };
+    Ok((index, value))
 }
 
 fn double_text(number: f64) -> String {

@@ -14,6 +14,8 @@ pub struct Cursor<'a> {
     rest: &'a [u8],
     /// Bytes of the file after the slice, not read yet.
     behind: u64,
+    /// How many more bytes may be decompressed.
+    unpacked_max: u64,
 }
 
 impl<'a> Cursor<'a> {
@@ -27,7 +29,21 @@ impl<'a> Cursor<'a> {
         Cursor {
             rest: bytes,
             behind,
+            unpacked_max: u64::MAX,
         }
+    }
+
+    /// From now on, reading fails with [`TOO_LARGE`] once compressed strings come to more than `bytes`.
+    pub(super) fn limit_unpacked(&mut self, bytes: u64) {
+        self.unpacked_max = bytes;
+    }
+
+    /// Counts a string that is about to be decompressed to `len` bytes.
+    pub(super) fn count_unpacked(&mut self, len: u64) -> Result<(), DecodeError> {
+        if self.unpacked_max != u64::MAX {
+            self.unpacked_max = self.unpacked_max.checked_sub(len).ok_or(TOO_LARGE)?;
+        }
+        Ok(())
     }
 
     /// How many bytes are left.
@@ -79,6 +95,10 @@ impl<'a> Cursor<'a> {
         self.array().map(|[byte]| byte)
     }
 }
+
+/// See [`Cursor::limit_unpacked`].
+pub(super) const TOO_LARGE: DecodeError =
+    DecodeError::Corrupt("the value is too large to be read at once");
 
 const TRUNCATED: DecodeError = DecodeError::Corrupt("the value ends too early");
 

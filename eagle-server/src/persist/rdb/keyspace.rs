@@ -1,11 +1,12 @@
 //! Encoding the keys of the keyspace, and storing decoded values. All other modules here know only bytes and plain
 //! values.
 
+use std::borrow::Cow;
 use std::ops::Range;
-use std::sync::atomic::Ordering::Relaxed;
 
 use eagle_core::store::{
-    Encoding, HashField, KeyInfo, Kind, StoreError, StringForm, StringRead, Text, Ttl, View,
+    AddRule, Encoding, End, FieldTtl, HashField, KeyInfo, Kind, StoreError, StringForm, StringRead,
+    Text, Ttl, View,
 };
 use itoa::Buffer;
 
@@ -91,11 +92,7 @@ pub fn write_value_for(
         Kind::Array => array::write(out, &view.array(db, key)?.expect(LOCKED), compression),
         Kind::List => {
             let list = view.list(db, key)?.expect(LOCKED);
-            let settings = view.settings();
-            let limits = NodeLimits {
-                fill: settings.list_fill.load(Relaxed),
-                plain_bytes_min: settings.list_plain_bytes_min.load(Relaxed) as usize,
-            };
+            let limits = NodeLimits::of(view.settings());
             make_room(out, list.len() as usize, list.iter().map(<[u8]>::len));
             list::write(out, list.iter(), limits, compression);
         }
@@ -161,15 +158,61 @@ pub fn store_value(
             });
             view.set_hash(db, key, &fields.collect::<Vec<_>>(), ttl)
         }
-        Value::List(elements) => {
-            let elements: Vec<&[u8]> = elements.iter().map(|element| &element[..]).collect();
-            view.set_list(db, key, &elements, ttl)
-        }
+        Value::List(elements) => view.set_list(db, key, &slices(elements), ttl),
         Value::Set(members) => {
             let members: Vec<_> = members.iter().map(|member| Text::Bytes(member)).collect();
             view.set_set(db, key, &members, ttl)
         }
     }
+}
+
+/// Adds a further piece of a list, set, hash, sorted set or array to the value at `key`. Returns whether all its
+/// elements were new.
+pub(in crate::persist) fn extend_value(
+    view: &mut View<'_>,
+    db: u8,
+    key: &[u8],
+    piece: &Value<'_>,
+) -> Result<bool, StoreError> {
+    Ok(match piece {
+        Value::List(elements) => {
+            view.list_push(db, key, &slices(elements), End::Tail)?;
+            true
+        }
+        Value::Set(members) => view.set_add(db, key, &slices(members))? == members.len(),
+        Value::Zset(members) => {
+            let added = view.zset_add(db, key, &by_ref(members), AddRule::default())?;
+            added.added == members.len()
+        }
+        Value::Hash(pairs) => {
+            let pairs: Vec<_> = pairs
+                .iter()
+                .map(|(name, value)| (&name[..], &value[..]))
+                .collect();
+            view.hash_set_many(db, key, &pairs)? == pairs.len()
+        }
+        Value::TimedHash(fields) => {
+            let mut new = 0;
+            for alike in fields.chunk_by(|a, b| a.2 == b.2) {
+                let pairs: Vec<_> = alike
+                    .iter()
+                    .map(|(name, value, _)| (&name[..], &value[..]))
+                    .collect();
+                let ttl = alike[0].2.map_or(FieldTtl::Clear, FieldTtl::At);
+                new += view.hash_set_timed(db, key, &pairs, ttl)?;
+            }
+            new == fields.len()
+        }
+        Value::Array(image) => {
+            image.add_to(view, db, key)?;
+            true
+        }
+        _ => unreachable!("other values have no such pieces"),
+    })
+}
+
+fn slices<'s>(strings: &'s [Cow<'_, [u8]>]) -> Vec<&'s [u8]> {
+    strings.iter().map(|string| &string[..]).collect()
 }
 
 fn by_ref<'m>(members: &'m [Scored<'_>]) -> Vec<(&'m [u8], f64)> {

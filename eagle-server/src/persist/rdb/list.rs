@@ -11,6 +11,9 @@
 //! writing, as if the elements had been pushed to the tail one by one.
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering::Relaxed;
+
+use eagle_core::store::Settings;
 
 use super::cursor::Cursor;
 use super::string::{self, Compression};
@@ -36,27 +39,37 @@ pub(super) fn read<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Elements<'a>
     } else {
         let count = length::read_count(cursor, ELEMENT_BYTES_MIN)?;
         for _ in 0..count {
-            match kind {
-                LIST => elements.push(string::read(cursor)?),
-                LIST_QUICKLIST => elements.extend(unpack(string::read(cursor)?, ziplist_strings)?),
-                _ => match length::read_plain(cursor)? {
-                    PLAIN => {
-                        let element = string::read(cursor)?;
-                        if element.is_empty() {
-                            return Err(DecodeError::Corrupt("list node without bytes"));
-                        }
-                        elements.push(element);
-                    }
-                    PACKED => elements.extend(unpack(string::read(cursor)?, listpack_strings)?),
-                    _ => return Err(DecodeError::Corrupt("list node of an unknown container")),
-                },
-            }
+            read_node(kind, cursor, &mut elements)?;
         }
     }
     if elements.is_empty() {
         return Err(DecodeError::EmptyCollection);
     }
     Ok(elements)
+}
+
+/// Reads one of the counted parts of a list, and appends its elements. After an error, none is appended.
+pub(super) fn read_node<'a>(
+    kind: u8,
+    cursor: &mut Cursor<'a>,
+    elements: &mut Elements<'a>,
+) -> Result<(), DecodeError> {
+    match kind {
+        LIST => elements.push(string::read(cursor)?),
+        LIST_QUICKLIST => elements.extend(unpack(string::read(cursor)?, ziplist_strings)?),
+        _ => match length::read_plain(cursor)? {
+            PLAIN => {
+                let element = string::read(cursor)?;
+                if element.is_empty() {
+                    return Err(DecodeError::Corrupt("list node without bytes"));
+                }
+                elements.push(element);
+            }
+            PACKED => elements.extend(unpack(string::read(cursor)?, listpack_strings)?),
+            _ => return Err(DecodeError::Corrupt("list node of an unknown container")),
+        },
+    }
+    Ok(())
 }
 
 /// How elements are grouped into nodes.
@@ -69,6 +82,14 @@ pub struct NodeLimits {
 }
 
 impl NodeLimits {
+    /// The limits that are in force.
+    pub(super) fn of(settings: &Settings) -> NodeLimits {
+        NodeLimits {
+            fill: settings.list_fill.load(Relaxed),
+            plain_bytes_min: settings.list_plain_bytes_min.load(Relaxed) as usize,
+        }
+    }
+
     /// Whether one packed node can take all these elements. Reads no more of them than it takes.
     pub fn fit_one_node<'e>(&self, mut elements: impl Iterator<Item = &'e [u8]>) -> bool {
         let mut packed = listpack::ListpackWriter::default();
@@ -97,6 +118,58 @@ impl NodeLimits {
     }
 }
 
+/// Groups elements into nodes, and writes the nodes.
+pub(super) struct NodeWriter {
+    limits: NodeLimits,
+    compression: Compression,
+    /// The node that is being filled.
+    packed: listpack::ListpackWriter,
+    /// How many nodes have been written.
+    pub(super) nodes: u64,
+}
+
+impl NodeWriter {
+    pub(super) fn new(limits: NodeLimits, compression: Compression) -> NodeWriter {
+        NodeWriter {
+            limits,
+            compression,
+            packed: listpack::ListpackWriter::default(),
+            nodes: 0,
+        }
+    }
+
+    /// Adds an element, and appends the nodes that are complete then.
+    pub(super) fn push(&mut self, out: &mut Vec<u8>, element: &[u8]) {
+        let is_plain = element.len() >= self.limits.plain_bytes_min;
+        if is_plain
+            || !self
+                .limits
+                .admit(self.packed.len(), self.packed.bytes(), element.len())
+        {
+            self.end_node(out);
+        }
+        if is_plain {
+            self.write(out, PLAIN, element);
+        } else {
+            self.packed.push(element);
+        }
+    }
+
+    /// Appends the node that is being filled, if it has elements.
+    pub(super) fn end_node(&mut self, out: &mut Vec<u8>) {
+        if !self.packed.is_empty() {
+            let blob = std::mem::take(&mut self.packed).finish();
+            self.write(out, PACKED, &blob);
+        }
+    }
+
+    fn write(&mut self, out: &mut Vec<u8>, container: u64, bytes: &[u8]) {
+        self.nodes += 1;
+        length::write(out, container);
+        string::write(out, bytes, self.compression);
+    }
+}
+
 /// Appends a list with its type byte.
 pub fn write<'e>(
     out: &mut Vec<u8>,
@@ -104,34 +177,15 @@ pub fn write<'e>(
     limits: NodeLimits,
     compression: Compression,
 ) {
-    let mut nodes = 0;
-    let mut packed = listpack::ListpackWriter::default();
-    let mut end = |out: &mut Vec<u8>, container, bytes: &[u8]| {
-        nodes += 1;
-        length::write(out, container);
-        string::write(out, bytes, compression);
-    };
+    let mut writer = NodeWriter::new(limits, compression);
     out.push(LIST_QUICKLIST_2);
     // The number of nodes is known only at the end, so reserve room for it.
     let start = out.len();
     out.resize(start + length::BYTES_MAX, 0);
-    for element in elements {
-        let is_plain = element.len() >= limits.plain_bytes_min;
-        let fits = !is_plain && limits.admit(packed.len(), packed.bytes(), element.len());
-        if !fits && !packed.is_empty() {
-            end(out, PACKED, &std::mem::take(&mut packed).finish());
-        }
-        if is_plain {
-            end(out, PLAIN, element);
-        } else {
-            packed.push(element);
-        }
-    }
-    if !packed.is_empty() {
-        end(out, PACKED, &packed.finish());
-    }
+    elements.for_each(|element| writer.push(out, element));
+    writer.end_node(out);
     let mut count = Vec::with_capacity(length::BYTES_MAX);
-    length::write(&mut count, nodes);
+    length::write(&mut count, writer.nodes);
     out[start..][..count.len()].copy_from_slice(&count);
     out.drain(start + count.len()..start + length::BYTES_MAX);
 }

@@ -30,6 +30,9 @@ const HASHES: usize = 1 << 16;
 /// input.
 const EXPANSION_MAX: usize = MATCH_BYTES_MAX / 3;
 
+pub(super) const TOO_SHORT: DecodeError =
+    DecodeError::Corrupt("compressed string is shorter than announced");
+
 /// The input of compression.
 pub trait Plain {
     /// Its length.
@@ -100,6 +103,19 @@ impl<F: FnMut(Range<usize>, &mut Vec<u8>)> Plain for Window<F> {
 /// result would end within the last few of them. If it returns `None`, some bytes may have been appended.
 pub fn compress(out: &mut Vec<u8>, mut input: impl Plain, bytes_max: usize) -> Option<()> {
     RECENT.with_borrow_mut(|recent| compress_with(recent, out, &mut input, bytes_max))
+}
+
+/// Appends `input` as compressed bytes, even if that makes it longer. They refer to nothing before them, so the results
+/// for the pieces of a string are together a compressed form of the string.
+pub(super) fn compress_piece(out: &mut Vec<u8>, input: &[u8]) {
+    let start = out.len();
+    if compress(out, input, input.len()).is_none() {
+        out.truncate(start);
+        for literals in input.chunks(LITERALS_MAX) {
+            out.push(literals.len() as u8 - 1);
+            out.extend_from_slice(literals);
+        }
+    }
 }
 
 fn compress_with(
@@ -178,23 +194,12 @@ pub(super) fn walk<'a>(
         ))?;
     let (mut len, mut rest) = (0, input);
     while let Some(step) = Step::split_off(&mut rest)? {
-        if step.len() > plain_len - len {
-            return Err(DecodeError::Corrupt(
-                "compressed string is longer than announced",
-            ));
-        }
-        if matches!(step, Step::Match { distance, .. } if distance > len) {
-            return Err(DecodeError::Corrupt(
-                "compressed string refers to before its start",
-            ));
-        }
+        step.check(len as u64, plain_len as u64)?;
         len += step.len();
         visit(plain_len, step);
     }
     if len != plain_len {
-        return Err(DecodeError::Corrupt(
-            "compressed string is shorter than announced",
-        ));
+        return Err(TOO_SHORT);
     }
     Ok(())
 }
@@ -340,6 +345,9 @@ impl Output<'_> {
     }
 }
 
+/// The most input that one [`Step`] takes.
+pub(super) const STEP_BYTES_MAX: usize = 1 + LITERALS_MAX;
+
 /// One control byte with what belongs to it.
 pub(super) enum Step<'a> {
     Literals(&'a [u8]),
@@ -373,7 +381,23 @@ impl<'a> Step<'a> {
         }
     }
 
-    fn len(&self) -> usize {
+    /// Checks that this step can follow `done` bytes of output, in a string of `plain_len` bytes.
+    #[inline]
+    pub(super) fn check(&self, done: u64, plain_len: u64) -> Result<(), DecodeError> {
+        if self.len() as u64 > plain_len - done {
+            return Err(DecodeError::Corrupt(
+                "compressed string is longer than announced",
+            ));
+        }
+        if matches!(*self, Step::Match { distance, .. } if distance as u64 > done) {
+            return Err(DecodeError::Corrupt(
+                "compressed string refers to before its start",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn len(&self) -> usize {
         match self {
             Step::Literals(bytes) => bytes.len(),
             Step::Match { len, .. } => *len,

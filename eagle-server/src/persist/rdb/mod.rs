@@ -5,7 +5,8 @@
 //! (primitives), `listpack`, `ziplist`, `zipmap`, `intset` (packed blobs inside strings), `value` (a whole value
 //! after its type byte), `dump` (the format of DUMP and RESTORE), `convert` (from one version to another). Beside them,
 //! `keyspace` encodes keys and stores
-//! decoded values, and `writer` and `reader` handle whole files.
+//! decoded values, `writer` and `reader` handle whole files, and `piece_writer`, `piece_reader` and `stream_reader`
+//! the large values in them.
 
 pub mod array;
 pub mod convert;
@@ -27,9 +28,12 @@ pub mod lzf;
 mod module;
 mod older_stream;
 pub mod packed_string;
+pub(super) mod piece_reader;
+pub(super) mod piece_writer;
 pub mod read_error;
 pub mod reader;
 pub mod stream;
+pub(super) mod stream_reader;
 pub mod string;
 pub mod timed_hash;
 pub mod value;

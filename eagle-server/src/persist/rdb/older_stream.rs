@@ -108,7 +108,7 @@ fn rewrite_group(
     Ok(())
 }
 
-fn skip_producers(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
+pub(super) fn skip_producers(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
     skip_numbers(cursor, 2)?;
     for _ in 0..length::read_count(cursor, 2)? {
         string::read(cursor)?;

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 use std::io::Read;
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, TOO_LARGE};
 use super::read_error::{self, FileAuthor, ReadError};
 use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
 use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
 use super::{
-    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, stream, string,
+    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, piece_reader, stream,
+    string,
 };
 
 /// Valkey has its own signature for its own version numbers.
@@ -53,6 +54,25 @@ pub struct Key<'a> {
     pub kind: u8,
     /// The value as it is in the file. After its type byte, that is the body of a DUMP payload.
     pub encoded: &'a [u8],
+}
+
+/// A key whose value is too large to be read at once. The value comes next in the file.
+pub(in crate::persist) struct LargeKey {
+    pub db: u64,
+    pub key: Vec<u8>,
+    /// Unix milliseconds.
+    pub expires_at_ms: Option<u64>,
+    pub last_use: Use,
+    /// The type byte of the value.
+    pub kind: u8,
+}
+
+/// What comes next in a file.
+pub(in crate::persist) enum Next<T> {
+    /// A record, as the caller has taken it.
+    Taken(T),
+    Large(LargeKey),
+    End,
 }
 
 /// A file being read.
@@ -124,11 +144,31 @@ impl<R: Read> Reader<R> {
 
     /// Passes the next record to `take`. `None` after the last one, if the checksum is right.
     pub fn next<T>(&mut self, take: impl FnOnce(Record<'_>) -> T) -> Result<Option<T>, ReadError> {
+        Ok(match self.next_of(false, take)? {
+            Next::Taken(taken) => Some(taken),
+            Next::End => None,
+            Next::Large(_) => unreachable!("all values are read whole"),
+        })
+    }
+
+    /// Like [`Reader::next`], but stops before a large value. The caller must then read that with [`piece_reader::read`].
+    pub(in crate::persist) fn next_small<T>(
+        &mut self,
+        take: impl FnOnce(Record<'_>) -> T,
+    ) -> Result<Next<T>, ReadError> {
+        self.next_of(true, take)
+    }
+
+    fn next_of<T>(
+        &mut self,
+        has_pieces: bool,
+        take: impl FnOnce(Record<'_>) -> T,
+    ) -> Result<Next<T>, ReadError> {
         loop {
             let bytes = &self.window[self.passed..];
             let mut cursor = Cursor::partial(bytes, self.behind);
             let mut db = self.db;
-            let parsed = parse(&mut cursor, &mut db, self.version);
+            let parsed = parse(&mut cursor, &mut db, self.version, has_pieces);
             let len = bytes.len() - cursor.remaining();
             let at = self.window_at + self.passed as u64;
             match parsed {
@@ -139,7 +179,11 @@ impl<R: Read> Reader<R> {
                     let taken = take(record);
                     self.db = db;
                     self.pass(len);
-                    return Ok(Some(taken));
+                    return Ok(Next::Taken(taken));
+                }
+                Ok(Parsed::Large(key)) => {
+                    self.pass(len);
+                    return Ok(Next::Large(key));
                 }
                 Ok(Parsed::Hint) => {
                     self.db = db;
@@ -148,7 +192,7 @@ impl<R: Read> Reader<R> {
                 Ok(Parsed::End) => {
                     self.pass(len);
                     self.check_end()?;
-                    return Ok(None);
+                    return Ok(Next::End);
                 }
                 Ok(Parsed::Unknown(opcode)) => {
                     return Err(ReadError::Unknown {
@@ -172,6 +216,32 @@ impl<R: Read> Reader<R> {
                 Err(error) => return Err(ReadError::Damaged { at, error }),
             }
         }
+    }
+
+    /// Reads a part of a large value. `parse` is called again from the same place, with more bytes, for as long as it
+    /// finds them incomplete.
+    pub(super) fn part<T>(
+        &mut self,
+        mut parse: impl FnMut(&mut Cursor<'_>) -> Result<T, DecodeError>,
+    ) -> Result<T, ReadError> {
+        loop {
+            let bytes = &self.window[self.passed..];
+            let mut cursor = Cursor::partial(bytes, self.behind);
+            match parse(&mut cursor) {
+                Ok(parsed) => {
+                    self.pass(bytes.len() - cursor.remaining());
+                    return Ok(parsed);
+                }
+                Err(DecodeError::Incomplete) => self.fill()?,
+                Err(error) => return Err(self.damaged(error)),
+            }
+        }
+    }
+
+    /// The error for damage at the present position.
+    pub(super) fn damaged(&self, error: DecodeError) -> ReadError {
+        let at = self.position();
+        ReadError::Damaged { at, error }
     }
 
     /// Where the next record begins.
@@ -237,6 +307,7 @@ impl<R: Read> Reader<R> {
 
 enum Parsed<'a> {
     Record(Record<'a>),
+    Large(LargeKey),
     /// A record that can be ignored.
     Hint,
     End,
@@ -250,6 +321,7 @@ fn parse<'a>(
     cursor: &mut Cursor<'a>,
     db: &mut u64,
     version: u32,
+    has_pieces: bool,
 ) -> Result<Parsed<'a>, DecodeError> {
     let (mut expires_at_ms, mut last_use) = (None, Use::Unknown);
     let is_of_valkey = version >= VERSION_VALKEY.into();
@@ -325,7 +397,7 @@ fn parse<'a>(
             HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode)),
             kind => {
                 *cursor = behind_opcode;
-                return parse_key(cursor, kind, *db, expires_at_ms, last_use);
+                return parse_key(cursor, kind, *db, expires_at_ms, last_use, has_pieces);
             }
         }
     }
@@ -341,19 +413,24 @@ fn skip_import(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Reads a key and its value, which follow the type byte `kind`.
+/// Reads a key and its value, which follow the type byte `kind`. With `has_pieces`, stops before a large value.
 fn parse_key<'a>(
     cursor: &mut Cursor<'a>,
     kind: u8,
     db: u64,
     expires_at_ms: Option<u64>,
     last_use: Use,
+    has_pieces: bool,
 ) -> Result<Parsed<'a>, DecodeError> {
     let key = string::read(cursor)?;
     if module::TYPES.contains(&kind) {
         return Ok(Parsed::Module(length::read_plain(cursor)?, Some(key)));
     }
     let mut at_value = cursor.clone();
+    let whole_bytes_max = piece_reader::whole_bytes_max(kind).filter(|_| has_pieces);
+    if let Some(bytes_max) = whole_bytes_max {
+        cursor.limit_unpacked(bytes_max as u64);
+    }
     let value = match stream::Form::of(kind) {
         Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
         None => Value::read_as(kind, cursor),
@@ -368,6 +445,21 @@ fn parse_key<'a>(
             kind,
             encoded: at_value.take((at_value.remaining() - cursor.remaining()) as u64)?,
         }))),
+        Err(error)
+            if error == TOO_LARGE
+                || error == DecodeError::Incomplete
+                    && whole_bytes_max
+                        .is_some_and(|bytes_max| at_value.remaining() >= bytes_max) =>
+        {
+            *cursor = at_value;
+            Ok(Parsed::Large(LargeKey {
+                db,
+                key: key.into_owned(),
+                expires_at_ms,
+                last_use,
+                kind,
+            }))
+        }
         Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(Record::Empty { db, key })),
         Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind)),
         Err(error) => Err(error),

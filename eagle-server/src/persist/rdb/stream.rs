@@ -16,8 +16,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use eagle_core::store::{
-    ConsumerImage, GroupImage, GroupRef, NodeImage, PendingImage, StreamId, StreamImage,
-    StreamNode, StreamRef,
+    ConsumerImage, GroupImage, NodeImage, PendingImage, StreamId, StreamImage, StreamNode,
+    StreamRef,
 };
 
 use super::cursor::Cursor;
@@ -25,9 +25,13 @@ use super::element::Element;
 use super::string::{self, Compression};
 use super::value::{STREAM, STREAM_2, STREAM_3};
 use super::{DecodeError, integer, length, listpack};
+use crate::persist::pieces::{Budget, StreamPart, StreamPosition};
 
 const DELETED: i64 = 1;
 const SAME_NAMES: i64 = 2;
+
+/// A pending entry has no consumer yet.
+const NOBODY: usize = usize::MAX;
 
 /// Versions of the encoding, each with its own type byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,52 +47,61 @@ pub enum Form {
 /// Appends a stream in the second or the third form.
 pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, form: Form, compression: Compression) {
     length::write(out, stream.node_count());
-    for node in stream.iter_nodes() {
-        string::write(out, &node.id().to_be_bytes(), Compression::Off);
-        string::write(out, &packed(&node), compression);
+    StreamPosition::default().visit(stream, &mut Budget::unlimited(), |part| {
+        write_part(out, stream, part, form, compression);
+    });
+}
+
+/// Appends a part of a stream. The number of nodes comes before all parts.
+pub(super) fn write_part(
+    out: &mut Vec<u8>,
+    stream: &StreamRef<'_>,
+    part: StreamPart<'_, '_>,
+    form: Form,
+    compression: Compression,
+) {
+    match part {
+        StreamPart::Node(node) => {
+            string::write(out, &node.id().to_be_bytes(), Compression::Off);
+            string::write(out, &packed(node), compression);
+        }
+        StreamPart::Ids => {
+            length::write(out, stream.len());
+            for id in [stream.last_id(), stream.first_id(), stream.max_deleted_id()] {
+                write_id(out, id);
+            }
+            length::write(out, stream.entries_added());
+            length::write(out, stream.group_count());
+        }
+        StreamPart::Group(group) => {
+            string::write(out, group.name(), compression);
+            write_id(out, group.last_id());
+            length::write(out, group.entries_read().unwrap_or(u64::MAX));
+            length::write(out, group.pending_len());
+        }
+        StreamPart::Pending(pending) => {
+            out.extend_from_slice(&pending.id.to_be_bytes());
+            out.extend_from_slice(&pending.delivered_ms.to_le_bytes());
+            length::write(out, pending.deliveries);
+        }
+        StreamPart::Consumers(count) => length::write(out, count),
+        StreamPart::Consumer(_, consumer) => {
+            string::write(out, consumer.name(), compression);
+            out.extend_from_slice(&consumer.seen_ms().to_le_bytes());
+            if form >= Form::Third {
+                // -1: never.
+                let active_ms = consumer.active_ms().unwrap_or(u64::MAX);
+                out.extend_from_slice(&active_ms.to_le_bytes());
+            }
+            length::write(out, consumer.pending_len());
+        }
+        StreamPart::Owned(_, pending) => out.extend_from_slice(&pending.id.to_be_bytes()),
     }
-    length::write(out, stream.len());
-    for id in [stream.last_id(), stream.first_id(), stream.max_deleted_id()] {
-        write_id(out, id);
-    }
-    length::write(out, stream.entries_added());
-    let groups = stream.groups();
-    length::write(out, groups.len() as u64);
-    groups
-        .iter()
-        .for_each(|group| write_group(out, group, form, compression));
 }
 
 fn write_id(out: &mut Vec<u8>, id: StreamId) {
     length::write(out, id.ms);
     length::write(out, id.seq);
-}
-
-fn write_group(out: &mut Vec<u8>, group: &GroupRef<'_>, form: Form, compression: Compression) {
-    string::write(out, group.name(), compression);
-    write_id(out, group.last_id());
-    length::write(out, group.entries_read().unwrap_or(u64::MAX));
-    length::write(out, group.pending_len());
-    for pending in group.pending_from(StreamId::MIN) {
-        out.extend_from_slice(&pending.id.to_be_bytes());
-        out.extend_from_slice(&pending.delivered_ms.to_le_bytes());
-        length::write(out, pending.deliveries);
-    }
-    let consumers = group.consumers();
-    length::write(out, consumers.len() as u64);
-    for consumer in consumers {
-        string::write(out, consumer.name(), compression);
-        out.extend_from_slice(&consumer.seen_ms().to_le_bytes());
-        if form >= Form::Third {
-            // -1: never.
-            let active_ms = consumer.active_ms().unwrap_or(u64::MAX);
-            out.extend_from_slice(&active_ms.to_le_bytes());
-        }
-        length::write(out, consumer.pending_len());
-        for pending in consumer.pending_from(StreamId::MIN) {
-            out.extend_from_slice(&pending.id.to_be_bytes());
-        }
-    }
 }
 
 /// The listpack of a node.
@@ -129,7 +142,7 @@ fn push(out: &mut listpack::ListpackWriter, value: i64) {
     out.push(itoa::Buffer::new().format(value).as_bytes());
 }
 
-const UNORDERED: DecodeError = DecodeError::Corrupt("stream entries out of order");
+pub(super) const UNORDERED: DecodeError = DecodeError::Corrupt("stream entries out of order");
 
 impl Form {
     /// The version that a type byte means, if it is that of a stream.
@@ -145,7 +158,7 @@ impl Form {
 
 /// Which entries of a node are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Entries {
+pub(super) enum Entries {
     All,
     Live,
 }
@@ -191,22 +204,59 @@ fn read_entries(
     /// The shortest group: a name and five numbers.
     const GROUP_BYTES_MIN: usize = 6;
     let mut image = StreamImage::default();
-    let (mut after, mut first) = (None, None);
+    let mut seen = SeenNodes::default();
     for _ in 0..length::read_count(cursor, NODE_BYTES_MIN)? {
-        let id = <[u8; 16]>::try_from(&*string::read(cursor)?)
-            .map_err(|_| DecodeError::Corrupt("stream node with an id of another size"))?;
-        let blob = string::read(cursor)?;
-        let before = after;
-        let id = StreamId::from_be_bytes(id);
-        let node = read_node(id, &blob, wanted, &mut after, &mut first)?;
-        // A node with only deleted entries may have given nothing.
-        if after != before {
-            image.nodes.push(node);
-        }
+        image
+            .nodes
+            .extend(read_next_node(cursor, wanted, &mut seen)?);
     }
+    let told = read_ids(cursor, form, &seen, &mut image)?;
+    let mut names = HashMap::new();
+    for _ in 0..length::read_count(cursor, GROUP_BYTES_MIN)? {
+        let group = read_group(cursor, form, &image, seen.len)?;
+        if names.insert(group.name.clone(), ()).is_some() {
+            return Err(DecodeError::Corrupt("stream with a group twice"));
+        }
+        image.groups.push(group);
+    }
+    Ok((image, told))
+}
+
+/// What is known from the nodes that have been read.
+#[derive(Default)]
+pub(super) struct SeenNodes {
+    /// The last entry, and the first one that is not deleted.
+    last: Option<StreamId>,
+    first: Option<StreamId>,
+    /// The number of entries that are not deleted.
+    pub(super) len: u64,
+}
+
+/// Reads a node. `None` if it has no wanted entry. If the input is incomplete, `seen` is unchanged.
+pub(super) fn read_next_node(
+    cursor: &mut Cursor<'_>,
+    wanted: Entries,
+    seen: &mut SeenNodes,
+) -> Result<Option<NodeImage>, DecodeError> {
+    let id = <[u8; 16]>::try_from(&*string::read(cursor)?)
+        .map_err(|_| DecodeError::Corrupt("stream node with an id of another size"))?;
+    let blob = string::read(cursor)?;
+    let (id, before) = (StreamId::from_be_bytes(id), seen.last);
+    let node = read_node(id, &blob, wanted, &mut seen.last, &mut seen.first)?;
+    seen.len += node.live();
+    Ok((seen.last != before).then_some(node))
+}
+
+/// Reads the IDs and counters that follow the nodes into `image`. Returns the length that the stream states.
+pub(super) fn read_ids(
+    cursor: &mut Cursor<'_>,
+    form: Form,
+    seen: &SeenNodes,
+    image: &mut StreamImage,
+) -> Result<u64, DecodeError> {
     let told = length::read_number(cursor)?;
     image.last_id = read_id(cursor)?;
-    if after.is_some_and(|last| last > image.last_id) {
+    if seen.last.is_some_and(|last| last > image.last_id) {
         return Err(UNORDERED);
     }
     if form >= Form::Second {
@@ -214,18 +264,10 @@ fn read_entries(
         image.max_deleted_id = read_id(cursor)?;
         image.entries_added = length::read_number(cursor)?;
     } else {
-        image.first_id = first.unwrap_or_default();
-        image.entries_added = told.max(image.len());
+        image.first_id = seen.first.unwrap_or_default();
+        image.entries_added = told.max(seen.len);
     }
-    let mut names = HashMap::new();
-    for _ in 0..length::read_count(cursor, GROUP_BYTES_MIN)? {
-        let group = read_group(cursor, form, &image)?;
-        if names.insert(group.name.clone(), ()).is_some() {
-            return Err(DecodeError::Corrupt("stream with a group twice"));
-        }
-        image.groups.push(group);
-    }
-    Ok((image, told))
+    Ok(told)
 }
 
 fn read_id(cursor: &mut Cursor<'_>) -> Result<StreamId, DecodeError> {
@@ -361,31 +403,14 @@ fn read_group(
     cursor: &mut Cursor<'_>,
     form: Form,
     stream: &StreamImage,
+    len: u64,
 ) -> Result<GroupImage, DecodeError> {
     const PENDING_BYTES_MIN: usize = 16 + 8 + 1;
     const CONSUMER_BYTES_MIN: usize = 1 + 8 + 1;
-    /// The entry has no consumer yet.
-    const NOBODY: usize = usize::MAX;
-    let name = string::read(cursor)?.into_owned();
-    let last_id = read_id(cursor)?;
-    let entries_read = match form {
-        Form::First => entries_up_to(stream, last_id),
-        _ => Some(length::read_number(cursor)?).filter(|&read| read != u64::MAX),
-    };
-    let mut group = GroupImage {
-        name,
-        last_id,
-        entries_read,
-        ..GroupImage::default()
-    };
+    let mut group = read_group_head(cursor, form, stream, len)?;
     let mut index = HashMap::new();
     for at in 0..length::read_count(cursor, PENDING_BYTES_MIN)? {
-        let pending = PendingImage {
-            id: StreamId::from_be_bytes(cursor.array()?),
-            delivered_ms: u64::from_le_bytes(cursor.array()?),
-            deliveries: length::read_number(cursor)?,
-            consumer: NOBODY,
-        };
+        let pending = read_pending(cursor)?;
         if group
             .pendings
             .last()
@@ -398,13 +423,7 @@ fn read_group(
     }
     let mut names = HashMap::new();
     for number in 0..length::read_count(cursor, CONSUMER_BYTES_MIN)? {
-        let name = string::read(cursor)?.into_owned();
-        let seen_ms = u64::from_le_bytes(cursor.array()?);
-        let active_ms = match form >= Form::Third {
-            // -1: never.
-            true => u64::try_from(i64::from_le_bytes(cursor.array()?)).ok(),
-            false => Some(seen_ms),
-        };
+        let consumer = read_consumer(cursor, form)?;
         for _ in 0..length::read_count(cursor, 16)? {
             let id = StreamId::from_be_bytes(cursor.array()?);
             let Some(&at) = index.get(&id) else {
@@ -416,14 +435,10 @@ fn read_group(
             }
             *owner = number;
         }
-        if names.insert(name.clone(), ()).is_some() {
+        if names.insert(consumer.name.clone(), ()).is_some() {
             return Err(DecodeError::Corrupt("Duplicate stream consumer detected"));
         }
-        group.consumers.push(ConsumerImage {
-            name,
-            seen_ms,
-            active_ms,
-        });
+        group.consumers.push(consumer);
     }
     if group
         .pendings
@@ -435,9 +450,60 @@ fn read_group(
     Ok(group)
 }
 
-/// How many entries had been added up to `id`, as far as that follows from a stream that does not store it.
-fn entries_up_to(stream: &StreamImage, id: StreamId) -> Option<u64> {
-    let (added, len) = (stream.entries_added, stream.len());
+/// Reads a group up to its pending entries. `len` is the length of the stream.
+pub(super) fn read_group_head(
+    cursor: &mut Cursor<'_>,
+    form: Form,
+    stream: &StreamImage,
+    len: u64,
+) -> Result<GroupImage, DecodeError> {
+    let name = string::read(cursor)?.into_owned();
+    let last_id = read_id(cursor)?;
+    let entries_read = match form {
+        Form::First => entries_up_to(stream, len, last_id),
+        _ => Some(length::read_number(cursor)?).filter(|&read| read != u64::MAX),
+    };
+    Ok(GroupImage {
+        name,
+        last_id,
+        entries_read,
+        ..GroupImage::default()
+    })
+}
+
+/// Reads a pending entry of a group. Its consumer comes later.
+pub(super) fn read_pending(cursor: &mut Cursor<'_>) -> Result<PendingImage, DecodeError> {
+    Ok(PendingImage {
+        id: StreamId::from_be_bytes(cursor.array()?),
+        delivered_ms: u64::from_le_bytes(cursor.array()?),
+        deliveries: length::read_number(cursor)?,
+        consumer: NOBODY,
+    })
+}
+
+/// Reads a consumer up to its pending entries.
+pub(super) fn read_consumer(
+    cursor: &mut Cursor<'_>,
+    form: Form,
+) -> Result<ConsumerImage, DecodeError> {
+    let name = string::read(cursor)?.into_owned();
+    let seen_ms = u64::from_le_bytes(cursor.array()?);
+    let active_ms = match form >= Form::Third {
+        // -1: never.
+        true => u64::try_from(i64::from_le_bytes(cursor.array()?)).ok(),
+        false => Some(seen_ms),
+    };
+    Ok(ConsumerImage {
+        name,
+        seen_ms,
+        active_ms,
+    })
+}
+
+/// How many entries had been added up to `id`, as far as that follows from a stream of `len` entries that does not
+/// store it.
+fn entries_up_to(stream: &StreamImage, len: u64, id: StreamId) -> Option<u64> {
+    let added = stream.entries_added;
     match () {
         () if added == 0 => Some(0),
         () if id == stream.last_id || len == 0 && id < stream.last_id => Some(added),

@@ -20,7 +20,7 @@ use super::{DecodeError, integer, lzf};
 const INT_8: u8 = 0;
 const INT_16: u8 = 1;
 const INT_32: u8 = 2;
-const LZF: u8 = 3;
+pub(super) const LZF: u8 = 3;
 
 /// The longest text of a 32-bit integer; longer strings are not tried as integers.
 const INT_TEXT_BYTES_MAX: usize = 11;
@@ -75,6 +75,7 @@ pub fn read<'a>(cursor: &mut Cursor<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
         Length::Special(LZF) => {
             let packed_len = length::read_plain(cursor)?;
             let plain_len = length::read_plain(cursor)?;
+            cursor.count_unpacked(plain_len)?;
             lzf::decompress(cursor.take(packed_len)?, plain_len).map(Cow::Owned)
         }
         Length::Special(_) => Err(DecodeError::Corrupt("unknown string form")),
@@ -139,14 +140,19 @@ fn write_packed(out: &mut Vec<u8>, plain: impl lzf::Plain) -> bool {
     }
     let packed = start + HEAD_BYTES_MAX..out.len();
     let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
-    head.push(special(LZF));
-    length::write(&mut head, packed.len() as u64);
-    length::write(&mut head, len as u64);
+    write_packed_head(&mut head, packed.len() as u64, len as u64);
     let end = start + head.len() + packed.len();
     out[start..][..head.len()].copy_from_slice(&head);
     out.copy_within(packed, start + head.len());
     out.truncate(end);
     true
+}
+
+/// Appends what comes before `packed_len` compressed bytes that stand for `len` bytes.
+pub(super) fn write_packed_head(out: &mut Vec<u8>, packed_len: u64, len: u64) {
+    out.push(special(LZF));
+    length::write(out, packed_len);
+    length::write(out, len);
 }
 
 /// Appends the integer form; returns `false` if `value` needs more than 32 bits.

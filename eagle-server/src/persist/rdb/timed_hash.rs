@@ -27,7 +27,7 @@ pub(super) const HASH_TIMED: u8 = 24;
 pub(super) const HASH_LISTPACK_TIMED: u8 = 25;
 
 /// Redis accepts no later expiry. One of Valkey that is later is written as this one in the forms of Redis.
-const AT_MS_MAX: u64 = (1 << 48) - 1;
+pub(super) const AT_MS_MAX: u64 = (1 << 48) - 1;
 
 /// A field, its value and its expiry. Borrowed from the input where possible.
 pub type TimedField<'a> = (Cow<'a, [u8]>, Cow<'a, [u8]>, Option<u64>);
@@ -46,6 +46,11 @@ pub(super) fn read<'a>(
             _ => packed(unpack(string::read(cursor)?, listpack_strings)?)?,
         }
     };
+    checked(fields)
+}
+
+/// Checks that the fields form a hash: at least one, and none twice.
+pub(super) fn checked(fields: Vec<TimedField<'_>>) -> Result<Vec<TimedField<'_>>, DecodeError> {
     if fields.is_empty() {
         return Err(DecodeError::EmptyCollection);
     }
@@ -65,13 +70,21 @@ fn read_counted<'a>(
     // Grows as fields are read: one in memory is much larger than the shortest one in the input.
     let mut fields = Vec::new();
     for _ in 0..count {
-        let at = match length::read_plain(cursor)? {
-            0 => None,
-            after => Some(instant(first.checked_add(after - 1))?),
-        };
-        fields.push((string::read(cursor)?, string::read(cursor)?, at));
+        fields.push(read_field(cursor, first)?);
     }
     Ok(fields)
+}
+
+/// Reads a field of type 24.
+pub(super) fn read_field<'a>(
+    cursor: &mut Cursor<'a>,
+    first: u64,
+) -> Result<TimedField<'a>, DecodeError> {
+    let at = match length::read_plain(cursor)? {
+        0 => None,
+        after => Some(instant(first.checked_add(after - 1))?),
+    };
+    Ok((string::read(cursor)?, string::read(cursor)?, at))
 }
 
 fn read_valkey<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<TimedField<'a>>, DecodeError> {
@@ -79,16 +92,23 @@ fn read_valkey<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<TimedField<'a>>, Decod
     let count = length::read_count(cursor, FIELD_BYTES_MIN)?;
     let mut fields = Vec::new();
     for _ in 0..count {
-        let (name, value) = (string::read(cursor)?, string::read(cursor)?);
-        let at = match i64::from_le_bytes(cursor.array()?) {
-            -1 => None,
-            // Valkey accepts any time. Zero becomes 1, as in `instant`.
-            at @ 0.. => Some(at.max(1) as u64),
-            _ => return Err(DecodeError::Corrupt("an expiry is negative")),
-        };
-        fields.push((name, value, at));
+        fields.push(read_valkey_field(cursor)?);
     }
     Ok(fields)
+}
+
+/// Reads a field of type 22.
+pub(super) fn read_valkey_field<'a>(
+    cursor: &mut Cursor<'a>,
+) -> Result<TimedField<'a>, DecodeError> {
+    let (name, value) = (string::read(cursor)?, string::read(cursor)?);
+    let at = match i64::from_le_bytes(cursor.array()?) {
+        -1 => None,
+        // Valkey accepts any time. Zero becomes 1, as in `instant`.
+        at @ 0.. => Some(at.max(1) as u64),
+        _ => return Err(DecodeError::Corrupt("an expiry is negative")),
+    };
+    Ok((name, value, at))
 }
 
 /// The fields in a listpack's elements.
@@ -137,12 +157,34 @@ pub(super) fn write_for<'f>(
     }
     out.push(HASH_TIMED_VALKEY);
     length::write(out, fields.len() as u64);
-    for field in fields {
-        string::write(out, field.name, compression);
-        string::write(out, field.value, compression);
-        out.extend_from_slice(&field.ttl_at.unwrap_or(u64::MAX).to_le_bytes());
-    }
+    fields.for_each(|field| write_valkey_field(out, field, compression));
     None
+}
+
+/// Appends a field of type 22.
+pub(super) fn write_valkey_field(
+    out: &mut Vec<u8>,
+    field: HashField<'_>,
+    compression: Compression,
+) {
+    string::write(out, field.name, compression);
+    string::write(out, field.value, compression);
+    out.extend_from_slice(&field.ttl_at.unwrap_or(u64::MAX).to_le_bytes());
+}
+
+/// Appends a field of type 24. `first` is the first expiry, at most [`AT_MS_MAX`].
+pub(super) fn write_field(
+    out: &mut Vec<u8>,
+    field: HashField<'_>,
+    first: u64,
+    compression: Compression,
+) {
+    length::write(
+        out,
+        field.ttl_at.map_or(0, |at| at.min(AT_MS_MAX) - first + 1),
+    );
+    string::write(out, field.name, compression);
+    string::write(out, field.value, compression);
 }
 
 /// Appends a hash with expiring fields as Redis does, with its type byte. For [`HashForm::Listpack`], the fields must be within the
@@ -180,11 +222,7 @@ pub(super) fn write<'f>(
             out.push(HASH_TIMED);
             out.extend_from_slice(&first.to_le_bytes());
             length::write(out, fields.len() as u64);
-            for field in fields {
-                length::write(out, field.ttl_at.map_or(0, |at| at - first + 1));
-                string::write(out, field.name, compression);
-                string::write(out, field.value, compression);
-            }
+            fields.for_each(|field| write_field(out, field, first, compression));
         }
     }
 }

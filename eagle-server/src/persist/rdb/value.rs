@@ -42,11 +42,11 @@ use super::{
     zipmap, zset,
 };
 
-const STRING: u8 = 0;
-const SET: u8 = 2;
-const ZSET_TEXT: u8 = 3;
-const HASH: u8 = 4;
-const ZSET: u8 = 5;
+pub(super) const STRING: u8 = 0;
+pub(super) const SET: u8 = 2;
+pub(super) const ZSET_TEXT: u8 = 3;
+pub(super) const HASH: u8 = 4;
+pub(super) const ZSET: u8 = 5;
 const HASH_ZIPMAP: u8 = 9;
 const SET_INTSET: u8 = 11;
 const ZSET_ZIPLIST: u8 = 12;
@@ -213,12 +213,17 @@ pub fn write_stream(
     format: Format,
     compression: Compression,
 ) {
-    let (kind, form) = match format.knows(STREAM_3) {
-        true => (STREAM_3, stream::Form::Third),
-        false => (STREAM_2, stream::Form::Second),
-    };
+    let (kind, form) = stream_form(format);
     out.push(kind);
     stream::write(out, stream, form, compression);
+}
+
+/// The type byte and the form of streams for a reader of `format`.
+pub(super) fn stream_form(format: Format) -> (u8, stream::Form) {
+    match format.knows(STREAM_3) {
+        true => (STREAM_3, stream::Form::Third),
+        false => (STREAM_2, stream::Form::Second),
+    }
 }
 
 /// Appends a string with its type byte.
@@ -297,7 +302,7 @@ pub fn write_intset(out: &mut Vec<u8>, blob: &[u8], compression: Compression) {
 }
 
 /// Checks that the members form a set: at least one, and none twice.
-fn set_of(members: Vec<Cow<'_, [u8]>>) -> Result<Value<'_>, DecodeError> {
+pub(super) fn set_of(members: Vec<Cow<'_, [u8]>>) -> Result<Value<'_>, DecodeError> {
     if members.is_empty() {
         return Err(DecodeError::EmptyCollection);
     }
@@ -348,7 +353,7 @@ pub fn write_zset<'m>(
 }
 
 /// Checks that the pairs form a hash: at least one, and no field twice.
-fn hash_of(pairs: Vec<FieldValue<'_>>) -> Result<Vec<FieldValue<'_>>, DecodeError> {
+pub(super) fn hash_of(pairs: Vec<FieldValue<'_>>) -> Result<Vec<FieldValue<'_>>, DecodeError> {
     if pairs.is_empty() {
         return Err(DecodeError::EmptyCollection);
     }

@@ -105,26 +105,30 @@ impl<W: Write> RdbWriter<W> {
         value: &[u8],
     ) -> io::Result<()> {
         self.select(db);
-        if let Some(at_ms) = expires_at_ms {
-            self.record.push(EXPIRES_MS);
-            self.record.extend_from_slice(&at_ms.to_le_bytes());
-        }
-        match last_use {
-            Use::Unknown => {}
-            Use::Idle(seconds) => {
-                self.record.push(IDLE);
-                length::write(&mut self.record, seconds);
-            }
-            Use::Frequency(counter) => self.record.extend_from_slice(&[FREQUENCY, counter]),
-        }
         let (kind, value) = value.split_first().expect("a value has a type");
-        self.record.push(*kind);
-        string::write(&mut self.record, key, self.compression);
+        write_key_head(
+            &mut self.record,
+            key,
+            expires_at_ms,
+            last_use,
+            *kind,
+            self.compression,
+        );
         self.put()?;
+        self.put_bytes(value)
+    }
+
+    /// Writes records, or a part of one, that are encoded already. They select their database themselves.
+    pub(in crate::persist) fn encoded(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.db = None;
+        self.put_bytes(bytes)
+    }
+
+    fn put_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(checksum) = &mut self.checksum {
-            checksum.add(value);
+            checksum.add(bytes);
         }
-        self.out.write_all(value)
+        self.out.write_all(bytes)
     }
 
     /// Ends the file. It is not on disk yet.
@@ -144,8 +148,7 @@ impl<W: Write> RdbWriter<W> {
     fn select(&mut self, db: u8) {
         if self.db != Some(db) {
             self.db = Some(db);
-            self.record.push(SELECT_DB);
-            length::write(&mut self.record, db.into());
+            write_select(&mut self.record, db);
         }
     }
 
@@ -157,6 +160,37 @@ impl<W: Write> RdbWriter<W> {
         self.record.clear();
         written
     }
+}
+
+/// Appends the record that selects a database.
+pub(in crate::persist) fn write_select(out: &mut Vec<u8>, db: u8) {
+    out.push(SELECT_DB);
+    length::write(out, db.into());
+}
+
+/// Appends what comes before the value of a key. `kind` is the value's type byte.
+pub(in crate::persist) fn write_key_head(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    expires_at_ms: Option<u64>,
+    last_use: Use,
+    kind: u8,
+    compression: Compression,
+) {
+    if let Some(at_ms) = expires_at_ms {
+        out.push(EXPIRES_MS);
+        out.extend_from_slice(&at_ms.to_le_bytes());
+    }
+    match last_use {
+        Use::Unknown => {}
+        Use::Idle(seconds) => {
+            out.push(IDLE);
+            length::write(out, seconds);
+        }
+        Use::Frequency(counter) => out.extend_from_slice(&[FREQUENCY, counter]),
+    }
+    out.push(kind);
+    string::write(out, key, compression);
 }
 
 // As released versions name it.

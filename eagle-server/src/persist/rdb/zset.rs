@@ -49,7 +49,7 @@ fn number_at_start(text: &[u8]) -> f64 {
 }
 
 /// Checks that the members form a sorted set: at least one, none twice, no score NaN.
-fn checked(members: Vec<Scored<'_>>) -> Result<Vec<Scored<'_>>, DecodeError> {
+pub(super) fn checked(members: Vec<Scored<'_>>) -> Result<Vec<Scored<'_>>, DecodeError> {
     if members.is_empty() {
         return Err(DecodeError::EmptyCollection);
     }
