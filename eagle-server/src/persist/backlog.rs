@@ -23,8 +23,11 @@ impl Backlog {
         is_long
     }
 
-    fn seal(&mut self, spool: &Spool) {
-        self.chunks.push(spool.put(std::mem::take(&mut self.tail)));
+    /// Makes the tail a chunk, unless it is empty.
+    pub fn seal(&mut self, spool: &Spool) {
+        if !self.tail.is_empty() {
+            self.chunks.push(spool.put(std::mem::take(&mut self.tail)));
+        }
     }
 
     /// Appends another sequence, without copying its chunks.

@@ -510,7 +510,7 @@ fn read_notes(file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> 
         return Ok(());
     };
     let mut read_note = || {
-        reader.next(|record| {
+        reader.next_small(|record| {
             let Record::Note(name, value) = record else {
                 return false;
             };
@@ -518,7 +518,7 @@ fn read_notes(file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> 
             true
         })
     };
-    while let Ok(Some(true)) = read_note() {}
+    while let Ok(Next::Taken(true)) = read_note() {}
     Ok(())
 }
 

@@ -72,11 +72,21 @@ pub(super) enum Element<'v> {
 
 /// A position in a list, set, hash, sorted set or array. The default is the beginning.
 #[derive(Default)]
-pub(super) struct Position(u64);
+pub(super) struct Position {
+    next: u64,
+    is_descending: bool,
+}
 
 impl Position {
-    /// Visits the next elements of `entry`; those of a sorted set from the highest score. Returns whether they were the
-    /// last ones.
+    /// The beginning, which in a sorted set is the highest score.
+    pub fn descending() -> Position {
+        Position {
+            next: 0,
+            is_descending: true,
+        }
+    }
+
+    /// Visits the next elements of `entry`. Returns whether they were the last ones.
     pub fn visit(
         &mut self,
         view: &View<'_>,
@@ -85,7 +95,7 @@ impl Position {
         budget: &mut Budget,
         mut visit: impl FnMut(Element<'_>),
     ) -> Result<bool, StoreError> {
-        let (key, next) = (entry.key(), &mut self.0);
+        let (key, next) = (entry.key(), &mut self.next);
         match entry.kind() {
             Kind::List => {
                 for element in view.list(db, key)?.expect(LOCKED).iter_from(*next) {
@@ -99,7 +109,11 @@ impl Position {
             }
             Kind::Zset => {
                 let zset = view.zset(db, key)?.expect(LOCKED);
-                for (member, score) in zset.range(0..zset.len() - *next, true) {
+                let ranks = match self.is_descending {
+                    true => 0..zset.len() - *next,
+                    false => *next..zset.len(),
+                };
+                for (member, score) in zset.range(ranks, self.is_descending) {
                     if budget.is_spent() {
                         return Ok(false);
                     }

@@ -35,6 +35,9 @@ const WALK_MEMORY_BYTES: usize = 4 << 20;
 /// slow reader.
 const MEMORY_BYTES_MAX: usize = 12 << 20;
 
+/// So many unfinished values may keep their last pieces outside the spool.
+const TAILS_MAX: usize = 4;
+
 /// The capacity that [`BUFFER`] keeps between two keys.
 const BUFFER_BYTES_MAX: usize = 512 << 10;
 
@@ -175,7 +178,13 @@ impl Sink {
         if !is_one_piece {
             while !self.encode_piece(&mut value, view, db, entry)? {}
         } else if !self.encode_piece_if_due(&mut value, view, db, entry)? {
-            self.unfinished.lock().insert(name, value);
+            let mut unfinished = self.unfinished.lock();
+            if unfinished.len() >= TAILS_MAX {
+                value.body.seal(&self.spool);
+            }
+            unfinished.insert(name, value);
+            drop(unfinished);
+            self.spool.trim(MEMORY_BYTES_MAX);
             return Ok(false);
         }
         let last_use = self.last_use(entry);

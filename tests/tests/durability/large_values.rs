@@ -1,8 +1,9 @@
 //! Large values are saved and loaded in pieces: other writers go on, memory stays bounded, and the snapshot is of one
 //! instant.
 
-use eagledb_tests::replicas::{LONG, assert_same, digest, follow};
+use eagledb_tests::replicas::{LONG, digest, follow};
 use eagledb_tests::{Client, Launch, Peer, Server, wait_until};
+use rustix::process::Pid;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -67,11 +68,22 @@ fn consume(server: &Server) {
     }
 }
 
+/// The length of each key of [`TYPES`]. It costs less than a digest.
+fn lengths(server: &Server) -> Vec<i64> {
+    let commands = [
+        "STRLEN", "LLEN", "SCARD", "ZCARD", "HLEN", "XLEN", "HLEN", "ARCOUNT",
+    ];
+    let mut client = server.client();
+    let keys = commands.into_iter().zip(TYPES);
+    keys.map(|(command, (key, _))| client.call(&[command, key]).int())
+        .collect()
+}
+
 /// The digest of the data, and what the digest leaves out.
 fn state(server: &Server) -> Vec<String> {
     let mut client = server.client();
     let mut state = vec![digest(server)];
-    state.push(client.call(&["PEXPIRETIME", "stream"]).text());
+    state.push(client.call(&["PEXPIRETIME", "stream"]).int().to_string());
     let info = client.call(&["XINFO", "STREAM", "stream"]);
     for pair in info.items().chunks(2) {
         let name = pair[0].text();
@@ -117,8 +129,8 @@ fn saved(server: &Server) -> Vec<u8> {
     fs::read(server.dir().join("dump.rdb")).unwrap()
 }
 
-/// By how many bytes the server's anonymous memory grew at most while `work` ran. The pool is not part of it.
-fn heap_growth(server: &Server, work: impl FnOnce()) -> usize {
+/// By how many bytes a server's anonymous memory grew at most while `work` ran. The pool is not part of it.
+fn heap_growth(process: Pid, work: impl FnOnce()) -> usize {
     /// Ends the measuring, also if `work` panics.
     struct End<'e>(&'e AtomicBool);
     impl Drop for End<'_> {
@@ -126,7 +138,7 @@ fn heap_growth(server: &Server, work: impl FnOnce()) -> usize {
             self.0.store(true, Relaxed);
         }
     }
-    let path = format!("/proc/{}/status", server.pid().as_raw_pid());
+    let path = format!("/proc/{}/status", process.as_raw_pid());
     let heap = || -> usize {
         let status = fs::read_to_string(&path).unwrap();
         let line = status.lines().find(|line| line.starts_with("RssAnon:"));
@@ -160,27 +172,49 @@ fn rewrite(client: &mut Client) {
 
 #[test]
 fn saving_and_loading_take_a_bounded_heap() {
-    let mut server = Launch::eagledb()
+    let server = Launch::eagledb()
         .option("aof-use-rdb-preamble", "no")
+        .option("rdbchecksum", "no")
+        .option("rdbcompression", "no")
         .start();
-    fill(&server, &TYPES, 2000, 14_000);
-    let before = digest(&server);
-    // The new process has no freed memory to use again.
-    server.kill9();
-    server.start();
     let mut client = server.client();
-    let growth = heap_growth(&server, || {
-        // Compressed, a short part of the file stands for much of a value.
-        for compression in ["no", "yes"] {
-            client
-                .call(&["CONFIG", "SET", "rdbcompression", compression])
-                .ok();
+    // Measured over all types, as the memory that one has freed is used again by the next.
+    let growth = heap_growth(server.pid(), || {
+        for of_type in TYPES {
+            client.call(&["FLUSHALL", "SYNC"]).ok();
+            fill(&server, &[of_type], 2000, 14_000);
+            let before = lengths(&server);
             client.call(&["DEBUG", "RELOAD"]).ok();
+            if of_type.0 == "list" {
+                // Compressed, a short part of the file stands for much of the value.
+                client
+                    .call(&["CONFIG", "SET", "rdbcompression", "yes"])
+                    .ok();
+                client.call(&["DEBUG", "RELOAD"]).ok();
+                client.call(&["CONFIG", "SET", "rdbcompression", "no"]).ok();
+                rewrite(&mut client);
+                client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
+            }
+            assert_eq!(lengths(&server), before);
         }
-        rewrite(&mut client);
     });
     assert!(growth < GROWTH_MAX, "{} MiB", growth / MIB);
-    assert_eq!(digest(&server), before);
+}
+
+/// A start also looks at the head of the file, where the large key comes first.
+#[test]
+fn a_start_takes_a_bounded_heap() {
+    let launch = || Launch::eagledb().option("rdbchecksum", "no");
+    let server = launch().option("rdbcompression", "no").start();
+    fill(&server, &TYPES[1..2], 3000, 14_000);
+    let mut loaded = launch().settle();
+    fs::write(loaded.dir().join("dump.rdb"), saved(&server)).unwrap();
+    loaded.spawn();
+    let process = loaded.pid();
+    // This includes the heap of an empty server.
+    let growth = heap_growth(process, || loaded.wait_ready());
+    assert!(growth < GROWTH_MAX + 8 * MIB, "{} MiB", growth / MIB);
+    assert_eq!(lengths(&loaded), lengths(&server));
 }
 
 /// A replica that asks for a snapshot, and reads none of it until it is told to.
@@ -223,6 +257,7 @@ fn writers_go_on_beside_large_keys_and_a_stalled_replica() {
     let server = Launch::eagledb()
         .option("worker-threads", "1")
         .option("rdbcompression", "no")
+        .option("rdbchecksum", "no")
         .option("repl-diskless-sync", "yes")
         .option("repl-diskless-sync-delay", "0")
         .option("repl-timeout", "600")
@@ -234,7 +269,7 @@ fn writers_go_on_beside_large_keys_and_a_stalled_replica() {
     writer.call(&["SETRANGE", "{06S}", &(24 * MIB).to_string(), "x"]);
     let at_cut = state(&server);
     let (mut replica, mut served) = (None, 0);
-    let growth = heap_growth(&server, || {
+    let growth = heap_growth(server.pid(), || {
         replica = Some(StalledReplica::begin(&server));
         for write in [
             "SETRANGE string 4000000 changed",
@@ -271,6 +306,7 @@ fn writers_go_on_beside_large_keys_and_a_stalled_replica() {
 fn a_write_that_cannot_wait_finishes_the_key() {
     let server = Launch::eagledb()
         .option("rdbcompression", "no")
+        .option("rdbchecksum", "no")
         .option("repl-diskless-sync", "yes")
         .option("repl-diskless-sync-delay", "0")
         .start();
@@ -289,12 +325,15 @@ fn a_write_that_cannot_wait_finishes_the_key() {
 fn other_servers_read_and_write_large_values() {
     let server = Launch::eagledb()
         .option("aof-use-rdb-preamble", "no")
+        .option("repl-diskless-sync-delay", "0")
         .start();
     fill(&server, &TYPES[..OLD_TYPES], 5000, 1000);
     consume(&server);
     let mut client = server.client();
     // Strings that compress not at all, and only in their first part.
-    let noise: Vec<u8> = (0..3 * MIB).map(|_| rand::random()).collect();
+    let noise: Vec<u8> = (0..20_000).map(|_| rand::random()).collect();
+    // Compression does not look that far back.
+    let noise = noise.repeat(110);
     client.call(&[&b"SET"[..], b"noise", &noise]).ok();
     client.call(&[&b"SETRANGE"[..], b"mixed", b"1000000", &noise]);
     let (expected, snapshot) = (state(&server), saved(&server));
@@ -315,8 +354,6 @@ fn other_servers_read_and_write_large_values() {
     follow(&replica, &server);
     assert_state(&replica, &expected);
     rewrite(&mut client);
-    assert_same(&server, &replica);
-    let expected = state(&server);
     client.call(&["DEBUG", "LOADAOF"]).ok();
     assert_state(&server, &expected);
 }

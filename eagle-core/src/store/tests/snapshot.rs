@@ -21,9 +21,9 @@ const NOW_MS: u64 = 1000;
 /// What a snapshot has given: by database and key, value and expiry.
 pub(super) type Keys = BTreeMap<(u8, Vec<u8>), (Value, Option<u64>)>;
 
-/// Keeps what it is given.
+/// Keeps what it is given, and counts the pieces.
 #[derive(Default)]
-pub(super) struct Collector(pub(super) Mutex<Keys>);
+pub(super) struct Collector(pub(super) Mutex<Keys>, AtomicU64);
 
 impl SnapshotSink for Collector {
     fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
@@ -34,6 +34,15 @@ impl SnapshotSink for Collector {
             "{db} {} comes twice",
             entry.key().escape_ascii()
         );
+    }
+
+    /// Mostly leaves the key unfinished. It is read at its last piece, so it must not have changed until then.
+    fn piece(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
+        let is_last = self.1.fetch_add(1, Relaxed) % 4 == 3;
+        if is_last {
+            self.key(view, db, entry);
+        }
+        is_last
     }
 }
 
@@ -405,4 +414,33 @@ fn snapshots_under_way_are_bounded() {
     assert!(!running[0].step(3) && running[0].slots_done() == 2);
     running.pop();
     assert!(begin().is_some());
+}
+
+/// Whatever happens to a key of which the sink has only pieces, the snapshot gets it once, as it was at the cut.
+#[test]
+fn an_unfinished_key_is_finished_before_it_changes() {
+    let changes: [fn(&mut View<'_>); 4] = [
+        |view| assert_eq!(view.write_string(0, b"large", 5, b"new"), Ok(20_000)),
+        |view| assert_eq!(view.rename(0, b"large", 1, b"large"), Ok(true)),
+        |view| assert_eq!(view.flush_slot(0, key_slot(b"large")), Ok(1)),
+        |view| while !view.hand_over_piece(0, b"large") {},
+    ];
+    for change in changes {
+        let options = super::super::PoolOptions::in_memory(16 << 20);
+        let (keyspace, _) = Keyspace::open(&options).unwrap();
+        let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
+        let mut view = keyspace.view(&mut worker, &guard, Access::All, NOW_MS);
+        view.write_string(0, b"large", 0, &[b'x'; 20_000]).unwrap();
+        let at_cut = Value::of(&view, 0, &view.find(0, b"large").unwrap());
+        view.commit();
+        let sink = Arc::new(Collector::default());
+        let mut snapshot = keyspace.begin_snapshot(sink.clone()).unwrap();
+        let mut view = keyspace.view(&mut worker, &guard, Access::All, NOW_MS);
+        assert!(!view.hand_over_piece(0, b"large"));
+        change(&mut view);
+        view.commit();
+        assert_eq!(sink.0.lock().len(), 1);
+        while snapshot.step(16) {}
+        assert!(sink.0.lock()[&(0, b"large".to_vec())].0 == at_cut);
+    }
 }

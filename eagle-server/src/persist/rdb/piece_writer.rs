@@ -75,7 +75,7 @@ impl PieceWriter {
     ) -> Result<(PieceWriter, Option<Lack>), StoreError> {
         let (key, mut head, mut lack) = (entry.key(), Vec::new(), None);
         let elements = |first_expiry| Body::Elements {
-            position: Position::default(),
+            position: Position::descending(),
             first_expiry,
         };
         let (kind, body) = match entry.kind() {

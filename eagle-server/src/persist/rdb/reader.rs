@@ -133,7 +133,7 @@ impl<R: Read> Reader<R> {
         reader.pass(head.len());
         if !family.contains(&version) || !versions.include(version) {
             // In all versions so far, the first note names the server that wrote the file.
-            let _ = reader.next(|_| ());
+            let _ = reader.next_small(|_| ());
             return Err(ReadError::Version {
                 version: version.into(),
                 writer: reader.writer,
