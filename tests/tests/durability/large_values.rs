@@ -172,33 +172,32 @@ fn rewrite(client: &mut Client) {
 
 #[test]
 fn saving_and_loading_take_a_bounded_heap() {
-    let server = Launch::eagledb()
-        .option("aof-use-rdb-preamble", "no")
-        .option("rdbchecksum", "no")
-        .option("rdbcompression", "no")
-        .start();
-    let mut client = server.client();
-    // Measured over all types, as the memory that one has freed is used again by the next.
-    let growth = heap_growth(server.pid(), || {
-        for of_type in TYPES {
-            client.call(&["FLUSHALL", "SYNC"]).ok();
-            fill(&server, &[of_type], 2000, 14_000);
-            let before = lengths(&server);
+    for of_type @ (key, _) in TYPES {
+        let mut server = Launch::eagledb()
+            .option("aof-use-rdb-preamble", "no")
+            .option("rdbchecksum", "no")
+            .option("rdbcompression", "no")
+            .start();
+        fill(&server, &[of_type], 2000, 14_000);
+        let before = lengths(&server);
+        // The new process has no freed memory to use again.
+        server.kill9();
+        server.start();
+        let mut client = server.client();
+        let growth = heap_growth(server.pid(), || {
             client.call(&["DEBUG", "RELOAD"]).ok();
-            if of_type.0 == "list" {
+            if key == "list" {
                 // Compressed, a short part of the file stands for much of the value.
                 client
                     .call(&["CONFIG", "SET", "rdbcompression", "yes"])
                     .ok();
                 client.call(&["DEBUG", "RELOAD"]).ok();
-                client.call(&["CONFIG", "SET", "rdbcompression", "no"]).ok();
                 rewrite(&mut client);
-                client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
             }
-            assert_eq!(lengths(&server), before);
-        }
-    });
-    assert!(growth < GROWTH_MAX, "{} MiB", growth / MIB);
+        });
+        assert!(growth < GROWTH_MAX, "{key}: {} MiB", growth / MIB);
+        assert_eq!(lengths(&server), before);
+    }
 }
 
 /// A start also looks at the head of the file, where the large key comes first.
