@@ -21,6 +21,7 @@ mod in_step;
 mod incomplete_copies;
 mod kill9;
 mod kill9_commands;
+mod large_values;
 mod loading;
 mod log_ring;
 mod long_transfers;
