@@ -10,6 +10,7 @@ pub mod binary;
 pub mod client;
 pub mod cluster;
 pub mod code;
+pub mod contents;
 pub mod differential;
 pub mod disk;
 pub mod examples;

@@ -3,6 +3,9 @@
 //! A command or an option that any of them has is there in every dialect, and so is the mending of a fault. The table holds only
 //! what cannot be had at once: one request, two answers. A handler reads a row ([`Config::manners`](super::Config::manners)) and
 //! never asks which dialect is in force.
+//!
+//! No row may refuse a write of a primary or an append-only file, or change its effect: those were accepted by a server
+//! of any kind. A handler that refuses by a row first checks `Session::is_primary`.
 
 use super::kind::choices;
 use eagle_core::resp::Syntax;

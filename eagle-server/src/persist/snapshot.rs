@@ -138,6 +138,10 @@ pub fn write(
 pub fn stream_notes(label: &[u8; RING_LABEL_BYTES], position: u64) -> Notes {
     // In this node's own stream the next change begins with SELECT, so any database will do.
     let selected = label::selected(label).unwrap_or(0);
+    if label::is_incomplete(label) {
+        // These data are not the primary's at any offset.
+        return vec![("repl-stream-db", selected.to_string())];
+    }
     vec![
         ("repl-stream-db", selected.to_string()),
         ("repl-id", label::history(label)),

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!   Waiting --commit--> Done
-//!      |  \--the link to the primary has ended, or there is no room--> Refused: nothing is stored
+//!      |  \--the link has ended, there is no room, or a write fails--> Refused: nothing is stored
 //!      \--put_off--> this view is not the request's own transaction: the next one is
 //! ```
 
@@ -37,6 +37,10 @@ pub struct Carried {
     has_ended: Arc<AtomicBool>,
     fate: Fate,
     is_put_off: bool,
+    /// A write that fails is left out, and the rest of its transaction is kept.
+    skips_failures: bool,
+    /// The request was refused because a write of it failed.
+    has_failed: bool,
 }
 
 impl Carried {
@@ -56,6 +60,24 @@ impl Carried {
         self.label = label;
         self.fate = Fate::Waiting;
         self.is_put_off = false;
+        self.has_failed = false;
+    }
+
+    /// From now on a write that fails does not take back the rest of its transaction.
+    pub(crate) fn skip_failures(&mut self) {
+        self.skips_failures = true;
+    }
+
+    /// A write of the request has replied an error, so nothing of the request may be stored.
+    pub(crate) fn fail(&mut self) {
+        if self.fate == Fate::Waiting && !self.skips_failures {
+            (self.fate, self.has_failed) = (Fate::Refused, true);
+        }
+    }
+
+    /// Whether the request was refused because a write of it failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// The request starts a transaction (MULTI), and is stored together with all of it.

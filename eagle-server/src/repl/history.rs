@@ -14,7 +14,8 @@
 //!         88   u64    0: the stream is this node's own. Else it is that of its primary (or was, when the primary
 //!                     ended), and this is 1 + the database selected in the stream
 //!         96   20 B   the ID before the previous one, as bytes; zeros: none
-//!         116  4 B    zero
+//!         116  1 B    1: this replica could not run a write of its primary, so its copy is incomplete
+//!         117  3 B    zero
 //!         120  u64    the first offset that does not belong to that ID
 //! ```
 //!
@@ -27,7 +28,7 @@
 
 use crate::persist::load::StreamPosition;
 use crate::propagation::LabelWord;
-use crate::propagation::label::{self, ID_BYTES, SELECTED_AT};
+use crate::propagation::label::{self, ID_BYTES, INCOMPLETE_AT, SELECTED_AT};
 use eagle_core::store::{Guard, Keyspace, OutOfSpace, RING_LABEL_BYTES};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -206,6 +207,23 @@ impl History {
         label::selected(&keyspace.ring_label())
     }
 
+    /// Whether this node has left out a write of its primary since its last full synchronisation.
+    pub(crate) fn is_incomplete(keyspace: &Keyspace) -> bool {
+        label::is_incomplete(&keyspace.ring_label())
+    }
+
+    /// Records in the pool that the copy lacks a write of the primary. The mark lasts until the history is replaced.
+    pub(crate) fn mark_incomplete(
+        &self,
+        keyspace: &Keyspace,
+        guard: &Guard,
+    ) -> Result<(), OutOfSpace> {
+        let _identity = self.identity.lock();
+        let mut label = keyspace.ring_label();
+        label[INCOMPLETE_AT] = 1;
+        keyspace.set_ring_label(guard, &label)
+    }
+
     /// From here on the stream is a primary's, which calls it `id`; without `id` it keeps its ID.
     pub fn follow(
         &self,
@@ -218,7 +236,9 @@ impl History {
         if let Some(id) = id.filter(|id| *id != identity.id) {
             *identity = identity.renamed(id, keyspace.ring_head());
         }
-        keyspace.set_ring_label(guard, &identity.label(Some(selected)))
+        let mut label = identity.label(Some(selected));
+        label[INCOMPLETE_AT] = History::is_incomplete(keyspace).into();
+        keyspace.set_ring_label(guard, &label)
     }
 
     /// As released versions name `become_primary`.
@@ -231,7 +251,11 @@ impl History {
     pub fn become_primary(&self, keyspace: &Keyspace, guard: &Guard) {
         let mut identity = self.identity.lock();
         self.is_untold.store(false, Relaxed);
-        *identity = identity.renamed(random_hex_id(), keyspace.ring_head());
+        *identity = match History::is_incomplete(keyspace) {
+            // Other nodes have other data at the same offset, so none may continue from there.
+            true => Identity::fresh(),
+            false => identity.renamed(random_hex_id(), keyspace.ring_head()),
+        };
         let _ = keyspace.set_ring_label(guard, &identity.encode());
         // Replicas do not know which database the old primary had selected, so the stream must select one again.
         keyspace.forget_ring_state();

@@ -140,7 +140,13 @@ impl Recoder {
                 self.note(lack);
                 let is_mark = |at: &usize| words[*at].eq_ignore_ascii_case(b"fields");
                 let mark = (2..words.len() - 1).find(is_mark).ok_or(DoesNotFit)?;
-                let plain = [&[name, words[1]][..], &words[mark + 2..]].concat();
+                // Redis 8.8 may put options after the fields.
+                let count = eagle_core::text::integer::parse_i64(words[mark + 1]);
+                let count = count.and_then(|count| usize::try_from(count).ok());
+                let field_words = if name == b"HSET" { 2 } else { 1 };
+                let fields = count
+                    .and_then(|count| words[mark + 2..].get(..count.checked_mul(field_words)?));
+                let plain = [&[name, words[1]][..], fields.ok_or(DoesNotFit)?].concat();
                 padded_request(out, &plain, len)
                     .then_some(())
                     .ok_or(DoesNotFit)?;

@@ -40,9 +40,12 @@ impl cluster::Listener for ClientsOf {
             LinkPhase::Sync if node.loading.is_shown() => true,
             _ => !link.has_old_copy(),
         });
+        // A copy that lacks a write of the primary must not replace the primary.
+        let lacks_write = crate::repl::History::is_incomplete(&node.keyspace);
+        let link = link.filter(|_| !lacks_write);
         cluster::ReplicationView {
             // For other nodes, a replica with offset 0 is one that is still loading.
-            offset: match is_incomplete || node.following.awaits_other_data() {
+            offset: match is_incomplete || lacks_write || node.following.awaits_other_data() {
                 true => 0,
                 false => node.keyspace.ring_head(),
             },

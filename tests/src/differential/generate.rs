@@ -432,7 +432,7 @@ impl Generator {
         Step::of(connection, args, compare)
     }
 
-    fn documented_line(&mut self, command: &Documented) -> Vec<Vec<u8>> {
+    pub(super) fn documented_line(&mut self, command: &Documented) -> Vec<Vec<u8>> {
         let mut args: Vec<Vec<u8>> = command
             .words
             .iter()
@@ -591,7 +591,7 @@ impl Generator {
         }
     }
 
-    fn expand(&mut self, words: &str) -> Vec<Vec<u8>> {
+    pub(super) fn expand(&mut self, words: &str) -> Vec<Vec<u8>> {
         let mut args = Vec::new();
         for word in words.split(' ') {
             // A single character is a literal.

@@ -13,6 +13,7 @@
 //!   lua       scripts that work inside Lua
 //!   script    commands inside scripts and functions
 //!   generate  generates steps from all of these
+//!   writes    writes only, for one server whose copies are compared
 //!   spoil     commands that are almost valid
 //!   payloads  values dumped by the reference server
 //!   run       runs steps on two servers, over several connections
@@ -44,6 +45,7 @@ mod run;
 mod script;
 mod side;
 mod spoil;
+mod writes;
 
 pub use cluster::{COMING, Kinds, LEAVING, OWNED_ELSEWHERE, forwarded, redirected};
 pub use compare::{Compare, same};
@@ -58,3 +60,4 @@ pub use policy::{POLICIES, Policy};
 pub use reference::Reference;
 pub use run::{AUDITOR, BLOCKER, Heard, Mismatch, Pair, Party, SUBSCRIBER, Step};
 pub use side::default_settings;
+pub use writes::Writes;

@@ -194,12 +194,6 @@ fn what_is_unknown_here_ends_the_link_by_name_and_nothing_after_it_is_applied() 
     for (unknown, name) in [
         (&["JSON.SET", "doc", "$", "1"][..], "the command 'JSON.SET'"),
         (&["SELECT", "16"], "the database 16"),
-        (
-            &[
-                "XADD", "s", "MAXLEN", "~", "5", "IDMPAUTO", "p", "1-1", "a", "b",
-            ],
-            "XADD with IDMPAUTO",
-        ),
     ] {
         let (listener, server, mut replica) = followed();
         replica.synchronize();

@@ -202,7 +202,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.may_block && payload.len() >= bulk::PAYLOAD_BYTES_MIN {
         return Ok(restore_later(cx, args.argv(), options, ttl));
     }
-    let value = read(cx.node, payload)?;
+    let value = read(cx.node, payload, cx.session.is_primary)?;
     let expiry = options.expiry(ttl, cx.now_ms);
     if matches!(expiry, Ttl::At(at_ms) if cx.is_past(at_ms)) {
         // The new value would have expired already, so only the existing one is deleted.
@@ -236,11 +236,17 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 const BUSY_KEY: CommandError = CommandError::new("BUSYKEY Target key name already exists.");
 
 /// The value in a payload. Details of errors are only in the log.
-fn read<'p>(node: &Node, payload: &'p [u8]) -> Result<Value<'p>, CommandError> {
-    let value = if node.forged_payloads.load(Ordering::Relaxed) {
+///
+/// A payload `from_primary` may have zero in place of its checksum. Redis 8.8 sends those while it moves slots.
+fn read<'p>(node: &Node, payload: &'p [u8], from_primary: bool) -> Result<Value<'p>, CommandError> {
+    let versions = saving::versions(&node.config.load());
+    let has_no_checksum = from_primary
+        && payload.ends_with(&[0; 8])
+        && dump::version(payload).is_some_and(|version| versions.include(version));
+    let value = if has_no_checksum || node.forged_payloads.load(Ordering::Relaxed) {
         dump::read_unchecked(payload)
     } else {
-        dump::read_of(saving::versions(&node.config.load()), payload)
+        dump::read_of(versions, payload)
     };
     value.map_err(|error| match error {
         DumpError::VersionOrChecksum => {
@@ -352,7 +358,7 @@ struct Restoration {
 
 impl Restoration {
     fn run(&self, node: &Node, worker: &mut Worker) -> Changed {
-        let value = match read(node, &self.words[3]) {
+        let value = match read(node, &self.words[3], false) {
             Ok(value) => value,
             Err(error) => return error.into(),
         };

@@ -41,6 +41,7 @@ mod sort;
 mod stream;
 mod string;
 mod tracking;
+mod trim_slots;
 mod wait;
 mod within;
 mod zset;
@@ -86,4 +87,5 @@ pub const FAMILIES: &[&Family] = &[
     &scripting::FAMILY,
     &persistence::FAMILY,
     &server::FAMILY,
+    &trim_slots::FAMILY,
 ];

@@ -309,6 +309,7 @@ const LATER: &[&str] = &[
     "script|show",
     "sdiffcard",
     "sunioncard",
+    "trimslots",
     "waitaof",
     "xackdel",
     "xdelex",

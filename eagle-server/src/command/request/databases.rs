@@ -7,12 +7,13 @@ use eagle_core::text::integer::parse_i64;
 use smallvec::SmallVec;
 
 /// Commands that delete or move the keys of all databases.
-const OF_ALL: [&str; 5] = [
+const OF_ALL: [&str; 6] = [
     "flushall",
     "cluster|cancelslotmigrations",
     "cluster|flushslot",
     "cluster|migrateslots",
     "cluster|migration",
+    "trimslots",
 ];
 
 /// The databases of `argv`, which names `entry`, if the client has `selected` one of `count`. A number that names no

@@ -200,6 +200,12 @@ fn fail(cx: &mut Context<'_>, entry: &Entry, before: &Before<'_>, mut error: Com
     if error == errors::POOL_FULL {
         cx.stream.refuse();
         error = full_pool::refusal(cx.node, cx.session.granted, cx.now_ms);
+    } else if cx.session.is_primary
+        && !cx.session.in_script
+        && entry.has(Flags::WRITE)
+        && let Some(carried) = cx.stream.carried()
+    {
+        carried.fail();
     }
     cx.thread.stats.commands[entry.id].failed.add(1);
     reply_error(cx.thread, cx.out, &cx.error_said(error));

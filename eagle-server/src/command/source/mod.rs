@@ -1,5 +1,7 @@
 //! Sources of commands besides clients.
 
+mod failure;
+mod idempotent;
 pub(in crate::command) mod primary;
 pub mod replay;
 

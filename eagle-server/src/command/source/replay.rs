@@ -3,7 +3,8 @@
 //! Requests run like those of a primary, by the same path as all commands. They were executed before, so none is
 //! refused, nothing expires in between, and none of them blocks. They are not added to the replication stream. If a
 //! crash has cut off a file within a request or a transaction, the file is truncated to what is complete, if
-//! `aof-load-truncated` allows it. A file with any other damage is not loaded, and stays as it is.
+//! `aof-load-truncated` allows it. A file with any other damage is not loaded, and stays as it is. Nor is one
+//! with a write that [fails](super::failure) here, unless `replica-skip-unknown-commands` allows it.
 
 use crate::command::gate::run;
 use crate::command::request::args::parse_integer;
@@ -12,6 +13,7 @@ use crate::command::request::errors;
 use crate::command::request::table::{Lookup, table};
 use crate::command::run::batch::Batch;
 use crate::command::service::saving::{self, Present};
+use crate::command::source::{failure, idempotent};
 use crate::config::Config;
 use crate::config::special::os_error_text;
 use crate::node::{Node, Thread, unix_ms};
@@ -260,6 +262,8 @@ impl Replay<'_> {
         argv: &[&[u8]],
         name: &str,
     ) -> Result<(), String> {
+        let replacement = idempotent::replacement(argv);
+        let argv = replacement.as_deref().unwrap_or(argv);
         if !matches!(table().lookup_written(argv), Lookup::Found(_)) {
             return Err(format!(
                 "Unknown command '{}' reading the append only file {name}",
@@ -287,10 +291,18 @@ impl Replay<'_> {
                 "There is no room in the pool for what the append only file {name} holds"
             ));
         }
-        if reply.starts_with(b"-") {
+        if let Some(error) = failure::error_in(argv, reply) {
             let (ends, command) = (("server", "AOF-loading-client"), argv[0].escape_ascii());
             let errors = &batch.thread.node.errors;
-            errors.note_unexpected(ends, reply, &command.to_string());
+            errors.note_unexpected(ends, &error, &command.to_string());
+            let may_skip = self.config.replication.replica_skip_unknown_commands;
+            if !may_skip && failure::loses_data(argv) {
+                return Err(format!(
+                    "The append only file {name} has {}, which failed here. To load it without such writes, set \
+                     replica-skip-unknown-commands yes",
+                    failure::name_of(argv)
+                ));
+            }
         }
         self.out.clear();
         Ok(())

@@ -64,7 +64,8 @@ topic! {
     repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", YesNo;
     /// The oldest Redis among the replicas. Redis tells its primary no version, and gets only what this one can take.
     repl_oldest_redis: OldestRedis = OldestRedis::Redis70, "repl-oldest-redis", OneOf, OWN;
-    /// Leave out what the primary sends and this server does not have, as Redis does, instead of ending the link.
+    /// Leave out writes of the primary that this server cannot run, as Redis does, instead of ending the link. Also load
+    /// append-only files with writes that fail.
     replica_skip_unknown_commands: bool = false, "replica-skip-unknown-commands", YesNo, OWN;
     /// No effect: a snapshot and the stream after it share one connection; the primary keeps the stream meanwhile.
     repl_rdb_channel: bool = true, "repl-rdb-channel", YesNo, INERT, LATER;

@@ -106,7 +106,7 @@ pub enum Versions {
 }
 
 impl Versions {
-    pub(super) fn include(self, version: u16) -> bool {
+    pub(crate) fn include(self, version: u16) -> bool {
         self == Versions::Any || version <= VERSION_MAX || version == VERSION_VALKEY
     }
 }

@@ -59,6 +59,26 @@ pub(super) fn skip_key_meta(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> 
     Ok(())
 }
 
+/// Reads what follows [`AUX`]. Fails unless it only says that the search module has no indexes, or no dictionaries: the
+/// module writes that into every file of a server that has loaded it.
+pub(super) fn skip_empty_aux(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
+    /// Types whose record is a count, and then so many items.
+    const COUNTED: [&str; 2] = ["scdtype00", "ft_index0"];
+    const UNSIGNED: u64 = 2;
+    const END: u64 = 0;
+    let id = length::read_plain(cursor)?;
+    if !COUNTED.contains(&name(id).as_str()) {
+        return Err(DecodeError::Module(id));
+    }
+    let mut next = || length::read_plain(cursor);
+    // The first number says whether the record stands before or after the keys.
+    let (_, _, tag) = (next()?, next()?, next()?);
+    match tag == END || tag == UNSIGNED && next()? == 0 && next()? == END {
+        true => Ok(()),
+        false => Err(DecodeError::Module(id)),
+    }
+}
+
 fn skip_tagged(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
     loop {
         match length::read_plain(cursor)? {

@@ -307,7 +307,7 @@ fn parse<'a>(
             }
             module::AUX => {
                 *cursor = behind_opcode;
-                return Ok(Parsed::Module(length::read_plain(cursor)?, None));
+                return module::skip_empty_aux(cursor).map(|()| Parsed::Hint);
             }
             SLOT_IMPORT if is_of_valkey => {
                 *cursor = behind_opcode;

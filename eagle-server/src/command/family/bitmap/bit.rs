@@ -87,11 +87,13 @@ pub(super) fn parse_offset(cx: &Context<'_>, word: &[u8]) -> Result<u64, Command
         .and_then(|offset| check_offset(cx, offset))
 }
 
-/// Refuses positions beyond the longest possible string.
+/// Refuses positions beyond the longest string that a client may write. A primary may have a higher limit.
 pub(super) fn check_offset(cx: &Context<'_>, offset: i64) -> Result<u64, CommandError> {
     u64::try_from(offset)
         .ok()
-        .filter(|offset| offset >> 3 < cx.config.clients.proto_max_bulk_len)
+        .filter(|offset| {
+            cx.session.is_primary || offset >> 3 < cx.config.clients.proto_max_bulk_len
+        })
         .ok_or(BAD_OFFSET)
 }
 

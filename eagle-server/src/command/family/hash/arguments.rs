@@ -3,12 +3,16 @@
 //! Redis expects each option at its place, and mostly checks the key's type first. Valkey searches for `FIELDS`, reads
 //! what stands before it like the options of SET or EXPIRE, and looks at the key last. They accept nearly the same
 //! requests, but their errors differ.
+//!
+//! Requests of a primary or an append-only file are read in one way in all dialects, which takes the forms of both
+//! families. That includes options after the fields, which Redis 8.8 accepts and propagates.
 
 use crate::command::family::expire::Condition;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::Context;
 use crate::command::request::deadline::Unit;
 use crate::command::request::errors::{self, CommandError};
+use std::borrow::Cow;
 
 /// Names of fields, or names and values in turn.
 pub(super) type Fields<'a> = &'a [&'a [u8]];
@@ -56,7 +60,7 @@ impl<'a> Options<'a> {
         key: &[u8],
         mut args: Args<'a>,
     ) -> Result<Options<'a>, CommandError> {
-        if cx.config.manners().searches_for_fields {
+        if searches(cx) {
             return Options::search(cx, key, args, false);
         }
         cx.view.hash(cx.db(), key)?;
@@ -88,7 +92,7 @@ impl<'a> Options<'a> {
         );
         const NO_TIME: CommandError = CommandError::new("ERR missing expire time");
         const NO_COUNT: CommandError = CommandError::new("ERR invalid number of fields");
-        if cx.config.manners().searches_for_fields {
+        if searches(cx) {
             return Options::search(cx, key, args, true);
         }
         let arity = || errors::wrong_arity(&cx.entry.full_name);
@@ -134,8 +138,9 @@ impl<'a> Options<'a> {
         args: Args<'a>,
         sets: bool,
     ) -> Result<Options<'a>, CommandError> {
-        let (before, counted) = split_at_fields(args)?;
-        let (mut args, mut options) = (Args::new(before, 0), Options::NONE);
+        let field_words = 1 + usize::from(sets);
+        let (words, counted) = options_and_fields(cx, args, field_words)?;
+        let (mut args, mut options) = (Args::new(&words, 0), Options::NONE);
         let (word, meaning) = match sets {
             true => ("KEEPTTL", Expiry::Keep),
             false => ("PERSIST", Expiry::Forever),
@@ -157,7 +162,7 @@ impl<'a> Options<'a> {
                 return Err(errors::SYNTAX);
             }
         }
-        options.fields = counted_fields(counted, 1 + usize::from(sets), WRONG_COUNT)?;
+        options.fields = counted_fields(counted, field_words, WRONG_COUNT)?;
         let exists = cx.view.hash(cx.db(), key)?.is_some();
         // The time of a request that the key's existence refuses is not looked at.
         if let Some((unit, word)) = time
@@ -166,6 +171,31 @@ impl<'a> Options<'a> {
             options.expiry = Expiry::At(deadline(word, unit, cx)?);
         }
         Ok(options)
+    }
+}
+
+/// Whether `FIELDS` is searched for in this request, instead of being expected at one place.
+fn searches(cx: &Context<'_>) -> bool {
+    cx.config.manners().searches_for_fields || cx.session.is_primary
+}
+
+/// Separates the options from `numfields` and the fields, each of which has `field_words` words. Only a primary may put
+/// options after the fields.
+fn options_and_fields<'a>(
+    cx: &Context<'_>,
+    args: Args<'a>,
+    field_words: usize,
+) -> Result<(Cow<'a, [&'a [u8]]>, Args<'a>), CommandError> {
+    let (before, counted) = split_at_fields(args)?;
+    let words = counted.rest();
+    let count = counted.peek().and_then(|count| parse_integer(count).ok());
+    let len = count.and_then(|count| usize::try_from(count).ok()?.checked_mul(field_words));
+    match len {
+        Some(len) if cx.session.is_primary && len < words.len() - 1 => {
+            let (fields, after) = words.split_at(1 + len);
+            Ok((Cow::Owned([before, after].concat()), Args::new(fields, 0)))
+        }
+        _ => Ok((Cow::Borrowed(before), counted)),
     }
 }
 
@@ -193,9 +223,9 @@ pub(super) fn of_expire<'a>(
     const NO_FIELDS: CommandError =
         CommandError::new("ERR Parameter `numFields` should be greater than 0");
     let time = args.word()?;
-    if cx.config.manners().searches_for_fields {
-        let (before, counted) = split_at_fields(args)?;
-        let condition = Condition::parse(before)?;
+    if searches(cx) {
+        let (words, counted) = options_and_fields(cx, args, 1)?;
+        let condition = Condition::parse(&words)?;
         let fields = counted_fields(counted, 1, WRONG_COUNT)?;
         return Ok((deadline(time, unit, cx)?, condition, fields));
     }

@@ -202,7 +202,14 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
     };
     if is_replica {
         let replication = &cx.config.replication;
-        report.field("slave_priority", replication.replica_priority);
+        // Sentinels never promote a replica with priority 0.
+        let is_incomplete = crate::repl::History::is_incomplete(&cx.node.keyspace);
+        let priority = if is_incomplete {
+            0
+        } else {
+            replication.replica_priority
+        };
+        report.field("slave_priority", priority);
         report.field("slave_read_only", u8::from(replication.replica_read_only));
         report.field("replica_announced", u8::from(replication.replica_announced));
     } else {

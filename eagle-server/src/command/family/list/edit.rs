@@ -29,7 +29,11 @@ fn lset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(errors::NO_SUCH_KEY);
     };
     let len = list.len() as i64;
-    let index = args.integer()?;
+    let mut index = args.integer()?;
+    if cx.session.is_primary && !(-len..len).contains(&index) {
+        // Redis 8 and Valkey cut the index to 32 bits, and propagate it as it was written.
+        index = i64::from(index as i32);
+    }
     let index = if index < 0 {
         len.saturating_add(index)
     } else {
@@ -103,7 +107,8 @@ pub(super) const LREM: Command = Command::new(
 
 fn lrem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, count, element) = (args.word()?, args.integer()?, args.word()?);
-    if count == i64::MIN && cx.config.manners().lrem_refuses_lowest_count {
+    if count == i64::MIN && cx.config.manners().lrem_refuses_lowest_count && !cx.session.is_primary
+    {
         return Err(COUNT_OUT_OF_RANGE);
     }
     let db = cx.db();

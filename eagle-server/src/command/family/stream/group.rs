@@ -47,7 +47,11 @@ struct Options {
 
 impl Options {
     /// Parses the options after the ID, or after the key and group.
-    fn parse(args: &mut Args<'_>, creates: bool) -> Result<Options, CommandError> {
+    fn parse(
+        cx: &Context<'_>,
+        args: &mut Args<'_>,
+        creates: bool,
+    ) -> Result<Options, CommandError> {
         let mut options = Options::default();
         while !args.is_empty() {
             if creates && args.accept("mkstream") {
@@ -55,6 +59,8 @@ impl Options {
             } else if args.len() > 1 && args.accept("entriesread") {
                 options.read = match parse_integer(args.word()?)? {
                     -1 => None,
+                    // The counter of Redis can overflow. That must not cost its replica the group.
+                    ..0 if cx.session.is_primary => None,
                     read => Some(u64::try_from(read).map_err(|_| READ_NEGATIVE)?),
                 };
             } else {
@@ -99,7 +105,7 @@ const CREATE: Command = Command::new(
 fn create(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (words, db) = (args.argv().len(), cx.db());
     let (key, group, id) = (args.word()?, args.word()?, args.word()?);
-    let options = Options::parse(&mut args, true)?;
+    let options = Options::parse(cx, &mut args, true)?;
     let stream = cx.view.stream(db, key)?;
     if stream.is_none() && !options.make {
         return Err(NO_KEY);
@@ -142,7 +148,7 @@ const SETID: Command = Command::new(
 fn setid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let words = args.argv().len();
     let (key, group, id) = (args.word()?, args.word()?, args.word()?);
-    let options = Options::parse(&mut args, false)?;
+    let options = Options::parse(cx, &mut args, false)?;
     let set = edit(cx, key, Some(group), |stream| {
         if words != 5 && words != 7 {
             return Ok(Err(subcommand_syntax("XGROUP", args.argv()[1])));

@@ -3,7 +3,7 @@
 use super::{Case, size};
 use crate::command::service::replication::lacks_replicas;
 use crate::metrics::health::{Finding, Reason, listed};
-use crate::repl::{LinkPhase, Phase, Replica};
+use crate::repl::{History, LinkPhase, Phase, Replica};
 
 /// A replica is behind if it has not confirmed so many bytes,
 const BEHIND_BYTES: u64 = 64 << 20;
@@ -82,7 +82,27 @@ pub(super) fn lost(case: &Case<'_>) -> Option<Finding> {
     })
 }
 
+/// This node, if it has left out a write of its primary.
+fn incomplete(case: &Case<'_>) -> Option<Finding> {
+    if !case.node.following.is_replica() || !History::is_incomplete(&case.node.keyspace) {
+        return None;
+    }
+    let remedy = match case.config.replication.replica_skip_unknown_commands {
+        true => "Set replica-skip-unknown-commands to no to start one",
+        false => "It asks for one by itself",
+    };
+    let detail = format!(
+        "This replica could not run a write of its primary; the log names it. It does not count for WAIT and is not \
+         elected until it has had a full synchronisation. {remedy}."
+    );
+    Some(Finding::critical(Reason::ReplicaBehind, detail))
+}
+
 pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
+    incomplete(case).or_else(|| replicas_behind(case))
+}
+
+fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
     let written = case.node.keyspace.ring_head();
     let replicas = case.node.replicas.all();
     let servers = replicas.iter().filter(|replica| is_server(replica));

@@ -5,19 +5,22 @@
 //! or this process breaks down, the stream continues between two of them.
 //!
 //! If something else than a request arrives, this node is [out of step](super::framing). Nothing after that can be
-//! trusted, so the connection ends with [`ErrorKind::InvalidData`], and the history with it.
+//! trusted, so the connection ends with [`ErrorKind::InvalidData`], and the history with it. A write that replies an error
+//! ends it with [`FailedWrite`].
 
 use crate::command::gate::{disk, run};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
 use crate::command::source::primary::framing::{Framing, OutOfStep, Piece};
+use crate::command::source::primary::incomplete::{self, FailedWrite};
 use crate::command::source::primary::obstacle;
+use crate::command::source::{failure, idempotent};
 use crate::node::{Thread, unix_ms};
 use crate::propagation::filler::{padding, stand_in};
 use crate::propagation::{Carried, Fate};
 use crate::repl::follow::Wire;
-use crate::repl::{Link, selected_word, tells_of_slots};
+use crate::repl::{History, Link, selected_word, tells_of_slots};
 use crate::session::{ClientInfo, Routing, Session};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::Access;
@@ -60,6 +63,20 @@ pub(in crate::command) struct Applier<'t> {
     selects: Option<u8>,
     /// The primary has asked for this node's offset (REPLCONF GETACK).
     is_asked: bool,
+    /// The copy is marked as [incomplete], so writes that cannot be run are left out.
+    is_incomplete: bool,
+    /// The next request will be left out, once the copy is marked.
+    awaits_mark: bool,
+}
+
+/// How a request has run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ran {
+    Done,
+    /// It has replied an error, or is one that no primary sends.
+    Refused,
+    /// It is a transaction, and one of its commands has replied an error.
+    Partly,
 }
 
 /// Ends a wait for the primary when the client that stands for it here is killed.
@@ -114,6 +131,8 @@ impl<'t> Applier<'t> {
             selected,
             selects: None,
             is_asked: false,
+            is_incomplete: false,
+            awaits_mark: false,
         })
     }
 
@@ -128,6 +147,11 @@ impl<'t> Applier<'t> {
         }));
         wire.begin_stream()?;
         node.append_log.doubt_on_disk();
+        if History::is_incomplete(&node.keyspace) {
+            // `eagledb move` reads this count, which a restart has reset.
+            node.errors.count_unexpected();
+            self.go_on_incomplete();
+        }
         // Where the primary has asked, until that is on disk: a WAITAOF may wait for it.
         let mut asked_at = None;
         loop {
@@ -137,7 +161,16 @@ impl<'t> Applier<'t> {
             if info.is_killed() {
                 return Err(killed());
             }
+            if self.is_incomplete && !incomplete::skips(node) {
+                return Err(io::Error::other(
+                    "this replica's copy is incomplete, and needs a full resynchronization",
+                ));
+            }
             let is_drained = self.run_batch(wire)?;
+            if std::mem::take(&mut self.awaits_mark) {
+                incomplete::mark(node, &self.link)?;
+                self.go_on_incomplete();
+            }
             wire.note_applied(is_drained);
             if self.session.demand.is_some() {
                 // A request waits for room, which comes only while this thread is not pinned.
@@ -153,7 +186,11 @@ impl<'t> Applier<'t> {
                 .is_some();
             if std::mem::take(&mut self.is_asked) || has_synced || wire.is_due() {
                 // If the primary is gone, what it had sent is still read. The end of that ends the link.
-                let _ = wire.acknowledge_with(node.keyspace.ring_head(), on_disk.position());
+                let _ = match self.is_incomplete {
+                    // The primary keeps the link, but counts this replica for no further write.
+                    true => wire.acknowledge(0),
+                    false => wire.acknowledge_with(node.keyspace.ring_head(), on_disk.position()),
+                };
             }
             if is_drained {
                 let read = wire.read_more();
@@ -166,6 +203,18 @@ impl<'t> Applier<'t> {
                 .info
                 .query_bytes
                 .store(wire.bytes().len(), Relaxed);
+        }
+    }
+
+    /// From now on writes that cannot be run are left out. The copy must be marked already.
+    fn go_on_incomplete(&mut self) {
+        tracing::warn!(
+            "This replica goes on without writes of its master (replica-skip-unknown-commands). It does not count for \
+             WAIT and is not elected until it has had a full resynchronization"
+        );
+        self.is_incomplete = true;
+        if let Some(carried) = &mut self.carried {
+            carried.skip_failures();
         }
     }
 
@@ -228,6 +277,7 @@ impl<'t> Applier<'t> {
         }
         let framing = std::mem::take(&mut self.framing);
         let argv: Vec<&[u8]> = framing.argv(input).iter().collect();
+        let argv = idempotent::replacement(&argv).unwrap_or(argv);
         let done = self
             .check(batch, &argv)
             .and_then(|()| self.request(batch, &bytes, &argv));
@@ -236,13 +286,18 @@ impl<'t> Applier<'t> {
         done.map(|()| Some(std::mem::take(&mut self.padding) + consumed))
     }
 
-    /// Fails with [`ErrorKind::Unsupported`] if the request is an [obstacle].
-    fn check(&self, batch: &Batch<'_>, argv: &[&[u8]]) -> io::Result<()> {
+    /// Fails with [`ErrorKind::Unsupported`] if the request is an [obstacle]. If it is to be left out instead, fails with
+    /// [`ErrorKind::WouldBlock`] until the copy is marked.
+    fn check(&mut self, batch: &Batch<'_>, argv: &[&[u8]]) -> io::Result<()> {
         match obstacle::in_request(argv, &batch.config) {
             Some(name) if !batch.config.replication.replica_skip_unknown_commands => {
                 self.thread.node.errors.count_unexpected();
                 let text = format!("its stream has {name}, which this server does not have");
                 Err(io::Error::new(ErrorKind::Unsupported, text))
+            }
+            Some(_) if !self.is_incomplete => {
+                self.awaits_mark = true;
+                Err(ErrorKind::WouldBlock.into())
             }
             _ => Ok(()),
         }
@@ -284,12 +339,20 @@ impl<'t> Applier<'t> {
             }
             (true, false) => {}
         }
-        let is_refused = self.run(batch, argv).inspect_err(|_| {
+        let ran = self.run(batch, argv).inspect_err(|_| {
             if was_in_multi {
                 self.group
                     .truncate(self.group.len().saturating_sub(bytes.len()));
             }
         })?;
+        let carried = batch.stream.carried().as_ref().expect("it is put back");
+        // A request that has found no room is tried again.
+        let is_postponed = carried.fate() == Fate::Refused && !carried.has_failed();
+        let is_lost = ran != Ran::Done && !is_postponed && failure::loses_data(argv);
+        if carried.has_failed() || is_lost && !self.is_incomplete {
+            return Err(io::Error::other(FailedWrite(failure::name_of(argv))));
+        }
+        let is_refused = ran == Ran::Refused;
         if !was_in_multi && self.session.in_multi() {
             self.group.extend_from_slice(bytes);
             batch
@@ -335,10 +398,10 @@ impl<'t> Applier<'t> {
         stand_in(bytes.len()).map(Cow::Owned).ok_or_else(none)
     }
 
-    /// Runs a request like a client's, however long others hold what it needs. Returns whether it was refused.
+    /// Runs a request like a client's, however long others hold what it needs.
     /// Fails with [`ErrorKind::WouldBlock`] if it waits for room: then it must be run again in another batch.
-    fn run(&mut self, batch: &mut Batch<'_>, argv: &[&[u8]]) -> io::Result<bool> {
-        let mut is_refused = false;
+    fn run(&mut self, batch: &mut Batch<'_>, argv: &[&[u8]]) -> io::Result<Ran> {
+        let mut ran = Ran::Done;
         loop {
             match run(batch, &mut self.session, &mut self.out, argv) {
                 Flow::Done => break,
@@ -357,20 +420,25 @@ impl<'t> Applier<'t> {
                         "The master has sent a request that none sends: {}",
                         shown(argv)
                     );
-                    is_refused = true;
+                    ran = Ran::Refused;
                     break;
                 }
             }
         }
-        if self.out.as_bytes().first() == Some(&b'-') {
-            is_refused = true;
+        let reply = self.out.as_bytes();
+        if let Some(error) = failure::error_in(argv, reply) {
+            ran = if reply.starts_with(b"-") {
+                Ran::Refused
+            } else {
+                Ran::Partly
+            };
             if !tells_of_slots(argv) {
                 let errors = &self.thread.node.errors;
-                errors.note_unexpected(("replica", "master"), self.out.as_bytes(), &shown(argv));
+                errors.note_unexpected(("replica", "master"), &error, &shown(argv));
             }
         }
         self.out.clear();
-        Ok(is_refused)
+        Ok(ran)
     }
 
     /// Adds a part of the stream to the ring that has changed no data, but perhaps the selected database.

@@ -8,13 +8,36 @@
 //!
 //! The log ring holds the primary's stream byte for byte. So its head is the offset that this node has applied, even
 //! after a crash of either process. Only where this node has refused a request, [something else](crate::propagation::filler) of the
-//! same length stands there. What this server does not have at all [ends the link](obstacle).
+//! same length stands there. What this server does not have at all [ends the link](obstacle). A write that fails
+//! here makes the copy [incomplete].
 
 mod apply;
 mod framing;
+mod incomplete;
 mod load;
 mod obstacle;
 mod run;
 mod shortage;
 
 pub(in crate::command) use run::run;
+
+use crate::node::Node;
+use crate::repl::Link;
+use eagle_core::store::{Access, Guard};
+use std::io;
+
+/// Changes the history, unless the link has ended.
+fn while_followed(
+    node: &Node,
+    link: &Link,
+    change: impl FnOnce(&Guard) -> io::Result<()>,
+) -> io::Result<()> {
+    let keyspace = &node.keyspace;
+    let (guard, mut worker) = (keyspace.pin(), keyspace.worker());
+    // Whether the link has ended does not change while any slot is locked.
+    let _locked = keyspace.view(&mut worker, &guard, Access::Slots(&[0]), 0);
+    if link.has_ended() {
+        return Err(io::ErrorKind::Interrupted.into());
+    }
+    change(&guard)
+}

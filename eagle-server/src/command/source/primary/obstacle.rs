@@ -11,6 +11,7 @@
 
 use crate::command::request::args::parse_integer;
 use crate::command::request::table::{Lookup, table};
+use crate::command::source::failure;
 use crate::config::Config;
 use crate::persist::rdb::cursor::Cursor;
 use crate::persist::rdb::{DecodeError, dump};
@@ -41,8 +42,7 @@ pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
         found => found,
     };
     match (found, argv) {
-        // Without arguments it names no data. Redis's own tests send such a command, and expect the link to last.
-        (Lookup::Unknown, [_]) => None,
+        (Lookup::Unknown, _) if !failure::loses_data(argv) => None,
         (Lookup::Unknown, [name, ..]) => Some(format!("the command '{}'", shown(name))),
         (Lookup::UnknownSubcommand(_), [name, sub, ..]) if !tells_of_slots(argv) => {
             Some(format!("the command '{} {}'", shown(name), shown(sub)))
@@ -57,25 +57,11 @@ pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
                 _ => None,
             }
         }
-        (_, [name, _, rest @ ..]) if is(name, "xadd") => {
-            // The options end at the ID of the entry. A threshold may look like one.
-            let mut words = rest.iter();
-            while let Some(word) = words.next() {
-                if is(word, "idmp") || is(word, "idmpauto") {
-                    return Some(format!("XADD with {}", shown(word)));
-                } else if is(word, "maxlen") || is(word, "minid") || is(word, "limit") {
-                    words.find(|word| !matches!(**word, b"=" | b"~"));
-                } else if !word.first().is_some_and(u8::is_ascii_alphabetic) {
-                    break;
-                }
-            }
-            None
-        }
         _ => None,
     }
 }
 
-/// The pause after so many snapshots in a row that could not be loaded.
+/// The pause after so many snapshots in a row that could not be loaded, or that were followed by a write that failed.
 pub(super) fn rest(snapshots: u32) -> Duration {
     Duration::from_millis(500 << snapshots.min(16)).min(REST_MAX)
 }

@@ -2,13 +2,13 @@
 
 use crate::command::service::failover;
 use crate::command::source::primary::apply::Applier;
+use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
-use crate::command::source::primary::{load, obstacle};
+use crate::command::source::primary::{load, obstacle, while_followed};
 use crate::config::Config;
 use crate::node::{Node, Thread};
 use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet};
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
-use eagle_core::store::{Access, Guard};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let is_over = || link.has_ended() || node.shutdown.is_requested();
     let mut shortage = Shortage::default();
     let mut refused_snapshots = 0;
+    let mut failures = Failures::default();
     while !is_over() {
         let began = Instant::now();
         let (host, port) = (&link.primary.host, link.primary.port);
@@ -45,6 +46,13 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         let mut rest = REST;
         match ended {
             Ok(()) => {}
+            // The copy is marked now, so the next connection leaves the write out.
+            Err(error) if FailedWrite::is_cause_of(&error) && incomplete::skips(node) => {}
+            Err(error) if FailedWrite::is_cause_of(&error) => {
+                let pause = failures.note(began.elapsed());
+                await_snapshot(node, link, &error.to_string(), pause);
+                continue;
+            }
             Err(error) if error.kind() == io::ErrorKind::Unsupported && was_up => {
                 stand_still(node, link, &error.to_string());
             }
@@ -79,10 +87,28 @@ fn stand_still(node: &Node, link: &Link, cause: &str) {
          without it, set replica-skip-unknown-commands yes"
     );
     link.set_obstacle(Some(cause.to_owned()));
-    let skips = || node.config.load().replication.replica_skip_unknown_commands;
-    while !link.has_ended() && !node.shutdown.is_requested() && !skips() {
+    while !is_decided(node, link) {
         std::thread::sleep(LOOK);
     }
+}
+
+/// Waits for `pause` after a write has failed, before the replica asks for a snapshot.
+fn await_snapshot(node: &Node, link: &Link, cause: &str, pause: Duration) {
+    tracing::warn!(
+        "The link to the master is ended: {cause}. This replica's copy is incomplete, so it asks for a full \
+         resynchronization in {:.1} s. To go on without such writes, set replica-skip-unknown-commands yes",
+        pause.as_secs_f64()
+    );
+    link.set_obstacle(Some(cause.to_owned()));
+    let until = Instant::now() + pause;
+    while !is_decided(node, link) && Instant::now() < until {
+        std::thread::sleep(LOOK);
+    }
+}
+
+/// Whether the operator has ended the link, or lets the replica go on without the writes that it cannot run.
+fn is_decided(node: &Node, link: &Link) -> bool {
+    link.has_ended() || node.shutdown.is_requested() || incomplete::skips(node)
 }
 
 /// Logs an [obstacle] in a snapshot, unless it is the same as before.
@@ -128,7 +154,8 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         Course::StartOver => true,
         Course::Wait => return Err(io::Error::other("there is no room for what the master has")),
     };
-    let position = (node.keyspace.ring_is_on() && !starts_over).then(|| {
+    let continues = node.keyspace.ring_is_on() && !starts_over && !incomplete::needs_snapshot(node);
+    let position = continues.then(|| {
         let has = node.keyspace.ring_head();
         let id = node.history.known_as(has);
         tracing::info!(
@@ -194,12 +221,17 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     let ended = Applier::new(thread, &wire, selected)?.follow(&mut wire);
+    let is_incomplete = History::is_incomplete(&node.keyspace)
+        || ended.as_ref().is_err_and(FailedWrite::is_cause_of);
     if matches!(&ended, Err(error) if error.kind() == io::ErrorKind::InvalidData) {
         // The primary does not know the new ID, so nothing continues from this offset, not even after a restart.
         while_followed(node, link, |guard| {
             node.history.renew(&node.keyspace, guard);
             Ok(())
         })?;
+    }
+    if is_incomplete {
+        incomplete::mark(node, link)?;
     }
     ended
 }
@@ -210,22 +242,6 @@ fn note_followed(node: &Node, link: &Link, id: Option<String>, selected: u8) -> 
         let followed = node.history.follow(&node.keyspace, guard, id, selected);
         followed.map_err(io::Error::other)
     })
-}
-
-/// Changes the history, unless the link has ended.
-fn while_followed(
-    node: &Node,
-    link: &Link,
-    change: impl FnOnce(&Guard) -> io::Result<()>,
-) -> io::Result<()> {
-    let keyspace = &node.keyspace;
-    let (guard, mut worker) = (keyspace.pin(), keyspace.worker());
-    // Whether the link has ended does not change while any slot is locked.
-    let _locked = keyspace.view(&mut worker, &guard, Access::Slots(&[0]), 0);
-    if link.has_ended() {
-        return Err(io::ErrorKind::Interrupted.into());
-    }
-    change(&guard)
 }
 
 fn introduction(config: &Config) -> Introduction<'_> {
