@@ -76,6 +76,8 @@ pub struct Writes {
     rules: BTreeMap<String, Vec<&'static str>>,
     /// Values that the server has dumped.
     dumps: Vec<Vec<u8>>,
+    /// The server is Redis 8.8 or later.
+    limits_entries_read: bool,
     rounds: usize,
 }
 
@@ -111,6 +113,7 @@ impl Writes {
             generator: Generator::new(seed, [].into()).with_payloads(payloads),
             commands,
             rules,
+            limits_entries_read: writing.contains("xnack"),
             rounds: 0,
         }
     }
@@ -163,17 +166,7 @@ impl Writes {
                 generator.documented_line(command.expect("no group is empty"))
             }
         };
-        if let [name, _, ttl, payload, ..] = &mut words[..]
-            && name.to_ascii_lowercase().starts_with(b"restore")
-        {
-            // References take some damaged payloads, and times that overflow. Their own replicas then fail too.
-            *payload = self
-                .dumps
-                .choose(&mut generator.rng)
-                .expect("there are dumps")
-                .clone();
-            ttl.truncate(13);
-        }
+        self.make_repeatable(&mut words);
         for word in &mut words[1..] {
             if matches!(word[..], [b'k', b'4'..=b'7']) {
                 // With half as many keys, values grow larger.
@@ -187,6 +180,28 @@ impl Writes {
             }
         }
         words
+    }
+
+    /// Changes the few writes whose result does not follow from what the server propagates.
+    fn make_repeatable(&mut self, words: &mut Words) {
+        let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        match &mut words[..] {
+            // References take some damaged payloads, and times that overflow. Their own replicas then fail too.
+            [name, _, ttl, payload, ..] if is(name, "restore") || is(name, "restore-asking") => {
+                let dump = self.dumps.choose(&mut self.generator.rng);
+                payload.clone_from(dump.expect("there are dumps"));
+                ttl.truncate(13);
+            }
+            // Members of a set with equal weights stay in the order of its hash table.
+            [name, rest @ ..] if is(name, "sort") && rest.iter().any(|word| is(word, "by")) => {
+                words.retain(|word| !is(word, "alpha"));
+            }
+            // Redis 8.8 alone lowers this to the number of entries ever added.
+            [.., option, count] if self.limits_entries_read && is(option, "entriesread") => {
+                *count = self.generator.pick(&["0", "-1"]).into();
+            }
+            _ => {}
+        }
     }
 }
 

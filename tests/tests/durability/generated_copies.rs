@@ -11,12 +11,15 @@ use std::time::{Duration, Instant};
 use eagledb_tests::contents::{self, Contents};
 use eagledb_tests::differential::Writes;
 use eagledb_tests::replicas::{LONG, follow, number, wait_linked};
-use eagledb_tests::{Launch, Peer, Server, number_from_env, wait_until};
+use eagledb_tests::{Client, Launch, Peer, Server, number_from_env, wait_until};
 
 const DIALECTS: [&str; 3] = ["redis-7.0", "redis-8.0", "valkey-9.1"];
 
 /// Writes in one round, which has its own keys.
 const ROUND_WRITES: usize = 60;
+
+/// Commands that are sent at once. Between two pipelines, keys have time to expire.
+const PIPELINE: usize = 8;
 
 /// Rounds for one seed: in the short run, and in the long one.
 const ROUNDS_SHORT: usize = 18;
@@ -46,6 +49,8 @@ struct Run<'t> {
     tally: &'t mut Tally,
     /// The commands that were sent, to explain a failure.
     sent: Vec<String>,
+    /// MULTI was sent, and EXEC not yet.
+    is_in_transaction: bool,
 }
 
 impl Run<'_> {
@@ -127,24 +132,8 @@ impl Run<'_> {
         let mut client = primary.client();
         let before = number(&mut client, "rdb_changes_since_last_save");
         for _ in 0..self.rounds {
-            for words in writes.round(ROUND_WRITES) {
-                let reply = client.call(&words);
-                let shown = words
-                    .iter()
-                    .map(|word| format!("{:.60}", word.escape_ascii().to_string()));
-                let shown: Vec<String> = shown.take(20).collect();
-                if reply.error().is_none() {
-                    self.sent.push(format!(
-                        "{} => {:.80}",
-                        shown.join(" "),
-                        format!("{reply:?}")
-                    ));
-                }
-            }
-            // Redis 8.8 replies twice to some invalid commands.
-            let mut reply = client.call(&["ECHO", "end of round"]);
-            while reply.bytes() != Some(b"end of round") {
-                reply = client.receive().expect("the server answers");
+            for commands in writes.round(ROUND_WRITES).chunks(PIPELINE) {
+                self.send(&mut client, commands);
             }
         }
         let changes = number(&mut client, "rdb_changes_since_last_save") - before;
@@ -154,6 +143,26 @@ impl Run<'_> {
         );
         self.tally.writes += self.rounds * ROUND_WRITES;
         self.tally.changes += changes;
+    }
+
+    fn send(&mut self, client: &mut Client, commands: &[Vec<Vec<u8>>]) {
+        const END: &str = "end of the pipeline";
+        for words in commands {
+            client.send(words).unwrap();
+            let shown = words
+                .iter()
+                .take(20)
+                .map(|word| word[..word.len().min(60)].escape_ascii().to_string());
+            self.sent.push(shown.collect::<Vec<_>>().join(" "));
+        }
+        // Replies cannot be counted: Redis 8.8 gives two to some invalid commands. In a transaction, ECHO is only queued.
+        let is_open =
+            |open, words: &Vec<Vec<u8>>| (open || words[0] == b"MULTI") && words[0] != b"EXEC";
+        self.is_in_transaction = commands.iter().fold(self.is_in_transaction, is_open);
+        if !self.is_in_transaction {
+            client.send(&["ECHO", END]).unwrap();
+            while client.receive().unwrap().bytes() != Some(END.as_bytes()) {}
+        }
     }
 
     fn compare_replicas(&mut self, primary: &Server, replicas: &[Server]) {
@@ -273,6 +282,7 @@ fn copy(peer: Peer) {
             },
             tally: &mut tally,
             sent: Vec::new(),
+            is_in_transaction: false,
         };
         match run.seed % 2 {
             0 => run.standalone(),

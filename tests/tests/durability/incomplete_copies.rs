@@ -74,6 +74,9 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
             "RPUSH list a b",
             "LREM list -9223372036854775808 a",
             "HSET h f 1 g 2",
+            // As Redis 8 runs it: with the low 32 bits of the index.
+            "DEBUG REPLICATE RPUSH cut a b",
+            "DEBUG REPLICATE LSET cut 9223372036854775807 c",
             // As Redis 8.8 and Valkey send them.
             "DEBUG REPLICATE HSETEX h FIELDS 1 f 1 PXAT 4102444800000",
             "DEBUG REPLICATE HPEXPIREAT h 4102444801000 FIELDS 1 g NX",
@@ -85,10 +88,30 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
     for line in ["BITCOUNT bits", "LRANGE list 0 -1", "HMGET h f g", "HLEN h"] {
         assert_eq!(call(&mut ours, line), call(&mut client, line), "{line}");
     }
+    assert_eq!(call(&mut ours, "LINDEX cut 1").text(), "c");
     let times = call(&mut ours, "HPEXPIRETIME h FIELDS 2 f g");
     let times: Vec<i64> = times.items().iter().map(|time| time.int()).collect();
     assert_eq!(times, [4_102_444_800_000, 4_102_444_802_000]);
     assert_eq!(client.info("sync_full"), "1");
+}
+
+#[test]
+fn a_set_sorted_by_equal_weights_is_stored_in_one_order_on_all_copies() {
+    let primary = primary(Launch::eagledb()).start();
+    let replica = Launch::eagledb().start();
+    follow(&replica, &primary);
+    let members: Vec<String> = (0..1500).map(|number| format!("m{number}")).collect();
+    let mut client = primary.client();
+    run(
+        &mut client,
+        &[
+            &format!("SADD set {}", members.join(" ")),
+            "SET list old EX 1000",
+            "SORT set BY none:* ALPHA STORE list",
+        ],
+    );
+    wait_counted(&mut client);
+    assert_eq!(digest(&replica), digest(&primary));
 }
 
 #[test]

@@ -163,6 +163,14 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
         // If the result is stored or used by a script, it must not depend on the order of the hash table, so sort it.
         (options.by, options.alpha) = (By::Element, true);
     }
+    // Members with equal texts as weights stay in the order of the set's table, which differs from server to server.
+    let is_by_chance = is_set
+        && options.alpha
+        && matches!(options.by, By::Pattern(_))
+        && cx
+            .view
+            .set(db, key)?
+            .is_some_and(|set| set.intset().is_none());
     let mut elements = elements(cx, key, kind)?;
     let range = options.range(elements.len());
     match options.by {
@@ -207,7 +215,25 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
         cx.note_grown(target);
         cx.notify(EventClasses::LIST, "sortstore", target);
     }
+    if is_by_chance && !slices.is_empty() {
+        store_instead(cx, target, &slices);
+    }
     cx.reply_integer(slices.len() as i64)
+}
+
+/// Replicates the stored list itself, in place of the command.
+fn store_instead(cx: &mut Context<'_>, target: &[u8], elements: &[&[u8]]) {
+    /// Elements in one request of the stream.
+    const PUSHED_MAX: usize = 1024;
+    if !cx.effects.are_wanted() {
+        return;
+    }
+    let db = cx.db();
+    cx.effects.instead(db, &[b"DEL", target]);
+    for elements in elements.chunks(PUSHED_MAX) {
+        cx.effects
+            .instead(db, &[&[b"RPUSH", target], elements].concat());
+    }
 }
 
 /// Returns the elements at `key` in their stored order.
