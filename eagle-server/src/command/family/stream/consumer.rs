@@ -23,7 +23,9 @@ impl<'k, 'a> Visit<'k, 'a> {
             group,
             name,
             now_ms: cx.now_ms,
-            is_always_seen: cx.config.manners().sees_consumer_without_entries,
+            // A primary or a file names only consumers that it has.
+            is_always_seen: cx.config.manners().sees_consumer_without_entries
+                || cx.session.is_primary,
             consumer: None,
             has_joined: false,
             has_received: false,
