@@ -7,7 +7,7 @@ use crate::repl::tells_of_slots;
 use eagle_core::resp::{Reply, ReplyLimits};
 
 /// Commands that a primary sends and that change no data.
-const WITHOUT_DATA: [&str; 4] = ["ping", "replconf", "publish", "spublish"];
+const WITHOUT_DATA: [&str; 5] = ["multi", "ping", "replconf", "publish", "spublish"];
 
 /// The first error in the reply to a request, as a line of the protocol. The reply to EXEC is searched too.
 pub(super) fn error_in(argv: &[&[u8]], reply: &[u8]) -> Option<Vec<u8>> {

@@ -58,6 +58,7 @@ pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(
         guard,
         loaded_bytes: 0,
         out: Writer::new(Protocol::Resp2),
+        failed: None,
     };
     let mut parts = manifest.live().peekable();
     while let Some(part) = parts.next() {
@@ -115,6 +116,8 @@ struct Replay<'l> {
     loaded_bytes: u64,
     /// Replies, which nobody reads.
     out: Writer,
+    /// The name of the first write that has failed.
+    failed: Option<String>,
 }
 
 impl Replay<'_> {
@@ -151,6 +154,15 @@ impl Replay<'_> {
         }
         let mut requests = Requests::new(file, position, bytes - position);
         let (whole, fault) = self.requests(&mut requests, position, &name)?;
+        // Damage can make a write fail, so it is named first. But nothing is cut off a file that is refused.
+        if let Some(write) = &self.failed
+            && !matches!(fault, Some(Fault::Io(_) | Fault::Format(..)))
+        {
+            return Err(format!(
+                "The append only file {name} has {write}, which failed here. To load it without such writes, set \
+                 replica-skip-unknown-commands yes"
+            ));
+        }
         match fault {
             None => {}
             Some(Fault::Io(error)) => {
@@ -296,12 +308,10 @@ impl Replay<'_> {
             let errors = &batch.thread.node.errors;
             errors.note_unexpected(ends, &error, &command.to_string());
             let may_skip = self.config.replication.replica_skip_unknown_commands;
-            if !may_skip && failure::loses_data(argv) {
-                return Err(format!(
-                    "The append only file {name} has {}, which failed here. To load it without such writes, set \
-                     replica-skip-unknown-commands yes",
-                    failure::name_of(argv)
-                ));
+            // Without MULTI, the commands before it have run one by one.
+            let is_stray_exec = error.starts_with(b"-ERR EXEC without MULTI");
+            if !may_skip && !is_stray_exec && failure::loses_data(argv) {
+                self.failed.get_or_insert_with(|| failure::name_of(argv));
             }
         }
         self.out.clear();
