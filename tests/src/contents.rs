@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 
 use crate::{Client, Reply, Server};
 
+/// Keys that are read in one pipeline.
+const KEYS_AT_ONCE: usize = 64;
+
 /// The facts about the data, by names such as `0 mykey expiry`: database, key, and kind of fact.
 pub type Contents = BTreeMap<String, Reply>;
 
@@ -26,10 +29,19 @@ pub fn read(server: &Server) -> Contents {
             continue;
         };
         client.call(&["SELECT", db]).ok();
-        for key in client.call(&["KEYS", "*"]).items() {
-            let key = key.bytes().expect("a key is a string");
-            for (kind, fact) in facts(&mut client, key) {
-                contents.insert(format!("{db} {} {kind}", key.escape_ascii()), fact);
+        let keys = client.call(&["KEYS", "*"]);
+        let keys: Vec<&[u8]> = keys.items().iter().filter_map(Reply::bytes).collect();
+        for keys in keys.chunks(KEYS_AT_ONCE) {
+            let types: Vec<_> = keys.iter().map(|key| words("TYPE @", key)).collect();
+            let types: Vec<String> = client.pipeline(&types).iter().map(Reply::text).collect();
+            let typed = || keys.iter().zip(&types);
+            let questions =
+                typed().flat_map(|(key, kind)| questions(kind).map(|line| words(line, key)));
+            let answers = client.pipeline(&questions.collect::<Vec<_>>());
+            for ((key, kind), answers) in typed().zip(answers.as_chunks().0) {
+                for (name, fact) in facts(&mut client, key, kind, answers) {
+                    contents.insert(format!("{db} {} {name}", key.escape_ascii()), fact);
+                }
             }
         }
     }
@@ -40,41 +52,64 @@ pub fn read(server: &Server) -> Contents {
     contents
 }
 
-fn facts(client: &mut Client, key: &[u8]) -> Vec<(String, Reply)> {
-    let mut ask = |before: &str, after: &str| {
-        let (before, after) = (before.split_whitespace(), after.split_whitespace());
-        let words = before
-            .map(str::as_bytes)
-            .chain([key])
-            .chain(after.map(str::as_bytes));
-        client.call(&words.collect::<Vec<_>>())
-    };
-    let kind = ask("TYPE", "").text();
-    let value = match kind.as_str() {
-        // It has just expired.
-        "none" => return Vec::new(),
-        "string" => ask("GET", ""),
-        "list" => ask("LRANGE", "0 -1"),
-        "set" => sorted(ask("SMEMBERS", "").items().to_vec()),
-        "zset" => scored(&ask("ZRANGE", "0 -1 WITHSCORES")),
-        "hash" => sorted(pairs(&ask("HGETALL", ""))),
-        "array" => Reply::Array(vec![
-            ask("ARSCAN", "0 18446744073709551614"),
-            ask("ARNEXT", ""),
-        ]),
-        "stream" => ask("XINFO STREAM", "FULL COUNT 0"),
+/// The words of a command in which `@` stands for the key.
+fn words<'a>(line: &'a str, key: &'a [u8]) -> Vec<&'a [u8]> {
+    let words = line.split(' ');
+    words
+        .map(|word| if word == "@" { key } else { word.as_bytes() })
+        .collect()
+}
+
+/// The commands that read the value, the expiry and the digest of a key of this type.
+fn questions(kind: &str) -> [&'static str; 3] {
+    let value = match kind {
+        "none" | "string" => "GET @",
+        "list" => "LRANGE @ 0 -1",
+        "set" => "SMEMBERS @",
+        "zset" => "ZRANGE @ 0 -1 WITHSCORES",
+        "hash" => "HGETALL @",
+        "stream" => "XINFO STREAM @ FULL COUNT 0",
+        "array" => {
+            return [
+                "ARSCAN @ 0 18446744073709551614",
+                "PEXPIRETIME @",
+                "ARNEXT @",
+            ];
+        }
         other => panic!("a key of the type {other}"),
     };
-    let mut facts = vec![("expiry".to_owned(), ask("PEXPIRETIME", ""))];
-    if kind != "array" {
-        facts.push(("digest".to_owned(), ask("DEBUG DIGEST-VALUE", "")));
+    [value, "PEXPIRETIME @", "DEBUG DIGEST-VALUE @"]
+}
+
+/// The facts in the answers to the [`questions`].
+fn facts(
+    client: &mut Client,
+    key: &[u8],
+    kind: &str,
+    answers: &[Reply; 3],
+) -> Vec<(String, Reply)> {
+    let [value, expiry, digest] = answers.clone();
+    if expiry == Reply::Int(-2) {
+        // It has just expired.
+        return Vec::new();
     }
-    if kind == "hash" {
-        facts.push(("field expiry".to_owned(), field_expiry(client, key, &value)));
+    let mut facts = vec![("expiry".to_owned(), expiry)];
+    let mut add = |name: &str, fact| facts.push((name.to_owned(), fact));
+    if kind == "array" {
+        add(kind, Reply::Array(vec![value, digest]));
+        return facts;
     }
-    match kind.as_str() {
-        "stream" if value.error().is_none() => facts.extend(of_stream(&value)),
-        _ => facts.push((kind, value)),
+    add("digest", digest);
+    match kind {
+        "hash" => {
+            let hash = sorted(pairs(&value));
+            add("field expiry", field_expiry(client, key, &hash));
+            add(kind, hash);
+        }
+        "set" => add(kind, sorted(value.items().to_vec())),
+        "zset" => add(kind, scored(&value)),
+        "stream" => facts.extend(of_stream(&value)),
+        _ => add(kind, value),
     }
     facts
 }

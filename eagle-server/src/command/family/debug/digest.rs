@@ -83,6 +83,12 @@ impl Digest {
             Kind::Hash => {
                 let hash = view.hash(db, entry.key())?;
                 for field in hash.iter().flat_map(|hash| hash.fields()) {
+                    // Valkey's replica can keep an expired field that COPY has dropped at the primary.
+                    if manners.leaves_expired_fields
+                        && hash.is_some_and(|hash| hash.has_expired(field.name))
+                    {
+                        continue;
+                    }
                     let mut pair = Digest::default();
                     pair.mix(field.name);
                     pair.mix(field.value);
