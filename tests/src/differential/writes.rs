@@ -174,7 +174,7 @@ impl Writes {
             }
             if matches!(
                 word[..],
-                [b'k', b'0'..=b'9'] | [b'l', b'1' | b'2'] | [b'k', b'*', ..]
+                [b'k', b'0'..=b'9'] | [b'l', b'1'..=b'3'] | [b'k', b'*', ..]
             ) {
                 word.splice(..0, tag.bytes());
             }
@@ -195,6 +195,10 @@ impl Writes {
             // Members of a set with equal weights stay in the order of its hash table.
             [name, rest @ ..] if is(name, "sort") && rest.iter().any(|word| is(word, "by")) => {
                 words.retain(|word| !is(word, "alpha"));
+            }
+            // Redis 8.0 and Valkey count a negative offset from the end, but only in a sorted set of the large encoding.
+            [name, .., option, offset, _] if is(name, "zrangestore") && is(option, "limit") => {
+                offset.retain(|byte| *byte != b'-');
             }
             // Redis 8.8 alone lowers this to the number of entries ever added.
             [.., option, count] if self.limits_entries_read && is(option, "entriesread") => {
