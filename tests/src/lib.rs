@@ -11,6 +11,7 @@ pub mod chains;
 pub mod client;
 pub mod cluster;
 pub mod code;
+pub mod contents;
 pub mod differential;
 pub mod disk;
 pub mod examples;
