@@ -28,6 +28,11 @@ const ROUNDS_LONG: usize = 180;
 /// How long copies may differ after the last write, while keys and fields are still expiring.
 const SETTLING: Duration = Duration::from_secs(20);
 
+/// Deletes hashes without fields, at which Valkey's rewrite crashes. Its COPY makes one of a hash whose fields have expired.
+const DELETE_EMPTY: &str = "for db = 0, 15 do redis.call('SELECT', db) \
+    for _, key in ipairs(redis.call('KEYS', '*')) do \
+    if redis.pcall('HLEN', key) == 0 then redis.call('DEL', key) end end end";
+
 /// What a run has done.
 #[derive(Debug, Default)]
 struct Tally {
@@ -87,6 +92,7 @@ impl Run<'_> {
         client
             .call(&["CONFIG", "SET", "aof-use-rdb-preamble", "no"])
             .ok();
+        assert_eq!(client.call(&["EVAL", DELETE_EMPTY, "0"]).error(), None);
         client.call(&["BGREWRITEAOF"]);
         wait_until("the rewrite to end", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
