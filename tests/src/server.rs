@@ -4,6 +4,7 @@
 //! thread that started it ends, so even a killed test leaves nothing behind. If the test panics, the end of the
 //! server's log is printed.
 
+use std::cell::RefCell;
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -21,6 +22,16 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many lines of the log to show when a test fails.
 const SHOWN_LINES_MAX: usize = 60;
+
+thread_local! {
+    /// The logs of the servers that this thread has dropped while it panicked.
+    static LOGS_OF_FAILURE: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// Takes the logs of the servers that a caught panic of this thread has ended.
+pub fn take_logs_of_failure() -> String {
+    LOGS_OF_FAILURE.take()
+}
 
 /// Which program a server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -483,6 +494,7 @@ impl Drop for Server {
         }
         if std::thread::panicking() {
             let log = self.log();
+            LOGS_OF_FAILURE.with_borrow_mut(|logs| logs.push_str(&log));
             let lines: Vec<&str> = log.lines().collect();
             let shown = lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..].join("\n");
             eprintln!(

@@ -112,7 +112,6 @@ pub fn the_disk_loses_a_part_of_the_pool() {
     disk.lose();
     // Whether this succeeds is up to the server: the last snapshot must.
     node.server.client().call(&["SAVE"]);
-    node.write(10);
     // It may end with an error, as it cannot close the pool.
     node.server.stop();
     assert!(disk.restart(), "it was mounted before");

@@ -260,6 +260,34 @@ fn a_source_replays_its_append_only_file_though_its_slots_are_granted() {
     check_keys(&cluster, false);
 }
 
+/// The source hears the claim, but no answer to its own pings. So it does not learn that the claim stands.
+#[test]
+fn a_source_keeps_the_keys_for_a_target_that_never_returns() {
+    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb()).without_failures();
+    let target = cluster.id(TARGET);
+    at(&cluster.nodes[SOURCE], "DEBUG DROP-CLUSTER-PACKET-FILTER 1").ok();
+    begin(&cluster, SOURCE, TARGET);
+    wait_state(&cluster.nodes[TARGET], "success");
+    cluster.nodes[TARGET].kill9();
+    let source = &cluster.nodes[SOURCE];
+    at(source, "DEBUG DROP-CLUSTER-PACKET-FILTER -1").ok();
+    assert!(at(source, "GET {b}0").expect_error().starts_with("MOVED"));
+    for node in [THIRD, SOURCE] {
+        at(&cluster.nodes[node], &format!("CLUSTER FORGET {target}")).ok();
+    }
+    wait_state(source, "failed");
+    assert!(
+        source.log().contains("CLUSTER ADDSLOTSRANGE"),
+        "{}",
+        source.log()
+    );
+    at(source, "CLUSTER ADDSLOTSRANGE 3000 3500 5461 10922").ok();
+    wait_until("the keys to be served", PATIENCE, || {
+        at(source, "EXISTS {b}0") == Reply::Int(1)
+    });
+    assert_eq!(at(source, "DBSIZE").int(), KEYS);
+}
+
 /// Nothing tells that a node has had the slots: no key, no open slot, and they can come back.
 fn check_no_leftovers(cluster: &Cluster, node: usize) {
     wait_keys(&cluster.nodes[node], 0);

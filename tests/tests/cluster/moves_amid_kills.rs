@@ -148,10 +148,25 @@ impl Ring {
     /// administrator would join the two again.
     fn rejoin_shards(&mut self, owners: &[usize]) {
         for (one, other) in [(0, 3), (1, 4), (2, 5)] {
-            if !owners.contains(&one) || !owners.contains(&other) {
+            let is_primary =
+                |node: usize| self.cluster.nodes[node].client().info("role") == "master";
+            if !self.has_replicas || !is_primary(one) || !is_primary(other) {
                 continue;
             }
-            self.count("shards split", 1);
+            let (one, other) = if owners.contains(&one) {
+                (one, other)
+            } else {
+                (other, one)
+            };
+            let has_slots = owners.contains(&other);
+            self.count(
+                if has_slots {
+                    "shards split"
+                } else {
+                    "primaries left empty"
+                },
+                1,
+            );
             let source = &self.cluster.nodes[other];
             for block in blocks()
                 .iter()

@@ -10,6 +10,7 @@ use eagledb_tests::disk::Disk;
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::replicas::number;
 use eagledb_tests::server::check_pool;
+use eagledb_tests::server::take_logs_of_failure;
 use eagledb_tests::{Client, Launch, Reply, Server, binary, tool, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -52,8 +53,10 @@ pub fn run(line: &[&str]) {
     tool::run(line[0], &line[1..], "", LONG).success();
 }
 
-/// Runs a test again if it fails while the machine reclaims memory: a server then rightly gives up a pool that is not stored.
+/// Runs a test again if the machine has reclaimed memory meanwhile, and a server has said that it gives up its pool for that
+/// reason. Any other failure counts.
 pub fn unless_reclaimed(test: impl Fn() + Copy + UnwindSafe) {
+    const GIVEN_UP: &str = "the system has reclaimed memory that the disk had failed to store";
     let reclaimed = || {
         let counters = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
         let line = counters
@@ -65,7 +68,9 @@ pub fn unless_reclaimed(test: impl Fn() + Copy + UnwindSafe) {
         let before = reclaimed();
         match catch_unwind(test) {
             Ok(()) => return,
-            Err(panic) if reclaimed() == before => resume_unwind(panic),
+            Err(panic) if reclaimed() == before || !take_logs_of_failure().contains(GIVEN_UP) => {
+                resume_unwind(panic)
+            }
             Err(_) => println!("the machine has reclaimed memory meanwhile: once more"),
         }
     }

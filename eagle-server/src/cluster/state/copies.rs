@@ -25,7 +25,7 @@ pub(super) struct Copies {
     announced: SlotSet,
     /// Slots whose keys are to be deleted, and the round that must allow it.
     doomed: Option<(SlotSet, Round)>,
-    /// Slots whose deletion has begun.
+    /// Slots whose deletion has begun, and was logged. It is asked for again as long as they have keys.
     deleting: SlotSet,
 }
 
@@ -129,7 +129,6 @@ impl ClusterState {
         self.pending.topology |= copies.emptied != empty;
         copies.emptied = empty;
         copies.deleting.intersect_with(&filled);
-        filled.subtract(&copies.deleting);
         copies.doomed = match copies.doomed.take() {
             _ if filled.is_empty() => None,
             Some((slots, round)) if slots.contains_all(&filled) => Some((filled, round)),
@@ -157,9 +156,11 @@ impl ClusterState {
             let is_safe = self.poll(owner, round, |answer| answer.slots.contains_all(&slots))
                 & self.poll_all(&replicas, round, |answer| !answer.slots.intersects(&slots));
             if is_safe {
-                let (count, id) = (slots.len(), self.node(owner).id);
-                let text = format!("Deleting the keys of {count} slots that node {id} serves.");
-                self.log(LogLevel::Notice, text);
+                if !self.moves.copies.deleting.contains_all(&slots) {
+                    let (count, id) = (slots.len(), self.node(owner).id);
+                    let text = format!("Deleting the keys of {count} slots that node {id} serves.");
+                    self.log(LogLevel::Notice, text);
+                }
                 doomed.subtract(&slots);
                 self.moves.copies.deleting.union_with(&slots);
                 self.effect(Effect::SlotsLost(slots));

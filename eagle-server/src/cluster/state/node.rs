@@ -46,6 +46,8 @@ pub(super) struct Node {
     pub slot_count: u16,
     pub primary: Option<NodeKey>,
     pub replicas: Vec<NodeKey>,
+    /// The primary that it was seen to replace. That node may have been forgotten since.
+    pub succeeds: Option<NodeKey>,
     pub created_ms: u64,
     /// When the last handshake with it was completed.
     pub met_ms: u64,
@@ -85,6 +87,7 @@ impl Node {
             slot_count: 0,
             primary: None,
             replicas: Vec::new(),
+            succeeds: None,
             created_ms: now_ms,
             met_ms: 0,
             ping_sent_ms: 0,

@@ -61,6 +61,7 @@ impl ClusterState {
         let Some(former) = former.filter(|key| self.node(*key).config_epoch < config_epoch) else {
             return;
         };
+        self.node_mut(successor).succeeds = Some(former);
         let slots = &mut self.slots;
         let ends = (slots.migrating_to.values_mut()).chain(slots.importing_from.values_mut());
         ends.filter(|end| **end == former)

@@ -92,6 +92,15 @@ impl ClusterState {
     pub(super) fn attach_replica(&mut self, replica: NodeKey, primary: NodeKey) {
         self.detach_replica(replica);
         self.node_mut(replica).primary = Some(primary);
+        // It is no successor any more, and needs none.
+        for node in self
+            .nodes
+            .values_mut()
+            .filter(|node| node.succeeds == Some(replica))
+        {
+            node.succeeds = None;
+        }
+        self.node_mut(replica).succeeds = None;
         let node = self.node_mut(primary);
         node.replicas.push(replica);
         node.flags |= NodeFlags::MIGRATE_TO;

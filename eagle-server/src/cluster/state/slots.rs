@@ -181,7 +181,7 @@ impl ClusterState {
             .iter()
             .any(|one| one.slots.intersects(&taken_from_us));
         let may_be_replaced = were_moving || self.node(my_primary).is_failed();
-        let successor = (has_lost_all && is_other_shard && may_be_replaced)
+        let successor = (has_lost_all && may_be_replaced)
             .then(|| self.successor_of(my_primary))
             .flatten();
         let follow =
@@ -194,7 +194,7 @@ impl ClusterState {
                 LogLevel::Warning,
                 format!("All slots went to {id}: reconfiguring myself as its replica."),
             );
-            self.become_replica_of(primary, all_is_ours && successor.is_none());
+            self.become_replica_of(primary, all_is_ours && primary == claimant);
         } else if self.me().is_primary() {
             self.note_lost(taken_from_us.clone(), claimant);
         } else if !self.follow_primary_of_primary() && is_other_shard && !taken_from_us.is_empty() {
@@ -205,11 +205,13 @@ impl ClusterState {
         }
     }
 
-    /// Another primary with slots in the shard of this one.
+    /// A primary with slots that was elected in place of this one, or else is of its shard.
     fn successor_of(&self, primary: NodeKey) -> Option<NodeKey> {
         let shard = self.shard_of(primary);
         let mut others = self.nodes.iter().filter(|(key, _)| **key != primary);
-        let found = others.find(|(_, node)| node.is_voter() && node.shard_id == Some(shard));
+        let found = others.find(|(_, node)| {
+            node.is_voter() && (node.succeeds == Some(primary) || node.shard_id == Some(shard))
+        });
         found.map(|(key, _)| *key)
     }
 

@@ -92,8 +92,8 @@ fn parse_slots(mut args: Args<'_>) -> Result<Vec<u16>, CommandError> {
                 "ERR start slot number {start} is greater than end slot number {end}"
             )));
         }
-        for slot in start..=end {
-            if std::mem::replace(&mut is_named[slot], true) {
+        for (slot, is_named) in (start..).zip(&mut is_named[start..=end]) {
+            if std::mem::replace(is_named, true) {
                 return Err(CommandError::owned(format!(
                     "ERR Slot {slot} specified multiple times"
                 )));

@@ -41,7 +41,8 @@ pub(in crate::command) fn decide(
     let names_keys = request.routed().all(|word| word.is_key);
     // With several databases only EXEC looks for the keys, as in Valkey. An ASK for one queued command would send the
     // whole transaction to the target, while the same key of another database may still be here.
-    let is_queued = session.in_multi() && request.queue().is_none() && config.databases() > 1;
+    let is_queued =
+        session.in_multi() && request.queue().is_none() && config.has_cluster_databases();
     let is_missing =
         |db, word: &RoutedWord<'_>| names_keys && !is_queued && view.find(db, word.name).is_none();
     let placing = Placing {
@@ -151,7 +152,7 @@ fn by_slots(
     });
     let must_wait = !matches!(route, Route::Refused(_))
         && slots.iter().any(|slot| topology.is_open(*slot))
-        && config.databases() > 1
+        && config.has_cluster_databases()
         && commands().any(|(db, command)| crosses_databases(topology, db, command));
     match must_wait {
         true => Route::Refused(TRY_AGAIN),

@@ -14,6 +14,9 @@ use crate::command::request::deadline::Unit;
 use crate::command::request::errors::{self, CommandError};
 use std::borrow::Cow;
 
+/// The words of a request's options, wherever they stood.
+type OptionWords<'a> = Cow<'a, [&'a [u8]]>;
+
 /// Names of fields, or names and values in turn.
 pub(super) type Fields<'a> = &'a [&'a [u8]];
 
@@ -185,7 +188,7 @@ fn options_and_fields<'a>(
     cx: &Context<'_>,
     args: Args<'a>,
     field_words: usize,
-) -> Result<(Cow<'a, [&'a [u8]]>, Args<'a>), CommandError> {
+) -> Result<(OptionWords<'a>, Args<'a>), CommandError> {
     let (before, counted) = split_at_fields(args)?;
     let words = counted.rest();
     let count = counted.peek().and_then(|count| parse_integer(count).ok());

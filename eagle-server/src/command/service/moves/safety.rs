@@ -5,6 +5,7 @@ use super::begin::has_keys;
 use super::{Failure, wait_until};
 use crate::cluster::moves::Job;
 use crate::cluster::{Cluster, NodeFlags, Topology};
+use crate::command::service::pool_file;
 use crate::command::service::replication::ask_for_acks;
 use crate::command::service::saving::{self, SaveError};
 use crate::config::Config;
@@ -43,6 +44,10 @@ pub(super) fn secure(
     ask_for_acks(node, head);
     sync_append_log(node, job, head)?;
     await_replicas(node, cluster, job, head)?;
+    if let Some(error) = pool_file::refusal(node) {
+        let why = format!("The target cannot write its pool: {}", error.text());
+        return Err(Failure::Lasting(why));
+    }
     if part == Part::Keys && job.slots.iter().any(has_keys(&node.keyspace)) {
         save_snapshot(node, job)?;
         let (replicas, began) = (&node.replicas, Instant::now());

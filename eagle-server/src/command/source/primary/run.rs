@@ -100,7 +100,7 @@ fn await_snapshot(node: &Node, link: &Link, cause: &str, pause: Duration) {
          resynchronization in {:.1} s. To go on without such writes, set replica-skip-unknown-commands yes",
         pause.as_secs_f64()
     );
-    link.set_obstacle(Some(obstacle::without_secrets(cause)));
+    link.set_obstacle(Some(cause.to_owned()));
     let until = Instant::now() + pause;
     while !is_decided(node, link) && Instant::now() < until {
         std::thread::sleep(LOOK);
