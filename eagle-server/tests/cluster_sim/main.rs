@@ -49,6 +49,12 @@ fn slots_that_move_amid_faults_lose_no_write() {
     moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count);
 }
 
+/// Both nodes of a move have the same epoch, and a claim arrives after its sender has withdrawn it.
+#[test]
+fn only_one_node_of_a_move_gives_way() {
+    moves::run(837..838);
+}
+
 #[test]
 #[ignore = "it measures, for minutes: CLUSTER_SIM_NODES=1000"]
 fn the_bus_of_a_large_cluster() {

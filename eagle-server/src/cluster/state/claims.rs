@@ -328,7 +328,7 @@ impl ClusterState {
         let mut yielded = SlotSet::new();
         for one in self.moves() {
             let yields = match one.stage {
-                Stage::Granted => one.peer != id || self.may_be_served_by_target(one.name),
+                Stage::Granted => one.peer != id || self.is_served_by_target(one),
                 Stage::Import => self.claim_step(one.name) == Some(Step::Made),
                 Stage::Export | Stage::Wanted => false,
             };

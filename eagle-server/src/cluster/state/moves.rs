@@ -305,10 +305,15 @@ impl ClusterState {
         })
     }
 
-    /// Whether the target of a granted move serves the slots if it claims them.
-    pub(super) fn may_be_served_by_target(&self, name: NodeId) -> bool {
-        let doubt = self.moves.doubts.get(&name);
-        doubt.is_some_and(|doubt| doubt.is_served_at_once || doubt.ended.is_some())
+    /// Whether the target of a granted move serves the slots that it claims, and so will not give way. A claim that arrives
+    /// after the end of its import may be older than that end, unless it is an answer.
+    pub(super) fn is_served_by_target(&self, one: &Move) -> bool {
+        let Some(doubt) = self.moves.doubts.get(&one.name) else {
+            return false;
+        };
+        let asked = self.lookup(&one.peer).zip(doubt.ended);
+        let answer = asked.and_then(|(target, round)| self.rounds.answer(target, round));
+        doubt.is_served_at_once || answer.is_some_and(|it| it.slots.intersects(&one.slots))
     }
 
     /// Takes note of a claim before it is applied.
