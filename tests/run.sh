@@ -131,6 +131,16 @@ start_beside() {
 
 # Tests that look for what happens rarely: a failure counts, however often they pass.
 races='^(hot_slot|kill9|kill9_commands|linearizable|one_order|one_order_cluster|order|order_cluster)::'
+# Tests that look for lost or wrong data: only a wait that timed out is a reason to run them again.
+checkers='^(failed_writes|generated_copies|handovers|incomplete_copies|large_values|move_contents|moves_amid_kills|write_errors)::'
+
+# may_repeat NAME LOG
+may_repeat() {
+  [[ ! $1 =~ $races ]] || return 1
+  [[ $1 =~ $checkers ]] || return 0
+  awk -v head="---- $1 stdout ----" '/^---- .* stdout ----$/ { inside = $0 == head }
+    inside && /panicked at/ && !/panicked at tests\/src\/wait\.rs/ { wrong = 1 } END { exit wrong }' "$2"
+}
 
 # Most tests wait, so several run at the same time. One that fails beside the others runs once more by itself, and is named at the
 # end: a busy machine may be the cause, and that wants mending too.
@@ -140,7 +150,7 @@ integration() {
   tests "${programs[@]}" -- --test-threads "$threads" 2>&1 | tee "$log" || true
   # Each program ends with the names of what failed in it.
   while read -r program name; do
-    if [[ ! $name =~ $races ]] &&
+    if may_repeat "$name" "$log" &&
       tests --quiet --test "$program" -- --exact "$name" </dev/null; then
       again+=("$name")
     else
