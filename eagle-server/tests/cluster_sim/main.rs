@@ -49,10 +49,13 @@ fn slots_that_move_amid_faults_lose_no_write() {
     moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count);
 }
 
-/// Both nodes of a move have the same epoch, and a claim arrives after its sender has withdrawn it.
 #[test]
-fn only_one_node_of_a_move_gives_way() {
+fn rare_orders_of_events_lose_no_write() {
+    // Both nodes of a move have the same epoch, and a claim arrives after its sender has withdrawn it.
     moves::run(837..838);
+    // A target is stopped with its answers unread, and is replaced. Its successor gives the slots back to the source.
+    moves::run(5381..5382);
+    moves::run(6037..6038);
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //!      '--- too late ---> lost <--- a better claim ---'
 //! ```
 //!
-//! A claim is confirmed by a [round](super::rounds) of pings that carry it, if
+//! A claim is confirmed by a [round](super::rounds) of pings that carry it, if within half a node timeout
 //!
 //! 1. a majority of the voters has answered, so no replica with an older view can be elected;
 //! 2. this node's replicas show the slots as their primary's, so a failover keeps them;
@@ -44,6 +44,8 @@ pub(super) struct Claim {
     takes_back: bool,
     fresh_until_ms: u64,
     round: Round,
+    /// Answers in that round count until this time. After it, this node may have been replaced.
+    round_until_ms: u64,
     /// The config epoch must get above this one.
     floor: Option<u64>,
     /// The source has given the slots up.
@@ -144,7 +146,8 @@ impl ClusterState {
             step,
             takes_back: one.stage.is_outgoing(),
             fresh_until_ms,
-            round: self.rounds.begin(),
+            round: Round::default(),
+            round_until_ms: 0,
             floor: None,
             is_released: false,
         };
@@ -197,6 +200,10 @@ impl ClusterState {
     /// The four conditions at the head of this file.
     fn confirm(&mut self, claim: &mut Claim) -> Step {
         claim.slots.intersect_with(&self.me().slots);
+        if self.now_ms > claim.round_until_ms {
+            claim.round = self.rounds.begin();
+            claim.round_until_ms = self.now_ms + self.config.node_timeout_ms / 2;
+        }
         let (round, slots) = (claim.round, &claim.slots);
         let (replicas, others) = (self.me().replicas.clone(), self.shard_of_peer(claim));
         // Not `&&`: all nodes are asked at the same time.
@@ -283,7 +290,6 @@ impl ClusterState {
 
     /// This node has a new epoch: makes all open claims in it.
     pub(super) fn renew_claims(&mut self) {
-        let round = self.rounds.begin();
         let mut claims = std::mem::take(&mut self.moves.claims);
         for claim in claims.iter_mut().filter(|claim| claim.is_open()) {
             if claim.step == Step::Wanted {
@@ -291,12 +297,21 @@ impl ClusterState {
                     self.assign_slot(slot, self.myself);
                 }
             }
-            (claim.step, claim.round) = (Step::Made, round);
+            (claim.step, claim.round_until_ms) = (Step::Made, 0);
         }
         self.moves.claims = claims;
         if !self.moves.claims.is_empty() || !self.moves.taken.is_empty() {
             self.slots_changed();
             self.broadcast_pong();
+        }
+    }
+
+    /// This node has lost slots. An UPDATE names only one node, so the answers that follow it do not show that there are no
+    /// other better claims: all rounds begin again.
+    pub(super) fn distrust_answers(&mut self) {
+        self.raise.start_over();
+        for claim in &mut self.moves.claims {
+            claim.round_until_ms = 0;
         }
     }
 

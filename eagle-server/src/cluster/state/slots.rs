@@ -163,7 +163,7 @@ impl ClusterState {
             self.save(false);
         }
         if !taken_from_us.is_empty() {
-            self.raise.start_over();
+            self.distrust_answers();
         }
         let all_is_ours = taken_from_us.len() == claimed.len();
         let is_other_shard = self.shard_of(claimant) != self.shard_of(self.myself);
