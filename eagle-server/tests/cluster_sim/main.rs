@@ -56,6 +56,8 @@ fn rare_orders_of_events_lose_no_write() {
     // A target is stopped with its answers unread, and is replaced. Its successor gives the slots back to the source.
     moves::run(5381..5382);
     moves::run(6037..6038);
+    // A primary returns and reserves an epoch, while its replica begins an election in the same one.
+    moves::run(6209..6210);
 }
 
 #[test]

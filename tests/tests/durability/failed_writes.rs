@@ -115,14 +115,39 @@ fn a_set_sorted_by_equal_weights_is_stored_in_one_order_on_all_copies() {
 }
 
 #[test]
+fn a_writable_replica_keeps_its_own_keys_and_is_not_counted() {
+    let primary = primary(Launch::redis()).start();
+    let replica = Launch::eagledb().option("replica-read-only", "no").start();
+    follow(&replica, &primary);
+    let (mut client, mut ours) = (primary.client(), replica.client());
+    wait_counted(&mut client);
+    run(&mut ours, &["SET number text"]);
+    run(&mut client, &["INCR number", "SET after 1"]);
+    wait_applied(&primary, &replica);
+    assert_eq!(call(&mut ours, "GET number").text(), "text");
+    assert_eq!(call(&mut ours, "GET after").text(), "1");
+    assert_eq!(call(&mut client, "WAIT 1 100").int(), 0);
+    run(&mut ours, &["CONFIG SET replica-read-only yes"]);
+    wait_counted(&mut client);
+    assert_eq!(digest(&replica), digest(&primary));
+}
+
+#[test]
 fn a_write_that_fails_is_reported_and_healed_by_a_snapshot_even_after_a_kill() {
     let primary = primary(Launch::redis()).start();
-    let launch = Launch::eagledb().option("replica-read-only", "no");
+    let launch = Launch::eagledb();
     let mut watched =
         Watched::start(launch.config_file(&format!("replicaof 127.0.0.1 {}\n", primary.port())));
     let mut client = primary.client();
     wait_counted(&mut client);
-    run(&mut watched.server.client(), &["SET secret-key text"]);
+    run(
+        &mut watched.server.client(),
+        &[
+            "CONFIG SET replica-read-only no",
+            "SET secret-key text",
+            "CONFIG SET replica-read-only yes",
+        ],
+    );
     run(
         &mut client,
         &[

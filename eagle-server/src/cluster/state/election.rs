@@ -165,10 +165,12 @@ impl ClusterState {
         }
     }
 
-    /// This replica's primary is back, and knows a later epoch than that of the election. It may be about to take that epoch
-    /// (`raise.rs`), and would then take its slots back from the winner.
-    pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header) {
-        let is_outdated = (self.election.epoch).is_some_and(|epoch| epoch < header.current_epoch);
+    /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. It may be
+    /// about to take that epoch (`raise.rs`), and would then take its slots back from the winner.
+    pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header, is_ping: bool) {
+        let known = header.current_epoch;
+        let is_outdated =
+            (self.election.epoch).is_some_and(|epoch| epoch < known || epoch == known && is_ping);
         if is_outdated && self.me().primary == Some(sender) && !self.takes_over() {
             self.election.abandon();
         }

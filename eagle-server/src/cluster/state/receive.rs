@@ -67,7 +67,7 @@ impl ClusterState {
                 self.apply_claim(key, header.config_epoch, &header.slots);
             }
             self.note_paused(key, header);
-            self.give_way_to_primary(key, header);
+            self.give_way_to_primary(key, header, matches!(body, Body::Ping(_)));
         }
         let is_awaited = matches!(body, Body::Pong(_)) && self.count_pong(link, header);
         self.note_networks_wanted(link, header);

@@ -89,6 +89,9 @@ fn incomplete(case: &Case<'_>) -> Option<Finding> {
     }
     let remedy = match case.config.replication.replica_skip_unknown_commands {
         true => "Set replica-skip-unknown-commands to no to start one",
+        false if !case.config.replication.replica_read_only => {
+            "Set replica-read-only to yes to start one, which deletes the keys that were written here"
+        }
         false => "It asks for one by itself",
     };
     let detail = format!(

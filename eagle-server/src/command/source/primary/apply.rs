@@ -209,8 +209,8 @@ impl<'t> Applier<'t> {
     /// From now on writes that cannot be run are left out. The copy must be marked already.
     fn go_on_incomplete(&mut self) {
         tracing::warn!(
-            "This replica goes on without writes of its master (replica-skip-unknown-commands). It does not count for \
-             WAIT and is not elected until it has had a full resynchronization"
+            "This replica goes on without writes of its master (replica-skip-unknown-commands, or replica-read-only no). It \
+             does not count for WAIT and is not elected until it has had a full resynchronization"
         );
         self.is_incomplete = true;
         if let Some(carried) = &mut self.carried {
@@ -432,7 +432,12 @@ impl<'t> Applier<'t> {
             } else {
                 Ran::Partly
             };
-            if !tells_of_slots(argv) {
+            // The write is taken back, and fails once more after the copy is marked. It is reported then.
+            let is_repeated = !self.is_incomplete
+                && incomplete::skips(&self.thread.node)
+                && failure::loses_data(argv)
+                && !reply.starts_with(b"-OOM");
+            if !tells_of_slots(argv) && !is_repeated {
                 let errors = &self.thread.node.errors;
                 errors.note_unexpected(("replica", "master"), &error, &shown(argv));
             }

@@ -7,6 +7,8 @@
 //! |---|---|---|
 //! | `no` | are taken back | the link ends, and the replica asks for a snapshot |
 //! | `yes` | the write is left out | the replica goes on, until the directive is set to `no` |
+//!
+//! A writable replica leaves a failed write out too, as Redis does: its own keys may be the cause, and a snapshot would delete them.
 
 use crate::command::source::primary::{obstacle, while_followed};
 use crate::node::Node;
@@ -50,8 +52,13 @@ pub(super) fn needs_snapshot(node: &Node) -> bool {
     !skips(node) && History::is_incomplete(&node.keyspace)
 }
 
-/// Whether the operator wants the replica to go on without the writes that it cannot run.
+/// Whether the operator wants the replica to go on without the writes that fail here.
 pub(super) fn skips(node: &Node) -> bool {
+    skips_unknown(node) || !node.config.load().replication.replica_read_only
+}
+
+/// The same for commands that this server does not have.
+pub(super) fn skips_unknown(node: &Node) -> bool {
     node.config.load().replication.replica_skip_unknown_commands
 }
 

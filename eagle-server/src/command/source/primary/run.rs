@@ -88,7 +88,7 @@ fn stand_still(node: &Node, link: &Link, cause: &str) {
          without it, set replica-skip-unknown-commands yes"
     );
     link.set_obstacle(Some(obstacle::without_secrets(cause)));
-    while !is_decided(node, link) {
+    while !is_decided(node, link, incomplete::skips_unknown) {
         std::thread::sleep(LOOK);
     }
 }
@@ -102,14 +102,14 @@ fn await_snapshot(node: &Node, link: &Link, cause: &str, pause: Duration) {
     );
     link.set_obstacle(Some(cause.to_owned()));
     let until = Instant::now() + pause;
-    while !is_decided(node, link) && Instant::now() < until {
+    while !is_decided(node, link, incomplete::skips) && Instant::now() < until {
         std::thread::sleep(LOOK);
     }
 }
 
 /// Whether the operator has ended the link, or lets the replica go on without the writes that it cannot run.
-fn is_decided(node: &Node, link: &Link) -> bool {
-    link.has_ended() || node.shutdown.is_requested() || incomplete::skips(node)
+fn is_decided(node: &Node, link: &Link, skips: fn(&Node) -> bool) -> bool {
+    link.has_ended() || node.shutdown.is_requested() || skips(node)
 }
 
 /// Logs an [obstacle] in a snapshot, unless it is the same as before. Only the log names the key.
