@@ -58,6 +58,8 @@ fn rare_orders_of_events_lose_no_write() {
     moves::run(6037..6038);
     // A primary returns and reserves an epoch, while its replica begins an election in the same one.
     moves::run(6209..6210);
+    // The same, unknown to the voters of that election.
+    moves::run(4691..4692);
 }
 
 #[test]

@@ -336,9 +336,14 @@ impl ClusterState {
         defended
     }
 
-    /// This node's slots that `claimant` gets even with an equal epoch, as nobody writes to them here. Between the two nodes of a
+    /// This node's slots that `claimant` gets even with an equal epoch: all if it was elected in this node's place, and else those
+    /// that nobody writes to here. Between the two nodes of a
     /// move only one gives way: the target, unless it serves the slots. Otherwise both might.
     pub(super) fn yielded_to(&self, claimant: NodeKey) -> SlotSet {
+        // Voters that have just replaced others may not know the epoch that this node has reserved.
+        if self.node(claimant).succeeds == Some(self.myself) {
+            return self.me().slots.clone();
+        }
         let id = self.node(claimant).id;
         let mut yielded = SlotSet::new();
         for one in self.moves() {

@@ -40,6 +40,8 @@ pub(super) struct Election {
     /// The epoch of the election, once votes were requested.
     epoch: Option<u64>,
     voters: BTreeSet<NodeKey>,
+    /// Votes no longer count. The next attempt comes at the usual time.
+    is_void: bool,
 }
 
 impl Election {
@@ -172,13 +174,13 @@ impl ClusterState {
         let is_outdated =
             (self.election.epoch).is_some_and(|epoch| epoch < known || epoch == known && is_ping);
         if is_outdated && self.me().primary == Some(sender) && !self.takes_over() {
-            self.election.abandon();
+            self.election.is_void = true;
         }
     }
 
     /// Counts a vote for this node.
     pub(super) fn on_auth_ack(&mut self, voter: NodeKey, header: &Header) {
-        let Some(epoch) = self.election.epoch else {
+        let Some(epoch) = self.election.epoch.filter(|_| !self.election.is_void) else {
             return;
         };
         let Some(primary) = self.me().primary.filter(|_| self.may_stand()) else {

@@ -58,10 +58,12 @@ impl ClusterState {
     /// go to it and come from it now.
     pub(super) fn pass_open_slots_to(&mut self, successor: NodeKey, config_epoch: u64) {
         let former = self.node(successor).primary;
+        if former.is_some_and(|key| self.node(key).config_epoch <= config_epoch) {
+            self.node_mut(successor).succeeds = former;
+        }
         let Some(former) = former.filter(|key| self.node(*key).config_epoch < config_epoch) else {
             return;
         };
-        self.node_mut(successor).succeeds = Some(former);
         let slots = &mut self.slots;
         let ends = (slots.migrating_to.values_mut()).chain(slots.importing_from.values_mut());
         ends.filter(|end| **end == former)

@@ -4,7 +4,7 @@
 //! refused, nothing expires in between, and none of them blocks. They are not added to the replication stream. If a
 //! crash has cut off a file within a request or a transaction, the file is truncated to what is complete, if
 //! `aof-load-truncated` allows it. A file with any other damage is not loaded, and stays as it is. Nor is one
-//! with a write that [fails](super::failure) here, unless `replica-skip-unknown-commands` allows it.
+//! with a write that fails here, unless `replica-skip-unknown-commands` allows it.
 
 use crate::command::gate::run;
 use crate::command::request::args::parse_integer;

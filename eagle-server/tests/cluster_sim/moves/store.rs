@@ -131,9 +131,12 @@ impl Run {
 
     /// A replica was elected. The writes that it lacks of its own shard are excused, and so are later ones of the old primary.
     fn promote(&mut self, host: HostIndex) {
+        // A host that has crashed meanwhile finds its new role at its restart.
+        let Some(state) = &self.world.hosts[host].state else {
+            return;
+        };
+        let epoch = state.my_claim().1;
         self.count("promotion");
-        let state = self.world.hosts[host].state.as_ref();
-        let epoch = state.map_or(0, |state| state.my_claim().1);
         let store = &mut self.stores[host];
         (store.primary, store.is_replaced) = (None, [false; UNITS]);
         store.elected_in = epoch;
