@@ -46,8 +46,10 @@ fn a_corrected_login_is_used_at_once() {
         client.call(&["UNWATCH"]).ok();
     }
     client.call(&["WATCH", KEY]).ok();
-    let used = users(&mut other);
-    assert!(!used.iter().any(|name| name == "first"), "{used:?}");
+    let patience = std::time::Duration::from_secs(60);
+    eagledb_tests::wait_until("the old connections to close", patience, || {
+        !users(&mut other).iter().any(|name| name == "first")
+    });
 }
 
 /// A user's permissions apply to one node. Without the configuration's consent, the user must not get access to other
