@@ -35,6 +35,7 @@ impl ClusterState {
         }
         self.tick_manual();
         self.tick_moves();
+        self.tick_joining();
         self.tick_election();
         self.tick_orphans();
         self.pending.health |= !self.health.ok;

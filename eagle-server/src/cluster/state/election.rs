@@ -138,7 +138,8 @@ impl ClusterState {
         // It takes one timeout to notice the failure, so that time does not count against the copy.
         let fresh = self.config.replica_validity_factor == 0
             || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
-        primary.is_failed() && primary.slot_count > 0 && !self.config.replica_no_failover && fresh
+        let is_fit = fresh && !self.config.replica_no_failover;
+        primary.is_failed() && primary.slot_count > 0 && is_fit && !self.may_lack_imports()
     }
 
     /// The other replicas of this primary that could start an election.

@@ -34,6 +34,7 @@
 //! h) A primary that may have been replaced, or whose slots move, resolves a collision of epochs only after a majority has
 //!    answered (`raise.rs`).
 //! i) A heartbeat that was overtaken by one of a higher epoch takes no slot from another node.
+//! j) A new replica starts no election if it may lack slots that its primary has imported (`joining.rs`).
 
 mod admin;
 mod claims;
@@ -46,6 +47,7 @@ mod failure;
 mod gossip;
 mod handshake;
 mod health;
+mod joining;
 mod links;
 mod manual;
 mod moves;

@@ -3,6 +3,7 @@
 use super::effect::{Effect, LinkId, LogLevel};
 use super::election::Election;
 use super::health::HealthClock;
+use super::joining::Joining;
 use super::links::Link;
 use super::manual::Manual;
 use super::moves::Moves;
@@ -116,6 +117,7 @@ pub struct ClusterState {
     pub(super) last_vote_epoch: u64,
     pub(super) health: HealthClock,
     pub(super) election: Election,
+    pub(super) joining: Joining,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
     pub(super) raise: Raise,
@@ -179,6 +181,7 @@ impl ClusterState {
             last_vote_epoch: saved.last_vote_epoch,
             health: HealthClock::default(),
             election: Election::default(),
+            joining: Joining::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),
             raise: Raise::default(),
@@ -207,6 +210,7 @@ impl ClusterState {
             state.me_mut().shard_id = Some(shard_id);
         }
         state.resume_claims();
+        state.begin_joining(false);
         state.apply_config();
         state.save(true);
         state

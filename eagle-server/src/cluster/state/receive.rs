@@ -70,6 +70,9 @@ impl ClusterState {
             self.give_way_to_primary(key, header, matches!(body, Body::Ping(_)));
         }
         let is_awaited = matches!(body, Body::Pong(_)) && self.count_pong(link, header);
+        if matches!(body, Body::Pong(_)) {
+            self.note_primary_answer(link, header);
+        }
         self.note_networks_wanted(link, header);
         let question = matches!(body, Body::Ping(_) | Body::Meet(_));
         if question {

@@ -51,7 +51,8 @@ impl ClusterState {
         if self.node(key).primary != Some(primary) {
             self.attach_replica(key, primary);
             self.pending.topology = true;
-            self.save(false);
+            // A replica takes the answer to its ping as proof that its primary knows it, even after a crash (`joining.rs`).
+            self.save(primary == self.myself);
             // A primary with slots was replaced, and the claim of its successor is still to come.
             if self.me().primary == Some(key) && !had_slots {
                 self.follow_primary_of_primary();
@@ -149,6 +150,7 @@ impl ClusterState {
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();
+        self.begin_joining(has_my_data);
         self.end_manual();
         self.me_mut().shard_id = Some(self.shard_of(primary));
         self.follow(primary, has_my_data);

@@ -298,3 +298,78 @@ fn a_replica_is_elected_by_distinct_voters_only() {
         (true, epoch, &(200..300).collect())
     );
 }
+
+/// Whether a new replica of b asks for votes when b fails. `before` runs first, with b at offset 9 and the replica at 5.
+fn new_replica_stands(before: impl FnOnce(&mut Bench)) -> bool {
+    let mut bench = replica();
+    bench.peers[1].header.offset = 9;
+    copy_up_to(&mut bench, 5);
+    before(&mut bench);
+    bench.say(0, &Body::Fail(id(b'b')));
+    sent(&bench.pass(2 * T, &[0, 2])).contains(&Body::AuthRequest)
+}
+
+fn copy_up_to(bench: &mut Bench, offset: u64) {
+    bench.state.set_replication(ReplicationView {
+        offset,
+        data_age_ms: Some(0),
+        is_still: false,
+    });
+}
+
+fn primary_imports_a_slot(bench: &mut Bench) {
+    let header = &mut bench.peers[1].header;
+    (header.config_epoch, header.current_epoch) = (7, 7);
+    header.slots.insert(199);
+    bench.peers[0].header.slots.remove(199);
+    bench.say(1, &ping());
+    assert_eq!(bench.owner(199), Some(id(b'b')));
+}
+
+/// Lets the primary answer all pings that were sent to it so far.
+fn primary_answers(bench: &mut Bench) {
+    bench.pass(500, &[0, 1, 2]);
+}
+
+#[test]
+fn a_new_replica_that_may_lack_an_import_starts_no_election() {
+    assert!(new_replica_stands(|_| {}), "nothing was imported");
+    assert!(
+        !new_replica_stands(primary_imports_a_slot),
+        "the primary may not have known the replica"
+    );
+    let answers_after_the_import = |bench: &mut Bench| {
+        primary_imports_a_slot(bench);
+        primary_answers(bench);
+    };
+    assert!(
+        !new_replica_stands(answers_after_the_import),
+        "the replica is behind the answer"
+    );
+    assert!(new_replica_stands(|bench| {
+        answers_after_the_import(bench);
+        copy_up_to(bench, 9);
+    }));
+    assert!(new_replica_stands(|bench| {
+        copy_up_to(bench, 9);
+        primary_answers(bench);
+        bench.peers[1].header.offset = 20;
+        primary_imports_a_slot(bench);
+    }));
+}
+
+#[test]
+fn a_primary_saves_a_new_replica_before_it_answers() {
+    let mut bench = three_voters();
+    bench.join(&header(b'r', 0, 0..0));
+    let (place, me) = (bench.peers.len() - 1, bench.state.my_id());
+    let header = &mut bench.peers[place].header;
+    (header.primary, header.flags) = (Some(me), NodeFlags::REPLICA);
+    let effects = bench.say(place, &ping());
+    let saved = effects.iter().find_map(|effect| match effect {
+        Effect::SaveConfig { text, fsync: true } => Some(text),
+        Effect::Send { .. } => panic!("the answer leaves first"),
+        _ => None,
+    });
+    assert!(saved.is_some_and(|text| text.contains(&format!("slave {me}"))));
+}
