@@ -24,9 +24,9 @@ pub const BUS_PORT_OFFSET: u16 = 10_000;
 /// A slot that is being moved from or to this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenSlot {
-    /// From this node to that one.
+    /// The slot moves from this node to the given node.
     MigratingTo(NodeId),
-    /// From that node to this one.
+    /// The slot moves from the given node to this node.
     ImportingFrom(NodeId),
 }
 
@@ -41,7 +41,7 @@ pub struct NodeLine {
     pub port: u16,
     /// Both client ports, if the file says which one has TLS. They are written to the `vars` line.
     pub ports: Option<Ports>,
-    /// Its addresses in the networks of clients. They are written to the `vars` line.
+    /// The node's addresses in client networks. They are written to the `vars` line.
     pub networks: Vec<NetworkAddress>,
     /// Bus port.
     pub cport: u16,
@@ -76,7 +76,7 @@ impl fmt::Display for NodeLine {
 }
 
 impl NodeLine {
-    /// The line with the address that a client is told.
+    /// The line, with the address that a given client should use for the node.
     pub(super) fn told_as(&self, told: &Endpoint<'_>) -> String {
         let mut text = String::new();
         self.write(&mut text, (told.ip, told.port), told.host_name)
@@ -132,7 +132,7 @@ pub struct ClusterFile {
     pub last_vote_epoch: u64,
     /// The shard this node belongs to.
     pub shard_id: Option<NodeId>,
-    /// Slots that move as a whole.
+    /// The state of atomic slot migrations.
     pub moves: SavedMoves,
 }
 
@@ -407,16 +407,17 @@ fn parse_address(line: &mut NodeLine, text: &str) -> Result<(), &'static str> {
                 line.host_name = HostName::parse(part.as_bytes()).ok_or("malformed host name")?
             }
             Some(("shard-id", value)) => line.shard_id = Some(node_id(value)?),
-            // Redis and Valkey allow more names, and nothing depends on one.
+            // Redis and Valkey allow more characters in names. Nothing depends on the name, so an invalid one is
+            // dropped.
             Some(("nodename", value)) => {
                 line.human_name = HumanName::parse(value.as_bytes()).unwrap_or_default();
             }
-            // The port before the `@` is of the other kind.
+            // If this attribute is the TLS port, the port before the `@` is the plain one, and vice versa.
             Some((kind @ ("tcp-port" | "tls-port"), value)) => {
                 let ports = (line.port, number(value)?);
                 line.ports = Some(Ports::from_bus(ports, kind == "tcp-port"));
             }
-            // The other nodes will tell these again.
+            // These attributes are skipped: the other nodes will announce them again.
             Some(("client-ipv4" | "client-ipv6" | "availability-zone", _)) => {}
             Some(("client-tcp-port" | "client-tls-port", _)) => {}
             Some(_) => return Err("unknown address attribute"),

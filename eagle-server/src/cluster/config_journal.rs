@@ -1,7 +1,7 @@
 //! The journal of `nodes.conf`: newer contents of the file, which are not synced.
 //!
-//! Replacing `nodes.conf` waits for the disk, so most changes are saved together at the next tick. A change that a
-//! client is told of must still survive the end of the process. So the new content is appended to a file beside
+//! Replacing `nodes.conf` waits for the disk, so most changes are saved together at the next tick. A change that was
+//! acknowledged to a client must still survive the end of the process. So the new content is appended to a file beside
 //! `nodes.conf`, which is removed at the next save.
 //!
 //! ```text

@@ -5,9 +5,9 @@
 //! before the rename, because a power cut might otherwise keep the rename and lose the data. The caller decides
 //! whether to sync the rename itself. Between two saves, changes can go to a journal beside the file.
 //!
-//! An extended attribute of the file says until when the other nodes have heard from this one. A node that was
-//! restarted quickly can tell from it that it has not been replaced. Without the attribute (after `cp`, or on some
-//! file systems) the node waits after its start, like Redis.
+//! An extended attribute of the file records the last time that a majority of voters had heard from this node. After a
+//! quick restart, that time shows the node that no failover has replaced it. Without the attribute (after `cp`, or on
+//! some file systems) the node waits after its start, like Redis.
 
 use super::config_file::{ClusterFile, ParseError};
 use super::config_journal::Journal;
@@ -79,8 +79,8 @@ impl ConfigStore {
         let mut options = OpenOptions::new();
         let mut file = options.read(true).append(true).create(true).open(path)?;
         lock(&file, path)?;
-        // Between open and lock, the owner may have replaced the file. Then this lock is on the old one, which has no
-        // name any more.
+        // Between open and lock, the owning process may have replaced the file. This lock is then on the old, unlinked
+        // file.
         let (held, named) = (file.metadata()?, std::fs::metadata(path)?);
         if (held.dev(), held.ino()) != (named.dev(), named.ino()) {
             return Err(OpenError::InUse(path.to_owned()));
@@ -134,13 +134,13 @@ impl ConfigStore {
             .or_else(|_| self.save(text, false))
     }
 
-    /// Until when the other nodes had heard from this one, according to the file; 0 if unknown.
+    /// The last time that a majority of voters had heard from this node, according to the file; 0 if unknown.
     pub fn heard_ms(&self) -> u64 {
         self.heard_ms
     }
 
-    /// Updates that time. Returns a function that writes it to the file, if that is due; the function may block on
-    /// the disk.
+    /// Updates `heard_ms`. If the attribute is due for an update, returns a function that writes it; the function may
+    /// block on the disk.
     pub fn note_heard(&mut self, heard_ms: u64) -> Option<impl FnOnce() + Send + 'static> {
         if heard_ms < self.heard_ms + HEARD_STEP_MS {
             return None;

@@ -1,17 +1,17 @@
-//! Which address and port of a node a client is told, in MOVED, ASK, CLUSTER SLOTS, SHARDS and NODES.
+//! Chooses the address and port of a node that a client gets in MOVED, ASK, CLUSTER SLOTS, SHARDS and NODES.
 //!
-//! That depends on the client's [`Entrance`] at the node that it asks:
+//! The choice depends on the client's [`Entrance`] at the node that it asks:
 //!
-//! 1. If it came in from one of that node's networks (`cluster-announce-networks`), it is told each node's address in
-//!    the network of the same name. A node that has none is named as to everybody.
-//! 2. It is told the port of its own kind, with or without TLS. If the node has no such port, it is told the other.
+//! 1. A client that connected from one of that node's networks (`cluster-announce-networks`) gets each node's address
+//!    in the network of the same name. For a node without such an address, it gets the default address.
+//! 2. A TLS client gets the TLS port, any other client the plain port. If a node lacks that port, the other is used.
 
 use super::address::{HostName, IpText};
 use crate::config::client_networks::{ClientNetwork, is_host, is_network_name};
 use std::fmt;
 use std::net::SocketAddr;
 
-/// How a client came in.
+/// How a client has connected to this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Entrance {
     pub has_tls: bool,
@@ -20,7 +20,7 @@ pub struct Entrance {
 }
 
 impl From<bool> for Entrance {
-    /// A client of no special network, with or without TLS.
+    /// A client outside all announced networks, with or without TLS.
     fn from(has_tls: bool) -> Entrance {
         Entrance {
             has_tls,
@@ -49,7 +49,8 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// From the two ports of the bus: the first is of the kind that the bus itself speaks.
+    /// Converts the two port fields of a bus message: `port` is the TLS port if `tls_cluster` is set, else the plain
+    /// one.
     pub fn from_bus((port, pport): (u16, u16), tls_cluster: bool) -> Ports {
         let (plain, tls) = if tls_cluster {
             (pport, port)
@@ -59,7 +60,7 @@ impl Ports {
         Ports { plain, tls }
     }
 
-    /// The two ports of the bus.
+    /// The two port fields of a bus message, `port` and `pport`.
     pub fn to_bus(self, tls_cluster: bool) -> (u16, u16) {
         match tls_cluster {
             true => (self.tls, self.plain),
@@ -67,7 +68,7 @@ impl Ports {
         }
     }
 
-    /// The port of this kind, or else the other.
+    /// The TLS port if `has_tls`, else the plain port. Falls back to the other one if that port is 0.
     pub fn of_kind(self, has_tls: bool) -> u16 {
         match self.to_bus(has_tls) {
             (0, other) => other,
@@ -85,7 +86,7 @@ pub struct NetworkAddress {
 }
 
 impl NetworkAddress {
-    /// This node's address in `network`. `announced` are the ports that it tells everybody.
+    /// This node's address in `network`. `announced` holds the node's default announced ports.
     pub fn own(network: &ClientNetwork, announced: Ports) -> NetworkAddress {
         let arrival = match network.listens() {
             true => Ports {
@@ -148,12 +149,12 @@ pub(super) struct Announced<'n> {
     pub networks: &'n [NetworkAddress],
 }
 
-/// What one client is told of a node.
+/// A node's address, as reported to one client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Endpoint<'n> {
     /// Which of the two names below is to be used.
     pub preferred: PreferredEndpoint,
-    /// What stands in the place of the IP address.
+    /// The text for the IP address field; in a client network it may be a host name.
     pub ip: &'n str,
     /// Empty if there is none.
     pub host_name: &'n str,
@@ -163,7 +164,7 @@ pub(super) struct Endpoint<'n> {
 }
 
 impl<'n> Endpoint<'n> {
-    /// The host to use; empty for "the one that you are using".
+    /// The host to connect to. Empty means the host that the client is already connected to.
     pub fn host(&self) -> &'n str {
         match self.preferred {
             PreferredEndpoint::Ip => self.ip,
@@ -174,7 +175,7 @@ impl<'n> Endpoint<'n> {
     }
 }
 
-/// The clients that are told the same.
+/// A class of clients that all get the same addresses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Audience<'c> {
     has_tls: bool,
@@ -183,7 +184,7 @@ pub(super) struct Audience<'c> {
 }
 
 impl<'c> Audience<'c> {
-    /// Those who came in by `entrance`. The first of this node's `networks` that fits is theirs.
+    /// The clients that connect through `entrance`. They belong to the first of this node's `networks` that matches.
     pub fn at(
         entrance: Entrance,
         networks: &'c [ClientNetwork],
@@ -197,7 +198,7 @@ impl<'c> Audience<'c> {
         }
     }
 
-    /// The name of their network, if it is a special one.
+    /// The name of these clients' network, if it is one of the announced networks.
     pub fn network(&self) -> Option<&'c str> {
         self.network
     }
@@ -205,7 +206,7 @@ impl<'c> Audience<'c> {
     pub fn endpoint<'n>(&self, node: &Announced<'n>) -> Endpoint<'n> {
         let mut networks = node.networks.iter();
         match networks.find(|address| Some(address.network()) == self.network) {
-            // The node's other names are of no use there.
+            // The node's default IP address and host name are of no use in that network.
             Some(address) => Endpoint {
                 preferred: PreferredEndpoint::Ip,
                 ip: address.host(),

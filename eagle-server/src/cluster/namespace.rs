@@ -1,8 +1,8 @@
-//! Namespaces: an application that knows one Redis, as it is, on a cluster.
+//! Namespaces let an application written for a standalone Redis run unchanged on a cluster.
 //!
-//! A user who lives in a namespace (`user-namespaces`) names keys as on a server of its own. They are kept with the namespace
-//! as their hash tag, so all of them are in one slot, hence at one node: transactions, scripts and commands with several keys
-//! work as on one redis-server, and the application moves as a whole.
+//! A user with a namespace (`user-namespaces`) names keys as on a server of its own. The keys are stored with the
+//! namespace as their hash tag, so all are in one slot, hence on one node: transactions, scripts and multi-key commands
+//! work as on one redis-server, and the application's keys migrate together.
 //!
 //! ```text
 //!   the client says    cart:7         {x}y
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Namespaces of one process, each counted once for each of its users. They are never forgotten.
+/// The most pairs of namespace and user in one process. They are never freed.
 const NAMESPACES_MAX: usize = 10_000;
 
 #[derive(Debug)]
@@ -26,12 +26,12 @@ struct Named {
     slot: u16,
 }
 
-/// A namespace and the user who lives in it, as sessions and connections hold it.
+/// A namespace and one of its users, as held by sessions and connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Namespace(&'static Named);
 
 impl Namespace {
-    /// The namespace `name` of `user`; `None` if that is no name, or there are too many.
+    /// The namespace `name` of `user`; `None` if the name is invalid, or there are too many namespaces.
     pub fn of(name: &str, user: &[u8]) -> Option<Namespace> {
         if !is_namespace(name.as_bytes()) {
             return None;
@@ -39,8 +39,8 @@ impl Namespace {
         Namespace::find_or_add(name, user)
     }
 
-    /// The user alone, who names keys as they are kept: for connections on which other nodes hold scripts to the rules of that
-    /// user.
+    /// A user without a key prefix. For forwarding connections on which the other node must apply that user's ACL rules
+    /// to scripts.
     pub fn outside(user: &[u8]) -> Option<Namespace> {
         Namespace::find_or_add("", user)
     }
@@ -74,7 +74,7 @@ impl Namespace {
         &self.0.name
     }
 
-    /// Who lives in it.
+    /// The name of the namespace's user.
     pub fn user(&self) -> &'static [u8] {
         &self.0.user
     }
@@ -84,27 +84,27 @@ impl Namespace {
         self.0.slot
     }
 
-    /// What the names of all its keys begin with.
+    /// The prefix of all stored keys of the namespace.
     pub fn prefix(&self) -> &'static [u8] {
         &self.0.prefix
     }
 
-    /// The name by which `key` is kept.
+    /// The name under which the client's `key` is stored.
     pub fn kept(&self, key: &[u8]) -> Vec<u8> {
         [&self.0.prefix, key].concat()
     }
 
-    /// What the client calls the key that is kept as `kept`; `None` if that is no key of the namespace.
+    /// The client's name for the stored key `kept`; `None` if the key is not in this namespace.
     pub fn said<'k>(&self, kept: &'k [u8]) -> Option<&'k [u8]> {
         kept.strip_prefix(&*self.0.prefix)
     }
 }
 
-/// Whether any client has lived in a namespace.
+/// Whether any client has ever used a namespace.
 static ANY: AtomicBool = AtomicBool::new(false);
 
-/// A key taken apart: what the names of all keys of its namespace begin with, and what clients in there call it. `None` if it
-/// is in none that anybody has lived in.
+/// Splits a stored key into its namespace prefix and the name that the namespace's clients use. `None` if the key has
+/// no such prefix, or no namespace has been used at all.
 pub fn parted(kept: &[u8]) -> Option<(&[u8], &[u8])> {
     if !kept.starts_with(b"{") || !ANY.load(Ordering::Relaxed) {
         return None;

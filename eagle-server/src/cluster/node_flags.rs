@@ -36,7 +36,7 @@ impl NodeFlags {
     pub const HANDSHAKE: Self = Self(32);
     /// The node's address is unknown.
     pub const NOADDR: Self = Self(64);
-    /// The first message to it must be MEET.
+    /// The first message to the node must be MEET.
     pub const MEET: Self = Self(128);
     /// The primary has or had replicas, so a spare replica may move to it.
     pub const MIGRATE_TO: Self = Self(256);

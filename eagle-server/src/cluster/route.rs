@@ -18,8 +18,8 @@ pub struct RoutedCommand<'a> {
     pub is_migrate: bool,
     /// `cluster-allow-reads-when-down`.
     pub allow_reads_when_down: bool,
-    /// The arguments are shard channels. They are served where the slot is until its move is complete, also by
-    /// replicas.
+    /// The arguments are shard channels. The slot's owner and its replicas serve them until the slot's migration is
+    /// complete.
     pub is_shard_channel: bool,
     /// `cluster-allow-pubsubshard-when-down`.
     pub allow_shard_channels_when_down: bool,
@@ -39,7 +39,7 @@ pub enum Route {
 
 pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
-/// What keeps keys together, for those who are told that theirs are not.
+/// The hint in CROSSSLOT errors on how to keep keys on one node.
 macro_rules! together {
     () => {
         "keys with the same word in braces in their names, such as {user1}, are at one node, and so are all keys of a user \
@@ -47,7 +47,7 @@ macro_rules! together {
     };
 }
 
-/// [`CROSS_SLOT`] for a client that may use several slots, but not of several nodes.
+/// [`CROSS_SLOT`] for a client that may combine several slots, but only those of one node.
 pub const CROSS_NODE: &str = concat!(
     "CROSSSLOT Keys in request don't hash to the same slot, and several nodes have them: ",
     together!()
@@ -129,8 +129,8 @@ pub fn route(
     }
 }
 
-/// As [`route`]. If the client `joins` slots, it may name keys of several in one command, as long as one node has them all.
-/// `missing` is then about the keys of those slots that are being moved.
+/// Like [`route`], but with `joins` one command may have keys in several slots, provided that one node owns them all.
+/// `missing` then counts only the keys of slots that are being moved.
 pub fn route_joining(
     topology: &Topology,
     request: &RoutedCommand<'_>,
@@ -149,7 +149,7 @@ pub fn route_joining(
             _ => {}
         }
     }
-    // One that is being moved decides.
+    // If one of the slots is being moved, it decides the route.
     let mut slots = request.slots.iter().copied();
     let decisive = slots.find(|slot| topology.is_open(*slot)).unwrap_or(first);
     let one = RoutedCommand {
@@ -159,13 +159,13 @@ pub fn route_joining(
         ..*request
     };
     match route(topology, &one, missing) {
-        // The other node does not have the keys of the other slots.
+        // ASK would not help: the migration's target does not have the keys of the other slots.
         Route::Ask(..) => Route::Refused(TRY_AGAIN),
         route => route,
     }
 }
 
-/// Where to send what needs a key of `slot` that is not here.
+/// The route for a command that needs a key of `slot` which this node does not have.
 pub fn towards(topology: &Topology, slot: u16) -> Route {
     match (topology.is_mine(slot), topology.migrating_to(slot)) {
         (true, Some(target)) => Route::Ask(slot, target),
@@ -177,7 +177,7 @@ pub fn towards(topology: &Topology, slot: u16) -> Route {
     }
 }
 
-/// The redirection for a client without TLS, of no special network.
+/// The redirection for a client without TLS and outside all announced networks.
 pub fn redirection(topology: &Topology, route: Route) -> Option<String> {
     redirection_for(topology, route, Entrance::default())
 }
@@ -193,7 +193,7 @@ pub fn redirection_for(topology: &Topology, route: Route, client: Entrance) -> O
     Some(format!("{word} {slot} {host}:{port}"))
 }
 
-// As released versions name it.
+// The name of this type in released versions.
 #[doc(hidden)]
 pub use RoutedCommand as Request;
 
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(joined(&[0, 5], true, 0), Route::Refused(CROSS_NODE));
         assert_eq!(joined(&[5, 4], true, 0), Route::Moved(4, other));
         assert_eq!(joined(&[0, 6], true, 0), Route::Refused(UNBOUND));
-        // While one of them moves all of its keys must still be here.
+        // While one of the slots is migrating, all its keys in the command must still be on this node.
         assert_eq!(joined(&[0, 3], true, 0), Route::Here);
         assert_eq!(joined(&[0, 3], true, 1), Route::Refused(TRY_AGAIN));
         assert_eq!(joined(&[3], true, 1), Route::Ask(3, other));

@@ -1,6 +1,6 @@
 //! Tests this node's addresses in the networks of clients (`cluster-announce-networks`), and logs where each leads.
 //!
-//! It connects only to those addresses, and sends no password: another server may be there.
+//! The test connects only to those addresses, and sends no password, since another server may be listening.
 
 use super::proxy::{ask, error_text};
 use super::{Cluster, Entrance, NetworkAddress};
@@ -18,14 +18,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A port may be published a moment after the node has started.
 const ATTEMPTS_MAX: u32 = 3;
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(5);
-/// Errors of a server that may well be this one.
+/// Error codes that this node itself might reply with, so they do not show that another server answered.
 const RETICENT: [&str; 4] = ["NOAUTH", "NOPERM", "DENIED", "BUSY"];
 
 /// Where an address leads.
 enum Finding {
-    /// To this node, as a client of this network.
+    /// To this node, which counts the connection as a client of the given network.
     Here(Option<String>),
-    /// To a server that does not say who it is, for this reason.
+    /// To a server that could not be identified, for the given reason.
     Unknown(String),
     Elsewhere,
     Silence(io::Error),
@@ -93,7 +93,7 @@ impl Probe {
                 .await
         };
         match asking.await {
-            // Clients may trust other authorities than nodes do.
+            // Clients may trust other certificate authorities than nodes do, so a TLS error proves nothing.
             Err(error) if self.has_tls && error.kind() == io::ErrorKind::InvalidData => {
                 Ok(Finding::Unknown(error.to_string()))
             }
@@ -128,7 +128,7 @@ impl Probe {
                     .network_of(client)
                     .map(str::to_owned)
             }
-            // The default user may not ask that.
+            // The default user may lack permission for CLIENT INFO. Assume that the network is the expected one.
             None => Some(self.address.network().to_owned()),
         };
         Ok(Finding::Here(network))

@@ -4,8 +4,8 @@
 //! effects in order, before it releases the lock. So whatever must be durable before others see it is durable, and
 //! frames are sent in the order of events.
 //!
-//! Clients are told of changes after the lock is released, in the same order: a client that publishes holds the
-//! pub/sub turn and then needs this lock, so taking the turn under the lock could deadlock.
+//! Clients are notified of changes after the lock is released, in the same order. A client that publishes holds the
+//! pub/sub lock and then needs this lock, so taking the pub/sub lock under this one could deadlock.
 //!
 //! Command routing never takes the lock; it reads the topology snapshot.
 
@@ -38,17 +38,17 @@ pub struct Cluster {
     inner: Mutex<Inner>,
     links: Links,
     cleaner: SlotCleaner,
-    /// Slots that move as a whole.
+    /// The jobs of atomic slot migrations.
     pub jobs: Jobs,
     /// Runs the links and the tick.
     runtime: Handle,
     /// `cluster-link-sendbuf-limit`; 0 sets no bound.
     pub(super) link_bytes_max: AtomicU64,
-    /// Receives what the cluster has to tell this node.
+    /// Receives the cluster's events for the rest of the server.
     listener: OnceLock<Box<dyn Listener>>,
-    /// What clients have not been told yet, in order.
+    /// Events not yet delivered to clients, in order.
     news: Mutex<VecDeque<News>>,
-    /// Held while clients are told.
+    /// Held while events are delivered to clients.
     telling: Mutex<()>,
 }
 
@@ -62,8 +62,8 @@ enum News {
     Reshaped(Arc<Topology>),
 }
 
-/// What the cluster tells its node. All methods except those marked are called with the cluster's lock held, so they
-/// must not block or call the cluster.
+/// The cluster's callbacks into the server. All methods except those marked are called with the cluster's lock held, so
+/// they must not block or call the cluster.
 pub trait Listener: Send + Sync {
     /// Another node has published a message. Called without the lock.
     fn published(&self, channel: &[u8], message: &[u8], sharded: bool);
@@ -122,14 +122,14 @@ impl Cluster {
         self.topology.load()
     }
 
-    /// The same, for threads that cache it.
+    /// The shared topology, for threads that cache it.
     #[inline]
     pub fn shared_topology(&self) -> &Shared<Topology> {
         &self.topology
     }
 
     /// Changes the state by `change`, which gets the present time; then carries out the effects and tells clients.
-    /// The caller must not hold the pub/sub turn.
+    /// The caller must not hold the pub/sub lock.
     pub fn act<R>(self: &Arc<Self>, change: impl FnOnce(&mut ClusterState, u64) -> R) -> R {
         let result = self.act_quietly(change);
         if !self.news.lock().is_empty() {
@@ -138,8 +138,8 @@ impl Cluster {
         result
     }
 
-    /// Makes all changes so far survive the end of the process, without waiting for the disk. Call it before a client
-    /// is told that its change was made.
+    /// Makes all changes so far survive the end of the process, without waiting for the disk. Call it before
+    /// acknowledging a change to a client.
     pub fn keep_changes(&self) {
         let Inner { state, store, .. } = &mut *waiting::lock(&self.inner);
         if state.has_unsaved_changes() {
@@ -165,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// The same without telling clients; they hear of it after the next change.
+    /// Like `act`, but does not notify clients; the next `act` delivers the queued events.
     fn act_quietly<R>(self: &Arc<Self>, change: impl FnOnce(&mut ClusterState, u64) -> R) -> R {
         let mut inner = waiting::lock(&self.inner);
         let Inner {
@@ -175,7 +175,7 @@ impl Cluster {
         } = &mut *inner;
         *latest_ms = unix_ms().max(*latest_ms);
         if let Some(listener) = self.listener.get() {
-            // If this changes a replica into a primary, its offset must be up to date.
+            // If `change` promotes this replica to primary, the replication offset must be up to date.
             state.set_replication(listener.replication());
         }
         let result = change(state, *latest_ms);
@@ -195,8 +195,7 @@ impl Cluster {
         assert!(set.is_ok(), "there is one listener");
     }
 
-    /// Sends a published message to the nodes whose clients may subscribe to it. The caller may hold the pub/sub
-    /// turn.
+    /// Sends a published message to the nodes whose clients may subscribe to it. The caller may hold the pub/sub lock.
     pub fn publish(self: &Arc<Self>, channel: &[u8], message: &[u8], sharded: bool) {
         let (channel, message) = (
             Bytes::copy_from_slice(channel),
@@ -205,7 +204,7 @@ impl Cluster {
         self.act_quietly(|state, now_ms| state.publish(channel, message, sharded, now_ms));
     }
 
-    /// Saves until when the other nodes have heard from this one.
+    /// Saves the last time that a majority of voters has heard from this node.
     pub(super) fn note_heard(&self) {
         let mut inner = self.inner.lock();
         let heard_ms = inner.state.heard_ms();
@@ -307,7 +306,7 @@ impl Cluster {
     }
 }
 
-/// Ends the process if `write` fails: continuing would mean promises that a restart forgets.
+/// Ends the process if `write` fails: otherwise the node would announce votes and claims that a restart forgets.
 fn write_or_exit(store: &mut ConfigStore, write: impl FnOnce(&mut ConfigStore) -> io::Result<()>) {
     let began = Instant::now();
     if let Err(error) = write(store) {

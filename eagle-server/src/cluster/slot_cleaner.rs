@@ -72,7 +72,7 @@ impl SlotCleaner {
 
     pub(super) fn clean(&self, slots: &SlotSet) {
         self.leftovers.0.lock().union_with(slots);
-        // The thread ends only when the process does.
+        // Sending fails only at shutdown, when the thread has ended.
         let _ = self.orders.send(());
     }
 
@@ -107,13 +107,13 @@ impl Leftovers {
         self.0.lock().iter().next()
     }
 
-    /// Whether one of `slots` is among them.
+    /// Whether any of `slots` is marked for deletion.
     pub fn has_any(&self, slots: &SlotSet) -> bool {
         self.0.lock().intersects(slots)
     }
 
-    /// Deletes the keys of all these slots. `view` has locked all slots. This is needed before slots are assigned to
-    /// this node: old keys must not come back with them. The slots stay marked, as the view may be rolled back.
+    /// Deletes the keys of all marked slots. `view` has locked all slots. Call it before slots are assigned to this
+    /// node, so that their stale keys do not reappear. The slots stay marked, as the view may be rolled back.
     pub fn empty_all(
         &self,
         topology: &Topology,
@@ -132,8 +132,8 @@ impl Leftovers {
     }
 }
 
-/// How far the deletion of a slot has come. Replicas are told each key, so a large slot goes in steps: one record of the
-/// stream for all keys might be longer than the log ring.
+/// The progress of deleting one slot. Each key's deletion is replicated, so a large slot is deleted in steps: a single
+/// record for all keys might be longer than the log ring.
 #[derive(Default)]
 struct Cursor {
     slot: u16,
@@ -153,7 +153,7 @@ impl Cursor {
         view: &mut View<'_>,
         stream: &mut Stream,
     ) -> Result<bool, StoreError> {
-        // A replica has the data and the stream of its primary, and adds nothing to them.
+        // A replica deletes nothing by itself: its data and its replication stream come from its primary.
         if topology.my_primary().is_some() || may_be_current(topology, slot) {
             return Ok(true);
         }
@@ -171,7 +171,7 @@ impl Cursor {
                 _ => view.scan_slot(db, slot, self.position, Self::STEP_KEYS, &mut take),
             };
             let Some(position) = next else {
-                // The rest of this database goes with the last step.
+                // The final step deletes the remaining keys of this database.
                 (self.db, self.position) = (db + 1, 0);
                 continue;
             };
@@ -210,8 +210,8 @@ fn empty(
     Ok(())
 }
 
-/// Whether keys of the slot may be valid: the slot belongs to this node's shard, or is being imported. Then this node
-/// has the only copy of the keys that have arrived.
+/// Whether keys of the slot may be valid: the slot belongs to this node's shard, or is being imported. During an import
+/// this node has the only copy of the keys that have arrived.
 fn may_be_current(topology: &Topology, slot: u16) -> bool {
     topology.is_my_shards(slot) || topology.importing_from(slot).is_some()
 }
@@ -268,7 +268,8 @@ mod tests {
         assert_eq!(kept, (0..8).collect::<Vec<u16>>());
     }
 
-    /// If the server ends first, the slot may belong to this node again. Then nothing may be deleted.
+    /// Once the server is shutting down, the slot's owner is unknown and may be this node again, so nothing may be
+    /// deleted.
     #[test]
     fn nothing_is_deleted_once_it_is_not_known_whose_it_is() {
         let (keyspace, _) = Keyspace::open(&PoolOptions::in_memory(16 << 20)).unwrap();

@@ -158,14 +158,15 @@ fn announced(port: u16, otherwise: u16) -> u16 {
     if port == 0 { otherwise } else { port }
 }
 
-/// The client ports that other nodes are told.
+/// The client ports announced to other nodes.
 fn announced_ports(config: &Config) -> Ports {
     let cluster = &config.cluster;
     let (plain, tls) = match (
         cluster.cluster_announce_port,
         cluster.cluster_announce_tls_port,
     ) {
-        // As in Redis 7.0: alone, `cluster-announce-port` stands for the port of the kind that the bus speaks.
+        // As in Redis 7.0: with `tls-cluster` and no `cluster-announce-tls-port`, `cluster-announce-port` is the TLS
+        // port.
         (port, 0) if config.tls.tls_cluster => (0, port),
         both => both,
     };

@@ -25,9 +25,9 @@ pub struct TopologyNode {
     pub host_name: HostName,
     /// The client port that other nodes use: the TLS port of a TLS cluster.
     pub port: u16,
-    /// The client port of the other kind; 0 if there is none.
+    /// The other client port: the plain port in a TLS cluster, else the TLS port; 0 if there is none.
     pub pport: u16,
-    /// Its addresses in the networks of clients.
+    /// The node's addresses in client networks.
     pub networks: Vec<NetworkAddress>,
     /// The flags, with role and failure.
     pub flags: NodeFlags,
@@ -65,8 +65,8 @@ impl Topology {
         self.version
     }
 
-    /// A digest of where requests for each slot go. Unlike the version, it stays when names, flags or replicas change: then
-    /// the requests of a client need not wait for those that were forwarded before.
+    /// A digest of the routes of all slots. Unlike the version, it does not change with names, flags or replicas, so
+    /// after such changes a client's requests need not wait for its earlier forwarded ones.
     pub fn routes(&self) -> u64 {
         self.routes
     }
@@ -207,7 +207,7 @@ impl Topology {
         self.importing_from.get(&slot).copied()
     }
 
-    /// Host and port of a node, as a client is told them.
+    /// The host and port of a node, as reported to `client`.
     pub fn endpoint(&self, index: NodeIndex, client: impl Into<Entrance>) -> (&str, u16) {
         let told = self.told(index, self.audience(client.into()));
         (told.host(), told.port)
@@ -219,12 +219,12 @@ impl Topology {
         Ports::from_bus((node.port, node.pport), self.tls_cluster)
     }
 
-    /// The name of the network that a client is of, if it is one of `cluster-announce-networks`.
+    /// The name of the client's network, if that is one of `cluster-announce-networks`.
     pub fn network_of(&self, client: Entrance) -> Option<&str> {
         self.audience(client).network()
     }
 
-    /// The node that a client means by an address that it was told, if this node reaches it at another one.
+    /// The node that was reported to `client` under this host and port, if this node reaches it at a different address.
     pub fn meant_by(&self, (host, port): (&str, u16), client: Entrance) -> Option<&TopologyNode> {
         let audience = self.audience(client);
         let (_, node) = self.nodes().find(|(index, _)| {

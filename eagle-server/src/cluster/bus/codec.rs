@@ -57,7 +57,7 @@ impl std::error::Error for DecodeError {}
 
 /// Encodes a message.
 ///
-/// If there are more than 65535 gossip entries or extensions, or more than 4 GiB of data. The caller must limit them.
+/// Panics with more than 65535 gossip entries or extensions, or more than 4 GiB of data. The caller must limit them.
 pub fn encode(header: &Header, body: &Body) -> Bytes {
     let (gossip, extensions) = match body {
         Body::Ping(heartbeat) | Body::Pong(heartbeat) | Body::Meet(heartbeat) => {

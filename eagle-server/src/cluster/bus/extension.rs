@@ -17,7 +17,7 @@ use crate::config::client_networks::NETWORKS_MAX;
 use bytes::Bytes;
 
 const PREFIX_BYTES: usize = 8;
-/// EagleDB's own type, far from those that Redis and Valkey count up.
+/// EagleDB's own extension type, far above the numbers that Redis and Valkey assign in sequence.
 const NETWORKS: u16 = 0xea01;
 
 /// One ping extension.
@@ -105,7 +105,7 @@ impl Extension {
         let malformed = DecodeError::Field("extension data");
         match kind {
             0 => HostName::parse(before_nul(&data)).map(Self::HostName),
-            // Redis and Valkey allow more names. The sender must not seem dead because of its name.
+            // Redis and Valkey allow more characters in names. Dropping the message would make its sender seem dead.
             1 => {
                 let name = HumanName::parse(before_nul(&data));
                 Some(name.map_or(Self::Unknown { kind, data }, Self::HumanName))

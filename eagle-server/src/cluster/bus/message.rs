@@ -113,7 +113,7 @@ pub struct Header {
     pub cluster_ok: bool,
     /// Flags of this message.
     pub message_flags: MessageFlags,
-    /// The sender is an EagleDB node with networks of clients, and wants to know those of the receiver.
+    /// The sender is an EagleDB node with client networks, and wants the receiver's addresses in such networks.
     pub has_networks: bool,
 }
 
@@ -134,7 +134,7 @@ pub struct GossipEntry {
     pub cport: u16,
     /// Flags as the sender sees the node.
     pub flags: NodeFlags,
-    /// Client port of the other kind, as in the header.
+    /// The node's other client port (plain or TLS), as in the header.
     pub pport: u16,
 }
 

@@ -25,12 +25,12 @@ const READ_BYTES: usize = 16 * 1024;
 const LINKS_MAX: usize = 8192;
 /// The most TLS handshakes at one time, for each address that the bus listens on.
 const HANDSHAKES_MAX: usize = 1024;
-/// How a TLS client begins.
+/// The first bytes that a TLS client sends.
 const TLS_HELLO: &[u8] = &[0x16, 0x03];
 /// The time limit for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The output queues of all links, and what new ones are made with.
+/// The output queues of all links, and the settings for new links.
 #[derive(Default)]
 pub(in crate::cluster) struct Links {
     queues: Mutex<BTreeMap<LinkId, Queue>>,
@@ -41,8 +41,7 @@ pub(in crate::cluster) struct Links {
 }
 
 struct Queue {
-    /// `cluster-link-sendbuf-limit` limits it, and so does the state machine, which closes a link that does not
-    /// answer.
+    /// Bounded by `cluster-link-sendbuf-limit`, and by the state machine, which closes a link that does not answer.
     frames: mpsc::UnboundedSender<Bytes>,
     bytes: Arc<AtomicU64>,
     /// Dropping it closes the link.
@@ -159,7 +158,7 @@ pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
     }
 }
 
-/// The state machine hears of a link only after the peer has shown its certificate.
+/// The link is reported to the state machine only after the peer has presented its certificate.
 async fn accept_tls(
     cluster: Arc<Cluster>,
     (socket, peer): (TcpStream, IpAddr),
@@ -247,7 +246,7 @@ async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
     stream.map_err(complain).ok()
 }
 
-/// `name` says whose link it is, for the log.
+/// `name` identifies the link's peer in the log.
 async fn run_and_report(
     cluster: &Arc<Cluster>,
     link: LinkId,
@@ -259,7 +258,7 @@ async fn run_and_report(
     if let Err(error) = run(stream, frames, hear).await {
         let text = format!("Error on the cluster bus link {name}: {error}");
         match error.kind() {
-            // TLS has failed. That does not go away by itself.
+            // A TLS failure does not go away by itself, so it deserves a warning.
             io::ErrorKind::InvalidData => cluster.links().complaints.warn(text),
             _ => tracing::trace!("{text}"),
         }

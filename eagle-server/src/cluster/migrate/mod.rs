@@ -25,7 +25,7 @@
 //! is the same as if it had been deleted after MIGRATE. If a key differs, it stays and MIGRATE returns an error. So
 //! no write is deleted here before it was sent.
 //!
-//! While clients are paused, step 3 waits: whoever paused them relies on the data not changing.
+//! While clients are paused, step 3 waits, because a pause guarantees that the data does not change.
 //!
 //! If a step fails or the process dies, the key is still here. At worst both nodes have it, and the slot's owner in
 //! the cluster decides which copy counts. Redis promises the same.

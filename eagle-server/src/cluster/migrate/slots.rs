@@ -16,7 +16,7 @@ pub struct SlotsInTransfer {
     /// How many slots are in transfer. Usually 0, so a check costs one load.
     count: AtomicU32,
     slots: Box<[AtomicBool]>,
-    /// All present claims. Commands that change keys in spite of them must mark them.
+    /// All current claims. A command that changes keys of a claimed slot without waiting must mark the claim.
     claims: Mutex<Vec<Arc<Claim>>>,
 }
 
@@ -58,7 +58,7 @@ impl SlotsInTransfer {
         }
     }
 
-    /// The same for a caller that only wants writers to wait, and never asks whether keys have changed.
+    /// Like `begin`, for a caller that only makes writers wait, and never asks whether keys have changed.
     pub fn hold(self: &Arc<Self>, slots: &[u16]) -> SlotClaim {
         let held = self.begin(slots);
         let mut claims = self.claims.lock();

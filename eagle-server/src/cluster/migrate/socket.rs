@@ -23,7 +23,7 @@ const WRITE_BYTES_MAX: usize = 64 * 1024;
 /// The longest reply line accepted; no Redis sends longer ones.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
-/// Which connections a request can use.
+/// The key of the connection cache: a request can only use a connection with the same target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// Host name or address.
@@ -38,7 +38,7 @@ pub struct Target {
 #[derive(Debug)]
 pub struct Socket {
     stream: BufReader<Stream>,
-    /// The database selected there, if known.
+    /// The database selected on this connection, if known.
     pub db: Option<i64>,
     /// The versions of payloads that the other server has refused.
     pub refused_versions: Vec<u16>,
@@ -160,7 +160,7 @@ impl SocketCache {
         self.kept.fetch_sub(before, Ordering::Relaxed);
     }
 
-    /// Closes connections that are too old at `now`. Returns when the next one will be.
+    /// Closes connections that are too old at `now`. Returns when the next connection expires.
     fn close_old(&mut self, now: Instant) -> Option<Instant> {
         self.idle
             .retain(|(_, _, since)| *since + IDLE_TIME_MAX > now);

@@ -59,7 +59,7 @@ pub enum TransferError {
     Read,
     /// The other node replied with this error.
     Refused(String),
-    /// The other node has no form for a value: its key as it is shown, and what that node lacks.
+    /// The target cannot represent a value. Holds the escaped key, and the feature that the target lacks.
     Lacks(String, &'static str),
 }
 
@@ -192,7 +192,7 @@ impl Transfer {
         }
     }
 
-    /// The reply is Redis's, which does not say why.
+    /// Logs the cause, because MIGRATE's error reply has Redis's text, which gives none.
     fn log_failure_of_tls(&self, cause: &io::Error) {
         if self.connector.is_some() {
             let (host, port) = (
@@ -228,7 +228,7 @@ impl Exchange<'_> {
             let error = self.read_error().await?;
             prepared &= self.note(error);
         }
-        // Each round but the last finds a version that is refused, and there are only a few.
+        // Each round but the last discovers a payload version that the target rejects. There are few, so the loop ends.
         while !sent.is_empty() {
             let mut again = Vec::new();
             for (item, version) in sent {
@@ -273,8 +273,8 @@ impl Exchange<'_> {
         Ok(commands)
     }
 
-    /// Sends a RESTORE for each of the `chosen` items that has not expired. Returns which ones were sent, each with the
-    /// version of its payload if that may be refused.
+    /// Sends a RESTORE for each of the `chosen` items that has not expired. Returns the items sent, each with its
+    /// payload's version if the target might reject that version.
     async fn send_items(
         &mut self,
         chosen: Vec<usize>,
@@ -388,7 +388,7 @@ mod tests {
     const NOW_MS: u64 = 1_000_000;
     /// Long enough for a busy machine, in tests that must not time out.
     const STEP_TIME_MAX: Duration = Duration::from_secs(20);
-    /// Means that the peer does not reply as long as anybody waits.
+    /// Means that the peer sends no reply, and waits until the connection is closed.
     const SILENCE: &[u8] = b"silence";
 
     /// One step of a peer: wait for this many commands, then send this reply.

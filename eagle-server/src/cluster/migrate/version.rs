@@ -1,8 +1,9 @@
-//! Finding the form of a value that the other server takes.
+//! Finds an encoding of a value that MIGRATE's target accepts.
 //!
-//! Most values have a form of Redis 7.0, which all servers read. Streams and hashes with expiring fields do not, and no
-//! command tells reliably what a server reads: it may go by another name, or not allow INFO. So MIGRATE tries. If the
-//! version of a payload is refused, it sends the value in the next form, and the connection remembers that.
+//! Most values have a Redis 7.0 encoding, which all servers read. Streams and hashes with expiring fields do not, and
+//! no command reliably tells which encodings a server reads: the server may report another name, or not allow INFO. So
+//! if the target rejects a payload's version, MIGRATE sends the next encoding, and remembers the version for that
+//! connection.
 
 use std::borrow::Cow;
 
@@ -22,12 +23,12 @@ pub(super) fn is_about_version(error: &str) -> bool {
     .any(|start| error.starts_with(start))
 }
 
-/// The version of a payload, if a server may refuse it and read others.
+/// The payload's version, if it is newer than Redis 7.0's, so that a server may reject it and accept another.
 pub(super) fn later_version(payload: &[u8]) -> Option<u16> {
     dump::version(payload).filter(|version| *version > VERSION)
 }
 
-/// The payload in the first form whose version was not `refused`; or what the server lacks.
+/// The payload in the first encoding whose version is not in `refused`. The error is the feature that the target lacks.
 pub(super) async fn fitting<'p>(payload: &'p [u8], refused: &[u16]) -> Result<Cow<'p, [u8]>, Lack> {
     let mut payload = Cow::Borrowed(payload);
     while later_version(&payload).is_some_and(|version| refused.contains(&version)) {

@@ -7,8 +7,8 @@
 //!                                          '--> CleaningUp, until its connection is closed --> Failed, Cancelled
 //! ```
 //!
-//! Any thread may end a job, except an export that is granted and an import that claims its slots: only the cluster's state can
-//! tell how those end.
+//! Any thread may end a job, except a granted export and an import that is claiming its slots: only the cluster state
+//! decides the outcome of those.
 
 use crate::clock::unix_ms;
 use crate::cluster::migrate::SlotClaim;
@@ -19,7 +19,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What this node is in a move.
+/// This node's role in a move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     Source,
@@ -73,7 +73,7 @@ pub struct Status {
     pub paused_ms: u64,
     /// Bytes that wait to be sent.
     pub unsent_bytes: u64,
-    /// The ID of the client by which the keys of an import come, as long as it is connected.
+    /// The ID of the client connection that delivers an import's keys, as long as it is connected.
     pub client: Option<u64>,
     /// The import has failed only for a broken or slow connection, so the source may begin it again.
     pub may_resume: bool,
@@ -91,11 +91,11 @@ pub struct Job {
     pub peer: NodeId,
     pub slots: SlotSet,
     status: Mutex<Status>,
-    /// It has ended, or is cleaning up. Read for each request of an import.
+    /// The job has ended, or is cleaning up. Read for each request of an import.
     is_over: AtomicBool,
-    /// A thread works on it, or has.
+    /// A thread has been started for this job.
     pub has_thread: AtomicBool,
-    /// The other node knows that a claim is confirmed before its slots are served.
+    /// The peer supports confirmed claims: the target serves the slots only once its claim is confirmed.
     pub(crate) peer_confirms: AtomicBool,
     /// The source has said that it has no data on disk.
     pub(crate) source_is_unsaved: AtomicBool,
@@ -127,7 +127,7 @@ impl Job {
         })
     }
 
-    /// Locks the status. Whoever also needs the cluster's state locks that first.
+    /// Locks the status. A caller that also needs the cluster state must lock the cluster state first.
     pub fn status(&self) -> MutexGuard<'_, Status> {
         self.status.lock()
     }
@@ -210,7 +210,7 @@ impl Job {
         }
         message.clone_into(&mut status.message);
         (status.ends_as, status.may_resume) = (phase, may_resume);
-        // As long as its connection is open, a request of it may still be writing.
+        // While the import's connection is open, one of its requests may still be writing.
         let next = status.client.map_or(phase, |_| Phase::CleaningUp);
         self.enter(&mut status, next);
         true
@@ -248,14 +248,14 @@ impl fmt::Display for Job {
     }
 }
 
-/// The connection by which the keys of an import come. The import ends with it.
+/// The connection that delivers an import's keys. Dropping it ends the import.
 pub struct Inbound {
     pub job: Arc<Job>,
-    /// Old keys of the slots are deleted, and the replicas are told: keys may come in.
+    /// Stale keys of the slots are deleted and the replicas are notified, so the import may write keys.
     pub is_ready: bool,
     /// When the source was last told that this node is alive (Unix milliseconds).
     pub acked_ms: u64,
-    /// When the source said that its writers wait.
+    /// When the source reported that it has paused writes to the slots.
     pub asked_ms: u64,
 }
 

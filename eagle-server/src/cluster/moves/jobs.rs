@@ -13,9 +13,9 @@ use std::time::Duration;
 pub struct Jobs {
     /// Newest first.
     list: Mutex<VecDeque<Arc<Job>>>,
-    /// Slots whose writers wait for a move.
+    /// Slots whose writes are paused for a move.
     pub paused: Mutex<SlotSet>,
-    /// The hidden slots as the replicas were last told them. `None` as long as there were none.
+    /// The hidden slots as last announced to the replicas. `None` as long as no slot has been hidden.
     pub announced: Mutex<Option<SlotSet>>,
     /// For tests: exports stop before the pause (DEBUG SLOTMIGRATION PREVENT-PAUSE).
     pub prevents_pause: AtomicBool,
@@ -26,7 +26,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Adds a job. It takes the place of one of the same name.
+    /// Adds a job, replacing any job of the same name.
     pub fn add(&self, job: &Arc<Job>) {
         let mut list = self.list.lock();
         list.retain(|other| other.name != job.name);
@@ -59,7 +59,7 @@ impl Jobs {
         list.iter().any(is_export)
     }
 
-    /// Ends the jobs whose keys were deleted all at once. The caller has locked all slots.
+    /// Fails this node's exports and imports, because the data was flushed. The caller has locked all slots.
     pub fn note_flush(&self) {
         for job in self.active() {
             if job.role != Role::Replica {

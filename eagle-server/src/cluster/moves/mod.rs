@@ -13,11 +13,11 @@
 //!   deletes their keys <----------------------------------- CONFIRMED
 //! ```
 //!
-//! The words are subcommands of `CLUSTER SYNCSLOTS`, as Valkey 9 has them. The parts:
+//! The upper-case words are subcommands of `CLUSTER SYNCSLOTS`, as in Valkey 9. The code is in three places:
 //!
 //! - `cluster/state/moves.rs` and `cluster/state/claims.rs` decide who owns the slots, and keep what must survive a restart ([`SavedMoves`]).
-//! - This module has the [jobs](Job): how far each move has come, for operators and for the threads that do the work.
-//! - `command/service/moves` sends the keys; `command/gate/importing.rs` lets them in.
+//! - This module has the [jobs](Job): the progress of each move, for operators and for the threads that do the work.
+//! - `command/service/moves` sends the keys; `command/gate/importing.rs` admits them on the target.
 
 mod job;
 mod jobs;

@@ -1,4 +1,4 @@
-//! What `nodes.conf` keeps of moves, in two variables that Redis and Valkey skip:
+//! The state of moves in `nodes.conf`: two variables that Redis and Valkey skip.
 //!
 //! ```text
 //!   moves name/stage/peer/0-99+200-200,...   copies 0-99+200-200
@@ -10,13 +10,13 @@ use std::fmt;
 /// This node's part in a move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
-    /// It sends the keys, and still serves the slots.
+    /// This node sends the keys, and still serves the slots.
     Export,
-    /// It has allowed the target to take the slots, and must not change their keys until it knows what the target did.
+    /// This node has allowed the target to take the slots, and must not change their keys until it knows the outcome.
     Granted,
-    /// It has been told to fetch the slots. The source has not begun yet.
+    /// This node has been told to fetch the slots. The source has not begun yet.
     Wanted,
-    /// It receives the keys. If it owns the slots already, its claim is not confirmed yet.
+    /// This node receives the keys. If it owns the slots already, its claim is not confirmed yet.
     Import,
 }
 
@@ -37,7 +37,7 @@ impl Stage {
 /// One move of slots between this node and another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Move {
-    /// Its name on both nodes.
+    /// The move's name, the same on both nodes.
     pub name: NodeId,
     pub stage: Stage,
     /// The other node.
@@ -48,10 +48,10 @@ pub struct Move {
 /// The moves of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SavedMoves {
-    /// Those in progress.
+    /// The moves in progress.
     pub moves: Vec<Move>,
-    /// Slots whose keys here are only copies, unless the slot is this shard's: they are being imported, or are left from a
-    /// move. Clients do not see them, and they are deleted unless a move needs them.
+    /// Slots whose local keys are only copies, unless this shard owns the slot: the keys are being imported, or are
+    /// left over from a move. Clients do not see these keys, and they are deleted unless a move needs them.
     pub copies: SlotSet,
 }
 

@@ -24,7 +24,7 @@ pub struct Login {
     pub connector: Option<Connector>,
 }
 
-/// A connection stays when certificates are renewed.
+/// Ignores the certificates, so that renewing them does not close connections.
 impl PartialEq for Login {
     fn eq(&self, other: &Login) -> bool {
         self.username == other.username
@@ -49,7 +49,7 @@ const ANSWER_LIMITS: ReplyLimits = ReplyLimits {
     depth_max: 8,
 };
 
-/// What stands before the node's own words if it has refused a connection.
+/// The prefix of the other node's error text when that node has refused a connection.
 pub(super) const REFUSED: &str = "the node refused the connection: ";
 
 /// Why there is no connection.
@@ -75,11 +75,11 @@ impl fmt::Display for ConnectError {
     }
 }
 
-/// What the other node calls a connection.
+/// How the other node identifies a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ConnectionName {
     pub id: i64,
-    /// This end of it, as `ip:port`. Another one than here if there is a proxy on the way.
+    /// This end's `ip:port`, as the other node sees it. Behind a proxy it differs from the local address.
     pub addr: String,
 }
 
@@ -103,7 +103,7 @@ pub(super) struct Connected {
     pub stream: Stream,
     /// The other end.
     pub address: SocketAddr,
-    /// The error if the node does not tell.
+    /// How the other node identifies the connection, or its error reply to CLIENT INFO.
     pub name: Result<ConnectionName, String>,
 }
 
@@ -161,7 +161,7 @@ pub(super) async fn connect(
         Some(text) => Err(text),
         None => ConnectionName::parse(&answer).ok_or_else(|| "no name".to_owned()),
     };
-    // Last: the user who lives there may not be allowed what was asked for before.
+    // This comes last, because the namespace's user may lack permission for the commands above.
     if let Some(namespace) = dialect.namespace {
         let name = namespace.name().as_bytes();
         let words: [&[u8]; 4] = [b"CLIENT", b"NAMESPACE", name, namespace.user()];
@@ -222,7 +222,7 @@ pub(super) async fn hear(stream: &mut Stream, input: &mut BytesMut) -> io::Resul
     }
 }
 
-/// The error that a reply is, if it is one.
+/// The text of a reply, if it is an error.
 pub(in crate::cluster) fn error_text(answer: &[u8]) -> Option<String> {
     let line = answer.strip_prefix(b"-")?;
     Some(String::from_utf8_lossy(line).trim_end().to_owned())

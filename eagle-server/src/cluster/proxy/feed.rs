@@ -77,7 +77,7 @@ impl Feed {
         let (host, port) = (self.address.0.clone(), self.address.1);
         let until = Instant::now() + self.host.time_max();
         let login = self.host.login();
-        // Only in RESP3 changes come by themselves.
+        // Only RESP3 pushes invalidation messages on the tracking connection itself.
         let dialect = Dialect {
             protocol: Protocol::Resp3,
             ..Dialect::default()
@@ -91,7 +91,7 @@ impl Feed {
         for name in self.relay.of(&self.address) {
             self.relay.reopen(&name, &self.address, &why);
             if let Subject::Changes(_) = name {
-                // Some may have been missed.
+                // Invalidations may have been missed, so any key may have changed.
                 self.host.changed(None);
             }
         }
@@ -145,9 +145,9 @@ impl Feed {
 
     /// Subscribes to channels newly assigned to this owner, and unsubscribes from those no longer assigned.
     pub(super) fn follow(&mut self) {
-        // A channel may have been dropped, or assigned to another owner, and assigned here again since the last
-        // check. It is then unconfirmed although its subscription was answered. Send that again, as the owner may have
-        // ended the subscription meanwhile.
+        // Since the last check, a channel may have been dropped or moved to another owner, and then assigned to this
+        // owner again. The channel is then unconfirmed although its subscription was answered. Subscribe again, as the
+        // owner may have ended the subscription meanwhile.
         let mut unanswered = self.relay.unconfirmed(&self.address);
         for (name, _) in &self.pending {
             unanswered.remove(name);

@@ -1,21 +1,20 @@
-//! Fences: what another node may still run of a broken connection runs before anything that is sent there later.
+//! Fences keep unanswered writes of a broken connection from running after later requests to the same node.
 //!
-//! When a connection is given up, writes that it carried may still be on their way, in buffers of the network or of the
-//! other node, and may run at any later time. Their clients are told that the outcome is unknown. Whatever they send
-//! next, or anyone whom they have told, must run after these writes, or without them. So
+//! When a connection is abandoned, its writes may still be in buffers of the network or of the other node, and may run
+//! at any later time. Their clients are told that the outcome is unknown. Later requests, of these clients or of any
+//! client that they inform, must run after these writes, unless the writes never run. So
 //!
-//! 1. the connection is reset, which drops what this machine has not delivered, in the socket or in TLS's buffer;
-//! 2. the fence of the node's address goes up before any client is told: no thread sends requests there, on any
-//!    connection. They wait within their timeouts;
-//! 3. over another connection, the node is told to end the broken one (`CLIENT KILL`). Its reply brings the fence
-//!    down.
+//! 1. the connection is reset, which drops the undelivered data in this machine's socket and TLS buffers;
+//! 2. the fence of the node's address is raised before any client gets its error: no thread sends requests to that
+//!    address, on any connection. Requests wait within their timeouts;
+//! 3. over another connection, the node is told to close the broken one (`CLIENT KILL`). Its reply lowers the fence.
 //!
-//! A connection is named by its ID and its address, as the other node sees them: after a restart that node gives the
-//! same IDs to others. If it does not allow this node's login to use the command, its reply still brings the fence
-//! down. Only what had reached that node, or a proxy on the way, can then still run late.
+//! A connection is identified by both its ID and its address, as the other node sees them, because that node reuses IDs
+//! after a restart. If this node's login lacks permission for CLIENT KILL, the error reply still lowers the fence. Then
+//! only writes that had already reached that node, or a proxy on the way, can still run late.
 //!
-//! An address whose node is gone for good may keep its fence. Attempts to reach it end soon after the last request for
-//! it.
+//! The address of a node that is gone for good may keep its fence. Attempts to reach the node end soon after the last
+//! request for it.
 
 use super::Dialect;
 use super::connect::{ConnectError, ConnectionName, REFUSED, connect, error_text, hear, say};
@@ -33,16 +32,16 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How often requests that wait look at the fence.
+/// How often waiting requests check the fence.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// How long the attempts to reach the node may take, in turn. The first is short, as packets sent into a broken network
-/// are repeated ever more rarely; the last is long enough for a slow network.
+/// The time limits of successive attempts to reach the node. The first is short, as TCP retransmits ever more rarely on
+/// a broken network; the last is long enough for a slow network.
 const ATTEMPTS_MAX: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(2),
     Duration::from_secs(4),
 ];
-/// The least time between two attempts, and the most while requests come.
+/// The shortest pause between two attempts, and the longest pause while requests for the node keep coming.
 const REST: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// Without any request for the node in this time, there are no further attempts until one comes.
 const UNWANTED_MAX: Duration = Duration::from_secs(60);
@@ -69,13 +68,13 @@ impl Fences {
     }
 }
 
-/// Holds back requests to one address while the node there may still run those of a broken connection.
+/// Holds back requests to one address while that node may still run requests of a broken connection.
 #[derive(Debug)]
 pub(super) struct Fence {
     address: SocketAddr,
     is_up: AtomicBool,
     state: Mutex<FenceState>,
-    /// A request waits.
+    /// Notified when a request is waiting for the fence.
     wanted: Notify,
 }
 
@@ -85,7 +84,7 @@ struct FenceState {
     raised: u64,
     /// Broken connections that the node has not ended yet.
     broken: Vec<ConnectionName>,
-    /// A slow script runs there: the node's words, and when it was asked.
+    /// Set if the node runs a slow script: when the node was asked, and its BUSY error.
     busy: Option<(Instant, String)>,
 }
 
@@ -105,8 +104,9 @@ impl Fence {
         self.is_up.load(Ordering::Acquire)
     }
 
-    /// The node's words if a slow script runs there, and has since `since`: it would refuse a request that has waited
-    /// from then on. Call it while requests wait, as the node is asked again only for them.
+    /// The node's BUSY error, if it gave one to a question sent after `since`: the node would also reject a request
+    /// that has waited since then. Call it while requests wait, as only waiting requests make the fence ask again
+    /// promptly.
     pub fn refusal(&self, since: Instant) -> Option<String> {
         self.wanted.notify_one();
         let state = self.state.lock();
@@ -117,7 +117,8 @@ impl Fence {
         busy.map(|(_, text)| text.clone())
     }
 
-    /// Completes when requests may be sent; an error says why they may not be sent by `until`.
+    /// Completes when requests may be sent. Fails with the reason if the node is busy, or the fence is still up at
+    /// `until`.
     pub async fn passed(&self, until: Instant) -> Result<(), String> {
         let since = Instant::now();
         while self.is_up() {
@@ -132,8 +133,7 @@ impl Fence {
         Ok(())
     }
 
-    /// Gives up a connection on which writes are unanswered. Call it before their clients are told, inside a
-    /// `LocalSet`.
+    /// Abandons a connection with unanswered writes. Call it inside a `LocalSet`, before their clients get an error.
     pub fn raise(
         self: &Arc<Fence>,
         stream: &Stream,
@@ -152,7 +152,7 @@ impl Fence {
         }
     }
 
-    /// Has the node end the broken connections, and then takes the fence down.
+    /// Makes the node close the broken connections, and then lowers the fence.
     async fn lower(self: Arc<Fence>, pool: Rc<Pool>) {
         let mut wanted_at = Instant::now();
         for time_max in ATTEMPTS_MAX.iter().cycle() {
@@ -183,7 +183,7 @@ impl Fence {
         is_done
     }
 
-    /// Has the node end the broken connections.
+    /// Sends the node a CLIENT KILL for each broken connection.
     async fn end_broken(&self, pool: &Pool) -> Result<(), ConnectError> {
         let (host, port) = (self.address.ip().to_string(), self.address.port());
         let mut stream = connect(&host, port, Dialect::default(), &pool.login())

@@ -10,7 +10,7 @@ use tokio::time::{Duration, sleep};
 const INFO: &str = "$25\r\nid=7 addr=1.2.3.4:5 fd=8\n\r\n";
 const KILL: &str = "CLIENT KILL ID 7 ADDR 1.2.3.4:5";
 
-/// A node that never answers `SET k lost`, and replies to CLIENT KILL what `told` says at that time, if anything.
+/// A node that never answers `SET k lost`. It answers CLIENT KILL with the current value of `told`, if that is set.
 async fn node(told: Rc<Cell<Option<&'static str>>>) -> FakeNode {
     let answer = move |line: &str, _| match (line, told.get()) {
         ("SET k lost", _) | (KILL, None) => Answer::Silence,

@@ -18,7 +18,7 @@ const REDIRECTIONS_MAX: u8 = 5;
 pub struct ForwardedRequest {
     /// The request as sent: an array of bulk strings.
     pub bytes: Bytes,
-    /// It only reads, so running it twice does no harm.
+    /// The request only reads, so running it twice does no harm.
     pub is_read: bool,
     /// Send ASKING before it.
     pub asking: bool,
@@ -33,7 +33,7 @@ pub struct ForwardedRequest {
     /// The script that the request names by its SHA1. The node must have it first.
     pub(super) script: Option<NamedScript>,
     pub(super) redirections_left: u8,
-    /// It may be sent again, once, if the connection breaks and that is safe.
+    /// The request may be sent again, once, if the connection breaks and resending is safe.
     pub(super) may_resend: bool,
     pub(super) ticket: Ticket,
     reply: oneshot::Sender<Bytes>,
@@ -58,12 +58,12 @@ pub enum Fate {
 }
 
 impl ForwardedRequest {
-    /// The request has waited for a slot that moves, which may have moved further meanwhile: redirections count anew.
+    /// Resets the redirection limit after a wait for a migrating slot, which may have moved again meanwhile.
     pub(super) fn note_wait(&mut self) {
         self.redirections_left = REDIRECTIONS_MAX;
     }
 
-    /// A request, and the receiver of its reply. Whoever owns the request must answer it.
+    /// A request, and the receiver of its reply. The request's owner must answer it.
     pub fn new(
         bytes: Bytes,
         is_read: bool,
@@ -108,7 +108,7 @@ impl ForwardedRequest {
         self
     }
 
-    /// Sends the reply to the client, if that is still there.
+    /// Sends the reply to the client, unless the client has gone.
     pub(super) fn answer(self, reply: Bytes) {
         // The request must count as answered before the client can act on the reply.
         drop(self.ticket);
@@ -167,7 +167,7 @@ pub fn encode_transaction(queue: &[Bytes]) -> Bytes {
 
 /// The error for a request that will get no reply.
 pub fn failure(peer: &str, fate: Fate, is_read: bool, why: &str) -> Bytes {
-    // A slow script runs there: the client is told so as if it had asked that node itself.
+    // The node runs a slow script: the client gets the BUSY error as if it had asked that node directly.
     let said = why.strip_prefix(REFUSED);
     if let Some(busy) = said.filter(|said| said.starts_with("BUSY ")) {
         return format!("-{busy}\r\n").into();
@@ -182,8 +182,8 @@ pub fn failure(peer: &str, fate: Fate, is_read: bool, why: &str) -> Bytes {
     line.into()
 }
 
-/// Whether a reply says that the cluster, or the node to which the request went, is not there. A node that does not let this one
-/// in is: that is for an administrator to read.
+/// Whether a reply says that the cluster is down, or that the node to which the request went is unreachable. A node
+/// that refuses this node's connection is no outage: an administrator needs to see that error.
 pub fn is_outage(reply: &[u8]) -> bool {
     let says = |text: &str| memmem::find(reply, text.as_bytes()).is_some();
     reply.starts_with(b"-")

@@ -127,7 +127,8 @@ impl Lane {
             let key = &self.key;
             let connected = connect(&key.host, key.port, key.dialect, &login).await?;
             match connected.name {
-                // It would refuse the requests, too, and the connection could not be named if it broke later.
+                // A busy node would reject the requests too, and without the reply to CLIENT INFO a fence could not
+                // kill the connection if it broke later.
                 Err(text) if text.starts_with("BUSY ") => Err(ConnectError::Refused(text)),
                 _ => Ok((connected, login)),
             }
@@ -169,7 +170,7 @@ pub(super) async fn run(lane: Rc<Lane>, pool: Rc<Pool>) {
 /// A request that was passed to the connection.
 struct Sent {
     request: ForwardedRequest,
-    /// The positions of its first byte and its end in all bytes ever written.
+    /// The offsets of the request's start and end in the connection's output stream.
     begins_at: u64,
     ends_at: u64,
     /// How many replies before its own must be skipped: to ASKING, and to SCRIPT LOAD.
@@ -182,14 +183,14 @@ struct Wire<'a> {
     lane: &'a Lane,
     pool: &'a Rc<Pool>,
     fence: Arc<Fence>,
-    /// Since when the fence has held back the first requests of the queue, and how many.
+    /// Since when the fence has held back requests, and how many were in the queue at that time.
     held: Option<(Instant, usize)>,
     login: Login,
     /// This login is no longer valid, so the connection takes no further requests.
     is_outdated: bool,
     sent: VecDeque<Sent>,
     output: BytesMut,
-    /// How many bytes were ever appended to `output`, and how many of them may have left.
+    /// How many bytes were ever appended to `output`, and how many of them may have been sent.
     appended: u64,
     written: u64,
     input: BytesMut,
@@ -328,7 +329,8 @@ impl<'a> Wire<'a> {
         }
     }
 
-    /// Leaves the requests in the queue, and refuses those whose time is over or which the node would refuse.
+    /// While the fence is up: keeps the requests queued, but fails those that have timed out or that a busy node would
+    /// reject.
     fn hold_back(&mut self, now: Instant) {
         let mut queue = self.lane.queue.borrow_mut();
         if queue.is_empty() {
@@ -380,7 +382,7 @@ impl<'a> Wire<'a> {
         Ok(())
     }
 
-    /// Passes the reply to the client. If it is a redirection, sends the request there instead.
+    /// Passes the reply to the client. If the reply is a redirection, follows it instead.
     fn deliver(&mut self, request: ForwardedRequest, answer: Bytes) {
         let mut request = self.lane.release(request);
         if let Some(script) = &request.script

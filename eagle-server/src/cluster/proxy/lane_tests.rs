@@ -380,7 +380,7 @@ fn a_write_is_never_sent_twice_and_a_read_is() {
     });
 }
 
-/// Otherwise a client would see in a read what it wrote only later.
+/// Otherwise the read could return a value that the client wrote only later.
 #[test]
 fn a_read_is_not_sent_again_behind_a_write_that_may_have_run() {
     run(async {

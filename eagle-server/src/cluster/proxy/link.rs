@@ -1,8 +1,8 @@
-//! Links: connections to other nodes that serve one client alone, while it is blocked on a key there or watches keys
-//! there.
+//! Links: dedicated connections to other nodes. A link serves one client while that client blocks on, or watches, keys
+//! of the other node.
 //!
-//! A link is taken for one purpose, and returned when nothing is left pending on it. Dropping it closes the
-//! connection, which ends its purpose at the other node too. Some unused links are kept for reuse.
+//! A link is taken for one purpose, and returned when nothing is pending on it. Dropping a link closes the connection,
+//! which also ends the blocking or watching at the other node. Some unused links are kept for reuse.
 //! `cluster-proxy-dedicated-connections` limits how many are in use, over all threads.
 
 use super::Dialect;
@@ -63,8 +63,8 @@ impl From<ConnectError> for LinkError {
     }
 }
 
-/// Asks for the connection's ID by HELLO. Unlike CLIENT INFO, that is answered while a slow script runs, and to users
-/// with few rights.
+/// Gets the connection's ID by HELLO. Unlike CLIENT INFO, HELLO works while a slow script runs, and for users with few
+/// permissions.
 async fn id_by_greeting(stream: &mut Stream, protocol: Protocol) -> Result<i64, LinkError> {
     let version: &[u8] = match protocol {
         Protocol::Resp2 => b"2",
@@ -76,7 +76,7 @@ async fn id_by_greeting(stream: &mut Stream, protocol: Protocol) -> Result<i64, 
     })
 }
 
-/// What the reply to HELLO calls the connection.
+/// The connection ID in a reply to HELLO.
 fn id_said(answer: &[u8]) -> Option<i64> {
     const NAME: &[u8] = b"$2\r\nid\r\n:";
     let rest = &answer[memmem::find(answer, NAME)? + NAME.len()..];
@@ -120,7 +120,7 @@ struct Wire {
 impl Wire {
     /// Whether nothing unexpected has arrived, and the connection has not ended.
     fn is_quiet(&self) -> bool {
-        // TLS may have read ahead: more than the last reply, or the peer's goodbye.
+        // TLS may have read ahead: data after the last reply, or the peer's close notification.
         if matches!(&self.stream, Stream::Tls(tls) if !tls.get_ref().1.wants_read()) {
             return false;
         }
@@ -135,8 +135,8 @@ impl Link {
         self.wire.is_quiet()
     }
 
-    /// Completes when nothing can run there any more that was sent before on a broken connection; an error says why
-    /// that is not so by `until`. Call it before a client's request is sent.
+    /// Completes when the node can no longer run requests of an earlier broken connection. Fails with the reason if
+    /// that is not certain by `until`. Call it before sending a client's request.
     pub async fn passes_fence(&self, until: Instant) -> Result<(), String> {
         self.wire.fence.passed(until).await
     }

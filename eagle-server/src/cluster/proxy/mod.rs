@@ -22,8 +22,8 @@
 //!
 //! [`Order`] counts the client's unanswered requests. In both cases it makes the client wait until all of them are
 //! answered. Requests that were already behind a redirected one get the same redirection from the same node, and are
-//! sent on in the order in which the replies arrive. TRYAGAIN may hit one request and not the next, so a request is
-//! repeated only if no later one of the same client has been sent.
+//! sent on in the order in which the replies arrive. TRYAGAIN may hit one request and not the next, so a write is
+//! repeated only if its client has sent no later request, and a read only if its client has sent no later write.
 //!
 //! When a connection breaks, requests that were lost are answered with an error before anything else is sent. Writes
 //! among them may still be on their way; a fence (`fence.rs`) makes sure that they do not run behind later requests.
@@ -74,6 +74,6 @@ pub use pool::{Peer, Pool, ProxyShared};
 pub use redirection::Redirection;
 pub use relay::{Address, Channel, Held, Host, Owner, Relay, Subject};
 
-// As released versions name it.
+// The name of this type in released versions.
 #[doc(hidden)]
 pub use forwarded_request::ForwardedRequest as Request;

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The state needed to keep one client's forwarded requests in order. One thread uses it at a time, but not always the same:
-/// a client may change threads while nothing is under way.
+/// The state that keeps one client's forwarded requests in order. One thread uses it at a time; a client may change
+/// threads while none of its requests is pending.
 #[derive(Debug, Default)]
 pub struct Order {
     under_way: AtomicCell<usize>,
@@ -21,13 +21,13 @@ pub struct Order {
     disturbed: AtomicCell<bool>,
     /// The routes of the topology and the connection settings by which the pending requests were routed.
     routed_by: AtomicCell<(u64, Dialect)>,
-    /// Until when the next command is repeated, while only some of its keys have moved.
+    /// The deadline for retrying the next command while only some of its keys have migrated.
     retried_until: AtomicCell<Option<Instant>>,
-    /// After this time, no command is repeated for that reason.
+    /// After this time, no command is retried because of a migration.
     moves_awaited_until: AtomicCell<Option<Instant>>,
     /// Nodes that got writes from this client: host and port.
     wrote_at: Mutex<Vec<(String, u16)>>,
-    /// This node got writes from it, too.
+    /// This node has also run writes of this client.
     wrote_here: AtomicCell<bool>,
 }
 
@@ -43,8 +43,7 @@ impl Order {
             && (self.disturbed.load() || self.routed_by.load() != (routes, dialect))
     }
 
-    /// Whether to repeat the next command, because only some of its keys have moved. That is done for `time_max` at
-    /// most.
+    /// Whether to retry the next command, of whose keys only some have migrated. Retries last at most `time_max`.
     pub fn may_retry(&self, time_max: Duration) -> bool {
         let now = Instant::now();
         let until = self.retried_until.load().unwrap_or(now + time_max);
@@ -53,7 +52,7 @@ impl Order {
         may
     }
 
-    /// Ends the repeating.
+    /// Ends the retries of the current command.
     #[inline]
     pub fn stop_retrying(&self) {
         if self.retried_until.load().is_some() {
@@ -61,7 +60,7 @@ impl Order {
         }
     }
 
-    /// Limits the repeating of all further commands: it ends at `until`.
+    /// Sets a deadline for the retries of all further commands.
     pub fn await_moves_until(&self, until: Instant) {
         self.moves_awaited_until.store(Some(until));
     }

@@ -95,7 +95,7 @@ pub struct ProxyShared {
 /// The lanes of one thread, and its links.
 pub struct Pool {
     lanes: RefCell<HashMap<LaneKey, Rc<Lane>>>,
-    /// The one used last: most requests take the same as the one before.
+    /// The lane used last: most requests take the same lane as the one before.
     latest: RefCell<Option<Rc<Lane>>>,
     links: Rc<Links>,
     shared: Arc<ProxyShared>,
@@ -178,8 +178,8 @@ impl Pool {
         self.links.give_back(link);
     }
 
-    /// Gives up a link on which a write is unanswered: nothing else is sent to that node while it may still run it. Call
-    /// it before the client is told.
+    /// Abandons a link with an unanswered write: no other request goes to that node while the write may still run. Call
+    /// it before the client gets its error.
     pub fn abandon(self: &Rc<Pool>, link: Link) {
         link.abandon(self);
     }

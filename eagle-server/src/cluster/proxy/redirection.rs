@@ -22,8 +22,8 @@ pub enum Redirection {
 }
 
 impl Redirection {
-    /// Parses a reply. `None` if it is not a redirection, or if its address cannot be used (`?`): then the client
-    /// gets it.
+    /// Parses a reply. `None` if it is not a redirection, or if its address cannot be used (`?`); the client then gets
+    /// the reply unchanged.
     pub fn parse(reply: &[u8]) -> Option<Redirection> {
         let line = reply.strip_prefix(b"-")?.strip_suffix(b"\r\n")?;
         if line.starts_with(b"TRYAGAIN ") {

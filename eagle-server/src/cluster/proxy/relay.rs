@@ -1,5 +1,5 @@
-//! What clients of this node hear of other nodes (`cluster-routing proxy`): shard channels, keyspace events, and which keys have
-//! changed that they keep copies of. Only the node that has a key tells of it.
+//! Relays notifications from other nodes to this node's clients (`cluster-routing proxy`): shard channel messages,
+//! keyspace events, and invalidations for client-side caching. Only the node that has a key sends these for it.
 //!
 //! ```text
 //!   clients --SUBSCRIBE--> subjects (state) --- by owner ---> Feed == socket ==> owner
@@ -7,9 +7,9 @@
 //!      +------------- Host::deliver, a message each ------------+
 //! ```
 //!
-//! The relay has one subscription per subject for all clients of this node; the `Host` knows which clients those are. A shard
-//! channel's is at the owner of its slot, that to keyspace events at each node that has keys. One task finds the owners, and
-//! one [`Feed`](super::feed::Feed) per owner has the connection.
+//! The relay has one subscription per subject for all clients of this node; the `Host` knows which clients those are.
+//! It subscribes to a shard channel at the owner of its slot, and to keyspace events at each node that has keys. One
+//! task finds the owners, and one [`Feed`](super::feed::Feed) per owner holds the connection.
 //!
 //! In what follows a *channel* is any subject.
 //!
@@ -46,14 +46,14 @@ pub type Address = (String, u16);
 pub enum Subject {
     /// A shard channel, at the owner of its slot.
     Shard(Channel),
-    /// The channels of this node's keyspace events that match a pattern.
+    /// The keyspace events of the node at this address, on channels that match a pattern.
     Events(Address, &'static str),
-    /// All keys that change at this node.
+    /// The invalidations of all keys of the node at this address.
     Changes(Address),
 }
 
 impl Subject {
-    /// What stands behind the command that begins or ends the subscription.
+    /// The argument of the command that subscribes or unsubscribes.
     pub(super) fn name(&self) -> &[u8] {
         match self {
             Subject::Shard(channel) => channel,
@@ -92,18 +92,18 @@ pub enum Owner {
 pub trait Host {
     /// The owner of this channel's slot.
     fn owner(&self, channel: &[u8]) -> Owner;
-    /// How many clients of this node subscribe to it.
+    /// How many clients of this node subscribe to the channel.
     fn listeners(&self, channel: &[u8]) -> usize;
-    /// Sends a message to them.
+    /// Sends a message to the channel's subscribers.
     fn deliver(&self, channel: &[u8], payload: &[u8]);
-    /// Tells them that their subscription has ended.
+    /// Tells the channel's subscribers that their subscription has ended.
     fn lost(&self, channel: &[u8]);
-    /// The events and changes that clients of this node want to hear of now; `None` if there is no such client. Nodes that have
-    /// keys come and go.
+    /// The subjects for the keyspace events and invalidations that this node's clients want; `None` if no client wants
+    /// any. The list changes as nodes gain or lose slots.
     fn events(&self) -> Option<Vec<Subject>> {
         None
     }
-    /// Sends a keyspace event of another node to those clients.
+    /// Sends a keyspace event of another node to the clients that want it.
     fn deliver_event(&self, _channel: &[u8], _payload: &[u8]) {}
     /// Tells clients that these keys have changed; `None` if any may have.
     fn changed(&self, _keys: Option<&[&[u8]]>) {}
@@ -129,12 +129,12 @@ pub(super) enum SubjectState {
 #[derive(Debug)]
 pub(super) struct RelayedSubject {
     pub(super) state: SubjectState,
-    /// When it is lost, if it is not settled by then.
+    /// The deadline for settling the channel; after it the channel is lost.
     until: Option<Instant>,
     /// The last problem.
     trouble: String,
     waiting: Vec<Settled>,
-    /// Cloned by all who hold this entry. Each entry has its own, as a later entry may have the same name.
+    /// Cloned by each `Held` of this entry. Each entry has its own counter, as a later entry may have the same name.
     holders: Arc<()>,
 }
 
@@ -264,7 +264,7 @@ impl Relay {
             for waiting in entry.waiting.drain(..) {
                 let _ = waiting.send(Err(entry.trouble.clone()));
             }
-            // A node whose events do not come is asked again as long as it has keys.
+            // Only shard channels are reported as lost. Events are subscribed to again as long as their node has keys.
             if let Subject::Shard(name) = subject {
                 lost.push(name.clone());
             }
@@ -287,7 +287,7 @@ impl Relay {
         self.names(|state| matches!(state, SubjectState::Asked(at) | SubjectState::Settled(at) if at == address))
     }
 
-    /// Those that it has not confirmed yet.
+    /// The channels that this owner has not confirmed yet.
     pub(super) fn unconfirmed(&self, address: &Address) -> BTreeSet<Subject> {
         self.names(|state| matches!(state, SubjectState::Asked(at) if at == address))
     }

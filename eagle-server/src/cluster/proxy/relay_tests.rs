@@ -1,4 +1,4 @@
-//! Tests of the [relay](super::relay) with nodes that are played.
+//! Tests of the [relay](super::relay) with fake nodes.
 
 use super::connect::Login;
 use super::feed::Feed;
@@ -196,7 +196,7 @@ fn a_channel_given_up_and_wanted_again_between_two_looks_is_confirmed_again() {
     }
 }
 
-/// The node's events must come while anybody wants them, and end with the last one.
+/// A node's events must be relayed while any client wants them, and stop when the last such client leaves.
 #[test]
 fn events_of_other_nodes_are_heard_while_they_are_wanted() {
     let address = ("127.0.0.1".to_owned(), NOBODY);
@@ -218,7 +218,7 @@ fn events_of_other_nodes_are_heard_while_they_are_wanted() {
     let event = ["pmessage", "__keyspace@*", "__keyspace@0__:k", "set"];
     hear(&mut feed, &event).expect("it was asked");
     assert_eq!(*host.heard.borrow(), ["event __keyspace@0__:k=set"]);
-    // Changes are confirmed by a reply, and come as messages.
+    // Tracking is confirmed by a plain reply, and invalidations come as push messages.
     let changes = Subject::Changes(feed.address.clone());
     *host.events.borrow_mut() = Some(vec![subject.clone(), changes.clone()]);
     relay.look_at_all(&*host);

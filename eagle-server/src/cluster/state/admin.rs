@@ -1,7 +1,7 @@
 //! The `CLUSTER` subcommands that change something.
 //!
-//! Arguments are passed as the client sent them, so this module decides the order and text of all errors. What it
-//! must know of the keyspace (whether it is empty, how many keys a slot has) is passed in.
+//! Arguments are passed as the client sent them, so this module decides the order and text of all errors. The caller
+//! passes in the facts about the keyspace: whether it is empty, and how many keys a slot has.
 
 use super::effect::{Effect, LogLevel};
 use super::node::NodeKey;
@@ -161,8 +161,8 @@ impl ClusterState {
     pub fn forget(&mut self, id: &[u8], now_ms: u64) -> Result<(), AdminError> {
         self.now_ms = now_ms;
         let key = match self.known(id) {
-            // Another node forgot it first and told this one. An error here would stop `redis-cli --cluster
-            // del-node`.
+            // Another node has already propagated its FORGET to this node. An error would stop
+            // `redis-cli --cluster del-node`.
             Err(_) if NodeId::parse(id).is_some_and(|id| self.is_blacklisted(&id)) => return Ok(()),
             known => known?,
         };
@@ -284,8 +284,8 @@ impl ClusterState {
         }
         self.note_set_slot(slot);
         self.slots_changed();
-        // After a power cut, the other nodes tell their slots again, and an interrupted resharding is started again.
-        // So only claims of this node need an fsync.
+        // After a power cut, the other nodes announce their slots again, and an interrupted resharding is restarted. So
+        // only this node's own claims need an fsync.
         self.save(false);
         Ok(())
     }
@@ -353,7 +353,7 @@ impl ClusterState {
         let was_mine = self.slots.owner(slot) == Some(self.myself);
         self.assign_slot(slot, node);
         if was_mine && node != self.myself {
-            // Expired keys are still stored, although they do not count.
+            // The slot may still store expired keys, which `has_keys` does not count.
             self.effect(Effect::SlotsLost([slot].into_iter().collect()));
         }
         if was_mine

@@ -1,4 +1,4 @@
-//! Claims of moving slots. Nobody writes to such slots until the claim is *confirmed*, so a claim that loses costs no write.
+//! Claims of moving slots. No node writes to such slots until the claim is *confirmed*, so a lost claim loses no write.
 //!
 //! The target makes a claim when the source has [granted](super::moves) the slots. The source makes one to take the slots back from
 //! a target that has failed. The *peer* is the other node of the move.
@@ -13,14 +13,16 @@
 //! 1. a majority of the voters has answered, so no replica with an older view can be elected;
 //! 2. this node's replicas show the slots as their primary's, so a failover keeps them;
 //! 3. no node of the peer's shard shows the slots as that shard's; and
-//! 4. the source has given the slots up, in an epoch below this node's. If the peer is absent, this node's epoch must be the
-//!    highest that the majority knows instead. The peer [reserved](super::raise) its epoch at a majority, so that is lower.
+//! 4. the source has given the slots up, in an epoch below this node's. If the peer is absent, this node's epoch must
+//!    instead be the highest that the majority knows. The peer [reserved](super::raise) its epoch at a majority, so the
+//!    peer's epoch is then lower.
 //!
 //! Nodes that have failed and are silent need not answer. An unconfirmed claim survives a restart.
 //!
-//! For half a node timeout after it asked for the slots, a target's claim is *fresh*: no election in the source's shard and no
-//! taking back can have come in between, as both take a node timeout. Only a fresh claim is made at all, or is defended against
-//! the source, which may have raised its epoch for another move.
+//! For half a node timeout after the target asked for the slots, its claim is *fresh*: the source's shard cannot have
+//! held an election, and the source cannot have taken the slots back, as both take a node timeout. The target makes a
+//! claim only while it is fresh, and only then defends it against the source, which may have raised its epoch for
+//! another move.
 
 use super::effect::LogLevel;
 use super::moves::Handover;
@@ -30,8 +32,8 @@ use super::rounds::Round;
 use crate::cluster::moves::{Move, Stage};
 use crate::cluster::{NodeId, SlotSet};
 
-/// The longest time for which a claim is fresh, in milliseconds. A source that is Valkey serves the slots again after twice as
-/// long.
+/// The longest time for which a claim is fresh, in milliseconds. A Valkey source resumes serving the slots after twice
+/// this time.
 const FRESH_MS_MAX: u64 = 5000;
 
 #[derive(Clone, Debug)]
@@ -44,7 +46,7 @@ pub(super) struct Claim {
     takes_back: bool,
     fresh_until_ms: u64,
     round: Round,
-    /// Answers in that round count until this time. After it, this node may have been replaced.
+    /// Answers in `round` count until this time. After that, a failover may have replaced this node.
     round_until_ms: u64,
     /// The config epoch must get above this one.
     floor: Option<u64>,
@@ -99,7 +101,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// What has become of the claim of an import: `Done` if this node may serve the slots. Unless it is `Open`, the move is over.
+    /// The outcome of an import's claim: `Done` if this node may serve the slots. Any result but `Open` ends the move.
     #[doc(hidden)]
     pub fn settle_import(&mut self, name: NodeId) -> Handover {
         let handover = match self.claim_step(name) {
@@ -112,7 +114,8 @@ impl ClusterState {
         handover
     }
 
-    /// Begins to claim granted slots again, unless that has begun. Returns whether this node may serve them.
+    /// Starts a claim to take granted slots back, unless one exists. Returns whether this node may serve the slots
+    /// again.
     pub(super) fn take_back(&mut self, one: &Move) -> bool {
         if !self.has_claim(one.name) {
             self.add_claim(one, Step::Made, 0);
@@ -121,7 +124,7 @@ impl ClusterState {
         self.claim_step(one.name) == Some(Step::Confirmed)
     }
 
-    /// At the start: imports end with the process, unless their slots were claimed.
+    /// At startup: drops the saved imports, except those whose slots were already claimed. Their claims resume.
     pub(super) fn resume_claims(&mut self) {
         for one in std::mem::take(&mut self.moves.saved.moves) {
             let is_claimed = one.stage == Stage::Import && self.me().slots.intersects(&one.slots);
@@ -167,7 +170,7 @@ impl ClusterState {
         self.moves.claims.retain(|claim| claim.name != name);
     }
 
-    /// Goes on with all claims, and with raising the epoch.
+    /// Advances all claims, and the raising of the epoch.
     pub(super) fn advance_moves(&mut self) {
         self.advance_claims();
         let epoch = self.me().config_epoch;
@@ -197,7 +200,7 @@ impl ClusterState {
             && source.is_some_and(|source| !source.is_unreachable())
     }
 
-    /// The four conditions at the head of this file.
+    /// Checks the four conditions at the head of this file.
     fn confirm(&mut self, claim: &mut Claim) -> Step {
         claim.slots.intersect_with(&self.me().slots);
         if self.now_ms > claim.round_until_ms {
@@ -223,7 +226,7 @@ impl ClusterState {
         let mine = self.me().config_epoch;
         let is_my_replica = source.is_some_and(|source| replicas.contains(&source));
         if !claim.is_released && !is_my_replica {
-            // One raise at least: the peer may have this node's present epoch.
+            // Raise the epoch at least once: the peer may have this node's current epoch.
             let is_highest = claim.floor.is_some() && mine == self.current_epoch;
             if !is_highest && claim.floor < Some(mine) {
                 claim.floor = Some(self.current_epoch);
@@ -263,7 +266,7 @@ impl ClusterState {
         members.chain([peer]).filter(is_other).collect()
     }
 
-    /// The epoch above which this node's config epoch must get for its claims.
+    /// The epoch that this node's config epoch must exceed for its claims.
     pub(super) fn epoch_to_beat(&self) -> Option<u64> {
         let floor = |claim: &Claim| match claim.step {
             Step::Wanted => {
@@ -276,7 +279,8 @@ impl ClusterState {
         self.moves.claims.iter().filter_map(floor).max()
     }
 
-    /// Whether all open claims may be made in a new epoch. That must take no slot from a node that serves it, or is about to.
+    /// Whether all open claims may be made in a new epoch. A new epoch must not take a slot from a node that serves it,
+    /// or is about to.
     pub(super) fn claims_allow_raise(&mut self, round: Round) -> bool {
         let mut all = true;
         for claim in self.moves.claims.clone().iter().filter(|one| one.is_open()) {
@@ -288,7 +292,7 @@ impl ClusterState {
         all
     }
 
-    /// This node has a new epoch: makes all open claims in it.
+    /// Makes all open claims in this node's new epoch.
     pub(super) fn renew_claims(&mut self) {
         let mut claims = std::mem::take(&mut self.moves.claims);
         for claim in claims.iter_mut().filter(|claim| claim.is_open()) {
@@ -306,8 +310,8 @@ impl ClusterState {
         }
     }
 
-    /// This node has lost slots. An UPDATE names only one node, so the answers that follow it do not show that there are no
-    /// other better claims: all rounds begin again.
+    /// Restarts all rounds after this node has lost slots. An UPDATE names only one node, so the answers that follow it
+    /// do not prove that no other better claim exists.
     pub(super) fn distrust_answers(&mut self) {
         self.raise.start_over();
         for claim in &mut self.moves.claims {
@@ -319,7 +323,7 @@ impl ClusterState {
     pub(super) fn defended_from(&self, claimant: NodeKey) -> SlotSet {
         let (id, shard) = (self.node(claimant).id, self.shard_of(claimant));
         let mut defended = SlotSet::new();
-        // A source that has become this node's replica may replace it.
+        // A source that has become this node's replica may replace this node in a failover.
         if shard == self.shard_of(self.myself) {
             return defended;
         }
@@ -336,11 +340,11 @@ impl ClusterState {
         defended
     }
 
-    /// This node's slots that `claimant` gets even with an equal epoch: all if it was elected in this node's place, and else those
-    /// that nobody writes to here. Between the two nodes of a
-    /// move only one gives way: the target, unless it serves the slots. Otherwise both might.
+    /// This node's slots that `claimant` gets even with an equal epoch: all of them if `claimant` was elected in this
+    /// node's place, otherwise those whose writes are paused for a move. Only one of a move's two nodes yields to the
+    /// other, or both might lose the slots: the target yields, unless it already serves them.
     pub(super) fn yielded_to(&self, claimant: NodeKey) -> SlotSet {
-        // Voters that have just replaced others may not know the epoch that this node has reserved.
+        // Newly elected voters may not know this node's reserved epoch, so its successor may get the same epoch.
         if self.node(claimant).succeeds == Some(self.myself) {
             return self.me().slots.clone();
         }
@@ -359,7 +363,7 @@ impl ClusterState {
         yielded
     }
 
-    /// These slots may leave this node again.
+    /// Stops defending recently imported slots, so that they can move to another node again.
     pub(super) fn stop_defending(&mut self, slots: &SlotSet) {
         for taken in &mut self.moves.taken {
             taken.slots.subtract(slots);
@@ -368,7 +372,7 @@ impl ClusterState {
 
     pub(super) fn tick_moves(&mut self) {
         let mut taken = std::mem::take(&mut self.moves.taken);
-        // Redis 7.0 does not tell its shard.
+        // Redis 7.0 sends no shard ID, so a source that has joined this shard is recognized by its primary.
         let follows = |key: NodeKey| self.node(key).primary == Some(self.myself);
         taken.retain(|one| {
             self.now_ms < one.until_ms && !self.lookup(&one.source).is_some_and(follows)

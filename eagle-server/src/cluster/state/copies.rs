@@ -1,11 +1,11 @@
 //! Copies: keys that this node has in slots of other shards, because of a move. Clients do not see them.
 //!
-//! A slot is *marked* in `nodes.conf` when an import of it begins, and when it leaves this node by a move. On a primary the mark stays
-//! after the keys are deleted, as an older snapshot may bring them back. It goes when the slot comes here. A replica marks the
-//! slots that its primary announces, and those that its primary loses, until it has no keys in them.
+//! A slot is *marked* in `nodes.conf` when its import begins, and when a move takes it from this node. On a primary the
+//! mark stays after the keys are deleted, as an older snapshot may bring them back. The mark is removed when this shard
+//! gets the slot. A replica marks the slots that its primary announces or loses, until it has no keys in them.
 //!
-//! Copies may be the last ones if another node fails. So a primary deletes them only when no move needs them, the slot's owner
-//! claims it in a fresh answer, and the primary's own replicas do not.
+//! If another node fails, the copies may be all that is left of the keys. So a primary deletes them only when no move
+//! needs them, the slot's owner claims the slot in a fresh answer, and the primary's own replicas do not claim it.
 
 use super::admin::AdminError;
 use super::effect::{Effect, LogLevel};
@@ -25,7 +25,7 @@ pub(super) struct Copies {
     announced: SlotSet,
     /// Slots whose keys are to be deleted, and the round that must allow it.
     doomed: Option<(SlotSet, Round)>,
-    /// Slots whose deletion has begun, and was logged. It is asked for again as long as they have keys.
+    /// Slots whose deletion has begun, and was logged. Deletion is requested again as long as they have keys.
     deleting: SlotSet,
 }
 
@@ -41,8 +41,8 @@ impl ClusterState {
         &self.moves.saved.copies
     }
 
-    /// The slots that a primary announces to its replicas: its copies, and the slots that are about to leave. A replica may not
-    /// see those leave, if it joins at that moment.
+    /// The slots that a primary announces to its replicas: those with copies, and those being exported. A replica that
+    /// joins during the handover may not see the exported slots change their owner.
     #[doc(hidden)]
     pub fn copies_to_announce(&self) -> SlotSet {
         let mut copies = self.copies_in_use();
@@ -81,7 +81,7 @@ impl ClusterState {
         self.moves.copies.deleting.subtract(slots);
         self.moves.saved.copies.union_with(slots);
         self.pending.topology = true;
-        // After a power cut, keys without their mark would count as those of a move key by key.
+        // If a power cut lost the mark, the keys would be taken for those of a key-by-key migration.
         self.save(true);
     }
 
@@ -107,7 +107,7 @@ impl ClusterState {
         self.replace_marks(marked.unwrap_or_default());
     }
 
-    /// Forgets the marks that are of no use. On a primary, has the copies deleted that nobody needs.
+    /// Removes the marks that are no longer needed. On a primary, also starts deleting the copies that no move needs.
     pub fn drop_copies(&mut self, has_keys: impl Fn(u16) -> bool) {
         let mut needed = self.moves.slots_in(Stage::Import);
         needed.union_with(&self.moves.slots_in(Stage::Granted));
@@ -137,12 +137,12 @@ impl ClusterState {
         self.poll_for_deletion();
     }
 
-    /// Has the doomed slots deleted whose owner has answered.
+    /// Requests the deletion of each doomed slot once its owner and this node's replicas have confirmed the ownership.
     pub(super) fn poll_for_deletion(&mut self) {
         let Some((mut doomed, round)) = self.moves.copies.doomed.clone() else {
             return;
         };
-        // The slots may have begun to come back since they were doomed.
+        // An import of these slots may have begun since they were doomed.
         doomed.subtract(&self.moves.slots_in(Stage::Import));
         doomed.intersect_with(self.copies());
         let mut by_owner: BTreeMap<NodeKey, SlotSet> = BTreeMap::new();
@@ -169,7 +169,8 @@ impl ClusterState {
         self.moves.copies.doomed = (!doomed.is_empty()).then_some((doomed, round));
     }
 
-    /// This primary has lost slots to `claimant`. The keys of those that were moving stay for now, and all others are deleted.
+    /// This primary has lost slots to `claimant`. Keys of slots in a move are kept as copies; the other keys are
+    /// deleted.
     pub(super) fn note_lost(&mut self, mut lost: SlotSet, claimant: NodeKey) {
         let mut moving = self.moves.slots_in(Stage::Granted);
         moving.union_with(&self.moves.slots_in(Stage::Import));
@@ -180,7 +181,7 @@ impl ClusterState {
         }
         if !lost.is_empty() {
             let (count, id) = (lost.len(), self.node(claimant).id);
-            // Slots that an administrator has opened leave one by one, and have no keys by then.
+            // Slots that an administrator has set to MIGRATING leave one by one, and have no keys by then.
             let is_expected = lost
                 .iter()
                 .all(|slot| self.slots.migrating_to.contains_key(&slot));
@@ -207,7 +208,7 @@ impl ClusterState {
         }
     }
 
-    /// An administrator has changed a slot, so moves have no more say in it.
+    /// An administrator has run SETSLOT on the slot, which overrides the state that earlier moves left for it.
     pub(super) fn note_set_slot(&mut self, slot: u16) {
         let slots: SlotSet = [slot].into_iter().collect();
         self.stop_defending(&slots);

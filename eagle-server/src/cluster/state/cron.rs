@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 
 /// Send a random ping every this many ticks, so that news spreads even if no other ping is due.
 const RANDOM_PING_TICKS: u64 = 10;
-/// A random ping goes to the one of this many random nodes that has been silent for the longest time.
+/// A random ping samples this many nodes, and goes to the one that has been silent longest.
 const RANDOM_PING_CANDIDATES: usize = 5;
 
 impl ClusterState {

@@ -31,9 +31,9 @@ pub enum LogLevel {
 /// Something to do. Effects must be carried out in the order in which they are returned.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Replace `nodes.conf`; always the first effect. With `fsync`, the file must be on disk before any later effect
-    /// is carried out. If it cannot be written, the process must end: otherwise it would announce things that a
-    /// restart forgets.
+    /// Replace `nodes.conf`; always the first effect. With `fsync`, the file must be on disk before any later effect is
+    /// carried out. If the write fails, the process must end: otherwise the node would announce votes, epochs or claims
+    /// that a restart forgets.
     SaveConfig {
         /// The new content.
         text: String,
@@ -74,7 +74,7 @@ pub enum Effect {
         /// Whether it is a shard channel.
         sharded: bool,
     },
-    /// This node is now a replica of that one (or still is, and the primary has a new address).
+    /// This node is now a replica of `primary` (or still is, and the primary has a new address).
     BecomeReplicaOf {
         /// The primary.
         primary: NodeId,

@@ -28,7 +28,7 @@ impl ClusterState {
         if self.me().id >= other {
             return;
         }
-        // Another node may serve some of this node's slots by now.
+        // Another node may serve some of this node's slots by now. If so, a new epoch must not take them back.
         let may_be_stale = !self.me().replicas.is_empty() || !self.moves().is_empty();
         if self.me().is_voter() && may_be_stale {
             self.raise.above(self.me().config_epoch);

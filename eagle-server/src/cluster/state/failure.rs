@@ -81,7 +81,8 @@ impl ClusterState {
         self.broadcast(MessageFlags::default(), &Body::Fail(id));
     }
 
-    /// Tells all nodes that this one is about to end, so that they need not wait for its silence.
+    /// Broadcasts FAIL about this node before it shuts down, so that the other nodes need not wait for the node
+    /// timeout.
     pub fn announce_own_end(&mut self) {
         let id = self.me().id;
         self.broadcast(MessageFlags::default(), &Body::Fail(id));

@@ -1,4 +1,4 @@
-//! Heartbeats: the gossip that this node sends, and what it learns from that of others.
+//! Heartbeats: sends gossip, and learns from the gossip of other nodes.
 
 use super::admin::FORGET_MS;
 use super::effect::{LinkId, LogLevel};
@@ -160,8 +160,8 @@ impl ClusterState {
         }
         let node = self.node(key);
         if !node.is_unreachable() && node.ping_sent_ms == 0 && self.failure_reports(key) == 0 {
-            // The other node has heard from it too, which saves a ping. The limit keeps a wrong clock from doing much
-            // harm.
+            // Taking over the sender's pong time for the node saves a ping. The tolerance keeps a wrong clock from
+            // doing much harm.
             let pong_received_ms = u64::from(entry.pong_received_s) * 1000;
             if pong_received_ms <= self.now_ms + CLOCK_TOLERANCE_MS {
                 let node = self.node_mut(key);
@@ -184,7 +184,7 @@ impl ClusterState {
         }
     }
 
-    /// Adds a node that a known node knows.
+    /// Adds an unknown node from the gossip of a known node.
     fn digest_unknown(&mut self, sender: Option<NodeKey>, entry: &GossipEntry) {
         let usable =
             !entry.flags.intersects(UNSPEAKABLE) && !entry.ip.is_empty() && entry.cport != 0;

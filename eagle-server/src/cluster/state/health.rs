@@ -8,7 +8,7 @@ use crate::cluster::{NodeFlags, SLOT_COUNT};
 /// it serves an old one. It need not wait if [nobody can have replaced it](ClusterState::is_in_office).
 const WRITABLE_DELAY_MS: u64 = 2000;
 
-/// After it was in a minority, a primary waits for the same reason: the least and the most time, in milliseconds.
+/// The shortest and longest time, in milliseconds, that a primary waits for the same reason after being in a minority.
 const REJOIN_DELAY_MS: (u64, u64) = (500, 5000);
 
 #[derive(Clone, Debug, Default)]

@@ -24,7 +24,7 @@ const PAUSE_MS: u64 = 2 * TIMEOUT_MS;
 /// The variants of CLUSTER FAILOVER.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Takeover {
-    /// The primary pauses writes, and the replica gets everything before it starts.
+    /// The primary pauses writes, and the replica catches up before it starts the election.
     Agreed,
     /// FORCE: without asking the primary.
     Forced,
@@ -117,7 +117,7 @@ impl ClusterState {
         matches!(self.manual, Manual::Yields { .. }) && self.replication.is_still
     }
 
-    /// Checks whether the primary has sent its final offset, and whether this replica has everything.
+    /// Checks whether the primary has sent its final offset, and whether this replica has reached it.
     pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
         let is_final = header.message_flags.contains(MessageFlags::PAUSED);
         let is_my_primary = self.me().primary == Some(sender);

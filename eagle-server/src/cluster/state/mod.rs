@@ -30,7 +30,7 @@
 //! d) `current_epoch` is saved when it rises, so a crash does not lower it.
 //! e) Votes are counted per voter.
 //! f) When a slot's owner loses it, it also forgets that it was migrating the slot.
-//! g) When the other end of an open slot is replaced by its replica, the move goes on with that one.
+//! g) When the other node of an open slot fails over, the migration continues with its successor.
 //! h) A primary that may have been replaced, or whose slots move, resolves a collision of epochs only after a majority has
 //!    answered (`raise.rs`).
 //! i) A heartbeat that was overtaken by one of a higher epoch takes no slot from another node.

@@ -1,4 +1,4 @@
-//! Who owns slots that move as a whole ([`moves`](crate::cluster::moves)).
+//! Ownership of slots during atomic slot migration ([`moves`](crate::cluster::moves)).
 //!
 //! The owner changes by an ordinary claim of the target in a new epoch. These rules keep two nodes from writing to the slots:
 //!
@@ -8,10 +8,10 @@
 //! 3. The source gives the slots up to a claim in a higher epoch. It keeps their keys as [copies](super::copies)
 //!    until the target's import has ended, or the slots have gone on to another node.
 //! 4. The source takes the slots back if the target's import has ended, and a later answer of the target does not claim them.
-//! 5. It also does if the target has failed or is no primary any more, and for a node timeout nobody has told it of a claim.
-//!    That is a claim of its own, which must be confirmed.
-//! 6. While the source still claims granted slots, it [raises](super::raise) its epoch only if that cannot take them from a
-//!    node that serves them.
+//! 5. The source also takes the slots back if the target has failed or is no longer a primary, and it has heard of no
+//!    claim for a node timeout. For this the source makes a claim of its own, which must be confirmed.
+//! 6. While the source still claims granted slots, it [raises](super::raise) its epoch only if the new epoch cannot
+//!    take the slots from a node that serves them.
 
 use super::claims::{Claim, Taken};
 use super::copies::Copies;
@@ -30,7 +30,7 @@ pub const NOT_NOW: &str = "The cluster is down, or this node is handing over to 
 #[derive(Debug, Default)]
 pub(super) struct Moves {
     pub saved: SavedMoves,
-    /// For each granted move.
+    /// The source's observations of each granted move, by the move's name.
     doubts: BTreeMap<NodeId, Doubt>,
     pub claims: Vec<Claim>,
     pub taken: Vec<Taken>,
@@ -40,7 +40,7 @@ pub(super) struct Moves {
 /// What the source has seen of a granted move since this process started.
 #[derive(Clone, Copy, Debug, Default)]
 struct Doubt {
-    /// Since when this node has watched for a claim, and was in a majority.
+    /// Since when this node has watched for the target's claim while in touch with a majority.
     since_ms: u64,
     /// When the target last claimed the slots.
     claimed_ms: u64,
@@ -52,16 +52,16 @@ struct Doubt {
     ended: Option<Round>,
 }
 
-/// What has become of granted slots.
+/// The outcome of a grant of slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Handover {
     /// Not known yet.
     Open,
-    /// The target's shard owns them.
+    /// The target's shard owns the slots.
     Done,
-    /// Other nodes do.
+    /// Other nodes own the slots.
     Lost,
-    /// The target will not claim them. The move is an export again.
+    /// The target will not claim the slots. The move is an export again.
     TakenBack,
 }
 
@@ -112,7 +112,8 @@ impl ClusterState {
         }
     }
 
-    /// Begins all these moves, or none. `stale` are the slots of imports in which this node still has keys: they are deleted.
+    /// Begins all these moves, or none. `stale` holds the imported slots that still have old local keys, which are
+    /// deleted.
     pub fn begin_moves(&mut self, moves: &[Move], stale: &SlotSet) -> Result<(), &'static str> {
         self.may_move()?;
         for new in moves {
@@ -140,7 +141,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Why a move that is not granted cannot go on, if it cannot.
+    /// Checks whether a move that is not granted yet can continue. The error says why not.
     pub fn check_move(&self, name: NodeId) -> Result<(), &'static str> {
         self.check(self.moves.find(name).ok_or("The migration has ended")?)
     }
@@ -177,13 +178,13 @@ impl ClusterState {
         (self.health.ok && !yields).then_some(()).ok_or(NOT_NOW)
     }
 
-    /// Rule 1, for a target that serves the slots as soon as it claims them.
+    /// Grants the slots (rule 1) to a target that serves them as soon as it claims them.
     pub fn grant_move(&mut self, name: NodeId) -> Result<(), &'static str> {
         self.grant(name)?.is_served_at_once = true;
         Ok(())
     }
 
-    /// Rule 1, for a target that keeps rule 2.
+    /// Grants the slots (rule 1) to a target that follows rule 2.
     #[doc(hidden)]
     pub fn grant_to_confirming(&mut self, name: NodeId, now_ms: u64) -> Result<(), &'static str> {
         self.now_ms = now_ms;
@@ -202,7 +203,8 @@ impl ClusterState {
         Ok(self.doubt(name))
     }
 
-    /// Rules 3 to 5: what has become of a granted move. `ended_ms`: since when the target is known not to work on it.
+    /// Decides the outcome of a granted move by rules 3 to 5. `ended_ms`: since when the target's import is known to
+    /// have ended.
     pub fn settle_move(&mut self, name: NodeId, ended_ms: Option<u64>, now_ms: u64) -> Handover {
         self.now_ms = now_ms;
         let Some(one) = self.moves.find(name).cloned() else {
@@ -226,7 +228,7 @@ impl ClusterState {
         handover
     }
 
-    /// Rule 3: how a move ends whose slots this node no longer owns.
+    /// Rule 3: the outcome of a move whose slots this node no longer owns.
     fn fate_of_lost(&mut self, one: &Move) -> Handover {
         let (target, doubt) = (self.lookup(&one.peer), *self.doubt(one.name));
         let owns = |key: NodeKey| self.node(key).slots.contains_all(&one.slots);
@@ -265,7 +267,7 @@ impl ClusterState {
         ended.is_some_and(|round| self.poll(target, round, |it| !it.slots.intersects(&one.slots)))
     }
 
-    /// Asks again the targets whose answer has not settled their move.
+    /// Pings each target again whose last answer has not settled its move.
     pub(super) fn poll_targets(&mut self) {
         let granted = self.moves().iter().filter(|it| it.stage == Stage::Granted);
         for one in granted.cloned().collect::<Vec<_>>() {
@@ -305,8 +307,8 @@ impl ClusterState {
         })
     }
 
-    /// Whether the target of a granted move serves the slots that it claims, and so will not give way. A claim that arrives
-    /// after the end of its import may be older than that end, unless it is an answer.
+    /// Whether the target of a granted move serves the slots that it claims, and so will not yield them. After the
+    /// import has ended, only a claim in a round's answer counts: any other message may have been sent before that end.
     pub(super) fn is_served_by_target(&self, one: &Move) -> bool {
         let Some(doubt) = self.moves.doubts.get(&one.name) else {
             return false;
@@ -328,7 +330,7 @@ impl ClusterState {
         }
     }
 
-    /// Rule 6. A claim that takes the slots back has conditions of its own.
+    /// Whether rule 6 allows a new epoch. A claim that takes the slots back has conditions of its own.
     pub(super) fn grants_allow_raise(&self) -> bool {
         self.moves().iter().all(|one| {
             let doubt = self.moves.doubts.get(&one.name);

@@ -1,8 +1,8 @@
 //! How nodes learn each other's addresses in the networks of clients (`cluster-announce-networks`).
 //!
-//! The addresses are a ping extension of EagleDB's own. Redis and Valkey log a warning for each extension that they
-//! do not know, so it is sent only on links whose other end has said, in a header, that it has networks too. A node
-//! without networks sends and learns nothing of this: it has no client to tell.
+//! The addresses are a ping extension of EagleDB's own. Redis and Valkey log a warning for each unknown extension, so
+//! it is sent only on links whose peer has said in a header that it has networks too. A node without networks neither
+//! sends nor stores such addresses, since none of its clients needs them.
 
 use super::effect::LinkId;
 use super::links::Direction;
@@ -11,8 +11,8 @@ use super::open::ClusterState;
 use crate::cluster::bus::{Extension, Header};
 
 impl ClusterState {
-    /// Notes whether the other end of a link has networks. If that is news, it gets this node's at once; on an inbound
-    /// link they go with the answer to its ping.
+    /// Notes whether a link's peer has networks. If that is new, the peer gets this node's addresses at once; on an
+    /// inbound link they go with the answer to its ping.
     pub(super) fn note_networks_wanted(&mut self, link: LinkId, header: &Header) {
         let Some(entry) = self.links.get_mut(&link) else {
             return;
@@ -55,7 +55,7 @@ impl ClusterState {
         }
     }
 
-    /// Tells all nodes that this one's networks have changed. Their answers bring theirs.
+    /// Tells all nodes that this node's networks have changed. Their answers carry their own addresses.
     pub(super) fn spread_networks(&mut self) {
         for link in self.settled_links() {
             self.ping_again(link);

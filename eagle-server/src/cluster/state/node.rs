@@ -6,7 +6,7 @@ use crate::cluster::endpoint::Announced;
 use crate::cluster::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet};
 use std::num::NonZeroU32;
 
-/// The most known nodes; gossip cannot use more memory than they need.
+/// The most known nodes. This bounds the memory that gossip can make this node use.
 pub(super) const NODES_MAX: usize = 32_768;
 
 /// Identifies a node in [`super::ClusterState`]. Keys are never reused, so an old key finds nothing instead of
@@ -27,14 +27,14 @@ pub(super) struct Node {
     pub id: NodeId,
     pub flags: NodeFlags,
     pub ip: IpText,
-    /// The client port of the kind that the bus speaks, with or without TLS.
+    /// The client port: the TLS port with `tls-cluster`, else the plain port.
     pub port: u16,
-    /// That of the other kind; 0 if there is none.
+    /// The other client port (plain or TLS); 0 if there is none.
     pub pport: u16,
     pub cport: u16,
     pub host_name: HostName,
     pub human_name: HumanName,
-    /// Its addresses in the networks of clients.
+    /// The node's addresses in client networks.
     pub networks: Vec<NetworkAddress>,
     /// The ID of its shard, if the node has sent it.
     pub shard_id: Option<NodeId>,
@@ -46,7 +46,7 @@ pub(super) struct Node {
     pub slot_count: u16,
     pub primary: Option<NodeKey>,
     pub replicas: Vec<NodeKey>,
-    /// The primary that it was seen to replace. That node may have been forgotten since.
+    /// The primary that the node was seen to replace in a failover. That primary may have been forgotten since.
     pub succeeds: Option<NodeKey>,
     pub created_ms: u64,
     /// When the last handshake with it was completed.
@@ -54,12 +54,12 @@ pub(super) struct Node {
     /// When the unanswered ping was sent.
     pub ping_sent_ms: u64,
     pub pong_received_ms: u64,
-    /// When the last ping was sent that the node itself has answered, since this process started.
+    /// The send time of the last ping that the node has answered directly (not by gossip) since this process started.
     pub answered_ms: u64,
     pub data_received_ms: u64,
     /// When it was marked FAIL.
     pub failed_ms: u64,
-    /// When this node last voted for one of its replicas.
+    /// When this node last voted for a replica of the described node.
     pub voted_ms: u64,
     /// Replication offset in bytes, as announced.
     pub offset: u64,

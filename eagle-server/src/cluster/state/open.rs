@@ -45,7 +45,7 @@ pub struct Config {
     pub announce_ip: Option<IpText>,
     /// Client port (the TLS port if the bus speaks TLS).
     pub port: u16,
-    /// Client port of the other kind; 0 if there is none.
+    /// The other client port (plain or TLS); 0 if there is none.
     pub pport: u16,
     /// Bus port.
     pub cport: u16,
@@ -93,8 +93,8 @@ impl Default for Config {
 pub struct ReplicationView {
     /// The replication offset: written by a primary, processed by a replica, in bytes.
     pub offset: u64,
-    /// On a replica: how long ago it last heard from its primary, in milliseconds; after a restart, until it hears from
-    /// it again, since 1970. `None` if its copy is incomplete; then it never starts an election.
+    /// On a replica: milliseconds since it last heard from its primary. After a restart the age counts from 1970 until
+    /// the primary is heard again. `None` if the replica's data is incomplete; then it never starts an election.
     pub data_age_ms: Option<u64>,
     /// Writes are paused for a manual failover, and none is in progress.
     pub is_still: bool,
@@ -146,9 +146,9 @@ pub(super) struct Counters {
 /// What the next [`ClusterState::drain_effects`] must include.
 #[derive(Default)]
 pub(super) struct Pending {
-    /// A save is needed; true: at once, with fsync.
+    /// Set if a save is needed; `true` means at once, with fsync.
     pub save: Option<bool>,
-    /// Save now whatever must be saved.
+    /// Carry out a deferred save now.
     pub is_save_due: bool,
     /// This node claims a slot that the file does not have yet. No frame may leave before it is saved with fsync.
     pub has_unsaved_claim: bool,
@@ -229,7 +229,7 @@ impl ClusterState {
         node.networks.clone_from(&line.networks);
         (node.host_name, node.human_name) = (line.host_name.clone(), line.human_name.clone());
         node.shard_id = line.shard_id;
-        // The times of the last run do not tell who answers now. Only whether a ping was sent and answered matters.
+        // Ping and pong times of the last run say nothing about the node now. Keep only whether each was set.
         let then = |ms: u64| if ms == 0 { 0 } else { self.now_ms };
         (node.ping_sent_ms, node.pong_received_ms) =
             (then(line.ping_sent_ms), then(line.pong_received_ms));
@@ -399,8 +399,8 @@ impl ClusterState {
         self.effect(Effect::Log(level, text.into()));
     }
 
-    /// Makes the next effects save what has not been saved. Every tick does so too. Changes that need not be durable
-    /// at once often come in dozens, and each save would wait for the disk.
+    /// Makes the next effects include any deferred save, as every tick does. Saves are deferred because changes that
+    /// need not be durable at once often come in dozens, and each save would wait for the disk.
     pub fn write_config(&mut self) {
         self.pending.is_save_due = true;
     }

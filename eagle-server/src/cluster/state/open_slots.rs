@@ -1,15 +1,15 @@
 //! Slots that are moved key by key, as replicas know them.
 //!
-//! A primary may send `CLUSTER SETSLOT` to its replicas. A replica notes the slot as open, which has no effect until it takes
-//! its primary's place: then the move goes on, and no key is out of reach.
+//! A primary may send `CLUSTER SETSLOT` to its replicas. A replica records the slot as open, which has no effect until
+//! the replica is promoted: then the migration continues, and all keys stay reachable.
 
 use super::admin::{SetSlot, parse_slot};
 use super::node::NodeKey;
 use super::open::ClusterState;
 
 impl ClusterState {
-    /// Applies a `CLUSTER SETSLOT` of this node's primary. The stream may be older than what the bus has told, so what
-    /// does not fit is left out.
+    /// Applies a `CLUSTER SETSLOT` from this node's primary. The replication stream may lag behind the bus, so changes
+    /// that contradict the known state are skipped.
     pub fn follow_set_slot(&mut self, slot: &[u8], args: &[&[u8]], now_ms: u64) {
         self.now_ms = now_ms;
         let (Some(primary), Ok(slot), Ok(action)) =
@@ -42,7 +42,8 @@ impl ClusterState {
                 if owner == Some(primary) {
                     self.slots.importing_from.remove(&slot);
                 }
-                // The claim of the last slot must find it here, as this node may have to follow the claimant.
+                // The primary keeps its last slot until the new owner's claim arrives on the bus, as this node may then
+                // have to replicate the claimant.
                 let is_last = is_ours && self.node(primary).slot_count == 1;
                 if let Some(owner) = owner.filter(|owner| *owner == primary || is_ours && !is_last)
                 {
@@ -54,8 +55,8 @@ impl ClusterState {
         self.save(false);
     }
 
-    /// A node that was a replica says that it is a primary of `config_epoch`. If it has replaced its primary, open slots
-    /// go to it and come from it now.
+    /// A former replica says that it is a primary with `config_epoch`. If it has replaced its primary, it also takes
+    /// that primary's place as the target or source of open slots.
     pub(super) fn pass_open_slots_to(&mut self, successor: NodeKey, config_epoch: u64) {
         let former = self.node(successor).primary;
         if former.is_some_and(|key| self.node(key).config_epoch <= config_epoch) {
@@ -70,8 +71,8 @@ impl ClusterState {
             .for_each(|end| *end = successor);
     }
 
-    /// Whether another node's claim of `slot` counts. That of a slot which is being imported does not, unless it is of
-    /// its source, or ends the import of this node's primary.
+    /// Whether another node's claim of `slot` counts. For a slot being imported, only two claims count: the source's,
+    /// and that of this node's primary, which ends the import.
     pub(super) fn heeds_claim(&mut self, claimant: NodeKey, slot: u16) -> bool {
         let Some(source) = self.slots.importing_from.get(&slot).copied() else {
             return true;

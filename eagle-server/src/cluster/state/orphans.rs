@@ -1,8 +1,8 @@
 //! Replica migration: spare replicas move to primaries that have lost all theirs.
 //!
 //! A primary with slots is an orphan if it had replicas and none of them works now. After five seconds one replica
-//! moves to it. It comes from the primary with the most working replicas, which must have more than
-//! `cluster-migration-barrier` left for itself, and it is that primary's replica with the smallest ID.
+//! moves to the orphan: the one with the smallest ID, from the primaries with the most working replicas. Its old
+//! primary must keep at least `cluster-migration-barrier` working replicas.
 
 use super::effect::LogLevel;
 use super::node::{Node, NodeKey};
@@ -12,7 +12,7 @@ use crate::cluster::NodeFlags;
 const DELAY_MS: u64 = 5000;
 
 impl ClusterState {
-    /// Moves this node, if it is the replica that must go.
+    /// Moves this node to an orphan, if it is the chosen replica.
     pub(super) fn tick_orphans(&mut self) {
         let primary = self.me().primary;
         let Some(primary) = primary.filter(|_| self.config.allow_replica_migration) else {

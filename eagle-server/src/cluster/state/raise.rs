@@ -4,9 +4,9 @@
 //! been replaced by its replica, or may have granted slots to another node. So the epoch is raised in two steps, as a ballot is in
 //! Paxos:
 //!
-//! 1. The node *reserves* the next epoch, and pings the voters and its own replicas with its present claim. Each of them stores the
-//!    epoch, so every later election or reservation gets at least that one. A node that knows a better claim says so before it
-//!    answers, and the reservation is dropped.
+//! 1. The node *reserves* the next epoch, and pings the voters and its own replicas with its current claim. Each of
+//!    them stores the epoch, so every later election or reservation gets at least that epoch. A node that knows a
+//!    better claim sends an UPDATE before it answers, and the reservation is dropped.
 //! 2. When a majority and all replicas have answered, the reserved epoch becomes the config epoch.
 //!
 //! An administrator's commands (BUMPEPOCH, SETSLOT NODE, FAILOVER TAKEOVER) raise the epoch at once, as in Redis.
@@ -47,7 +47,7 @@ impl Raise {
 }
 
 impl ClusterState {
-    /// Goes on with raising the epoch, if that is wanted.
+    /// Advances the raising of the epoch, if a higher epoch is needed.
     pub(super) fn advance_raise(&mut self) {
         let mine = self.me().config_epoch;
         if self.me().is_replica() || self.raise.floor < Some(mine) {

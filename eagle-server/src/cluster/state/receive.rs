@@ -62,7 +62,8 @@ impl ClusterState {
         if let Sender::Known(key) = sender {
             let is_heartbeat = matches!(body, Body::Ping(_) | Body::Pong(_) | Body::Meet(_));
             if self.note_sender(key, header) && !is_heartbeat {
-                // Else this node would know the epoch without its claim, and would ignore an UPDATE that tells of both.
+                // Otherwise this node would know the sender's new epoch without its claim, and would ignore an UPDATE
+                // that carries both.
                 self.learn_role(key, header);
                 self.apply_claim(key, header.config_epoch, &header.slots);
             }
@@ -81,7 +82,8 @@ impl ClusterState {
                 self.digest_gossip(None, &heartbeat.gossip);
             }
             if let (Sender::Known(key), None) = (&sender, header.primary) {
-                // Before the answer, and on its link: a primary takes an answer as consent to its claim (`raise.rs`).
+                // Send any UPDATE before the pong, on the same link: a primary takes a pong as consent to its claim
+                // (`raise.rs`).
                 self.correct_on(link, *key, header);
             }
             self.send_pong(link);
@@ -203,14 +205,15 @@ impl ClusterState {
         }
     }
 
-    /// Steps f) to i): slot claims, outdated claims, and equal epochs.
+    /// Handles a heartbeat's slot claim: applies a new claim, corrects an outdated one, and resolves an epoch
+    /// collision.
     fn compare_slots(&mut self, key: NodeKey, header: &Header, kind: HeartbeatKind) {
         let node = self.node(key);
         let is_primary = node.is_primary();
         let primary = node.primary.map(|primary| self.node(primary));
         if is_primary && self.is_new_claim(key, &header.slots) {
             self.apply_claim(key, header.config_epoch, &header.slots);
-            // The claim of a ping was corrected before the answer.
+            // For a ping, `process` has already corrected a stale claim, before it sent the pong.
             if kind == HeartbeatKind::Pong {
                 self.correct_stale_claim(key, header);
             }

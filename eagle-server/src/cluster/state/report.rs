@@ -34,7 +34,7 @@ pub struct NodeEndpoint {
 pub struct SlotsReport {
     /// The ranges.
     pub ranges: Vec<SlotRange>,
-    /// The nodes: each time an owner, then its working replicas.
+    /// The node lists: each has an owner of slots, then its working replicas.
     pub servers: Vec<Vec<NodeEndpoint>>,
 }
 
@@ -249,9 +249,10 @@ impl ClusterState {
         }
     }
 
-    /// The nodes that have sent nothing since `at_ms`, and take no connection or owe the answer to a ping since then.
+    /// The nodes that have sent nothing since `at_ms`, and either have no open link or have not answered a ping sent by
+    /// then.
     pub fn unanswered_since(&self, at_ms: u64) -> Vec<NodeId> {
-        // A link has its own address once it is connected.
+        // A link has a local address only once it is connected.
         let is_open = |link| !self.links[&link].local_ip.as_str().is_empty();
         let silent = self.nodes.iter().filter(|(key, node)| {
             let is_late = (1..=at_ms).contains(&node.ping_sent_ms);
@@ -386,7 +387,7 @@ impl ClusterState {
         }
     }
 
-    /// `CLUSTER SHARDS`, for a client of no special network.
+    /// `CLUSTER SHARDS`, for a client outside all announced networks.
     pub fn shards(&self) -> Vec<ShardReport> {
         self.shards_for(Entrance::default())
     }
@@ -489,7 +490,7 @@ impl ClusterState {
                 .filter_map(|(slot, key)| Some((*slot, *places.get(key)?)))
                 .collect()
         };
-        // Those of a replica are its primary's.
+        // A replica only records its primary's open slots, so they must not affect its routing.
         if !self.me().is_replica() {
             builder.open_slots(
                 place(&self.slots.migrating_to),

@@ -1,8 +1,8 @@
 //! Rounds of pings, by which a node learns what other nodes have heard, and what they claim now.
 //!
-//! A node answers each ping with one pong on the same connection, and in order. So counting both tells which ping a pong
-//! answers. An answer in a round proves that the other node has processed all that this node had sent to it when the round
-//! began. This holds for Redis and Valkey too.
+//! A node answers each ping with one pong on the same connection, and in order. So counting both tells which ping a
+//! pong answers. An answer in a round proves that the other node has processed all messages that this node had sent to
+//! it when the round began. This holds for Redis and Valkey too.
 
 use super::effect::LinkId;
 use super::node::NodeKey;
@@ -24,7 +24,7 @@ pub(super) struct Rounds {
     pub asks_again: bool,
 }
 
-/// The header of a pong. A replica speaks for its primary.
+/// The claim in a pong's header. A replica reports its primary's epoch and slots.
 #[derive(Debug)]
 pub(super) struct Answer {
     round: Round,
@@ -81,7 +81,8 @@ impl ClusterState {
         true
     }
 
-    /// Whether a node has given a good answer in `round`. If not, the node is asked.
+    /// Whether a node has given an answer in `round` that satisfies `is_good`. If not, pings the node when a ping is
+    /// due.
     pub(super) fn poll(
         &mut self,
         key: NodeKey,
@@ -133,7 +134,8 @@ impl ClusterState {
         answered > voters.len() / 2
     }
 
-    /// Whether a node has failed and is still silent. The flag alone stays for a while after the node is back.
+    /// Whether a node is marked FAIL and is still silent. The flag alone is not enough: it stays for a while after the
+    /// node is back.
     pub(super) fn is_absent(&self, key: NodeKey) -> bool {
         let node = self.node(key);
         let heard_ms = node.data_received_ms.max(node.created_ms);

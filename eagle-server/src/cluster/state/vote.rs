@@ -23,8 +23,8 @@ impl ClusterState {
                     LogLevel::Warning,
                     format!("Failover auth denied to {id}: {reason}"),
                 );
-                // Its primary may have got a greater epoch shortly before it failed, with the same slots. Nobody else
-                // tells the replica, and without that it would be refused for ever.
+                // The candidate's primary may have got a greater epoch, with the same slots, shortly before it failed.
+                // No other node tells the candidate, so without this UPDATE it would be refused for ever.
                 return self.correct_stale_claim(candidate, header);
             }
         };

@@ -1,4 +1,4 @@
-//! Second ports and networks of clients: what is sent, learnt, kept and told.
+//! Tests how second ports and client networks are announced, learnt, saved and reported to clients.
 
 use super::*;
 use crate::cluster::{Entrance, NetworkAddress};

@@ -121,7 +121,7 @@ fn a_vote_is_refused_to_who_does_not_deserve_it() {
     );
 }
 
-/// A replica that has not heard of its primary's latest epoch is refused. Only the voters can tell it now.
+/// A replica that has missed its primary's latest epoch gets no vote. Only the voters can still tell it that epoch.
 #[test]
 fn a_refused_replica_is_told_the_epoch_that_it_lacks() {
     let update = |spoil: fn(&mut Header)| {

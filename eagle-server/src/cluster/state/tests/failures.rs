@@ -111,7 +111,7 @@ fn an_uncovered_slot_puts_the_cluster_out_of_order() {
     assert!(!bench.state.is_ok());
 }
 
-/// With this node, these own all slots.
+/// Two peers that, together with this node, own all slots.
 fn covering() -> [Header; 2] {
     [header(b'a', 2, 100..8000), header(b'b', 3, 8000..16384)]
 }

@@ -161,7 +161,7 @@ fn forgotten_nodes_stay_forgotten_for_a_minute() {
         !bench.knows(b'x'),
         "another node's FORGET counts here as well"
     );
-    // A client may ask for the same. An error would stop `redis-cli --cluster del-node` half-way.
+    // A client may also send FORGET for the same node. An error would stop `redis-cli --cluster del-node` half-way.
     let now_ms = bench.now_ms;
     bench.state.forget(id(b'x').as_bytes(), now_ms).unwrap();
 }
@@ -192,7 +192,8 @@ fn a_node_met_again_is_not_forgotten_for_what_was_before() {
     assert!(!bench.knows(b'x'), "a later FORGET counts");
 }
 
-/// A node may ask to be forgotten itself, and its heartbeat may go on about itself. That must not end the server.
+/// A heartbeat may name its own sender as forgotten, followed by more extensions about the sender. That must not crash
+/// the server.
 #[test]
 fn a_node_cannot_have_itself_forgotten() {
     let mut bench = three_voters();
