@@ -14,10 +14,10 @@ use std::sync::Arc;
 /// node's cache may grow without a limit.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
-/// What a script counts besides its text.
+/// The overhead counted for each script, in addition to its text.
 const SCRIPT_BYTES: usize = 512;
 
-/// With fewer scripts than this, an interpreter does not look for those that the node's cache has evicted.
+/// With fewer scripts than this, an interpreter does not check which of them the node's cache has evicted.
 const SWEPT_MIN: usize = 1024;
 
 /// A script, compiled by the interpreter that will run it.
@@ -86,8 +86,8 @@ impl Scripts {
         self.bytes > KEPT_BYTES_MAX
     }
 
-    /// Drops the scripts that the node's cache has evicted, each time that their number has doubled. Returns whether any
-    /// were dropped.
+    /// Drops the scripts that the node's cache has evicted, each time the number of compiled scripts has doubled.
+    /// Returns whether any were dropped.
     pub(super) fn sweep(&mut self) -> bool {
         let before = self.by_sha.len();
         if before < SWEPT_MIN.max(2 * self.swept_to) {

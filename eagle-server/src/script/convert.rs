@@ -205,7 +205,7 @@ struct Writing<'a> {
 }
 
 impl Writing<'_> {
-    /// Writes a value. Of an array or map, writes only the beginning and remembers the rest.
+    /// Writes a value. For an array or map, writes only the header and adds the rest to `open`.
     fn value(&mut self, value: Value) {
         if self.handles >= HANDLES_MAX {
             self.error(DEPTH_REACHED.to_vec(), false);

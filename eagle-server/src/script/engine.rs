@@ -1,7 +1,8 @@
 //! An interpreter: creates it with its globals, and runs scripts or functions in it.
 //!
-//! **Handles.** Each Lua value that Rust holds takes a place on one Lua stack of 8,000 places. The arguments of a call
-//! need them. So whatever is kept in any number, such as compiled scripts and callbacks, is kept in Lua's registry.
+//! **Handles.** Each Lua value that Rust holds takes one of the 8,000 places of a Lua stack, and the arguments of a
+//! call need these places too. So values of unbounded number, such as compiled scripts and callbacks, are kept in Lua's
+//! registry.
 
 use super::error::ScriptError;
 use super::host::{self, Host};
@@ -43,12 +44,12 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// That of the interpreters for scripts.
+    /// The memory of the interpreters for scripts.
     pub fn of_scripts(&self) -> usize {
         self.scripts.load(Ordering::Relaxed)
     }
 
-    /// That of the interpreters for functions.
+    /// The memory of the interpreters for functions.
     pub fn of_functions(&self) -> usize {
         self.functions.load(Ordering::Relaxed)
     }
@@ -63,10 +64,9 @@ impl Drop for Unbounded<'_> {
     }
 }
 
-/// Runs `make`, which creates Lua values from `bytes` bytes of a request or reply, and runs no code of a script. If
-/// that is not much, it is done without the memory limit: with a limit, creating a table or a string needs a
-/// protected call with two closures, which costs more than the rest of a small script and produces garbage.
-/// Afterwards the limit applies again.
+/// Runs `make`, which creates Lua values from `bytes` bytes of a request or reply, and runs no script code. If `bytes`
+/// is small, the memory limit is lifted meanwhile: under a limit, creating a table or a string needs a protected call
+/// with two closures, which costs more than the rest of a small script and produces garbage.
 pub(super) fn unbounded<T>(lua: &Lua, bytes: usize, make: impl FnOnce() -> T) -> T {
     let _unbounded = (bytes <= UNBOUNDED_BYTES_MAX).then(|| {
         let _ = lua.set_memory_limit(0);
@@ -182,12 +182,12 @@ impl Engine {
         }
     }
 
-    /// Leaves the functions whose keys were dropped to the garbage collector.
+    /// Lets the garbage collector free the functions whose registry keys were dropped.
     pub(super) fn release_dropped(&self) {
         self.lua.expire_registry_values();
     }
 
-    /// Frees them at once, with all that only they have used.
+    /// Frees the dropped functions at once, with all values that only they used.
     pub(super) fn free_dropped(&self) {
         self.release_dropped();
         let _ = self.lua.gc_collect();
@@ -246,7 +246,7 @@ impl Engine {
         chunk: &mlua::Function,
         until: Option<Instant>,
     ) -> Result<Vec<Registered>, ScriptError> {
-        // The hook counts from zero, so that what ran before has no part in whether the time is checked.
+        // Reset the hook's instruction count, so that earlier scripts do not affect when the time limit is checked.
         let _ = state::arm(&self.lua);
         InterpreterState::of(&self.lua).begin_load(until);
         let outcome = self.sandbox.load(&self.lua, chunk);
@@ -388,7 +388,7 @@ impl Engine {
     fn note_memory(&self) {
         let mut used = self.lua.used_memory();
         if used > self.collect_at.get() {
-            // Errors in finalizers concern nobody.
+            // Errors in finalizers are ignored.
             let mut steps = 0..STEPS_AT_ONCE;
             let is_done = steps.any(|_| self.lua.gc_step().unwrap_or(true));
             used = self.lua.used_memory();

@@ -4,8 +4,8 @@
 //! created when first needed. A thread compiles a script when it first runs it, and loads a library when it first
 //! calls one of its functions.
 //!
-//! That cannot be done with a library that has [variables](super::variables): each thread would have its own. All
-//! those libraries are loaded in one further interpreter, which the threads use in turn ([`CommonEngine`]).
+//! That does not work for a library that has [variables](super::variables), as each thread would have its own copy of
+//! them. All such libraries are loaded in one further interpreter, which the threads use in turn ([`CommonEngine`]).
 
 use super::compiled::{Compiled, Scripts};
 use super::engine::{Engine, Finished, Given, Mode};
@@ -68,7 +68,7 @@ impl Engines {
         self.script_of(shared, body, shared.manners.eval_scripts_max)
     }
 
-    /// The same for SCRIPT LOAD: the script is never evicted, even if EVAL has brought it first.
+    /// Like `script`, for SCRIPT LOAD: the script is never evicted, even if EVAL cached it first.
     pub fn load_script(&self, shared: &Shared, body: &[u8]) -> Result<Script, ScriptError> {
         let script = self.script_of(shared, body, None)?;
         if script.source().is_evictable() {
@@ -162,8 +162,8 @@ impl Engines {
         })
     }
 
-    /// Calls a function of a library. If the library has variables, the caller must keep [`CommonEngine::lock`] until
-    /// it has written the result, which may be one of them.
+    /// Calls a function of a library. If the library has variables, the caller must hold [`CommonEngine::lock`] until
+    /// it has written the result, which may be one of those variables.
     pub fn run_function(
         &self,
         shared: &Shared,
@@ -196,7 +196,7 @@ impl Engines {
 struct EvalEngine {
     engine: Engine,
     scripts: RefCell<Scripts>,
-    /// That of the node's cache when the interpreter was created.
+    /// The generation of the node's script cache when the interpreter was created.
     generation: u64,
 }
 
@@ -225,11 +225,12 @@ impl EvalEngine {
 
 /// The interpreter for all libraries that have variables.
 ///
-/// A thread that calls one of their functions has the keyspace's right of way, so it does not have to wait here.
+/// A thread that calls one of their functions has the keyspace's right of way, which only one thread has at a time. So
+/// it does not have to wait for this lock.
 #[derive(Default)]
 pub struct CommonEngine(ReentrantMutex<OnceCell<FunctionEngine>>);
 
-/// Keeps other threads from the [`CommonEngine`].
+/// Holds the lock of the [`CommonEngine`].
 pub struct CommonGuard<'a>(ReentrantMutexGuard<'a, OnceCell<FunctionEngine>>);
 
 impl CommonEngine {
@@ -238,7 +239,8 @@ impl CommonEngine {
         CommonGuard(self.0.lock())
     }
 
-    /// Frees the variables of libraries that no longer exist. If a function is running, the next call does that.
+    /// Frees the variables of libraries that no longer exist. If a function is running, the next function call frees
+    /// them.
     pub(super) fn drop_replaced(&self, registry: &Registry) {
         if let Some(functions) = self.0.try_lock().as_deref().and_then(OnceCell::get) {
             functions.drop_replaced(registry);
@@ -251,7 +253,7 @@ struct FunctionEngine {
     engine: Engine,
     /// By the library's name.
     loaded: RefCell<HashMap<String, Loaded>>,
-    /// That of the registry when `loaded` was last compared with it.
+    /// The registry's generation when `loaded` was last compared with the registry.
     generation: Cell<u64>,
 }
 

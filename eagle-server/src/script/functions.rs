@@ -24,7 +24,7 @@ pub struct Library {
     /// The complete code, including the first line.
     pub code: Box<[u8]>,
     pub functions: Vec<Function>,
-    /// A call may leave something behind that a later call sees.
+    /// The library may keep state from one call to the next.
     pub has_variables: bool,
 }
 

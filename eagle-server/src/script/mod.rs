@@ -82,8 +82,8 @@ impl Shared {
         }
     }
 
-    /// Replaces all libraries, and frees the variables of those that go. The caller has all slots locked, or no client
-    /// is served yet.
+    /// Replaces all libraries, and frees the variables of the removed ones. The caller has all slots locked, or no
+    /// client is served yet.
     pub fn replace_libraries(&self, libraries: Libraries) {
         self.functions.replace(libraries);
         self.common.drop_replaced(&self.functions);
@@ -93,6 +93,6 @@ impl Shared {
 /// The Redis version of the default dialect.
 pub const REDIS_VERSION: &str = crate::config::command_line::REDIS_VERSION;
 
-// As released versions name it.
+// The name of this type in released versions.
 #[doc(hidden)]
 pub use running::SlowScript as Run;

@@ -1,4 +1,4 @@
-//! Errors raised by the server's own functions in a script, and what scripts and clients see of them.
+//! Errors raised by the server's own functions in a script, and how they appear to scripts and clients.
 //!
 //! A Rust function cannot raise a Lua table; its errors reach Lua as userdata. So an error is passed as a [`Raised`]
 //! inside such a userdata. Every place that can catch it (`pcall`, `xpcall`, `coroutine.resume`, the outermost
@@ -72,8 +72,8 @@ pub(super) fn argument(lua: &Lua, index: usize, why: impl AsRef<[u8]>) -> Error 
     text(lua, complaint.about(frame(lua, 0).as_ref()))
 }
 
-/// An error of the sandbox itself, as if it came from the function that the sandbox replaces. An error about an
-/// argument contains the script's name for the function. Must be called by the function that the sandbox calls.
+/// An error of a sandbox wrapper, worded as if the wrapped function had raised it. An error about an argument contains
+/// the script's name for that function. Call it only from the native function that the wrapper calls directly.
 pub(super) fn in_place_of(lua: &Lua, message: &[u8]) -> Error {
     let is_left = frame(lua, 2).is_some_and(|caller| caller.what == "tail");
     match Complaint::read(message).filter(|_| !is_left) {
@@ -257,7 +257,8 @@ fn without_sandbox(text: &[u8]) -> Option<&[u8]> {
     Some(rest)
 }
 
-/// The error handler of `pcall` and `xpcall`: what the script sees of an error, with the script's position.
+/// The error handler of `pcall` and `xpcall`: converts an error to the value that the script sees, with the script's
+/// position.
 pub(super) fn catch(lua: &Lua, value: Value) -> mlua::Result<Value> {
     if let Value::String(text) = &value {
         for level in 1.. {

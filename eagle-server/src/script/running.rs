@@ -6,7 +6,7 @@
 //! most commands are refused.
 //!
 //! In Redis, a command that asks about the running script is read only when the script has ended or has become slow.
-//! Here such a command waits for the same moment. For that, each thread shows when its present script [`Began`].
+//! Here such a command waits for the same moment. For that, each thread publishes when its current script [`Began`].
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -21,7 +21,7 @@ pub struct SlowScript {
     pub name: String,
     pub command: Vec<Vec<u8>>,
     pub started: Instant,
-    /// Whether it wrote first or was killed first. Only one of them can happen.
+    /// Whether the script wrote first or was killed first. Each excludes the other.
     fate: OnceLock<Fate>,
 }
 
@@ -100,7 +100,7 @@ impl Drop for Present<'_> {
 #[derive(Default)]
 pub struct Running {
     threads: Mutex<Vec<Weak<Began>>>,
-    /// The time from which [`Began`] counts: the first one that was needed.
+    /// The time from which [`Began`] counts, set at first use.
     origin: OnceLock<Instant>,
     /// The length of `slow`, checked for every command.
     count: AtomicUsize,

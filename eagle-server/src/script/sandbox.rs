@@ -54,7 +54,7 @@ impl Sandbox {
         self.xpcall.call((chunk, same))
     }
 
-    /// Ends the loading. Call it when the hook is quiet again.
+    /// Ends the loading. Call it after the hook is rearmed: the hook of a stopped script would abort this call too.
     pub(super) fn end_load(&self, lua: &Lua) {
         let _ = self.set_loading(lua, false);
     }

@@ -1,7 +1,7 @@
 //! The node's script cache: SHA1 -> source. Each thread compiles the scripts that it runs.
 //!
 //! A client that writes its values into the text of each EVAL would fill the memory. So a dialect may limit the number
-//! of scripts that only EVAL has brought. What SCRIPT LOAD has brought stays until SCRIPT FLUSH.
+//! of scripts cached only by EVAL. Scripts from SCRIPT LOAD stay until SCRIPT FLUSH.
 
 use super::error::ScriptError;
 use super::shebang::{self, ScriptFlags};
@@ -28,7 +28,7 @@ pub struct Source {
     pub flags: ScriptFlags,
     /// The cache may evict it.
     is_evictable: AtomicBool,
-    /// It has left the cache, so what threads have compiled of it does not count.
+    /// The cache has evicted the script, so the threads' compiled copies of it must not be used.
     is_evicted: AtomicBool,
     /// When it was last used, by the cache's count of uses.
     used_at: AtomicU64,
@@ -71,9 +71,9 @@ impl Source {
 pub struct Sources {
     by_sha: RwLock<HashMap<Sha, Arc<Source>>>,
     generation: AtomicU64,
-    /// Those that may be evicted. Locked only by who has `by_sha` for writing.
+    /// The scripts that may be evicted. Locked only while the write lock of `by_sha` is held.
     evictable: Mutex<Vec<(Sha, Arc<Source>)>>,
-    /// Counts the uses of those.
+    /// Counts the uses of evictable scripts, as a clock for LRU eviction.
     uses: AtomicU64,
     evicted: AtomicU64,
 }
@@ -87,13 +87,13 @@ impl Sources {
         lower(sha).is_some_and(|sha| self.by_sha.read().contains_key(&sha))
     }
 
-    /// Adds a script that has been compiled successfully, to stay.
+    /// Adds a successfully compiled script, which is never evicted.
     pub fn insert(&self, sha: Sha, source: Arc<Source>) {
         self.add(sha, source, None);
     }
 
-    /// Adds such a script, as one of at most `evictable_max`, or to stay. Returns the one that the cache has now: another
-    /// thread may have been faster.
+    /// Adds a compiled script: as one of at most `evictable_max` evictable scripts, or permanently if that is `None`.
+    /// Returns the cached source, which another thread may have added first.
     pub(super) fn add(
         &self,
         sha: Sha,
@@ -126,7 +126,7 @@ impl Sources {
         source
     }
 
-    /// Makes a script the last one to be evicted. Threads that all run the same one write nothing here.
+    /// Makes a script the last one to be evicted. Repeated uses of the same script write no shared memory.
     #[inline]
     pub(super) fn note_use(&self, source: &Source) {
         if source.is_evictable()
@@ -142,8 +142,8 @@ impl Sources {
     }
 
     /// SCRIPT FLUSH: removes all scripts. Threads notice the new generation and drop their compiled scripts. The
-    /// generation changes under the lock, before the scripts go: so as long as a thread sees the old one, no client
-    /// has found a script missing.
+    /// generation changes under the lock, before the scripts are removed. So while a thread sees the old generation, no
+    /// client has found a script missing.
     pub fn flush(&self) {
         let mut by_sha = self.by_sha.write();
         self.generation.fetch_add(1, Ordering::Release);

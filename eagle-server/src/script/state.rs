@@ -1,4 +1,4 @@
-//! What an interpreter shares with the functions that the server offers to scripts, and how a script is stopped.
+//! The state that an interpreter shares with the server's Lua functions, and how a script is stopped.
 //!
 //! A hook runs every [`STEPS`] instructions. To stop a script, the hook raises an error and is then set to run at
 //! every instruction, where it raises the error again. So a script that catches the error still cannot continue.

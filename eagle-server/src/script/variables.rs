@@ -87,7 +87,7 @@ fn check_main(main: &Prototype) -> Option<()> {
 }
 
 /// `None` if `function`, or one inside it, assigns to a local of the library. `of_library` says which of its upvalues
-/// are such locals; the others end with a call.
+/// are such locals; the other upvalues live only for one call.
 fn check_function(function: &Prototype, of_library: &[bool]) -> Option<()> {
     let mut code = function.code.iter().copied();
     while let Some(instruction) = code.next() {

@@ -114,7 +114,7 @@ pub(crate) fn as_string(lua: &Lua, value: &Value) -> Option<LuaString> {
     }
 }
 
-/// Converts a double to 64 bits. Out of range, the result is that of the processor.
+/// Converts a double to a 64-bit integer. Out of range, the result is `i64::MIN`, as for a C cast on x86-64.
 pub(crate) fn to_integer(value: f64) -> i64 {
     if (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&value) {
         value as i64

@@ -1,6 +1,6 @@
 //! Converts JSON to Lua values.
 //!
-//! As tolerant as the original: numbers are whatever `strtod` accepts, unless the settings forbid that, and the text
+//! As tolerant as Redis's `cjson`: numbers are whatever `strtod` accepts, unless the settings forbid that, and the text
 //! ends at its first zero byte.
 
 use super::super::raise;

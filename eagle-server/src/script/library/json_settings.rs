@@ -1,7 +1,7 @@
 //! The settings of the global `cjson` outlast the script that changes them, whichever thread runs the next one.
 //!
-//! Each interpreter has a copy. It takes the node's settings before a script, and gives its own back if the script has changed
-//! them. So a script that changes a setting and restores it disturbs none that runs at the same time.
+//! Each interpreter has a copy. It loads the node's settings before a script, and stores its own afterwards if the
+//! script has changed them. So a script that changes a setting and restores it does not disturb concurrent scripts.
 
 use super::cjson::{HeldSettings, Settings};
 use parking_lot::Mutex;
@@ -13,14 +13,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Default)]
 pub(in crate::script) struct NodeJson {
     changes: AtomicU64,
-    /// With the generation of the interpreter that has set them: SCRIPT FLUSH begins a new one, with the defaults.
+    /// The settings, and the generation of the interpreter that set them. SCRIPT FLUSH begins a new generation, with
+    /// the defaults.
     latest: Mutex<(u64, Settings)>,
 }
 
 /// One interpreter's copy.
 pub(in crate::script) struct OwnJson {
     pub(super) settings: HeldSettings,
-    /// As they were before the present script.
+    /// The settings as they were before the current script.
     before: RefCell<Settings>,
     node: Arc<NodeJson>,
     generation: u64,
@@ -38,7 +39,7 @@ impl OwnJson {
         }
     }
 
-    /// Before a script.
+    /// Before a script: loads the node's settings, if they have changed.
     pub(in crate::script) fn take(&self) {
         let changes = self.node.changes.load(Ordering::Acquire);
         if self.changes_seen.replace(changes) == changes {
@@ -51,7 +52,7 @@ impl OwnJson {
         }
     }
 
-    /// After a script.
+    /// After a script: stores the settings for the whole node, if the script has changed them.
     pub(in crate::script) fn give_back(&self) {
         let settings = self.settings.lock();
         if *settings == *self.before.borrow() {

@@ -63,7 +63,7 @@ pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
     Ok(libraries)
 }
 
-/// `os.clock`: seconds of processor time. They are this thread's, so that a script measures itself and no other client.
+/// `os.clock`: the CPU seconds of this thread, so that a script's measurement excludes other clients.
 fn os(lua: &Lua) -> mlua::Result<Table> {
     let clock = lua.create_function(|_, ()| {
         let time = clock_gettime(ClockId::ThreadCPUTime);

@@ -96,7 +96,7 @@ fn version_number(version: &str) -> u32 {
         .fold(0, |number, part| number << 8 | part)
 }
 
-/// An error whose text names functions of this table, by the dialect's name for it.
+/// An error table for `text`, with `redis.` replaced by the dialect's name for the API table.
 pub(super) fn refusal(lua: &Lua, text: &str) -> mlua::Error {
     let name = InterpreterState::of(lua).manners.script_api_name;
     raise::table(text.replace("redis.", name).as_bytes())

@@ -148,7 +148,7 @@ fn pack(lua: &Lua, mut args: Arguments) -> mlua::Result<MultiValue> {
                 let bytes = string.as_bytes();
                 let size = if size == 0 { bytes.len() } else { size };
                 if bytes.len() < size {
-                    // As in the original, the index has been increased by now.
+                    // As in Redis's `struct` library, the error names the next argument's index.
                     return Err(args.bad(index + 1, "string too short"));
                 }
                 out.extend_from_slice(&bytes[..size]);
@@ -269,8 +269,8 @@ fn unpack(lua: &Lua, args: Arguments) -> mlua::Result<MultiValue> {
         }
         at += size;
     }
-    // As in the original, a position before the start wraps to one far after the end. That is visible only if nothing
-    // is read.
+    // As in Redis's `struct` library, a position before the start wraps to one far after the end. Scripts see this only
+    // if nothing is read.
     results.push(Value::Number(at.wrapping_add(1) as i64 as f64));
     Ok(MultiValue::from_vec(results))
 }
