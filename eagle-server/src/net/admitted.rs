@@ -1,4 +1,4 @@
-//! A client that the node knows, and its leaving.
+//! A client that is in the node's registries, and its removal from them.
 
 use crate::node::Node;
 use crate::session::Session;
@@ -7,10 +7,10 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 /// The session of a client that is in the node's registries. Dropping it takes the client out of all of them, also when
-/// a command panics. Drop it before the socket is closed: others find the socket by its number.
+/// a command panics. Drop it before the socket is closed: other threads find the socket by its descriptor.
 pub(super) struct Admitted {
     session: Session,
-    /// The changes of its present turn, while that is kept open for a slow reply.
+    /// The changes of the client's current turn, while the turn is kept open for a slow reply.
     pub(super) turn_changes: TurnChanges,
     node: Arc<Node>,
 }

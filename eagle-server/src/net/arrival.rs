@@ -1,4 +1,4 @@
-//! A new connection: what its socket is set to, whether it may stay, and the client that it becomes.
+//! Sets up a new connection: its socket options, the checks that may reject it, and its registration as a client.
 
 use super::admitted::Admitted;
 use super::connection::Connection;
@@ -75,13 +75,13 @@ fn serve_plain(reactor: Rc<Reactor>, socket: Socket, info: ClientInfo) {
     }
 }
 
-/// Says why, and closes the socket. A new one has room for that.
+/// Sends the error reply and closes the socket. The send buffer of a new socket has room for the reply.
 fn refuse(socket: Socket, reply: &str) {
     let _ = socket.send(reply.as_bytes());
 }
 
 /// As in Redis, a TLS connection is a client from before its handshake. So `maxclients` bounds the handshakes in
-/// progress, and one connection too many is closed without a word.
+/// progress, and a connection over the limit is closed without a reply.
 async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
     let thread = &reactor.thread;
     let Ok((mut info, peer)) = set_up(&thread.node, &stream) else {
@@ -98,7 +98,7 @@ async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
             info.laddr
         ));
     };
-    // On the heap, so that its memory is released afterwards.
+    // The handshake's future is on the heap, so that its memory is released afterwards.
     let Some(records) = Box::pin(connection.shake_hands(&mut socket, reactor)).await else {
         return;
     };
@@ -113,7 +113,7 @@ async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
     task::run_new(socket, reactor, connection).await;
 }
 
-/// Sets the options of a client's socket. Returns the client that it would be, and its address.
+/// Sets the options of a client's socket. Returns the client's `ClientInfo`, not yet registered, and its address.
 fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, SocketAddr)> {
     let _ = stream.set_nodelay(true);
     let peer = stream.peer_addr()?;
@@ -168,7 +168,7 @@ fn attach(thread: &Rc<Thread>, idle: Idle) -> Connection {
     idle.attach(thread.clone(), Replies::of(&thread.node))
 }
 
-/// Counts a client that may stay, and puts it into its user's namespace.
+/// Counts an accepted client, and puts it into its user's namespace.
 fn welcome(connection: &mut Connection) {
     let thread = &connection.thread;
     thread.stats.connections_received.add(1);

@@ -1,14 +1,14 @@
 //! Decides which workers have parked connections. It reads no clock and touches no connection.
 //!
 //! One thread that finds many clients ready at once takes less processor time for each than several threads that find
-//! few. So at first one group has all parked connections. A worker reports its [`Load`] after each window in which it has
-//! served anybody, and one of three things may follow:
+//! few. So at first one group has all parked connections. A worker reports its [`Load`] after each window in which it
+//! has served a client, and one of three things may follow:
 //!
-//! | when | what |
+//! | the reporting worker | step |
 //! |---|---|
-//! | it is saturated, not hindered, and another worker has time | *split*: some of its clients go there |
-//! | it and another one are busy so little that one could do both | *merge*: one gets the clients of both |
-//! | it and another one wait for locks or cores, and again and again do little more than one would | merge, and no split for a while |
+//! | is saturated, not hindered, and another worker has time | *split*: some clients move to that worker |
+//! | and another are so lightly loaded that one worker is enough | *merge*: one gets the clients of both |
+//! | and another wait for locks or cores, and repeatedly do little more than one would | merge, and pause splits |
 //!
 //! So a split is a trial. It is undone if the clients want the same slot, or if there is no core for the second thread.
 
@@ -24,43 +24,45 @@ const STALE_NS: u64 = 4 * WINDOW_NS;
 /// A worker that is busy for this share of the time is saturated.
 const SATURATED: f32 = 0.85;
 
-/// A worker that is busy for less takes clients of a saturated one; two that are so together merge.
+/// A worker that is busy for less than this share takes clients from a saturated worker. Two workers merge if the sum
+/// of their shares is less.
 const HAS_TIME: f32 = 0.6;
 
 /// Waiting for locks or cores for this share of the time counts as being hindered.
 pub(super) const HINDERED: f32 = 0.2;
 
-/// Two workers that wait for each other's locks merge if they do less than the work of so many. It is well above 1, since
-/// the same requests take more time when their data go from core to core.
+/// Two workers that wait for each other's locks merge if together they do less work than this many threads. The value
+/// is well above 1, since the same requests take more time when their data move between cores.
 const WORTH_TWO_WITH_LOCKS: f32 = 1.4;
 
-/// The same for two that only wait for cores: one alone would wait too, so all that they get beyond a core is gained.
+/// The same threshold for two workers that only wait for cores. A single worker would wait too, so any processor time
+/// beyond one core is a gain.
 const WORTH_TWO: f32 = 1.0;
 
-/// A worker merges when it has found a reason in this many windows in a row. A single one may have been disturbed by other
-/// processes, or be the pause before a burst.
+/// A worker merges after it has found a reason to in this many consecutive windows. A single window may have been
+/// disturbed by other processes, or be the pause before a burst.
 const MERGE_WINDOWS: u32 = 3;
 
-/// The time without a split after one that was of no use. It doubles each time, up to the longest.
+/// How long splits pause after a useless split. The pause doubles each time, up to the maximum.
 const PAUSE_NS_MIN: u64 = 200_000_000;
 const PAUSE_NS_MAX: u64 = 3_200_000_000;
 
-/// What a worker has done in a window. The numbers are shares of that time.
+/// A worker's load in one window. The numbers are shares of the window's duration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
-    /// It had something to do.
+    /// The worker had work to do.
     pub(super) busy: f32,
-    /// It ran on a core, and did not wait for a lock.
+    /// The worker ran on a core, and did not wait for a lock.
     pub(super) worked: f32,
-    /// It waited for a lock or a core.
+    /// The worker waited for a lock or a core.
     pub(super) hindered: f32,
-    /// The part of that in which it waited for a lock.
+    /// The part of `hindered` that was spent waiting for a lock.
     pub(super) locked_out: f32,
-    /// It served more than one client.
+    /// The worker served more than one client.
     pub(super) has_several: bool,
 }
 
-/// The load of a worker that is not to be given anything.
+/// The load assumed for a worker that must not be given more clients.
 const FULL: Load = Load {
     busy: 1.0,
     worked: 1.0,
@@ -71,7 +73,7 @@ const FULL: Load = Load {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The worker that has reported gives one in so many of its clients to worker `to`.
+    /// The reporting worker gives one in `one_in` of its clients to worker `to`.
     Split { to: usize, one_in: u32 },
     /// Worker `from` gives all its clients to worker `to`.
     Merge { from: usize, to: usize },
@@ -87,10 +89,10 @@ struct Report {
     /// The worker's group is in use.
     is_open: bool,
     settles_at_ns: u64,
-    /// It does not split before this time, which ends a pause of `pause_ns`.
+    /// The worker does not split before this time, which ends a pause of `pause_ns`.
     splits_at_ns: u64,
     pause_ns: u64,
-    /// In how many of its last windows it has found a reason to merge.
+    /// The number of consecutive windows in which the worker has found a reason to merge.
     merge_windows: u32,
 }
 
@@ -102,7 +104,7 @@ impl Balance {
         Balance(reports)
     }
 
-    /// Takes the report of worker `own`. The step that it returns counts as made.
+    /// Records the report of worker `own`. A returned step is assumed to be carried out.
     pub(super) fn report(
         &mut self,
         own: usize,
@@ -145,7 +147,7 @@ impl Balance {
         let windows = &mut self.0[own].merge_windows;
         *windows = found.map_or(0, |_| *windows + 1);
         let (other, _) = *found.filter(|_| *windows >= MERGE_WINDOWS)?;
-        // So the first group is never closed.
+        // Merge into the lower index, so that the first group is never closed.
         let (from, to) = (own.max(other), own.min(other));
         self.0[from].is_open = false;
         if light.is_none() {
@@ -170,12 +172,12 @@ impl Balance {
         let (to, other) = *with_time.min_by_key(rank)?;
         self.0[to].is_open = true;
         self.settle([own, to], now_ns);
-        // Half of the difference.
+        // Move half of the difference between the two loads.
         let one_in = (2.0 * load.busy / (load.busy - other.busy)).round() as u32;
         Some(Step::Split { to, one_in })
     }
 
-    /// Keeps two workers out of other steps until they have reported what this one has led to.
+    /// Keeps two workers out of other steps until they have reported their load after this step.
     fn settle(&mut self, workers: [usize; 2], now_ns: u64) {
         for worker in workers {
             let report = &mut self.0[worker];
@@ -194,7 +196,7 @@ impl Report {
         }
     }
 
-    /// Begins a time without splits. It is longer than the last one, unless that is long ago.
+    /// Begins a pause without splits. It is longer than the previous pause, unless that one ended long ago.
     fn pause(&mut self, now_ns: u64) {
         let is_again = now_ns < self.splits_at_ns + PAUSE_NS_MAX;
         let longer = if is_again { 2 * self.pause_ns } else { 0 };

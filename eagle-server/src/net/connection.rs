@@ -29,8 +29,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// A connection on the thread that serves it. While it is parked, it is an [`Idle`](super::idle::Idle) between its turns:
-/// large parts are boxed, so that it is cheap to move.
+/// A connection on the thread that serves it. A parked connection is an [`Idle`](super::idle::Idle) between its turns.
+/// Large parts are boxed, so that the conversion is cheap.
 pub(super) struct Connection {
     pub(super) thread: Rc<Thread>,
     /// Work left by requests that ran without the task.
@@ -49,11 +49,12 @@ pub(super) struct Connection {
     /// While the connection is parked: `out` is held until the disk has the replication stream up to this position. 0
     /// if it is not held.
     pub(super) held_for: u64,
-    /// A request with secrets was wiped from `input`. Whoever has another copy of the bytes must wipe that too.
+    /// A request with secrets was wiped from `input`. Code that holds another copy of the bytes must wipe that too.
     pub(super) has_wiped: bool,
     /// Set for a TLS client. All that is read from its socket or written to it must go through this.
     pub(super) tls: Option<Arc<Records>>,
-    /// Grows with each turn while it is parked, and falls each time it needs a task: see [`Leave`](super::task::Leave).
+    /// Grows with each turn served while parked, and falls each time the connection needs a task: see
+    /// [`Leave`](super::task::Leave).
     pub(super) credit: u32,
 }
 
@@ -72,7 +73,7 @@ pub(super) enum Event<T> {
     Read(usize),
     /// The client is gone.
     Ended,
-    /// The future that was waited for besides is complete.
+    /// The `other` future of the wait has completed.
     Other(T),
 }
 
@@ -110,7 +111,7 @@ pub(super) enum Progress {
     /// Replies must be written first.
     OutputFull,
     Paused(Hold),
-    /// The next request waits for pages of the pool. An alert tells that they are there, so no task is needed.
+    /// The next request waits for pages of the pool. An alert reports that they are loaded, so no task is needed.
     OnDisk(Hold),
     Later(Pin<Box<dyn Future<Output = Vec<u8>>>>),
     Blocked(Box<Blocked>),
@@ -159,7 +160,7 @@ impl Connection {
         self.thread.stats.reads_processed.add(1);
     }
 
-    /// Appends the messages that others have sent to the client to the replies so far.
+    /// Appends the messages in the client's outbox to the replies so far.
     #[inline]
     pub(super) fn collect_mail(&mut self) {
         if self.session.info.outbox.bytes() > 0 {

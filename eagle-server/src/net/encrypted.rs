@@ -1,4 +1,4 @@
-//! The socket of a TLS client in the runtime.
+//! The socket of a TLS client while it is registered with the tokio runtime.
 
 use super::stream::ClientStream;
 use crate::tls::Records;
@@ -13,8 +13,8 @@ use tokio::net::TcpStream;
 
 const IN_RUNTIME: &str = "only `into_socket` takes the socket, and that ends the stream";
 
-/// Reads and writes through the connection's records. It has no bytes of its own, so the reactor can go on with the
-/// bare socket and the same records.
+/// Reads and writes through the connection's TLS records. The stream buffers no bytes itself, so the reactor can
+/// continue with the bare socket and the same records.
 pub(super) struct EncryptedStream {
     /// `None` once the connection goes on without this stream.
     socket: Option<TcpStream>,
@@ -33,9 +33,9 @@ impl EncryptedStream {
         (self.socket.as_mut().expect(IN_RUNTIME), &self.records)
     }
 
-    /// Tells the client that the stream ends here, if the socket takes that at once.
+    /// Sends the closing TLS alert (usually `close_notify`) to the client, if the socket takes it without blocking.
     fn say_goodbye(&self) {
-        // Without the socket the connection goes on, so its records must stay open.
+        // If the socket was taken, the connection continues, so its TLS session must stay open.
         if let Some(socket) = &self.socket
             && let Some(record) = self.records.close()
         {
@@ -105,7 +105,7 @@ impl AsRawFd for EncryptedStream {
     }
 }
 
-/// What a socket that does not block would return.
+/// Converts a poll into the result of a non-blocking socket: `Pending` becomes `WouldBlock`.
 fn now<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
     match poll {
         Poll::Ready(outcome) => outcome,

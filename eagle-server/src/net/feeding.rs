@@ -1,4 +1,4 @@
-//! The connection of a replica: sends it what its [`Feed`] has, and reads the offsets it reports.
+//! The connection of a replica: sends the output of its [`Feed`], and reads the offsets that the replica reports.
 
 use super::connection::{Connection, Progress, poll_read};
 use crate::clock::unix_ms;
@@ -77,7 +77,7 @@ impl Connection {
                         return Poll::Ready(Event::Ended);
                     }
                 }
-                // Reads first, so that the replica is heard even if there is always something to send.
+                // Reads first, so that the replica's requests are read even if there is always something to send.
                 if let Poll::Ready(read) = poll_read::<_, ()>(stream, &mut self.input, cx) {
                     return Poll::Ready(read.read_bytes().map_or(Event::Ended, Event::Read));
                 }

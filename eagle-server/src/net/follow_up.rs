@@ -23,7 +23,7 @@ pub(super) enum Next {
 }
 
 impl Connection {
-    /// Does what a turn has left to do. The socket has taken `written` bytes since the turn.
+    /// Does the work that a turn has left. The socket has taken `written` bytes since the turn.
     pub(super) async fn follow_up<S: ClientStream>(
         &mut self,
         stream: &mut S,
@@ -59,7 +59,8 @@ impl Connection {
         let (node, info) = (self.thread.node.clone(), self.session.info.clone());
         let is_paused = node.pause.current(unix_ms()).is_some();
         info.blocked.store(is_paused, Ordering::Relaxed);
-        // Earlier replies are sent meanwhile. The request may be waiting for just that, so it is tried again then.
+        // Earlier replies are sent meanwhile. The request may be waiting for them to be sent, so it is retried after a
+        // write.
         let mut ended = pin!(node.pause.wait(hold.wait_ms));
         loop {
             let reads_on = hold.ends_with_client;
@@ -84,7 +85,7 @@ impl Connection {
             && let Ok(second) = SockRef::from(&*stream).try_clone()
         {
             self.thread.node.shutdown.keep_open(second);
-            // The client waits for the end of the process, and would take TLS's goodbye for it.
+            // The client waits for the process to exit, and would mistake TLS's `close_notify` for the exit.
             self.tls.iter().for_each(|tls| tls.omit_goodbye());
         }
         if self.reply_later(stream, reply).await.is_none() {

@@ -1,4 +1,4 @@
-//! The parked connections of one worker, and what is to be done for them. All threads can reach them.
+//! The parked connections of one worker, and the lists of work pending for them. All threads can access them.
 //!
 //! ```text
 //!   socket is readable --- epoll ---+
@@ -13,15 +13,15 @@
 //!
 //! Rules:
 //!
-//! 1. A thread takes a connection out of its [`Place`] to serve it, and puts it back. A thread that finds the place empty
-//!    does not wait: the one that puts the connection back queues it again. So an entry of a list may be stale or
-//!    double, but nothing is lost.
+//! 1. A thread takes a connection out of its [`Place`] to serve it, and puts it back. A thread that finds the place
+//!    empty does not wait: the thread that puts the connection back queues it again. So an entry of a list may be stale
+//!    or a duplicate, but nothing is lost.
 //! 2. A socket is registered with one group or with one runtime. Only the thread that has taken the connection changes
 //!    that.
 //! 3. The `epoll` is edge-triggered: it reports arriving bytes once. Registering a socket again reports bytes that are
 //!    still unread.
-//! 4. While `ready` has entries, the bell has rung or the worker is on its way through them (`is_attended`).
-//! 5. The locks of places and lists are held for moments, and no other lock is taken under them.
+//! 4. While `ready` has entries, the bell has rung or the worker is working through them (`is_attended`).
+//! 5. The locks of places and lists are held only briefly, and no other lock is taken under them.
 
 use super::idle::Detached;
 use parking_lot::Mutex;
@@ -39,7 +39,7 @@ use std::task::{Wake, Waker};
 /// The most sockets that one `epoll_wait` reports.
 pub(super) const EVENTS_MAX: usize = 128;
 
-/// The event data of the bell. That of a socket is its descriptor.
+/// The `epoll` event data of the bell. A socket's event data is its descriptor.
 const BELL: u64 = u64::MAX;
 
 const NO_TIME: Timespec = Timespec {
@@ -56,7 +56,7 @@ pub(super) struct Group {
 
 #[derive(Default)]
 struct Lists {
-    /// By the descriptors of their sockets.
+    /// Indexed by the socket's descriptor.
     places: Vec<Option<Arc<Place>>>,
     ready: VecDeque<Visit>,
     /// Connections with replies to send.
@@ -78,7 +78,7 @@ pub(super) enum Cause {
     Bytes,
     /// The client has an [`Alert`](crate::session::Alert).
     Alert,
-    /// Any of these, the end of the stream, or replies that are not sent yet.
+    /// Any of the above, the end of the stream, or unsent replies.
     Unknown,
 }
 
@@ -91,7 +91,7 @@ struct PlaceState {
     is_wanted: bool,
     /// The group that has the socket.
     group: Arc<Group>,
-    /// The number of the last split that has decided about this connection.
+    /// The number of the last split that has considered this connection.
     split: u64,
 }
 
@@ -128,7 +128,7 @@ impl Place {
         Arc::ptr_eq(&self.0.lock().group, group)
     }
 
-    /// Whether this is the first time that the split with this number asks.
+    /// Whether the split with this number considers the connection for the first time.
     pub(super) fn is_new_to(&self, split: u64) -> bool {
         mem::replace(&mut self.0.lock().split, split) != split
     }
@@ -143,7 +143,8 @@ impl Place {
         }
     }
 
-    /// Puts the connection back, as one of `group`. Its socket is in no group. If that fails, the connection ends.
+    /// Puts the connection back and registers its socket, which must be in no group, with `group`. If the registration
+    /// fails, the connection is closed.
     pub(super) fn join(self: &Arc<Self>, group: &Arc<Group>, connection: Detached) {
         self.0.lock().group = group.clone();
         let number = number_of(&connection.socket);
@@ -199,7 +200,7 @@ impl Group {
         })));
         let info = connection.idle.info();
         info.outbox.register(&Waker::from(place.clone()));
-        // An alert that came before has found no waker, or that of the task.
+        // An earlier alert has found no waker, or has woken the task instead.
         let has_alert = info.is_killed() || info.outbox.bytes() > 0;
         place.join(self, connection);
         if has_alert {
@@ -207,7 +208,7 @@ impl Group {
         }
     }
 
-    /// Has the group's worker make these visits.
+    /// Queues these visits for the group's worker, and wakes it if necessary.
     pub(super) fn queue(&self, visits: impl IntoIterator<Item = Visit>) {
         let mut lists = self.lists.lock();
         lists.ready.extend(visits);
@@ -219,9 +220,9 @@ impl Group {
         }
     }
 
-    /// Queues the connections whose sockets are ready. `events` is room for the system call. Returns the length of the
-    /// queue, and whether all ready sockets have been seen. The worker must then call [`Group::next`] until there is no
-    /// more.
+    /// Queues the connections whose sockets are ready. `events` is the buffer for `epoll_wait`. Returns the length of
+    /// the queue, and whether all ready sockets have been seen. The worker must then call [`Group::next`] until it
+    /// returns `None`.
     pub(super) fn look(&self, events: &mut Vec<epoll::Event>) -> (usize, bool) {
         let has_seen_all = self.ask_system(events);
         let mut lists = self.lists.lock();
@@ -230,7 +231,7 @@ impl Group {
         (lists.ready.len(), has_seen_all)
     }
 
-    /// Fills `events`; returns whether there are no more.
+    /// Fills `events` from `epoll_wait`. Returns whether all ready sockets were reported.
     fn ask_system(&self, events: &mut Vec<epoll::Event>) -> bool {
         events.reserve_exact(EVENTS_MAX);
         let found = epoll::wait(&self.epoll, spare_capacity(events), Some(&NO_TIME));
@@ -246,7 +247,7 @@ impl Group {
         visit
     }
 
-    /// Notes that a connection has replies to send. Returns how many have.
+    /// Notes that a connection has replies to send. Returns the number of such connections.
     #[inline]
     pub(super) fn note_answered(&self, place: Arc<Place>) -> usize {
         let mut lists = self.lists.lock();
@@ -264,20 +265,20 @@ impl Group {
         self.lists.lock().held.push((position, place));
     }
 
-    /// The first position that replies wait for.
+    /// The lowest stream position that held replies wait for.
     pub(super) fn first_held(&self) -> Option<u64> {
         let lists = self.lists.lock();
         lists.held.iter().map(|(position, _)| *position).min()
     }
 
-    /// Counts those held connections as answered whose position `is_reached`.
+    /// Moves the held connections whose position `is_reached` to `answered`.
     pub(super) fn release(&self, is_reached: impl Fn(u64) -> bool) {
         let Lists { held, answered, .. } = &mut *self.lists.lock();
         let released = held.extract_if(.., |(position, _)| is_reached(*position));
         answered.extend(released.map(|(_, place)| place));
     }
 
-    /// Takes all that is to be done here, as the worker is held up. The caller must see to it that the visits are made.
+    /// Takes all pending work from the group, whose worker is stalled. The caller must ensure that the visits are made.
     pub(super) fn take_work(&self, events: &mut Vec<epoll::Event>) -> Vec<Visit> {
         self.ask_system(events);
         let lists = &mut *self.lists.lock();
@@ -290,7 +291,7 @@ impl Group {
         places.map(|place| Visit { place, cause }).collect()
     }
 
-    /// Ends all connections here. All workers have ended.
+    /// Closes all connections of the group. Call it only after all workers have ended.
     pub(super) fn close(&self) {
         let lists = mem::take(&mut *self.lists.lock());
         let places = lists.places.into_iter().flatten();
@@ -308,7 +309,7 @@ impl Lists {
             .union(EventFlags::ERR);
         for event in events.drain(..) {
             let (flags, number) = (event.flags, event.data.u64());
-            // The bell has no place, nor has a socket that has left since.
+            // The bell has no place, nor has a socket that has left the group since the event.
             if let Some(Some(place)) = self.places.get(number as usize) {
                 let cause = match flags.intersects(ENDED) {
                     true => Cause::Unknown,
@@ -321,7 +322,7 @@ impl Lists {
     }
 }
 
-/// It is readable while sockets are ready or the bell has rung.
+/// The descriptor is readable while sockets are ready or the bell has rung.
 impl AsFd for Group {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.as_fd()

@@ -13,8 +13,8 @@ use std::task::Poll;
 use tokio::net::TcpStream;
 
 impl Connection {
-    /// Makes the handshake, and logs the client in if its certificate says as whom. `None` if the connection is to be
-    /// closed.
+    /// Performs the TLS handshake, and authenticates the client if its certificate names a user. `None` if the
+    /// connection must be closed.
     pub(super) async fn shake_hands(
         &mut self,
         socket: &mut TcpStream,
@@ -45,7 +45,7 @@ impl Connection {
             .filter_map(|name| node.acl.find(name.as_bytes()));
         if let Some(user) = users.find(|user| user.user().is_enabled()) {
             self.session.log_in(user.clone());
-            // As for AUTH: whoever has deleted the user may have looked for its clients before this was one.
+            // As in AUTH: a concurrent deletion of the user may have looked for its clients before this login.
             self.session.closing |= user.is_gone();
         } else if let Some(name) = names.first() {
             node.tls.tally.unknown_users.add_one();
@@ -54,7 +54,7 @@ impl Connection {
     }
 }
 
-/// Makes the handshake, counts it, and logs why it has failed.
+/// Performs the handshake and counts it. Logs the reason if it fails.
 async fn accept(
     tls: &LiveTls,
     client: &ClientInfo,

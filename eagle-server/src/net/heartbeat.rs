@@ -1,7 +1,7 @@
-//! How other threads notice that a worker is held up, without asking it all the time.
+//! Lets other threads notice that a worker is stalled, without polling it.
 //!
-//! The worker notes the time before each turn of a connection, and sets a timer back before that goes off. So a worker
-//! that keeps going wakes nobody. The timer goes off once when the worker stops: because it is idle, or stalled.
+//! The worker notes the time before each turn of a connection, and restarts a timer before the timer fires. So a worker
+//! that keeps going wakes no other thread. The timer fires once when the worker stops, because it is idle or stalled.
 
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
@@ -15,11 +15,11 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A worker is stalled when one turn has taken this long.
 pub(super) const STALL_NS: u64 = 1_000_000;
 
-/// The same while it often waits for a core. Then most long turns are such waits, and another thread would get no core
-/// either.
+/// The same limit for a worker that often waits for a core. Most of its long turns are such waits, and another thread
+/// would get no core either.
 const CROWDED_STALL_NS: u64 = 10 * STALL_NS;
 
-/// The timer is set back at most this often. So it goes off up to this much after the worker has become stalled.
+/// The timer is restarted at most this often. So it fires up to this long after the worker has become stalled.
 const RESET_NS: u64 = 500_000;
 
 const IDLE: u64 = u64::MAX;
@@ -35,7 +35,7 @@ pub(super) fn nanos(time: Timespec) -> u64 {
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
-/// It has cache lines of its own, as its worker writes it for each turn.
+/// A heartbeat has cache lines of its own, as its worker writes to it in each turn.
 #[repr(align(128))]
 pub(super) struct Heartbeat {
     timer: OwnedFd,
@@ -58,7 +58,7 @@ impl Heartbeat {
         })
     }
 
-    /// The worker begins something new.
+    /// Records that the worker begins a new piece of work.
     #[inline]
     pub(super) fn beat(&self, now_ns: u64) {
         self.since_ns.store(now_ns, Relaxed);
@@ -67,7 +67,7 @@ impl Heartbeat {
         }
     }
 
-    /// The worker says whether it has often waited for a core lately. Call it right after a beat.
+    /// Records whether the worker has often waited for a core lately. Call it right after `beat`.
     pub(super) fn note_crowding(&self, is_crowded: bool, now_ns: u64) {
         let stall_ns = if is_crowded {
             CROWDED_STALL_NS
@@ -93,7 +93,7 @@ impl Heartbeat {
         let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
     }
 
-    /// The worker waits for something to do.
+    /// Records that the worker is idle.
     #[inline]
     pub(super) fn rest(&self) {
         self.since_ns.store(IDLE, Relaxed);
@@ -107,14 +107,14 @@ impl Heartbeat {
         now_ns.saturating_sub(self.since_ns.load(Relaxed)) >= self.stall_ns.load(Relaxed)
     }
 
-    /// Takes note that the timer has gone off. Ask [`Heartbeat::is_stalled`] afterwards, with a new time.
+    /// Clears the timer after it has fired. Call [`Heartbeat::is_stalled`] afterwards, with a new time.
     pub(super) fn acknowledge(&self) {
-        // It fails if the worker has set the timer again meanwhile.
+        // The read fails if the worker has restarted the timer meanwhile.
         let _ = rustix::io::read(&self.timer, &mut [0; 8]);
     }
 }
 
-/// It is readable when the timer has gone off.
+/// The descriptor is readable when the timer has fired.
 impl AsFd for Heartbeat {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.timer.as_fd()

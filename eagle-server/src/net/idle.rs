@@ -1,4 +1,4 @@
-//! A connection between two turns. It has nothing of any thread, so every thread can serve it next.
+//! A connection between two turns. It holds no thread-local state, so any thread can serve it next.
 
 use super::admitted::Admitted;
 use super::connection::Connection;
@@ -14,7 +14,7 @@ use socket2::Socket;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A [`Connection`] without its thread and its queue of replies. The fields mean the same as there.
+/// A [`Connection`] without its thread and its queue of replies. The fields mean the same as in `Connection`.
 pub(super) struct Idle {
     session: Box<Admitted>,
     requests: Box<Requests>,
@@ -90,7 +90,7 @@ impl Idle {
         (self.held_for != 0).then_some(self.held_for)
     }
 
-    /// Lets `send` have the replies as the socket is to get them.
+    /// Calls `send` with the replies in their wire form: encrypted for a TLS client.
     #[inline]
     pub(super) fn with_reply<T>(&self, send: impl FnOnce(&[u8]) -> T) -> T {
         match &self.tls {
@@ -99,8 +99,8 @@ impl Idle {
         }
     }
 
-    /// Drops what is sent, now that the socket has taken `count` of [those bytes](Self::with_reply). Returns how many
-    /// bytes of the replies that were.
+    /// Drops the sent replies after the socket has taken `count` of the [wire bytes](Self::with_reply). Returns the
+    /// number of unencrypted reply bytes that were dropped.
     #[inline]
     pub(super) fn drop_sent(&mut self, count: usize) -> usize {
         let count = self.tls.as_ref().map_or(count, |tls| tls.note_sent(count));
@@ -110,7 +110,7 @@ impl Idle {
 }
 
 impl Detached {
-    /// Ends the connection because the server ends. A TLS client is told so, if its socket takes that at once.
+    /// Closes the connection at shutdown. A TLS client gets the closing alert, if its socket takes it without blocking.
     pub(super) fn close(self) {
         if let Some(record) = self.idle.tls.as_deref().and_then(Records::close) {
             let _ = self.socket.send(&record);
@@ -125,8 +125,8 @@ impl Connection {
         self.unfinished.is_none() && self.replies.is_empty() && !self.session.is_tied_to_thread()
     }
 
-    /// Takes the connection from its thread, if it [can be](Self::can_detach). Also returns its empty queue of
-    /// replies, which another connection can use.
+    /// Detaches the connection from its thread; it must be [detachable](Self::can_detach). Also returns its empty queue
+    /// of replies, which another connection can use.
     #[inline]
     pub(super) fn detach(self) -> (Idle, Replies) {
         debug_assert!(self.can_detach());

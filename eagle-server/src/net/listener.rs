@@ -43,7 +43,7 @@ impl ClientPort {
         }
     }
 
-    /// The further ports of its kind that `cluster-announce-networks` has a cluster node listen on.
+    /// The additional ports of this kind (plain or TLS) that a cluster node listens on for `cluster-announce-networks`.
     pub(super) fn of_networks(self, config: &Config) -> BTreeSet<u16> {
         let networks = config.cluster.cluster_announce_networks.iter();
         let numbers = networks.map(|network| match self {
@@ -55,7 +55,7 @@ impl ClientPort {
         numbers.filter(|n| is_node && is_further(n)).collect()
     }
 
-    /// Binds it and those on every address of the `bind` directive, unless its number is 0.
+    /// Binds this port and its additional ports on every address of the `bind` directive. Port 0 is not bound.
     pub(super) fn bind(self, config: &Config) -> io::Result<Vec<Listener>> {
         let backlog = i32::try_from(config.network.tcp_backlog).unwrap_or(i32::MAX);
         let bind = |number| crate::socket::bind_all(&config.network.bind, number, backlog);

@@ -17,7 +17,8 @@ use zeroize::Zeroize;
 /// How often one connection is read before others get their turn.
 const READS_MAX: usize = 4;
 
-/// With more bytes of requests behind one that waits for the disk, a task is needed, which does not read on.
+/// If a request waits for the disk and the read buffer holds more bytes than this, the connection gets a task, which
+/// stops reading.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 
 /// Replies up to this length are sent directly from `out`, and never exceed an output limit.
@@ -26,7 +27,7 @@ const REPLY_BYTES_MAX: usize = 16 * 1024;
 /// How a visit of a parked connection has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Served {
-    /// It waits for requests again. Short replies may be in `out`.
+    /// The connection waits for requests again. Short replies may be in `out`.
     Idle,
     /// A task must do the rest.
     Unfinished,
@@ -35,7 +36,7 @@ pub(super) enum Served {
 }
 
 impl Connection {
-    /// Does what the visit is for.
+    /// Serves the connection according to the cause of the visit.
     #[inline]
     pub(super) fn serve_parked(
         &mut self,
@@ -67,7 +68,8 @@ impl Connection {
         self.session.disk_rounds.get() > 0 && !self.input.is_empty()
     }
 
-    /// Acts on the client's alert, and runs its requests if their pages have come. Several alerts may wake it only once.
+    /// Handles the client's alert, and runs its requests if their pages are loaded. Several alerts may cause only one
+    /// visit.
     fn serve_alerts(
         &mut self,
         batch: &mut Batch<'_>,
@@ -83,7 +85,7 @@ impl Connection {
         }
     }
 
-    /// Acts on the client's alert, if it has one. The next one wakes `place` again.
+    /// Handles the client's alert, if there is one. The next alert wakes `place` again.
     fn serve_alert(&mut self, socket: &Socket, place: &Arc<Place>) -> Served {
         let waker = Waker::from(place.clone());
         let cx = &mut Context::from_waker(&waker);
@@ -91,7 +93,7 @@ impl Connection {
             Poll::Ready(Alert::Killed) => false,
             Poll::Ready(Alert::Mail) => self.serve_mail(socket),
             Poll::Ready(Alert::Trim) => {
-                // It is allocated again when bytes arrive.
+                // The read buffer is allocated again when bytes arrive.
                 self.give_back_input();
                 true
             }
@@ -191,7 +193,7 @@ impl Connection {
         read
     }
 
-    /// The same for a TLS client. No decrypted bytes stay in `records`.
+    /// Like `read_now`, for a TLS client. No decrypted bytes stay in `records`.
     #[inline(never)]
     fn decrypt_now(&mut self, mut socket: &Socket, records: &Records) -> io::Result<usize> {
         let append = |plain: &[u8]| {
@@ -203,8 +205,8 @@ impl Connection {
         Ok(count)
     }
 
-    /// Leaves short replies in `out`, for the reactor to send them or for the disk, and sends long ones. Returns false if some of
-    /// those are left or the client must be closed: then the task is needed.
+    /// Leaves short replies in `out`, where they wait for the reactor or the disk, and sends long ones. Returns false
+    /// if the task is needed: long replies remain unsent, or the client must be closed.
     #[inline]
     fn reply_now(&mut self, socket: &Socket) -> bool {
         let info = &self.session.info;
@@ -226,7 +228,7 @@ impl Connection {
     /// is needed.
     fn serve_mail(&mut self, socket: &Socket) -> bool {
         if self.held_for != 0 {
-            // They must not overtake the replies.
+            // Messages must not overtake the held replies.
             return false;
         }
         let info = &self.session.info;
@@ -297,7 +299,7 @@ impl Connection {
                 });
             }
         }
-        // It may have had replies when it was parked.
+        // The connection may have had unsent replies when it was parked.
         self.replies.push(&mut self.out);
         self.thread.send_stream();
         self.replies.send_arrived(&mut socket);

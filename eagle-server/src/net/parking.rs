@@ -1,8 +1,8 @@
-//! Where the task of a connection leaves it while it waits for requests.
+//! The place where a task leaves its connection while it waits for requests.
 //!
-//! A slow script blocks its thread, and so the tasks of all connections there. Redis still replies to them: with BUSY, or
-//! by running SCRIPT KILL, FUNCTION KILL and SHUTDOWN. So the script's hook finds the connections here, reads their
-//! sockets, runs what has arrived, and writes the replies. What it cannot finish is left to the task.
+//! A slow script blocks its thread, and so the tasks of all connections there. Redis still replies to them: with BUSY,
+//! or by running SCRIPT KILL, FUNCTION KILL and SHUTDOWN. So the script's hook finds the connections here, reads their
+//! sockets, runs what has arrived, and writes the replies. Work that the hook cannot finish is left to the task.
 
 use super::connection::Connection;
 use crate::node::Parked;
@@ -25,7 +25,7 @@ pub(super) struct Parking {
 }
 
 impl Parking {
-    /// Creates the place for a connection, and makes it known to its thread. It must not outlive the socket.
+    /// Creates the place for a connection, and registers it with the thread. The place must not outlive the socket.
     pub(super) fn new(connection: &Connection) -> Rc<Parking> {
         let parking = Rc::new(Parking {
             fd: connection.session.info.fd,

@@ -12,7 +12,7 @@ use zeroize::Zeroize;
 
 /// With more unsent reply bytes than this, no more requests run until some are written.
 const OUTPUT_BYTES_HIGH: usize = 16 * 1024 * 1024;
-/// Requests run before other connections of the thread get their turn.
+/// The most requests that run before other connections of the thread get their turn.
 const BATCH_MAX: usize = 4096;
 
 impl Connection {
@@ -95,7 +95,7 @@ impl Connection {
             }
             *done = self.end_request(*done, consumed);
             if self.session.authenticated != authenticated {
-                // The limits for the next requests depend on it.
+                // The parser's limits for the next requests depend on whether the client is authenticated.
                 self.requests.forget_ahead();
             }
             if let Some(progress) = self.follow(flow) {
@@ -130,8 +130,8 @@ impl Connection {
         command::run(batch, &mut self.session, &mut self.out, argv)
     }
 
-    /// Wipes the bytes of a request that has run, or gives them away, if it asks for that. Returns where the next
-    /// request begins.
+    /// After a request has run, wipes its bytes or hands them over, if the command has asked for that. Returns where
+    /// the next request begins.
     #[inline(always)]
     fn end_request(&mut self, start: usize, consumed: usize) -> usize {
         let end = start + consumed;
@@ -146,11 +146,11 @@ impl Connection {
         0
     }
 
-    /// Does what the flow of a request says. `None` if the next request may run.
+    /// Acts on the `Flow` that a request has returned. `None` if the next request may run.
     #[inline(always)]
     fn follow(&mut self, flow: Flow) -> Option<Progress> {
-        // A reply that comes later is noted when it is there. The one of WAIT is not: WAIT need not wait for its own
-        // REPLCONF GETACK.
+        // For a deferred reply, the stream position is noted when the reply arrives, except for WAIT, which need not
+        // wait for its own REPLCONF GETACK.
         if !matches!(flow, Flow::Later(_)) {
             self.note_written();
         }

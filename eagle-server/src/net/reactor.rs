@@ -17,8 +17,8 @@
 //!
 //! Rules:
 //!
-//! 1. The group reports arriving bytes once. So the reactor reads until a read returns less than there was room for, or
-//!    gives the connection a task.
+//! 1. The group reports arriving bytes once. So the reactor reads until a read does not fill the buffer, or gives the
+//!    connection a task.
 //! 2. The runtime watches the group in the same way. So the reactor does not wait before it has seen all sockets that are
 //!    ready.
 //! 3. Replies are [sent together](super::sending), once all sockets that were ready have been served.
@@ -47,13 +47,14 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
 
-/// With this many connections ready at once, it looks again at once: more are likely to be ready when these are served.
+/// With this many connections ready at once, the reactor polls again right after serving them: more are likely to be
+/// ready by then.
 const EVENTS_MANY: usize = 3;
 
-/// How often it looks for ready sockets before the other tasks of the thread get their turn.
+/// How many times the reactor polls for ready sockets before the other tasks of the thread get their turn.
 const LOOKS_MAX: usize = 8;
 
-/// The most visits after one look. Other threads may queue more all the time.
+/// The most visits after one poll. Other threads may keep queuing more.
 const VISITS_MAX: usize = 2 * EVENTS_MAX;
 
 /// The most bytes of one read.
@@ -66,10 +67,10 @@ pub(super) struct Reactor {
     group: AsyncFd<Arc<Group>>,
     /// The buffer for reading requests.
     room: Room,
-    /// An empty queue of replies, which each connection has during its visit.
+    /// An empty queue of replies, which is lent to each connection for its visit.
     replies: Cell<Option<Replies>>,
     pub(super) sending: Sending,
-    /// The TLS handshakes of the thread take turns by its one permit, so that they do not hold up the reactor.
+    /// Has one permit, so the thread's TLS handshakes take turns and do not hold up the reactor.
     pub(super) handshakes: Semaphore,
 }
 
@@ -77,7 +78,7 @@ pub(super) struct Reactor {
 pub(super) type Room = Cell<Vec<u8>>;
 
 impl Reactor {
-    /// Has the runtime of the caller watch a group.
+    /// Registers a group with the caller's tokio runtime.
     #[expect(
         deprecated,
         reason = "what replaces it asks for a descriptor that stays what it is, and that of a group does"
@@ -139,7 +140,7 @@ impl Reactor {
     fn visit_all(&self, are_several: bool) -> bool {
         let (node, group) = (&self.thread.node, self.group());
         node.following.catch_up();
-        // What is costly to set up, such as a pin of the epoch, is set up once for all of them.
+        // Costly setup, such as pinning the epoch, is done once for all visits.
         let guard = node.keyspace.pin();
         let mut batch = Batch::new(&self.thread, &guard);
         batch.has_several = are_several;
@@ -152,7 +153,7 @@ impl Reactor {
                 batch.end_passed_on();
             }
             if visit.cause == Cause::Unknown {
-                // Its request may have come after the look.
+                // The connection's request may have arrived after the poll.
                 node.following.catch_up();
             }
             if self.visit(&mut batch, &visit) && group.note_answered(visit.place) >= MESSAGES_MAX {
@@ -190,7 +191,7 @@ impl Reactor {
                 place.leave(&socket);
                 self.give_task(connection, socket);
             }
-            // The task must read, to see the end too.
+            // The task must read the socket, to see the end of the stream too.
             Ok(Served::Ended) if connection.has_last_words() => {
                 place.leave(&socket);
                 self.start_task(connection, socket, Leave::WhenCalm);
@@ -213,7 +214,7 @@ impl Reactor {
         spare.unwrap_or_else(|| Replies::of(&self.thread.node))
     }
 
-    /// Parks a connection again after its visit, in another group if the load asks for that.
+    /// Parks a connection again after its visit, in another group if load balancing moves it.
     #[inline]
     fn put_back(&self, place: &Arc<Place>, connection: Detached) {
         match self.seat.other_group_for(place) {
@@ -243,8 +244,8 @@ impl Reactor {
     }
 }
 
-/// A slow script keeps the thread busy. If no other worker can serve the parked connections, those that need something
-/// get a task, as the script's hook serves the connections of tasks.
+/// Called while a slow script blocks the thread. If no other worker can serve the parked connections, those with
+/// pending work get a task, because the script's hook serves the connections of tasks.
 impl Parked for Reactor {
     fn serve(&self) {
         self.send_replies();

@@ -51,7 +51,7 @@ pub struct Replies {
 }
 
 impl Replies {
-    /// Replies for a client of this node. Only those wait for the disk.
+    /// Replies for a client of this node. Only replies created this way wait for the disk.
     pub fn of(node: &Node) -> Replies {
         Replies {
             gate: Some(Gate {
@@ -71,8 +71,8 @@ impl Replies {
             .is_some_and(|gate| gate.durable.is_awaited())
     }
 
-    /// The end of the replication stream, if a reply made now must wait until the disk has the stream up to there. 0
-    /// if the disk has it already.
+    /// The stream position that must be on disk before a reply made now may be sent: the end of the replication stream,
+    /// or 0 if that is on disk already.
     pub fn awaited_position(&self) -> u64 {
         let Some(gate) = &self.gate else {
             return 0;
@@ -162,9 +162,9 @@ impl Replies {
         })
     }
 
-    /// Writes to the socket directly, without asking the runtime whether it is ready: usually it is, and takes
-    /// everything. Returns `None` if it is not, or if a reply has still to arrive; use [`poll_send`](Self::poll_send)
-    /// then.
+    /// Writes to the socket directly, without asking the runtime whether it is ready: usually the socket takes
+    /// everything. Returns `None` if the socket is not ready, or if the next reply has not arrived yet; use
+    /// [`poll_send`](Self::poll_send) then.
     #[inline]
     pub fn try_send(&mut self, mut socket: impl io::Write) -> Option<usize> {
         if self.ready.is_empty() {
@@ -185,8 +185,8 @@ impl Replies {
         }
     }
 
-    /// The same, but first collects delayed replies that have arrived. It registers no waker for the others, so
-    /// whoever continues must poll them again.
+    /// Like `send_now`, but first collects delayed replies that have arrived. It registers no waker for the other
+    /// delayed replies, so the connection's task must poll them again.
     pub fn send_arrived(&mut self, socket: &mut impl io::Write) {
         self.poll_arrived(&mut Context::from_waker(Waker::noop()));
         self.send_now(socket);
@@ -200,7 +200,7 @@ impl Replies {
         }
     }
 
-    /// Drops the first `count` of [those bytes](Self::next_bytes).
+    /// Drops the first `count` of the [next bytes](Self::next_bytes).
     fn drop_sent(&mut self, count: usize) {
         if count < self.ready.len() {
             self.ready.advance(count);
@@ -264,7 +264,7 @@ impl Replies {
 /// A larger buffer is released once it has been written.
 const READY_KEPT_MAX: usize = 64 * 1024;
 
-/// A reply of at least this length is not copied behind those before it.
+/// A reply of at least this length is not copied into `ready`.
 const LONG_BYTES_MIN: usize = READY_KEPT_MAX;
 
 #[cfg(test)]

@@ -6,9 +6,9 @@
 //!            +--> Parser: any other request, also one that is still arriving
 //! ```
 //!
-//! What `Ahead` has found is forgotten whenever the buffer changes, and searched for again in the rest. Only the
-//! parser keeps state from one read to the next: its progress in an incomplete request, or a complete one that could
-//! not run yet.
+//! The requests that `Ahead` has found are forgotten whenever the buffer changes, and the rest of the buffer is scanned
+//! again. Only the parser keeps state from one read to the next: its progress in an incomplete request, or a complete
+//! one that could not run yet.
 
 use crate::command::{self, Batch};
 use crate::session::Session;
@@ -25,7 +25,7 @@ pub(super) const ARGUMENTS_FEW: usize = 6;
 pub(super) struct Requests {
     parser: Parser,
     ahead: Ahead,
-    /// The present request was found ahead.
+    /// The current request was found by `ahead`, not by `parser`.
     is_ahead: bool,
     /// Length of a request that was parsed but could not run yet.
     parsed: Option<usize>,
@@ -69,12 +69,12 @@ impl Requests {
 
     /// Finds the requests at the start of `input`. If there are several, prefetches what they will access.
     fn look_ahead(&mut self, batch: &mut Batch<'_>, session: &Session, input: &[u8]) {
-        // One more than are kept: it shows whether the next request uses the slot of the last one.
+        // Find one request more than are kept: it shows whether the next request uses the slot of the last kept one.
         let found = self
             .ahead
             .find(input, PREFETCH_MAX + 1, &limits(batch, session));
         batch.known.clear();
-        // In a namespace keys are kept by other names.
+        // In a namespace, keys are stored under other names than those in the request.
         if found > 1 && session.namespace().is_none() {
             self.prefetch(batch, session.db, input);
         }
@@ -126,19 +126,19 @@ impl Requests {
         self.parsed = (!self.is_ahead).then_some(consumed);
     }
 
-    /// Forgets what was found ahead: the buffer is about to change, or the limits for what the client may send.
+    /// Forgets the requests found ahead. Call it before the buffer or the client's request limits change.
     #[inline]
     pub(super) fn forget_ahead(&mut self) {
         self.ahead.clear();
     }
 
-    /// Bytes of the request under way that are parsed already.
+    /// The number of bytes of the incomplete request that are already parsed.
     pub(super) fn parsed_bytes(&self) -> usize {
         self.parser.parsed_bytes()
     }
 }
 
-/// Copies `words` to the first of `places`, of which there must be enough. Returns those.
+/// Copies `words` to the start of `places`, which must be long enough. Returns the filled part.
 #[inline(always)]
 pub(super) fn filled<'p, 'w>(places: &'p mut [&'w [u8]], words: Argv<'w>) -> &'p [&'w [u8]] {
     for (place, word) in places.iter_mut().zip(words.iter()) {

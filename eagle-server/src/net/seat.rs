@@ -19,14 +19,14 @@ pub(super) struct Seat {
     /// The team, and the worker's number in it. The spare worker has none.
     team: Option<(Arc<Team>, usize)>,
     is_on_demand: bool,
-    /// Up to when the worker's time is counted in `busy_ns`.
+    /// The time up to which `busy_ns` has been counted.
     counted_to_ns: Cell<u64>,
-    /// Of the present window: how long the worker was busy, and how often it went from one client to another.
+    /// In the current window: how long the worker was busy, and how often it switched between clients.
     busy_ns: Cell<u64>,
     switches: Cell<u32>,
     last_client: Cell<u64>,
     window_began: Cell<Clocks>,
-    /// Set for one window.
+    /// The split in progress. It lasts for one window.
     split: Cell<Option<Split>>,
 }
 
@@ -39,14 +39,14 @@ struct Clocks {
     waited_for_core: Option<u64>,
 }
 
-/// One in so many of the connections that are served go to another worker.
+/// A split in progress: one in `one_in` of the connections that are served moves to worker `to`.
 #[derive(Clone, Copy)]
 struct Split {
-    /// No other split has the same.
+    /// A unique ID of the split.
     number: u64,
     to: usize,
     one_in: u32,
-    /// How many connections it has decided about.
+    /// How many connections the split has considered.
     seen: u32,
 }
 
@@ -69,7 +69,7 @@ impl Seat {
         self.team.as_ref().map(|(team, _)| &**team)
     }
 
-    /// Whether parked connections go from worker to worker.
+    /// Whether parked connections move between workers.
     pub(super) fn is_on_demand(&self) -> bool {
         self.is_on_demand
     }
@@ -170,7 +170,7 @@ impl Seat {
     pub(super) fn other_group_for(&self, place: &Place) -> Option<&Arc<Group>> {
         let (team, index) = self.team.as_ref()?;
         let (heir, split) = (team.heir_of(*index), self.split.get());
-        // Connections that it serves for a stalled worker stay with that one.
+        // Connections that this worker serves for a stalled worker stay in that worker's group.
         if (heir == *index && split.is_none()) || !place.is_in(&self.member.group) {
             return None;
         }
@@ -181,7 +181,7 @@ impl Seat {
         Some(&team.members()[to].group)
     }
 
-    /// The worker that `split` gives a connection to, if any. It decides only once about each.
+    /// The worker that `split` moves a connection to, if any. A split considers each connection only once.
     fn choose(&self, mut split: Split, place: &Place) -> Option<usize> {
         if !place.is_new_to(split.number) {
             return None;

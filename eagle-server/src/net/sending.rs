@@ -1,4 +1,5 @@
-//! Sends the replies of parked connections: those of many by one system call, which costs less than one for each.
+//! Sends the replies of parked connections. One system call serves many connections, which costs less than one call
+//! each.
 
 use super::group::Place;
 use super::idle::Detached;
@@ -15,11 +16,11 @@ use tokio::sync::Notify;
 /// What a reactor needs for sending.
 pub(super) struct Sending {
     buffers: RefCell<Buffers>,
-    /// Replies have begun to wait for the disk.
+    /// Notified when replies begin to wait for the disk.
     is_holding: Notify,
 }
 
-/// Empty between two calls; kept for their memory.
+/// These buffers are empty between two calls. They are kept to reuse their memory.
 #[derive(Default)]
 struct Buffers {
     /// Sends several replies at once, where the system allows it.
@@ -27,7 +28,7 @@ struct Buffers {
     answered: Vec<Arc<Place>>,
     /// The connections whose replies are being sent.
     taken: Vec<(Arc<Place>, Detached)>,
-    /// How many bytes the socket of each has taken.
+    /// How many bytes each socket in `taken` has accepted.
     counts: Vec<usize>,
 }
 
@@ -52,7 +53,8 @@ impl Reactor {
             match group.first_held() {
                 None => self.sending.is_holding.notified().await,
                 Some(first) => {
-                    // It would wait for good if replies had stopped waiting before the call.
+                    // Check after calling `until`: its future would never complete if replies had stopped waiting
+                    // before the call.
                     let reached = durable.until(first);
                     if durable.is_awaited() {
                         reached.await;
@@ -97,9 +99,10 @@ impl Reactor {
         None
     }
 
-    /// Sends the replies of the connections in `taken`, and parks these again. A task sends what a socket has not taken.
+    /// Sends the replies of the connections in `taken`, and parks them again. A connection whose socket does not accept
+    /// all bytes gets a task, which sends the rest.
     fn send_taken(&self, buffers: &mut Buffers) {
-        // Only now: until the connections were taken, another thread could add replies.
+        // Send the replication stream only now: until the connections were taken, another thread could add replies.
         self.thread.send_stream();
         if let Err(error) = buffers.send() {
             tracing::warn!("Sending by io_uring has failed: {error}");

@@ -27,7 +27,7 @@ impl Connection {
         }
     }
 
-    /// Waits like [`Connection::wait`]. If it `reads_on`, it also reads requests up to their limit, and so notices
+    /// Waits like [`Connection::wait`]. If `reads_on` is set, it also reads requests up to their limit, and so notices
     /// when the client disconnects.
     pub(super) async fn wait_on<S: ClientStream, T>(
         &mut self,
@@ -132,7 +132,7 @@ impl Connection {
             ReplyMode::On => {
                 info.output_bytes_max(&batch.config.clients.client_output_buffer_limit)
             }
-            // With replies off, nothing will wait.
+            // With CLIENT REPLY OFF or SKIP, the reply will not be queued.
             _ => usize::MAX,
         };
         bytes_max.saturating_sub(self.replies.len() + info.outbox.bytes())

@@ -1,4 +1,4 @@
-//! Client sockets in the runtime.
+//! Client sockets that are registered with the tokio runtime.
 
 use socket2::Socket;
 use std::io;

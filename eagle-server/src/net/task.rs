@@ -24,24 +24,24 @@ use tokio::net::{TcpStream, UnixStream};
 /// After this many waits in a row that were only for requests, the connection is parked.
 const CALM_WAITS_MIN: u32 = 8;
 
-/// What it takes from a connection's credit to get a task. A turn without one adds 1.
+/// The credit that a connection pays to get a task. Each turn without a task earns 1.
 const TASK_COSTS: u32 = CALM_WAITS_MIN;
 
 /// The credit of a new connection, and the most there can be.
 pub(super) const CREDIT_MAX: u32 = 4 * TASK_COSTS;
 
-/// When a connection leaves its task, and where to.
+/// When a connection leaves its task, and where it goes.
 ///
-/// A slow command delays the tasks of its thread, but no parked connection. So a connection is parked as soon as it can
-/// be. But that takes several system calls, so one that needs a task again and again keeps it. Such tasks are spread over
-/// all workers, as they cannot move while they have something to do.
+/// A slow command delays the tasks of its thread, but no parked connection. So a connection is parked as soon as
+/// possible. But parking takes several system calls, so a connection that repeatedly needs a task keeps its task. Such
+/// tasks are spread over all workers, as they cannot move while they are busy.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leave {
-    /// It is parked as soon as it is idle.
+    /// The connection is parked as soon as it is idle.
     AtOnce,
-    /// It is parked when it has only waited for requests for some time.
+    /// The connection is parked when it has only waited for requests for some time.
     WhenCalm,
-    /// It goes to the next worker in turn as soon as it is idle, and has a task there.
+    /// As soon as the connection is idle, it moves to the next worker in turn and gets a task there.
     ToNextWorker,
 }
 
@@ -182,7 +182,7 @@ impl Connection {
             let mut input = connection.lend_input(room.filter(|_| !waits.is_trimmed));
             let event = if !waits.is_trimmed && input.is_empty() && connection.replies.is_empty() {
                 waits.calm += 1;
-                // If a slow script blocks this thread, its hook finds the connection there and serves it.
+                // If a slow script blocks this thread, its hook finds the connection in `parking` and serves it.
                 parking.put(connection);
                 let event = poll_fn(|cx| poll_parked(&info, &parking, &mut stream, &mut input, cx));
                 let event = event.await;
@@ -252,8 +252,8 @@ impl Connection {
         }
     }
 
-    /// Waits while a script's hook could not serve the connection: it has unsent replies, a part of a request, or no read buffer.
-    /// Reads into `input`, if there is one.
+    /// Waits in the states in which a script's hook cannot serve the connection: it has unsent replies, a partial
+    /// request, or no read buffer. Reads into `input`, if there is one.
     async fn wait_busy<S: ClientStream>(
         &mut self,
         stream: &mut S,
@@ -299,7 +299,7 @@ impl Connection {
             Event::Alert(Alert::Killed) | Event::Ended => return false,
             Event::Alert(Alert::Trim) => {
                 waits.is_trimmed = self.give_back_input();
-                // It has been silent for seconds.
+                // The client has been idle for seconds.
                 waits.calm = CALM_WAITS_MIN;
             }
             Event::Alert(Alert::Mail | Alert::Pages) => {}

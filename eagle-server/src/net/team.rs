@@ -1,4 +1,4 @@
-//! What the workers know of each other, and which of them gets a connection.
+//! The state that the workers share, and the choice of a worker for a connection.
 
 use super::balance::{Balance, Load, Step};
 use super::group::Group;
@@ -26,9 +26,9 @@ pub(super) struct Member {
     pub(super) stuck: Arc<AtomicBool>,
     /// Bounded by `maxclients` and the limit of open files.
     pub(super) arrivals: Mutex<VecDeque<Arrival>>,
-    /// Something has arrived.
+    /// Notified when a connection is added to `arrivals`.
     pub(super) has_arrivals: Notify,
-    /// The worker is to end.
+    /// Notified when the worker must end.
     pub(super) is_dismissed: Notify,
 }
 
@@ -57,12 +57,12 @@ impl Member {
 /// All workers.
 pub(super) struct Team {
     members: Vec<Arc<Member>>,
-    /// For each worker, the one whose group gets its parked connections: itself while its own is in use. Written under
-    /// the lock of `balance`.
+    /// For each worker, the worker whose group gets its parked connections: itself while its own group is in use.
+    /// Written under the lock of `balance`.
     heirs: Vec<AtomicUsize>,
-    /// `None` if connections stay with the worker that has got them.
+    /// `None` if connections stay with the worker that they were first assigned to.
     balance: Option<Mutex<Balance>>,
-    /// Whose turn it is to get a task.
+    /// The round-robin counter that picks the worker for the next task.
     next: AtomicUsize,
     pub(super) spare: Spare,
 }
@@ -95,7 +95,7 @@ impl Team {
         self.heirs[index].load(Ordering::Relaxed)
     }
 
-    /// Hands a connection to the next worker in turn. It passes by those that are held up, if there is another.
+    /// Hands a connection to the next worker in turn. Skips stuck or stalled workers if another one is available.
     pub(super) fn assign(&self, arrival: Arrival) {
         let (count, now) = (self.members.len(), now_ns());
         let first = self.next.fetch_add(1, Ordering::Relaxed) % count;
@@ -109,7 +109,7 @@ impl Team {
         }
     }
 
-    /// Hands on the connections that `member` has not begun to serve.
+    /// Reassigns the connections that `member` has not begun to serve.
     pub(super) fn reassign_arrivals(&self, member: &Member) {
         let arrivals = std::mem::take(&mut *member.arrivals.lock());
         arrivals.into_iter().for_each(|one| self.assign(one));
@@ -122,7 +122,7 @@ impl Team {
         idle.or_else(|| all().find(|member| !member.heartbeat.is_stalled(now_ns)))
     }
 
-    /// Takes the report of a worker, and opens or closes a group if that follows from it.
+    /// Records the load report of a worker, and opens or closes a group if that causes a split or a merge.
     pub(super) fn report(&self, index: usize, load: Load, now_ns: u64) -> Option<Step> {
         let mut balance = self.balance.as_ref()?.lock();
         let is_stalled = |other: usize| self.members[other].heartbeat.is_stalled(now_ns);

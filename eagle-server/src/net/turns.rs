@@ -1,6 +1,7 @@
-//! The end of a connection's turn, when clients in broadcast mode are told what it has changed.
+//! The end of a connection's turn, when clients with CLIENT TRACKING BCAST get invalidations for the keys that the turn
+//! changed.
 //!
-//! In Redis a slow command blocks everybody and does not end the turn. Here other clients go on meanwhile. So the
+//! In Redis a slow command blocks all clients and does not end the turn. Here other clients go on meanwhile. So the
 //! connection keeps the changes of its turn until the reply is complete, but no longer than `TURN_MAX`.
 
 use super::connection::{Connection, Event, Progress};
@@ -15,7 +16,8 @@ use std::time::Duration;
 const TURN_MAX: Duration = Duration::from_millis(100);
 
 impl Connection {
-    /// Ends the turn after its requests have run. If the last one replies later (`progress`), the turn goes on then.
+    /// Ends the turn after its requests have run. If the last request has a deferred reply (`progress`), the turn is
+    /// kept, and continues when the reply arrives.
     pub(super) fn end_turn(&mut self, progress: &Progress) {
         if matches!(progress, Progress::Later(_)) && !self.session.info.is_waiting() {
             self.session.turn_changes = self.thread.turn.take();
@@ -37,8 +39,8 @@ impl Connection {
     ) -> Option<()> {
         let info = self.session.info.clone();
         info.blocked.store(true, Ordering::Relaxed);
-        // Only in WAIT does the client's disconnecting count. Redis runs any other command at once, and also the
-        // requests sent behind it, before it sees that the connection has ended.
+        // Only WAIT is ended by a disconnect of the client. Redis runs any other command at once, and also the requests
+        // sent after it, before it sees that the connection has ended.
         let reads_on = info.is_waiting();
         let mut too_late = pin!(tokio::time::sleep(TURN_MAX));
         let mut can_wait =
@@ -79,7 +81,8 @@ impl Connection {
         Some(())
     }
 
-    /// Records what a WAIT must wait for: all changes that the client may know of, whoever made them.
+    /// Records the stream position that a WAIT must wait for: all changes that the client may have seen, including
+    /// those of other clients.
     #[inline]
     pub(super) fn note_written(&mut self) {
         let keyspace = &self.thread.node.keyspace;

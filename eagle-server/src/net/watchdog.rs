@@ -1,11 +1,11 @@
 //! The thread that gives the work of a stalled worker to the others.
 //!
 //! It sleeps until the timer of a [heartbeat](super::heartbeat) goes off. While a worker is stalled, the watchdog waits
-//! for that worker's sockets in its place, and queues what is ready for a worker that is free. The connections stay in
+//! for that worker's sockets in its place, and queues the ready connections for a free worker. The connections stay in
 //! their group, so nothing has to be undone when the slow command ends.
 //!
-//! It keeps no state: each round begins by asking who is stalled. A wrong answer does no harm, as any worker may serve any
-//! parked connection.
+//! The watchdog keeps no state: each round begins by checking which workers are stalled. A wrong answer does no harm,
+//! as any worker may serve any parked connection.
 
 use super::heartbeat::{STALL_NS, now_ns};
 use super::team::Team;
@@ -15,13 +15,14 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-/// The longest wait while a worker is stalled. No event tells that it goes on, or that another one has become free.
+/// The longest wait while a worker is stalled. No event reports that the worker has resumed, or that another worker has
+/// become free.
 const LOOK: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: STALL_NS as _,
 };
 
-/// Its thread ends when it is dropped.
+/// The watchdog's thread ends when this handle is dropped.
 pub(super) struct Watchdog {
     /// An `eventfd` that ends the thread.
     stop: Arc<OwnedFd>,
@@ -64,7 +65,7 @@ fn watch(team: &Team, stop: &OwnedFd) {
                 watched.push(PollFd::new(&*stalled.group, PollFlags::IN));
             }
         }
-        // After a signal, or for lack of memory, it just looks again.
+        // If `poll` fails because of a signal or for lack of memory, the loop just runs again.
         let _ = poll(&mut watched, timeout);
         if !watched[0].revents().is_empty() {
             return;

@@ -25,7 +25,7 @@ use tokio::task::{LocalSet, spawn_local};
 /// An accepted connection on its way to a worker.
 pub enum Incoming {
     Tcp(std::net::TcpStream),
-    /// Before its handshake.
+    /// A TLS connection before its handshake.
     Tls(std::net::TcpStream),
     Unix(std::os::unix::net::UnixStream, String),
 }
@@ -73,7 +73,7 @@ impl Pool {
     pub fn join(self) {
         drop(self.watchdog);
         let mut members: Vec<_> = self.workers.into_iter().map(Worker::join).collect();
-        // Only now: one of the others may have started it.
+        // Take the spare worker only now: another worker may have started it.
         let spare = self.team.spare.worker.lock().take();
         members.extend(spare.map(Worker::join));
         for member in members {
@@ -91,7 +91,7 @@ pub(super) struct Spare {
 }
 
 impl Spare {
-    /// `None` if it cannot be started.
+    /// Starts the spare worker if necessary, and returns its `Member`. `None` if the worker cannot be started.
     pub(super) fn member(&self) -> Option<Arc<Member>> {
         let mut worker = self.worker.lock();
         if worker.is_none() {
@@ -102,7 +102,7 @@ impl Spare {
     }
 }
 
-/// Its thread is told to end when it is dropped.
+/// Dropping a worker tells its thread to end.
 struct Worker {
     member: Arc<Member>,
     thread: Option<JoinHandle<()>>,
@@ -190,7 +190,8 @@ async fn serve(node: Arc<Node>, seat: Rc<Seat>, group: AsyncFd<Arc<Group>>) {
             () = &mut dismissal => break,
             () = &mut debug_sleep => break,
         }
-        // Each stays in the queue until its task runs, so that it can be handed on if this worker stalls before.
+        // Each connection stays in the queue until its task runs, so that it can be reassigned if this worker stalls
+        // first.
         let count = member.arrivals.lock().len();
         for _ in 0..count {
             spawn_local(arrival::serve_next(reactor.clone()));

@@ -13,7 +13,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Makes the tail a chunk if it is long enough. Returns whether it was.
+    /// Moves the tail to the spool as a chunk, if it is long enough. Returns whether it did.
     #[inline]
     pub fn seal_if_long(&mut self, spool: &Spool) -> bool {
         let is_long = self.tail.len() >= CHUNK_BYTES;

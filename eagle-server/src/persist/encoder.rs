@@ -33,7 +33,7 @@ pub(super) struct Encoder {
     left_out: Mutex<LeftOut>,
 }
 
-/// A value of which some pieces are encoded.
+/// The state of a value that is being encoded piece by piece.
 pub(super) enum PieceWriter {
     Rdb(piece_writer::PieceWriter),
     Requests(requests::PieceWriter),
@@ -49,7 +49,7 @@ impl Encoder {
         }
     }
 
-    /// Appends what selects the database of the following keys.
+    /// Appends the opcode or SELECT that sets the database of the following keys.
     pub fn select(&self, out: &mut Vec<u8>, db: u8) {
         match self.is_rdb {
             true => writer::write_select(out, db),
@@ -121,12 +121,12 @@ impl Encoder {
         }
     }
 
-    /// The keys that were left out so far, as a whole or in part, because the reader has no form for them.
+    /// The keys that were wholly or partly left out so far, because the target RDB format cannot represent them.
     pub fn take_left_out(&self) -> LeftOut {
         std::mem::take(&mut self.left_out.lock())
     }
 
-    /// Logs what the reader lacks. Returns whether that is the whole value.
+    /// Records what the target format cannot represent. Returns whether the whole value must be left out.
     fn is_left_out(&self, lack: Option<Lack>) -> bool {
         if let Some(lack) = lack {
             self.left_out.lock().note(lack, self.format);

@@ -11,7 +11,7 @@ use eagle_core::store::{
     Ttl, View,
 };
 
-/// Parts of a string of this length that have only zeros are not stored, as in a sparse bitmap.
+/// A string is stored in parts of this length. Parts that are all zeros, as in a sparse bitmap, are skipped.
 const ZEROS_BYTES: usize = 16 << 10;
 
 /// The result of storing a piece. The inner error says how the piece contradicts earlier ones.
@@ -28,14 +28,14 @@ pub(super) struct LargeValue<'k> {
     groups: Groups,
 }
 
-/// The names by which the pieces of a stream's groups are stored.
+/// The group and consumer names under which the next pieces of a stream are stored.
 #[derive(Default)]
 struct Groups {
     /// The last group, and its last consumer.
     group: Vec<u8>,
     consumer: Vec<u8>,
-    /// A file lists the pending entries of a group before their consumers. Until then they belong to a consumer with this
-    /// random name, which is removed at the end of the group.
+    /// A file lists the pending entries of a group before their consumers. Until their consumer is read, the entries
+    /// belong to a consumer with this random name, which is removed at the end of the group.
     holder: [u8; 32],
 }
 

@@ -1,8 +1,8 @@
 //! Recognising the snapshot file that the pool itself wrote last.
 //!
 //! The pool has everything in its last snapshot, and later changes too, so a start does not load that file. Any other
-//! file, even an earlier snapshot of the same pool, was put there by somebody who wants that data back. So snapshots
-//! are numbered, and the pool remembers:
+//! file, even an earlier snapshot of the same pool, was put there by an operator who wants to restore that data. So
+//! snapshots are numbered, and the pool remembers:
 //!
 //! ```text
 //!   place    where a start looks for the snapshot file
@@ -55,9 +55,9 @@ impl SnapshotRecord {
     }
 }
 
-/// Identifies the folder of `path`, whatever path leads there; never zero, which means none. It does not use the
-/// name, as another folder may have that while a file system is not mounted. It uses the folder's creation time to
-/// tell file systems apart, as device numbers may change at each boot.
+/// Identifies the directory and file name of `path`, whichever path leads to the directory. Never zero, which means
+/// none. The directory's name is not used, as another directory may have that name while a file system is not mounted.
+/// The directory's creation time tells file systems apart, as device numbers may change at each boot.
 fn place_of(path: &Path) -> u64 {
     place_by(path, |folder| {
         let made = folder.created().ok()?.duration_since(UNIX_EPOCH).ok()?;

@@ -128,7 +128,8 @@ pub struct Options {
     pub replaces: bool,
     /// Load expired keys too: this node is a replica, and its primary will delete them.
     pub keeps_expired: bool,
-    /// Replicas of this node have the expired keys, so send them the deletions: as UNLINK if true, else as DEL.
+    /// Set if replicas of this node have the expired keys, so that their deletion must be replicated: as UNLINK if
+    /// true, else as DEL.
     pub tells_expired: Option<bool>,
     /// The dataset is built beside the one being served.
     pub is_staged: bool,
@@ -393,7 +394,7 @@ fn take_large(
     }
     let finished = read.and_then(|()| {
         transaction(keyspace, worker, key, options, |view| {
-            // First, as a key that has expired is not found.
+            // Touch the key before setting its expiry, as an expired key is not found.
             options.touch(view, db, key, entry.last_use);
             let set = view.set_ttl(db, key, entry.expires_at_ms);
             set.map(drop).map_err(LoadError::Store)

@@ -57,7 +57,7 @@ impl Progress {
     }
 }
 
-/// `done` in percent of `total`. That is 0 while it is not known, as for a snapshot that is sent while it is made.
+/// `done` as a percentage of `total`. Returns 0 while `total` is unknown (0), as in a diskless sync.
 pub fn percent_of(done: u64, total: u64) -> f64 {
     match total {
         0 => 0.0,
@@ -82,14 +82,14 @@ impl Loading {
         LoadGuard(self)
     }
 
-    /// The same for a dataset that is built beside the one being served. Only commands that would replace the dataset
-    /// are refused.
+    /// Like `begin`, for a dataset that is built beside the one being served. Only commands that would replace the
+    /// dataset are refused.
     pub fn begin_aside(&self, total_bytes: u64, now_s: u64) -> LoadGuard<'_> {
         self.is_aside.store(true, Relaxed);
         self.begin(total_bytes, u64::MAX, now_s)
     }
 
-    /// Whether such a dataset is being built.
+    /// Whether a dataset is being built beside the one being served.
     #[inline]
     pub fn is_aside(&self) -> bool {
         self.is_aside.load(Relaxed)
@@ -164,7 +164,7 @@ impl Drop for LoadGuard<'_> {
     }
 }
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use LoadGuard as Turn;
 

@@ -1,8 +1,8 @@
-//! KeyDB can expire single members of a collection (EXPIREMEMBER). Its RDB files have that after the key, as two
-//! notes for each member: `keydb-subexpire-key` with the name and `keydb-subexpire-when` with the time in Unix
-//! milliseconds.
+//! KeyDB can expire single members of a collection (EXPIREMEMBER). Its RDB files store these expiries after the key, as
+//! two notes (AUX fields) for each member: `keydb-subexpire-key` with the name and `keydb-subexpire-when` with the time
+//! in Unix milliseconds.
 //!
-//! Hash fields can expire here too. Members of other collections cannot, so a file that has such is refused.
+//! Hash fields can expire here too. Members of other collections cannot, so a file with such members is rejected.
 //! Otherwise they would silently stay forever.
 
 use eagle_core::store::{Access, FieldRule, Keyspace, Kind, Worker, key_slot, staged};
@@ -18,7 +18,7 @@ pub const TIME: &[u8] = b"keydb-subexpire-when";
 /// Collects these notes while a file is read.
 #[derive(Default)]
 pub struct MemberExpiry {
-    /// The last key read; `None` if it was skipped.
+    /// The database of the last key read; `None` if that key was skipped.
     key: Option<u8>,
     name: Vec<u8>,
     member: Vec<u8>,
@@ -34,7 +34,7 @@ impl MemberExpiry {
         }
     }
 
-    /// Handles a note of the file if it is one of these; returns whether it was.
+    /// Handles a note if it is one of the two `keydb-subexpire` notes; returns whether it was.
     pub fn take(
         &mut self,
         keyspace: &Keyspace,

@@ -1,8 +1,8 @@
 //! How a long walk through the keyspace shares the processors with threads that serve clients.
 //!
-//! The walk gives up its turn after a short time, so that they need not wait for the scheduler to end it. But if it gets
-//! the processor back late, others have much to do, and each turn given up costs it dearly. Then it works for longer before it
-//! does so again, and gets nearly its share on a busy machine too.
+//! The walk yields after a short time, so that those threads need not wait for the scheduler to preempt it. But if the
+//! walk gets the processor back late, the machine is busy and each yield is expensive. Then it works for longer before
+//! it yields again, and so gets nearly its fair share on a busy machine too.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// The least time to work between two pauses.
 const WORK_MIN: Duration = Duration::from_micros(100);
 
-/// The most, however late the processor came back. A client may have to wait for so long.
+/// The most time to work between two pauses, however late the processor came back. A client may have to wait this long.
 const WORK_MAX: Duration = Duration::from_millis(1);
 
 /// The pace of one thread.
@@ -19,7 +19,7 @@ pub(crate) struct Pace {
     resumed: Instant,
     /// Processor time that the thread had used by then.
     used: Duration,
-    /// How much more it may use before the next pause.
+    /// How much more processor time the thread may use before the next pause.
     work: Duration,
 }
 
@@ -33,9 +33,9 @@ impl Pace {
         }
     }
 
-    /// Lets other threads have the processor, if this one has used it for long enough. Call it often, with nothing locked.
+    /// Yields the processor if this thread has used it for long enough. Call it often, with nothing locked.
     pub fn give_way(&mut self) {
-        // To read this clock costs less than the other one, which never runs ahead of it.
+        // Check the wall clock first: it is cheaper to read, and the thread's processor time never runs ahead of it.
         if self.resumed.elapsed() < self.work || processor_time() - self.used < self.work {
             return;
         }

@@ -15,10 +15,10 @@ pub(super) const LOCKED: &str = "the entry was found in this view, whose slot is
 /// About how many bytes of a value make a piece.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// What an element counts for besides its bytes, so that a piece of small elements takes no longer than others.
+/// The cost of an element in addition to its bytes, so that a piece of small elements takes no longer than others.
 const ELEMENT_BYTES: usize = 32;
 
-/// The same for an element with a block of its own while the pool is paged, when each may be read from the disk.
+/// The extra cost of an element with a block of its own while the pool is paged, as each block may need a disk read.
 const PAGED_ELEMENT_BYTES: usize = 2 << 10;
 
 /// The work that is left for one piece.
@@ -64,7 +64,7 @@ impl Budget {
 pub(super) enum Element<'v> {
     /// Of a list or a set.
     Plain(&'v [u8]),
-    /// It may have expired.
+    /// A hash field, which may have expired.
     Field(HashField<'v>),
     Scored(&'v [u8], f64),
     Indexed(u64, &'v [u8]),
@@ -321,7 +321,7 @@ impl StreamPosition {
         (self.stage, self.from) = (stage, StreamId::MIN);
     }
 
-    /// Notes the ID that comes next. Returns whether it is left for the next piece.
+    /// Records the next ID. Returns whether the budget is spent, so that the next piece starts at this ID.
     fn stops_at(&mut self, id: StreamId, budget: &Budget) -> bool {
         self.from = id;
         budget.is_spent()

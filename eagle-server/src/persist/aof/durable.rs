@@ -52,13 +52,13 @@ impl Durable {
     pub(super) fn advance(&self, position: u64) {
         self.position.store(position, Ordering::Release);
         let mut waiting = self.waiting.lock();
-        // Wakes them in the order they came.
+        // Wake the waiters in the order of their arrival.
         let ready: Vec<_> = waiting.extract_if(.., |(at, _)| *at <= position).collect();
         drop(waiting);
         ready.into_iter().for_each(|(_, waker)| waker.wake());
     }
 
-    /// Makes replies wait from now on, or stops that and releases all that wait.
+    /// Turns waiting for the disk on or off. Turning it off releases all waiting replies.
     pub(super) fn set_awaited(&self, is_awaited: bool) {
         let was_awaited = self.is_awaited.swap(is_awaited, Ordering::AcqRel);
         if was_awaited && !is_awaited {

@@ -1,8 +1,8 @@
 //! Writing the append-only files: the last incremental file grows, and a rewrite changes the manifest.
 //!
 //! An incremental file holds the replication stream as it is in the log ring, byte for byte. It must begin with a
-//! SELECT. This node's own stream has one there; that of a replica, copied from its primary, may not, so one is
-//! written first. Time stamps and [sums](super::sum) are written between two records.
+//! SELECT. A primary's stream has a SELECT at that point. A replica's stream, copied from its primary, may not, so a
+//! SELECT is written first. Time stamps and [sums](super::sum) are written between two records.
 
 use super::growing::GrowingFile;
 use super::manifest::{AofPlace, BaseForm, Manifest};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct AppendError {
     pub error: io::Error,
-    /// This many of them were written, and cannot be removed again.
+    /// This many bytes of the stream were written, and cannot be removed again.
     pub kept: usize,
     /// Half a `#` line was written and cannot be removed, so nothing after it can be read.
     pub is_spoiled: bool,
@@ -42,7 +42,7 @@ pub(super) struct Files {
     position: u64,
     /// The file ends between two records.
     is_between: bool,
-    /// This many bytes of it are on disk.
+    /// This many bytes of the file are synced to disk.
     synced: u64,
     /// The file is not in the manifest yet, because its base is still being written.
     is_temporary: bool,
@@ -145,7 +145,7 @@ impl Files {
         })
     }
 
-    /// The folder, and the files in it.
+    /// The directory of the files, and their manifest.
     pub fn present(&self) -> (AofPlace, Manifest) {
         (self.place.clone(), self.manifest.clone())
     }
@@ -190,8 +190,8 @@ impl Files {
         self.is_between = true;
     }
 
-    /// Appends the next part of the stream: all of it or, if possible, nothing. `ends_between`: it ends with a
-    /// complete record.
+    /// Appends the next part of the stream. After an error, a partial write is removed if possible. `ends_between`:
+    /// `bytes` ends with a complete record.
     pub fn append(&mut self, bytes: &[u8], ends_between: bool) -> Result<(), AppendError> {
         match Sum::of(bytes, self.synced).filter(|_| self.is_between) {
             None => self.write(&[], bytes, ends_between),
@@ -358,9 +358,9 @@ impl Files {
     }
 }
 
-/// Decides where to continue a file after a crash. It may be longer than the pool has noted (`from`), as the crash
-/// came in between; those bytes are in the log ring too. If both agree, the file is continued after them. Cutting
-/// them off, even for a moment, would put confirmed writes at risk.
+/// Decides where to continue a file after a crash. The file may be longer than the pool has recorded (`from`), if the
+/// crash came between the write and that record. The extra bytes are in the log ring too. If file and ring agree, the
+/// file is continued after those bytes: truncating them, even for a moment, would put acknowledged writes at risk.
 fn keep_written(keyspace: &Keyspace, file: &File, from: &Resume) -> io::Result<Resume> {
     let more = file.metadata()?.len().saturating_sub(from.bytes);
     let mut tail = vec![0; more as usize];
@@ -457,7 +457,7 @@ pub(super) fn leave_base(
     Ok(())
 }
 
-/// Removes what a killed process left unfinished: temporary files, and files that had not entered the manifest yet.
+/// Removes the unfinished files of a killed process: temporary files, and files that had not entered the manifest yet.
 pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
     let manifest = read(place)?;
     let coming = [BaseForm::Rdb, BaseForm::Requests].map(|form| {

@@ -1,7 +1,7 @@
-//! The form of a request in an append-only file: where it ends, or what is wrong with it.
+//! The syntax of a request in an append-only file: where it ends, or what is wrong with it.
 //!
 //! As in Redis, the lines with counts and lengths may end in LF alone, and the two bytes after an argument need not be
-//! CR LF. What stands there is remembered: if the next line makes no sense, it tells why.
+//! CR LF. The scanner remembers such a deviation: if the next line is invalid, the deviation explains why.
 
 use std::fmt;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub enum Flaw {
     Length,
     /// An argument is longer or shorter than its length says.
     OtherLength,
-    /// An argument should be longer than the rest of the file, but more requests follow.
+    /// An argument's declared length exceeds the rest of the file, but more requests follow.
     LengthBeyondOthers,
     LineFeedAlone,
     ReturnTwice,
@@ -53,7 +53,7 @@ impl Flaw {
         }
     }
 
-    /// Whether a program that takes the file for text has changed all of it.
+    /// Whether the flaw suggests that a text tool has converted the whole file (its line endings or encoding).
     pub fn is_conversion(self) -> bool {
         matches!(
             self,
@@ -84,14 +84,14 @@ impl fmt::Display for Flaw {
     }
 }
 
-/// How a text begins.
+/// The result of scanning the start of a text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scan {
-    /// With a request of this length.
+    /// A complete request of this length.
     Whole(usize),
-    /// With a part of a request, which is at least this long.
+    /// An incomplete request, which will be at least this long.
     Part(usize),
-    /// With something else: see [`Scanner::broken`].
+    /// Not a request: see [`Scanner::broken`].
     Broken,
 }
 
@@ -123,12 +123,13 @@ impl Scanner {
         &self.words
     }
 
-    /// The first place that is not as Redis writes it. A whole request may have one, too.
+    /// The offset and kind of the first deviation from the form that Redis writes. A whole request may have one, too.
     pub fn broken(&self) -> Option<(usize, Flaw)> {
         self.broken
     }
 
-    /// Moves `at` to the end of the request; false if that is not in `text`. On an error `at` stands where it is.
+    /// Moves `at` to the end of the request; false if the request does not end in `text`. On an error, `at` is the
+    /// offset of the error.
     fn request(&mut self, text: &[u8], at: &mut usize) -> Result<bool, Flaw> {
         let Some(count) = number(text, at, b'*', Flaw::Count)? else {
             return Ok(false);
@@ -158,7 +159,7 @@ impl Scanner {
     }
 }
 
-/// The number in the line at `at`, which moves behind it; `None` if the line does not end in `text`.
+/// Parses the number in the line at `at`, and moves `at` past the line. `None` if the line does not end in `text`.
 fn number(text: &[u8], at: &mut usize, sign: u8, flaw: Flaw) -> Result<Option<usize>, Flaw> {
     let line = &text[*at..];
     let line = &line[..line.len().min(LINE_BYTES_MAX)];

@@ -1,7 +1,7 @@
 //! Finding the append-only files at startup.
 //!
-//! Redis before version 7 keeps one file, beside the folder. It becomes the base of a new manifest: the manifest is
-//! written first, then the file is moved. A start that finds only the first step done does the second.
+//! Redis before version 7 keeps one file, outside the AOF directory. That file becomes the base of a new manifest: the
+//! manifest is written first, then the file is moved. A start that finds only the first step done does the second.
 
 use super::manifest::{AofPlace, Manifest, ManifestError};
 use crate::whole_file::{disk, sync_folder};
@@ -16,12 +16,12 @@ use std::path::PathBuf;
 pub struct FoundFiles {
     pub place: AofPlace,
     pub manifest: Manifest,
-    /// When they were last written or put there, in nanoseconds since 1970.
+    /// When the files were last written or copied into place, in Unix nanoseconds.
     pub changed_at_ns: i64,
 }
 
 impl FoundFiles {
-    /// Looks for files. The error text is meant as the last line in the log about it; more details are logged before.
+    /// Looks for the files. Logs the details of an error, and returns the final line for the caller to log.
     pub fn look(place: &AofPlace) -> Result<Option<FoundFiles>, String> {
         let manifest = Manifest::read(place).map_err(|error| told(&error))?;
         let mut manifest = manifest.unwrap_or_default();
@@ -48,7 +48,7 @@ impl FoundFiles {
     }
 }
 
-/// Logs what is wrong with a manifest, except for the last line, which it returns.
+/// Logs the details of a manifest error, and returns the final line for the caller to log.
 fn told(error: &ManifestError) -> String {
     if let ManifestError::Invalid { line, .. } = error {
         tracing::warn!("*** FATAL AOF MANIFEST FILE ERROR ***");
@@ -101,7 +101,7 @@ fn move_single(place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
     sync_folder(&place.single())
 }
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use FoundFiles as Found;
 

@@ -1,11 +1,12 @@
-//! The incremental file that grows, with what the system has said about its syncs.
+//! The incremental file that is being appended to, and the sync errors that the kernel has reported for it.
 
 use crate::whole_file::disk;
 use eagle_core::process::SyncErrors;
 use std::fs::File;
 use std::io;
 
-/// An open incremental file. It has only one descriptor, so that no other one hears of an error instead.
+/// An open incremental file. It has only one descriptor, so that a sync error cannot be reported to another descriptor
+/// instead.
 #[derive(Debug)]
 pub(super) struct GrowingFile {
     file: File,
@@ -44,7 +45,7 @@ mod tests {
     use crate::whole_file::testing::folder;
     use rustix::io::Errno;
 
-    /// The system tells of a failure once. The sync that hears of it may be on another thread than the last one.
+    /// The kernel reports a sync failure only once, and possibly to another thread than the one that syncs last.
     #[test]
     fn a_later_sync_does_not_make_the_file_whole() {
         let folder = folder();

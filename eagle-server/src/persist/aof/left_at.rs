@@ -21,11 +21,11 @@ use std::path::Path;
 /// The `# left at` line, which tells whether a snapshot is newer than the files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeftAtLine {
-    /// Snapshots begun before this second may have less than the files.
+    /// Snapshots begun before this Unix second may lack changes that the files have.
     since_s: u64,
-    /// The length of the last file then.
+    /// The length of the last file when `appendonly` was turned off.
     bytes: u64,
-    /// The fingerprint of the snapshot file that existed then; zeros if there was none.
+    /// The fingerprint of the snapshot file at that time; zeros if there was none.
     beside: [u8; 16],
 }
 
@@ -58,7 +58,7 @@ impl Manifest {
         self.left.as_ref().is_some_and(is_as_left)
     }
 
-    /// Whether the snapshot with this fingerprint and these marks was written after the files were left.
+    /// Whether the snapshot with this fingerprint and these marks was written after the files were abandoned.
     pub fn is_older_than(&self, place: &AofPlace, (print, marks): &([u8; 16], Marks)) -> bool {
         let is_later = |line: &LeftAtLine| marks.begun_s >= line.since_s && *print != line.beside;
         self.is_left(place) && self.left.as_ref().is_some_and(is_later)
@@ -76,7 +76,8 @@ pub fn leave(place: &AofPlace, snapshot: &Path, since_s: u64) -> io::Result<()> 
     note(place, |_| Ok((since_s, beside)))
 }
 
-/// The same for files that may have been left long ago: snapshots begun after the last write to them are newer.
+/// Like `leave`, for files that may have been abandoned long ago: snapshots begun after the last write to them are
+/// newer.
 pub fn leave_late(place: &AofPlace) -> io::Result<()> {
     note(place, |last| {
         let written_s = fs::metadata(last)?.mtime();
@@ -133,7 +134,7 @@ mod tests {
         };
         assert!(!is_older_than([1; 16], 8), "they have not been left");
         leave(&place, &snapshot, 7).unwrap();
-        // Recorded later, it knows less.
+        // `leave_late` knows less than `leave`, so it must not replace the line.
         leave_late(&place).unwrap();
         assert!(is_older_than([1; 16], 7) && is_older_than([1; 16], 8));
         assert!(!is_older_than([1; 16], 6) && !is_older_than(before, 7));

@@ -13,7 +13,7 @@
 //! *First* means that there is no base yet, so the files are of no use yet. Changes after the base's cut go to an
 //! incremental file that is not in the manifest. The stream is replaced when a replica takes over another dataset.
 //!
-//! Two threads work here: the [writer](super::writer), while there is an incremental file, and one that
+//! Two threads work here: the [writer](super::writer), while there is an incremental file, and a thread that
 //! [rewrites](super::rewrite). Both lock [`Files`] while they change files, but never while they wait for slots.
 
 use super::durable::Durable;
@@ -84,9 +84,9 @@ pub struct AppendLog {
     writer: Mutex<Option<JoinHandle<()>>>,
     /// Held during a rewrite.
     pub(super) rewriting: Mutex<()>,
-    /// Threads that rewrite, or did lately.
+    /// Rewrite threads that are running or have ended recently.
     rewriters: Mutex<Vec<JoinHandle<()>>>,
-    /// What fails now, as bits; see [`writer`](super::writer).
+    /// The current failures, as bits; see [`writer`](super::writer).
     pub(super) trouble: AtomicU8,
     /// The writer must sync now, whatever the policy.
     pub(super) is_sync_wanted: AtomicBool,
@@ -137,7 +137,7 @@ pub struct Past {
     pub failures: u64,
     pub has_failed: bool,
     pub took_s: Option<u64>,
-    /// After repeated failures: the last delay, and since when the next rewrite waits.
+    /// After repeated failures: the last delay, and the time at which the current wait began.
     pub(super) delay: u64,
     pub(super) waits_since_s: Option<u64>,
 }
@@ -182,7 +182,7 @@ impl AppendLog {
         self.state.lock().mode != Mode::Off
     }
 
-    /// Has the writer sync what it has written, whatever the policy. [`OnDisk`] tells when that is done.
+    /// Makes the writer sync the file, whatever the policy. [`OnDisk`] tells when the sync is done.
     pub(crate) fn sync_soon(&self) {
         self.is_sync_wanted.store(true, Relaxed);
         self.state.lock().writer.iter().for_each(Thread::unpark);
@@ -264,7 +264,8 @@ impl AppendLog {
         }
     }
 
-    /// Call it when the stream may have been replaced: what is on disk of the old one must not count for the new one.
+    /// Forgets the synced position. Call it when the stream may have been replaced: a position in the old stream must
+    /// not count for the new one.
     pub fn doubt_on_disk(&self) {
         self.on_disk.forget();
         self.wake_writer();
@@ -304,8 +305,8 @@ impl AppendLog {
         was_off
     }
 
-    /// Turns it on and continues the existing files from their end. Returns false if they cannot be continued.
-    /// Deletes files no longer in use, unless `keeps_history`.
+    /// Turns the append-only file on and continues the existing files from their end. Returns false if they cannot be
+    /// continued. Deletes files no longer in use, unless `keeps_history`.
     pub fn go_on(
         self: &Arc<Self>,
         place: &AofPlace,
@@ -421,7 +422,7 @@ impl AppendLog {
         rewrite.progress.cut.get().copied().filter(|_| is_due)
     }
 
-    /// Records that the writer has started that file, or failed to.
+    /// Records whether the writer has started the next incremental file at the cut.
     pub(super) fn note_switched(&self, has_switched: bool) {
         let state = &mut *self.state.lock();
         if let Some(rewrite) = &mut state.rewrite {
@@ -439,7 +440,7 @@ impl AppendLog {
         if state.ends_at.is_none() {
             tracing::warn!("The dataset is another one: the append-only file begins anew");
             (state.mode, state.is_scheduled) = (Mode::First, true);
-            // What has failed concerns the old files, and the next writer would not know of it.
+            // Earlier failures concern the old files, and the next writer would not know of them.
             self.trouble.store(0, Relaxed);
         }
         self.settle(&mut state);

@@ -21,7 +21,7 @@ use std::io::{self, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-/// The longest line, with its end.
+/// The longest line, including its newline.
 const LINE_BYTES_MAX: usize = 1024;
 
 /// Where the append-only files of a configuration are.
@@ -52,7 +52,7 @@ impl AofPlace {
         }
     }
 
-    /// The folder that holds them.
+    /// The directory that holds the files (`appenddirname`).
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -106,8 +106,8 @@ impl AofPlace {
         Ok(None)
     }
 
-    /// Temporary files whose names begin so can be deleted. If another server uses the folder too, only those with
-    /// this server's name.
+    /// The name prefix of the temporary files that may be deleted. If another server shares the directory, the prefix
+    /// includes this server's `appendfilename`.
     pub fn drafts(&self) -> io::Result<String> {
         Ok(match self.manifest_of_another()? {
             None => "temp-".to_owned(),
@@ -161,7 +161,7 @@ pub struct Manifest {
     pub history: Vec<Part>,
     /// Set if the dataset has changed without these files.
     pub left: Option<LeftAtLine>,
-    /// The highest numbers ever given.
+    /// The highest sequence numbers assigned so far.
     last_base: u64,
     last_increment: u64,
 }
@@ -174,7 +174,7 @@ pub enum ManifestError {
         error: io::Error,
     },
     Invalid {
-        /// Number and text of the wrong line, if it is a line that is wrong.
+        /// The number and text of the invalid line, if the error is in a line.
         line: Option<(usize, String)>,
         reason: &'static str,
     },
@@ -392,7 +392,7 @@ impl Manifest {
     }
 }
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use AofPlace as Place;
 

@@ -10,9 +10,9 @@
 //!
 //! # What the pool notes
 //!
-//! A start must decide whether to use the pool or these files. The pool wins if it has all their data. The files win
-//! if somebody else wrote to them or put them there: redis-server, or a restored backup. Their content does not show
-//! that, so the pool holds a note on the files ([`written`]), which must always match them:
+//! A start must decide whether to use the pool or these files. The pool wins if it has all their data. The files win if
+//! somebody else wrote to them or copied them into place: redis-server, or a restored backup. Their content does not
+//! show that, so the pool holds a note on the files ([`written`]), which must always match them:
 //!
 //! - [`Ledger::begin`](written::Ledger::begin) makes the note once the dataset is open or loaded, before the first
 //!   write;
@@ -60,6 +60,6 @@ pub use found_files::FoundFiles;
 pub use left_at::{leave, leave_late};
 pub use manifest::{AofPlace, Manifest, ManifestError, Part};
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use {found_files as found, found_files::FoundFiles as Found, manifest::AofPlace as Place};

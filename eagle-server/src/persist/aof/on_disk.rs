@@ -1,7 +1,8 @@
 //! How much of the replication stream a restart would find in the append-only files after a power cut. WAITAOF waits for
 //! that, and a replica reports it to its primary.
 //!
-//! [`Durable`](super::Durable) cannot tell: it also lets replies go that are only written, or whose sync has failed.
+//! [`Durable`](super::Durable) cannot be used for this: it also releases replies whose changes are written but not
+//! synced, or whose sync has failed.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -34,7 +35,7 @@ impl OnDisk {
         self.known.lock().round
     }
 
-    /// Records the position, unless it was forgotten since `round`: then it may be one of another stream.
+    /// Records the position, unless `forget` was called since `round`: then the position may belong to another stream.
     pub(super) fn note(&self, round: Round, position: Option<u64>) {
         let mut known = self.known.lock();
         if known.round == round && known.position != position {

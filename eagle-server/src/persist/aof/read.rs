@@ -22,7 +22,7 @@ const ROOM_BYTES: usize = 4 << 20;
 /// The longest `#` line.
 const REMARK_BYTES_MAX: usize = 1024;
 
-/// How far to look for requests behind an argument that seems to be longer than the file.
+/// How far to search for further requests after an argument that seems to extend beyond the end of the file.
 const FOLLOWERS_BYTES_MAX: usize = 1 << 20;
 
 /// Why there is no next request.
@@ -55,7 +55,7 @@ pub struct Requests<R> {
     /// Where the window begins in the file.
     window_at: u64,
     scanner: Scanner,
-    /// Where the last request did not end in CR LF, and what stands there.
+    /// If an argument of the previous request was not followed by CR LF: the position, and the flaw.
     odd_end: Option<(u64, Flaw)>,
 }
 
@@ -91,7 +91,7 @@ impl<R: Read> Requests<R> {
                         self.len = len;
                         return Ok(true);
                     }
-                    // Not read on if there is not enough.
+                    // Read no further if the rest of the file is too short for the request.
                     Scan::Part(len) if len as u64 > self.left() => return Err(self.end_amid()?),
                     Scan::Part(_) => {}
                     Scan::Broken => return Err(self.format()?),
@@ -107,7 +107,7 @@ impl<R: Read> Requests<R> {
         }
     }
 
-    /// Passes a `#` line; false if its end must be read first.
+    /// Skips a `#` line. Returns false if its end is not in the window yet.
     fn pass_remark(&mut self) -> Result<bool, Fault> {
         let rest = &self.window[self.at..];
         let Some(end) = memchr::memchr2(b'\n', 0, rest) else {
@@ -132,19 +132,19 @@ impl<R: Read> Requests<R> {
         Ok(true)
     }
 
-    /// The bytes of the file from the present request on.
+    /// The number of bytes from the start of the current request to the end of the file.
     fn left(&self) -> u64 {
         (self.window.len() - self.at) as u64 + self.behind
     }
 
-    /// The first place of the present request that is not as Redis writes it.
+    /// The position and kind of the current request's first deviation from the form that Redis writes.
     fn broken(&self) -> Option<(u64, Flaw)> {
         let begin = self.window_at + self.at as u64;
         let broken = self.scanner.broken();
         broken.map(|(at, flaw)| (begin + at as u64, flaw))
     }
 
-    /// Why the next bytes are no request.
+    /// Diagnoses why the next bytes are not a request.
     fn format(&mut self) -> io::Result<Fault> {
         let rest = &self.window[self.at..];
         let is_request = rest.starts_with(b"*");
@@ -156,7 +156,7 @@ impl<R: Read> Requests<R> {
         }
         let position = self.window_at + self.at as u64;
         let start = Flaw::of_start(&self.window[self.at..], position == 0);
-        // What follows an argument with a wrong length or line end makes no sense.
+        // After an argument with a wrong length or line end, the following bytes are garbage: report the argument.
         let (position, flaw) = match self.odd_end {
             Some(odd) if !is_request => odd,
             _ if !is_request => (position, start),
@@ -165,7 +165,7 @@ impl<R: Read> Requests<R> {
         Ok(Fault::Format(position, flaw))
     }
 
-    /// What it means that the file ends within the present request.
+    /// Diagnoses a file that ends within the current request.
     fn end_amid(&mut self) -> io::Result<Fault> {
         if self.window[self.at] != b'*' {
             // Half a `#` line must be cut off: a server that continues the file would write after it.
@@ -195,7 +195,8 @@ impl<R: Read> Requests<R> {
         let len = sum.bytes as usize;
         while self.window.len() - self.at < len {
             if !self.fill()? {
-                // The write was cut off. What follows has its own checksum, or is nothing.
+                // The write is truncated. If the file ends here or another `#` line follows, none of its data was
+                // written.
                 let is_begun = self.window.len() > self.at && self.window[self.at] != b'#';
                 return if is_begun {
                     Err(self.cut_write()?)
@@ -220,8 +221,8 @@ impl<R: Read> Requests<R> {
         Ok(())
     }
 
-    /// What it means that the file ends before its last write does. Of that write nothing is read, but if anything else
-    /// than its end is missing, it must not be cut off.
+    /// Diagnoses a file that ends before its last checksummed write does. No request of that write is returned. The
+    /// file may be truncated only if nothing but the end of the write is missing.
     fn cut_write(&mut self) -> io::Result<Fault> {
         while let Scan::Whole(len) = self.scanner.scan(&self.window[self.at..])
             && self.scanner.broken().is_none()
@@ -309,7 +310,7 @@ impl<R: Read> Requests<R> {
     }
 }
 
-/// Whether whole requests follow in `text` after the one that it begins with. A file that a crash has cut off has none.
+/// Whether complete requests follow the first request of `text`. In a file that a crash has truncated, none do.
 fn has_followers(text: &[u8]) -> bool {
     let mut scanner = Scanner::default();
     memmem::find_iter(text, b"\r\n*").any(|end| {
@@ -393,7 +394,7 @@ mod tests {
     }
 
     proptest! {
-        /// Only what a crash leaves may be cut off.
+        /// Only damage that a crash can cause may lead to truncation.
         #[test]
         fn a_changed_byte_or_other_line_ends_cut_nothing_off(
             words in proptest::collection::vec(proptest::collection::vec("[a-z0-9\r\n*$#]{0,9}", 1..4), 2..6),

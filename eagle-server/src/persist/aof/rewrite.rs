@@ -23,9 +23,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// After this many failures in a row the next rewrite is delayed,
+/// After this many failures in a row, the next rewrite is delayed.
 const FAILURES_FREE: u64 = 3;
-/// by at most this many minutes; by seconds if writes are refused until one succeeds.
+/// The longest delay, in minutes. The unit is seconds while writes are refused until a rewrite succeeds.
 const DELAY_MAX: u64 = 60;
 
 /// The settings of a rewrite.
@@ -68,7 +68,8 @@ impl AppendLog {
         })
     }
 
-    /// Schedules a rewrite for as soon as possible. `by_hand` ignores earlier failures.
+    /// Schedules a rewrite for as soon as possible. `by_hand` resets the count of failures, so the rewrite is not
+    /// delayed.
     pub fn schedule_rewrite(&self, by_hand: bool) {
         let mut state = self.state.lock();
         state.is_scheduled = true;

@@ -8,14 +8,14 @@
 //! only a checksum can show that. A write shorter than a sector needs none: there the zeros stand where a request
 //! should begin.
 //!
-//! The last number tells a power cut from other damage: a power cut cannot lose what was on disk before.
+//! The last number distinguishes a power cut from other damage: a power cut cannot lose bytes that were already synced.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The smallest unit a disk writes.
 pub const SECTOR_BYTES: u64 = 512;
 
-/// Longer writes get no checksum, and longer checksums are not verified.
+/// Longer writes get no checksum, and a checksum line for more bytes is ignored.
 pub const SUMMED_BYTES_MAX: u64 = 64 << 20;
 
 pub const MARK: &[u8] = b"#SUM:";

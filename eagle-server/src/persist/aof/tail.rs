@@ -1,5 +1,5 @@
-//! Cutting off the end of a file. What is cut off is copied to a file beside it first, unless it is only zeros: a crash
-//! should have left it there, but if something else has, somebody wants it back.
+//! Truncating a file. The removed bytes are first copied to a file beside it, unless they are all zeros. They are
+//! probably the remains of a crash, but if they have another cause, the operator will want them back.
 
 use crate::whole_file::{disk, sync_folder};
 use std::fs::{File, OpenOptions};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// Bytes to copy at once.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Truncates the file at `path` to `whole` bytes. Returns the copy of what was behind them, if there is one.
+/// Truncates the file at `path` to `whole` bytes. Returns the path of the copy of the removed bytes, if one was made.
 pub fn cut_back(path: &Path, whole: u64) -> io::Result<Option<PathBuf>> {
     let copy = match is_empty(&mut behind(path, whole)?)? {
         true => None,
@@ -39,8 +39,8 @@ fn is_empty(rest: &mut impl BufRead) -> io::Result<bool> {
     }
 }
 
-/// Copies what is behind `whole` to `<file>.behind-<whole>`, durably. If a file of this name has something else, from an
-/// earlier cut at the same place, the name gets a number.
+/// Durably copies the bytes from offset `whole` on to `<file>.behind-<whole>`. If that file exists with other content,
+/// from an earlier truncation at the same offset, a number is appended to the name.
 fn keep(path: &Path, whole: u64) -> io::Result<PathBuf> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);

@@ -35,10 +35,11 @@ const ROOM_BYTES: usize = 2 << 20;
 /// How often to check a busy stream if no reply waits for the disk. Being woken for each change would slow down the
 /// clients that make them.
 const LOOK: Duration = Duration::from_millis(1);
-/// The same while much arrives each time, since each check costs as much as many changes.
+/// The interval when each check finds at least `MUCH_BYTES`, since a check costs as much as many changes.
 const LOOK_LONG: Duration = Duration::from_millis(10);
 const MUCH_BYTES: u64 = 4 << 10;
-/// For that, the ring must have room for this many times what has arrived, because clients must wait when it is full.
+/// The long interval is used only if the ring has room for this many times the bytes just read, because clients must
+/// wait when it is full.
 const ROOM_TIMES: u64 = 40;
 /// After this time without changes the stream counts as idle.
 const FLOWS: Duration = Duration::from_millis(20);
@@ -49,7 +50,7 @@ const SYNC_LONG: Duration = Duration::from_secs(2);
 /// Time between two log lines about failing writes.
 const ERROR_LINES: Duration = Duration::from_secs(30);
 
-/// What fails now: bits of [`AppendLog::trouble`].
+/// The last write failed. This and `SYNC_FAILED` are the bits of [`AppendLog::trouble`].
 pub(super) const WRITES_FAIL: u8 = 1;
 /// After a failed sync the content of the file is unknown; only a new base helps.
 pub(super) const SYNC_FAILED: u8 = 2;
@@ -90,7 +91,7 @@ struct AofWriter<'l> {
     /// Read from the ring, but not written yet.
     pending: Vec<u8>,
     failed_at: Option<Instant>,
-    /// When the last log line about it was written.
+    /// When a failed write was last logged.
     told_at: Option<Instant>,
     /// Everything before this position is on disk.
     synced: Option<u64>,
@@ -305,8 +306,8 @@ impl AofWriter<'_> {
             self.release(position);
         }
         if file.is_bad() {
-            // No sync can make it whole. As after a failed write, replies are sent, but no more writes are accepted until
-            // there is a new base.
+            // No later sync can repair the file. As after a failed write, replies are sent, but no more writes are
+            // accepted until there is a new base.
             self.release(position);
             return;
         }

@@ -9,8 +9,8 @@
 //!      5   history    hash of the replication ID for that position; 0: the files cannot be continued
 //! ```
 //!
-//! The note is updated after each write. So after a crash the last file may be longer than noted, but then the log
-//! ring has the same bytes. If it has not, somebody else has changed, replaced or truncated the files.
+//! The note is updated after each write. So after a crash the last file may be longer than noted, but then the log ring
+//! has the same bytes. If the ring does not, another program has changed, replaced or truncated the files.
 
 use super::manifest::{AofPlace, Manifest, Part};
 use crate::propagation::parse_request;
@@ -24,10 +24,10 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 /// This many bytes at the end of a file are compared, to tell it from others of the same length.
 const END_BYTES: usize = 64;
 
-/// The most that `#` lines and the like add to the ring's bytes in one write.
+/// The most bytes by which `#` lines and similar extras make one write differ from the ring.
 pub(super) const ASIDE_BYTES_MAX: u64 = 64 << 10;
 
-/// A bit in the word `bytes`.
+/// The bit in the word `bytes` that is set if the last file ends between two records.
 const BETWEEN: u64 = 1 << 63;
 
 /// The position in the stream that the files reach.
@@ -137,7 +137,7 @@ fn identity(place: &AofPlace, manifest: &Manifest) -> io::Result<u64> {
 pub enum Standing {
     /// The pool has all their data.
     Held,
-    /// Somebody else has written to them or put them there.
+    /// Another program has written to the files or copied them into place.
     Foreign,
     /// The pool has no note on any files.
     Unknown,
@@ -199,8 +199,8 @@ fn has_all(
     Ok(read.is_ok_and(|bytes| written_from(&tail, &stream[..bytes]).is_some()))
 }
 
-/// Whether the writer could have made `file` from the beginning of `stream`; either may end within a request. Returns
-/// how much of `stream` it is, and whether that ends with a complete request.
+/// Checks whether the writer could have produced `file` from the beginning of `stream`; either may end within a
+/// request. If so, returns how many bytes of `stream` the file covers, and whether they end with a complete request.
 pub(super) fn written_from(mut file: &[u8], mut stream: &[u8]) -> Option<(usize, bool)> {
     let len = stream.len();
     let mut is_whole = true;

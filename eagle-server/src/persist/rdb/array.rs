@@ -1,11 +1,11 @@
 //! Arrays, as Redis 8.8 writes them.
 //!
 //! ```text
-//! count . 0, or 1 and the index inserted at last . for each element: index, form, value
+//! count . 0, or 1 and the last inserted index . for each element: index, form, value
 //!
 //! form 0, 3   string; 3 for one of at most 7 bytes
 //!      1      i64, little endian: the value is its digits
-//!      2      f64, little endian: the value is its shortest digits, with `.0` behind those of a whole number
+//!      2      f64, little endian: the value is its shortest digits, with `.0` appended to a whole number
 //! ```
 
 use std::borrow::Cow;
@@ -66,7 +66,7 @@ impl ArrayImage<'_> {
     }
 }
 
-/// Appends an array with its type byte. Doubles are written as the strings that they are here.
+/// Appends an array with its type byte. Doubles are written as strings, which is how EagleDB stores them.
 pub fn write(out: &mut Vec<u8>, array: &ArrayRef<'_>, compression: Compression) {
     out.push(ARRAY);
     write_head(out, array);
@@ -95,7 +95,7 @@ pub(super) fn write_element(out: &mut Vec<u8>, index: u64, value: &[u8], compres
     }
 }
 
-/// Reads an array behind its type byte.
+/// Reads an array whose type byte has been read.
 pub fn read<'a>(cursor: &mut Cursor<'a>) -> Result<ArrayImage<'a>, DecodeError> {
     const ELEMENT_BYTES_MIN: usize = 3;
     let count = length::read_count(cursor, ELEMENT_BYTES_MIN)?;
@@ -119,7 +119,7 @@ pub fn read<'a>(cursor: &mut Cursor<'a>) -> Result<ArrayImage<'a>, DecodeError> 
 pub(super) fn read_next_index(cursor: &mut Cursor<'_>) -> Result<u64, DecodeError> {
     match length::read_plain(cursor)? {
         0 => Ok(0),
-        // The highest number stands for none.
+        // `u64::MAX` means that no index was inserted, and wraps to 0.
         1 => Ok(length::read_plain(cursor)?.wrapping_add(1)),
         _ => Err(DecodeError::Corrupt("array with an unknown flag")),
     }
@@ -154,7 +154,7 @@ fn double_text(number: f64) -> String {
     }
 }
 
-/// The double that Redis keeps in the place of a value: one of 62 bits that it would print as this very text.
+/// The double that Redis would store instead of this text: one that fits in 62 bits and prints as exactly this text.
 pub fn double_of(value: &[u8]) -> Option<f64> {
     const TEXT_BYTES_MAX: usize = 32;
     let text = str::from_utf8(value)

@@ -1,4 +1,4 @@
-//! A payload of DUMP in the form that another server can read: for RESTORE in the stream to a replica, and for
+//! Converts a DUMP payload to a format that another server can read: for RESTORE in the stream to a replica, and for
 //! MIGRATE.
 
 use eagle_core::store::HashField;
@@ -10,11 +10,11 @@ use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED};
 use super::value::{self, HashForm, STREAM_2, STREAM_3, STREAM_4, STREAM_5, Value};
 use super::{Compression, VERSION, VERSION_ACTIVE, VERSION_VALKEY, older_stream};
 
-/// A value with its type byte, as a reader can take it.
+/// A value with its type byte, converted to the target format.
 #[derive(Debug)]
 pub struct Converted {
     pub value: Vec<u8>,
-    /// What it had to lose.
+    /// The part of the value that the target format cannot represent, if any.
     pub lack: Option<Lack>,
 }
 
@@ -23,7 +23,7 @@ pub fn is_readable(payload: &[u8], format: Format) -> bool {
     dump::version(payload).is_none_or(|version| format.reads(version) && format.knows(payload[0]))
 }
 
-/// The value of a payload for a server that reads `format`. The checksum is not looked at.
+/// Converts the value of a payload for a server that reads `format`. The checksum is not verified.
 pub fn convert(payload: &[u8], format: Format) -> Result<Converted, Lack> {
     let body = &payload[..payload.len().saturating_sub(TRAILER_BYTES)];
     let mut cursor = Cursor::new(body);
@@ -78,10 +78,10 @@ pub fn padded(mut value: Vec<u8>, len: usize, format: Format) -> Option<Vec<u8>>
     Some(dump::seal_for(value, format))
 }
 
-/// The payload, made so long that each [conversion](convert) of it fits into its place in the replication stream.
-/// `None` if it is long enough. `value` is what it holds.
+/// Pads the payload so that every [conversion](convert) of it fits into its place in the replication stream. `None` if
+/// it is long enough. `value` is the decoded payload.
 pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
-    /// The most that a count or a time takes.
+    /// The most bytes that a count or a time takes.
     const NUMBER_BYTES: usize = 9;
     const CONSUMER_BYTES: usize = 64;
     let string_bytes = |bytes: &[u8]| bytes.len() + if bytes.len() < 64 { 1 } else { 5 };
@@ -107,8 +107,8 @@ pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
     padded(body, len, Format::whole(dump::version(payload)?))
 }
 
-/// The payload to try if a server has refused the version of this one; `Err` if any other would lose keys or their
-/// expiry.
+/// The payload to try if a server has rejected the RDB version of this one; `Err` if any other version would lose the
+/// key or an expiry.
 pub fn alternative(payload: &[u8]) -> Result<Vec<u8>, Lack> {
     let kind = payload.first().copied().unwrap_or_default();
     let version = match kind {

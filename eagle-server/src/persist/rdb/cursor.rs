@@ -24,7 +24,7 @@ impl<'a> Cursor<'a> {
         Cursor::partial(bytes, 0)
     }
 
-    /// The same, but `behind` more bytes follow that are not in the slice.
+    /// Like `new`, but the file has `behind` more bytes after the slice.
     pub fn partial(bytes: &'a [u8], behind: u64) -> Cursor<'a> {
         Cursor {
             rest: bytes,

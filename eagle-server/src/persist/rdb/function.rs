@@ -43,8 +43,8 @@ pub fn read<'a>(opcode: u8, cursor: &mut Cursor<'a>) -> Result<Cow<'a, [u8]>, &'
     Ok(Cow::Owned(parts.concat()))
 }
 
-/// The code of each library in `bytes`, read one by one up to the first that cannot be read. Its error is the reply
-/// of FUNCTION RESTORE.
+/// The code of each library in `bytes`, read one by one up to the first that cannot be read. That library's error is
+/// the reply of FUNCTION RESTORE.
 ///
 /// No library starts in the last `footer` bytes. But as in Redis, a library with a damaged length may extend into
 /// them.
