@@ -11,7 +11,7 @@ pub struct CommandRow {
     pub categories: u32,
     /// The row of the container command, for a subcommand.
     pub parent: Option<usize>,
-    /// Everybody may run it, even before AUTH.
+    /// Any client may run the command, even before AUTH.
     pub is_open: bool,
 }
 

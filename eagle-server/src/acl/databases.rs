@@ -9,7 +9,7 @@ use std::num::IntErrorKind;
 pub struct Databases(Option<BTreeSet<usize>>);
 
 impl Databases {
-    /// What a rule about databases allows; it replaces earlier ones. `None` if `rule` is about something else.
+    /// Parses a database rule, which replaces earlier ones. `None` if `rule` is not a database rule.
     pub(super) fn parse(rule: &[u8]) -> Option<Result<Databases, RuleError>> {
         if rule.eq_ignore_ascii_case(b"alldbs") {
             return Some(Ok(Databases(None)));
@@ -45,7 +45,7 @@ impl Databases {
     }
 }
 
-/// The number of a database, which need not exist here.
+/// Parses a database number. The database need not exist on this server.
 fn parse_number(word: &[u8]) -> Result<usize, RuleError> {
     let text = std::str::from_utf8(word).map_err(|_| RuleError::Syntax)?;
     match text.parse::<i32>() {

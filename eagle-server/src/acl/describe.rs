@@ -1,8 +1,8 @@
 //! Writing permissions as rules that recreate them.
 //!
-//! Later dialects show the rules about commands as they were given. That of 7.0 reconstructs them from the bits: start with all commands or none,
-//! add the categories that fit best, then single commands for the rest. The choice of categories is the same as in
-//! Redis, because people and tools compare these lines.
+//! Later dialects show the rules about commands as they were given. The Redis 7.0 dialect reconstructs them from the
+//! bits: start with all commands or none, add the categories that fit best, then single commands for the rest. The
+//! choice of categories is the same as in Redis, because people and tools compare these lines.
 
 use super::catalogue::Catalogue;
 use super::selector::Selector;
@@ -32,7 +32,8 @@ impl Selector {
         let start = reached.apply(catalogue, rules[0].as_bytes());
         debug_assert!(start.is_ok(), "both rules exist");
 
-        // `left` is what must still be expressed. The commands of a category are removed from it once that is used.
+        // `left` holds the commands that must still be expressed. A category's commands are removed from it once the
+        // category is used.
         let mut left = self.clone();
         let mut used = 0;
         while let Some(bit) = best_category(&left, catalogue, adds, used) {
@@ -80,7 +81,7 @@ impl Selector {
             rules.extend_from_slice(&channels);
             rules.push(b' ');
         }
-        // Without `alldbs`, which is the default, servers that do not know it can read the line.
+        // Omit `alldbs`, the default, so that servers without database rules can read the line.
         if !self.databases().are_all() {
             let rule = self.databases().rule();
             rules.extend(if rule.is_empty() { "resetdbs" } else { &rule }.bytes());

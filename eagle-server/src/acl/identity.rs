@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A name and its present rules. The rules can be replaced while connections hold this.
+/// A user's name and current rules. The rules can be replaced while connections hold the identity.
 pub struct Identity {
     name: Box<[u8]>,
     user: ArcSwap<User>,
@@ -55,7 +55,7 @@ impl Identity {
 
     /// Replaces the rules.
     pub(super) fn replace(&self, user: User) {
-        // First remove permissions, then replace the rules, then add permissions.
+        // Clear the flags that the new rules revoke, then replace the rules, then set the flags that they grant.
         let (unrestricted, open) = (user.allows_everything(), is_open(&user));
         self.is_unrestricted
             .fetch_and(unrestricted, Ordering::AcqRel);

@@ -81,7 +81,7 @@ impl LogEntry {
     }
 }
 
-/// An entry with what the log has added to it.
+/// A log entry with its ID and the time of its first denial.
 #[derive(Clone, Debug)]
 pub struct Numbered {
     /// Entries are numbered from 0, and no number is used again.
@@ -143,7 +143,7 @@ impl Log {
             .collect()
     }
 
-    /// The same, with their numbers.
+    /// The newest `count` entries, with their IDs.
     pub fn newest_numbered(&self, count: usize) -> Vec<Numbered> {
         self.0.lock().entries.iter().take(count).cloned().collect()
     }

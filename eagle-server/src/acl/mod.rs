@@ -39,6 +39,6 @@ pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selec
 pub use user::User;
 pub use users::Acl;
 
-// As released versions name it.
+// The names that released versions use.
 #[doc(hidden)]
 pub use {log::DenialContext as Place, selector::AccessRequest as Request};

@@ -10,7 +10,8 @@ use zeroize::{Zeroize, Zeroizing};
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordHash(Zeroizing<[u8; 32]>);
 
-/// For lookups by somebody who may see all hashes. A login is checked by [comparison](PasswordHash::is) instead.
+/// For lookups that are not constant-time, by clients that may see all hashes anyway. A login is checked by
+/// [comparison](PasswordHash::is) instead.
 impl Hash for PasswordHash {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.as_slice().hash(state);

@@ -77,7 +77,7 @@ pub struct Selector {
     future_commands: bool,
     /// First arguments that are allowed for a command that is otherwise forbidden (`+command|argument`).
     first_arguments: BTreeMap<usize, Vec<Box<[u8]>>>,
-    /// The rules about commands since `+@all` or `-@all`, without those that later ones have made void.
+    /// The command rules as given since `+@all` or `-@all`, without those that later rules have overridden.
     given: Vec<Box<[u8]>>,
     databases: Databases,
     all_keys: bool,
@@ -145,7 +145,7 @@ impl Selector {
                         self.set_command(catalogue, id, false);
                         self.note_given(b'-', name);
                     }
-                    // Another server's command, which nobody can run here.
+                    // A command that only other servers have: there is nothing to forbid.
                     None if has_command(name) => {}
                     None => return Err(RuleError::UnknownCommand),
                 },
@@ -163,7 +163,7 @@ impl Selector {
         self.given.clear();
     }
 
-    /// Keeps a rule about the command or category `name`, in place of earlier ones about it and its subcommands.
+    /// Records a rule for the command or category `name`. It replaces earlier rules for `name` and its subcommands.
     fn note_given(&mut self, sign: u8, name: &[u8]) {
         let name = name.to_ascii_lowercase();
         self.given
@@ -311,7 +311,7 @@ impl Selector {
             })
     }
 
-    /// Whether at least some keys may be read and written as given.
+    /// Whether every key may be read and written as given, through `allkeys` or a `*` pattern.
     pub fn may_use_any_key(&self, reads: bool, writes: bool) -> bool {
         self.all_keys
             || self

@@ -122,7 +122,7 @@ impl User {
 
     fn add_selector(&mut self, setting: Setting<'_>, rules: &[u8]) -> Result<(), RuleError> {
         let mut selector = Selector::new(setting.catalogue, setting.all_channels);
-        // Unbalanced quotes: there are no rules.
+        // With unbalanced quotes, the selector gets no rules.
         for rule in split_args(rules).unwrap_or_default() {
             selector.apply(setting.catalogue, &rule)?;
         }
@@ -168,7 +168,7 @@ impl User {
         Err(told)
     }
 
-    /// Whether a selector allows `request`, and also allows reading some keys.
+    /// Whether a selector allows `request`, and also allows reading every key.
     pub fn check_reading_any_key(
         &self,
         catalogue: &Catalogue,
@@ -185,7 +185,7 @@ impl User {
             .any(|selector| selector.may_use_channel(channel, is_pattern))
     }
 
-    /// Whether every channel that `older` could use is still allowed. If so, no subscriber must be checked.
+    /// Whether every channel that `older` could use is still allowed. If so, no subscriber needs to be checked.
     pub fn keeps_channels_of(&self, older: &User) -> bool {
         if self.selectors().any(Selector::has_all_channels) {
             return true;
@@ -244,7 +244,7 @@ impl User {
         self.rules_in(catalogue, Dialect::Redis70.manners())
     }
 
-    /// The same, as a dialect shows them.
+    /// Like `rules`, as a dialect shows them.
     pub(super) fn rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
         let mut words: Vec<Vec<u8>> = self
             .flags_in(manners)

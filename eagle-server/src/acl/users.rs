@@ -42,7 +42,7 @@ impl Acl {
         }
     }
 
-    /// Has rules shown and saved as this dialect does.
+    /// Shows and saves rules as the dialect of `manners` does.
     pub fn showing(self, manners: &'static Manners) -> Acl {
         Acl { manners, ..self }
     }
@@ -217,7 +217,7 @@ impl Acl {
         self.load_and_tell(path, all_channels, |_, _, _| {})
     }
 
-    /// The same, calling `changed` as [`Acl::set`] does for each user that stays.
+    /// Like `load`, and calls `changed` as [`Acl::set`] does for each user that still exists.
     pub fn load_and_tell(
         &self,
         path: &str,

@@ -4,11 +4,11 @@
 //! few. So at first one group has all parked connections. A worker reports its [`Load`] after each window in which it
 //! has served a client, and one of three things may follow:
 //!
-//! | the reporting worker | step |
+//! | condition | step |
 //! |---|---|
-//! | is saturated, not hindered, and another worker has time | *split*: some clients move to that worker |
-//! | and another are so lightly loaded that one worker is enough | *merge*: one gets the clients of both |
-//! | and another wait for locks or cores, and repeatedly do little more than one would | merge, and pause splits |
+//! | the worker is saturated, not hindered, and another has time | *split*: some clients move to the other |
+//! | two workers are so lightly loaded that one is enough | *merge*: one gets the clients of both |
+//! | two workers wait for locks or cores, and repeatedly do little more than one would | merge, and pause splits |
 //!
 //! So a split is a trial. It is undone if the clients want the same slot, or if there is no core for the second thread.
 

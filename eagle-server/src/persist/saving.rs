@@ -17,7 +17,7 @@ pub struct Saving {
     state: Mutex<SavingState>,
     /// Signals that a snapshot has ended, whether it succeeded or not.
     ended: Condvar,
-    /// What could not be written, as bits. Checked before every write command.
+    /// The current write failures, as bits. Checked before every write command.
     trouble: AtomicU8,
 }
 
@@ -31,7 +31,7 @@ const POOL: u8 = 4;
 #[derive(Default)]
 struct SavingState {
     current: Option<Current>,
-    /// Threads that write in the background, or did lately.
+    /// Background save threads that are running or have ended recently.
     threads: Vec<JoinHandle<()>>,
     last: Past,
     /// The server is shutting down: new snapshots are cancelled at once.
@@ -103,7 +103,7 @@ impl Saving {
         self.state.lock().last.saved_at_s = now_s;
     }
 
-    /// Begins a snapshot; `None` if another one is being written. But if clients wait for both (SAVE), this blocks
+    /// Begins a snapshot; `None` if another one is being written. But if both are foreground saves (SAVE), this blocks
     /// until the other one has ended. Never call it while holding a slot lock or another [`SaveGuard`].
     pub fn begin(&self, now_s: u64, in_background: bool) -> Option<SaveGuard<'_>> {
         let mut state = self.state.lock();
@@ -116,8 +116,8 @@ impl Saving {
         Some(self.guard(state.begin(now_s, in_background)))
     }
 
-    /// Cancels the present snapshot and begins one that a client waits for. Blocks until the old one has ended, which
-    /// may need any slot. Never call it while holding a slot lock or another [`SaveGuard`].
+    /// Cancels the current snapshot and begins a foreground one. Blocks until the old snapshot has ended, for which it
+    /// may need to lock any slot. Never call it while holding a slot lock or another [`SaveGuard`].
     pub fn begin_instead(&self, now_s: u64) -> SaveGuard<'_> {
         let mut state = self.state.lock();
         // Several threads may wait here, so there may be another snapshot by now.
@@ -258,7 +258,7 @@ impl Saving {
             }
             // A cancelled snapshot says nothing about the disk.
             None if current.progress.is_cancelled.load(Relaxed) => {}
-            // A client that waits for a snapshot is told itself. A failure in the background might go unnoticed, so
+            // A foreground save reports its error to the client. A failure in the background might go unnoticed, so
             // writes are refused.
             None if current.in_background => self.set_trouble(SNAPSHOT, true),
             None => {}
@@ -282,7 +282,7 @@ impl Drop for SaveGuard<'_> {
     }
 }
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use SaveGuard as Turn;
 

@@ -8,7 +8,7 @@
 //!
 //! A key is encoded by the thread that has its slot locked, with no other lock held. A record of the file cannot be
 //! interrupted, so a large key joins the backlog only when it is complete. Its body and the backlog are kept in a
-//! [spool](super::spool). So nobody waits for another key or for the snapshot's reader, and memory is bounded.
+//! [spool](super::spool). So no client waits for another key or for the snapshot's reader, and memory is bounded.
 
 use super::backlog::Backlog;
 use super::encoder::{Encoder, PieceWriter, has_pieces};
@@ -29,21 +29,21 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, ThreadId};
 use std::time::Instant;
 
-/// Between two steps, the walk moves what the spool has in memory beyond this to the disk.
+/// Between two steps, the walk moves spooled bytes to the disk until at most this many remain in memory.
 const WALK_MEMORY_BYTES: usize = 4 << 20;
 
-/// Beyond this, a thread that hands over a key does that, with its slot locked. It happens while the walk waits for a
-/// slow reader.
+/// With more spooled bytes in memory than this, the thread that hands over a key moves them to the disk itself, with
+/// its slot locked. That happens while the walk waits for a slow reader.
 const MEMORY_BYTES_MAX: usize = 12 << 20;
 
-/// So many unfinished values may keep their last pieces outside the spool.
+/// At most this many unfinished values may keep their last pieces outside the spool.
 const TAILS_MAX: usize = 4;
 
 /// The capacity that [`BUFFER`] keeps between two keys.
 const BUFFER_BYTES_MAX: usize = 512 << 10;
 
 thread_local! {
-    /// For the key that this thread encodes at once.
+    /// The buffer for a key that this thread encodes in one piece.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -75,7 +75,7 @@ struct LargeValue {
     writer: PieceWriter,
     body: Backlog,
     /// No client encodes a piece before this time. So however many clients wait for the key, their threads have half of
-    /// the time for others.
+    /// their time for other clients.
     rests_until: Option<Instant>,
 }
 
@@ -202,7 +202,7 @@ impl Sink {
         Ok(true)
     }
 
-    /// Like [`Sink::encode_piece`], but does nothing for a client while the value rests.
+    /// Like [`Sink::encode_piece`], but on a client's thread it does nothing before `rests_until`.
     fn encode_piece_if_due(
         &self,
         value: &mut LargeValue,

@@ -34,7 +34,7 @@ pub const NUMBER_NOTE: &str = "eagledb-snapshot";
 /// Buckets of the keyspace to write in one step. A client that writes to the slot may have to wait for one step.
 const STEP_BUCKETS: usize = 16;
 
-/// The same while the pool is paged, when each key may have to be read from the disk.
+/// The buckets per step while the pool is paged, when each key may have to be read from the disk.
 const PAGED_STEP_BUCKETS: usize = 3;
 
 /// Which parts of the dataset to write.
@@ -56,9 +56,9 @@ impl Parts {
 pub struct Form {
     pub parts: Parts,
     pub spelling: Spelling,
-    /// What its reader can take.
+    /// The RDB format that the snapshot's reader supports.
     pub format: Format,
-    /// Its receiver continues with the replication stream.
+    /// The receiver continues with the replication stream after the snapshot.
     pub is_followed: bool,
     pub compression: Compression,
     pub is_checked: bool,
@@ -135,10 +135,10 @@ pub fn write(
 /// AUX fields with the position in the replication stream. A replica that has the stream up to there can continue
 /// after the snapshot.
 pub fn stream_notes(label: &[u8; RING_LABEL_BYTES], position: u64) -> Notes {
-    // In this node's own stream the next change begins with SELECT, so any database will do.
+    // In a primary's stream the next change begins with SELECT, so any database will do.
     let selected = label::selected(label).unwrap_or(0);
     if label::is_incomplete(label) {
-        // These data are not the primary's at any offset.
+        // This replica has skipped a write, so its data match the primary's at no offset.
         return vec![("repl-stream-db", selected.to_string())];
     }
     vec![
@@ -170,7 +170,8 @@ pub fn temporary(path: &Path) -> PathBuf {
 }
 
 /// Writes a snapshot into `out`. `at_cut` is called once its content is fixed, `pause` after each step and each write.
-/// What waits for its turn and is too much for memory is kept in a temporary file in the working directory.
+/// Encoded keys that wait to be written and exceed the memory limit are kept in a temporary file in the working
+/// directory.
 pub fn stream<W: Write + Send + 'static>(
     keyspace: &Keyspace,
     form: &Form,
@@ -182,7 +183,7 @@ pub fn stream<W: Write + Send + 'static>(
     stream_in(Path::new("."), keyspace, form, progress, out, at_cut, pause).map(|(out, _)| out)
 }
 
-/// Like [`stream`], with the temporary file in `dir`. Also returns what the format had no form for.
+/// Like [`stream`], with the temporary file in `dir`. Also returns the keys that the format could not fully represent.
 pub(crate) fn stream_in<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
@@ -200,7 +201,8 @@ pub(crate) fn stream_in<W: Write>(
         form.is_checked,
     )?;
     let sink = Arc::new(Sink::new(keyspace, form, progress, dir));
-    // Clients do not go far beyond the cut before those that follow the log ring from there have their place in it.
+    // Hold clients back, so that they do not write far beyond the cut before the readers that follow the log ring from
+    // the cut are registered.
     let (mut snapshot, notes) = sink.holding_clients(|| {
         let snapshot = keyspace
             .begin_snapshot(sink.clone())

@@ -1,7 +1,7 @@
-//! Bytes of a snapshot that wait for their turn: in memory up to a limit, and beyond it in a temporary file.
+//! Bytes of a snapshot that wait to be written: in memory up to a limit, and beyond it in a temporary file.
 //!
-//! The file has no name, so nothing is left of it however the process ends. What has been read from it is given back to
-//! the file system at once.
+//! The file has no name, so nothing is left of it however the process ends. The disk space of a chunk is freed as soon
+//! as the chunk is read.
 
 use crate::whole_file::disk;
 use parking_lot::Mutex;
@@ -18,10 +18,10 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Chunks begin at multiples of this in the file, so that each can be given back as whole blocks.
 const BLOCK_BYTES: u64 = 4096;
 
-/// Bytes written between two calls of [`Spool::forget_written`] that make it act.
+/// [`Spool::forget_written`] acts only if at least this many bytes were written since it last did.
 const FORGET_BYTES: u64 = 4 << 20;
 
-/// Stands for some bytes in a spool.
+/// A handle to some bytes in a spool.
 pub(super) struct Chunk(u64);
 
 /// A store of chunks. Each is put in once and taken out once, in any order.
@@ -30,7 +30,7 @@ pub(super) struct Spool {
     next: AtomicU64,
     memory: Mutex<BTreeMap<u64, Vec<u8>>>,
     memory_bytes: AtomicUsize,
-    /// Locked before `memory`, and for as long as a chunk is on its way from there to the file.
+    /// Locked before `memory`, and held while a chunk moves from `memory` to the file.
     overflow: Mutex<Overflow>,
 }
 
@@ -50,7 +50,8 @@ struct Overflow {
 struct Place {
     offset: u64,
     len: usize,
-    /// The kernel drops pages that it has failed to write, and reads other bytes later. They must not get into a snapshot.
+    /// The chunk's hash. The kernel drops pages that it has failed to write, so a later read may return other bytes,
+    /// which must not get into a snapshot.
     hash: u64,
 }
 
@@ -133,7 +134,7 @@ impl Spool {
                 "the disk has lost a part of a temporary file",
             ));
         }
-        // If the file system has no holes, the room is given back when the snapshot ends.
+        // If the file system cannot punch holes, the space is freed when the snapshot ends.
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         let _ = fallocate(
             &*file,

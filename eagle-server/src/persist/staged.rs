@@ -14,13 +14,13 @@ pub(super) struct Staged {
     waiting: Vec<u8>,
     syncs: bool,
     unsynced: usize,
-    /// What is synced is dropped from memory.
+    /// Synced data is dropped from the page cache.
     forgets: bool,
 }
 
 impl Staged {
-    /// Starts to write a temporary file. `syncs`: sync it every few megabytes. `forgets`: also drop it from memory then,
-    /// where it would push out pages of the pool.
+    /// Starts to write a temporary file. `syncs`: sync it every few megabytes. `forgets`: also drop it from the page
+    /// cache then, where it would push out pages of the pool.
     pub(super) fn new(draft: Draft, syncs: bool, forgets: bool) -> Staged {
         Staged {
             draft,

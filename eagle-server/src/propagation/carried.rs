@@ -33,18 +33,19 @@ pub struct Carried {
     bytes: Vec<u8>,
     /// Changed in the same transaction.
     label: Option<LabelWord>,
-    /// Set once the link that the request came by has ended. This changes only while all slots are locked.
+    /// Set once the replication link that delivered the request has ended. This changes only while all slots are
+    /// locked.
     has_ended: Arc<AtomicBool>,
     fate: Fate,
     is_put_off: bool,
     /// A write that fails is left out, and the rest of its transaction is kept.
     skips_failures: bool,
-    /// The request was refused because a write of it failed.
+    /// The request was refused because one of its writes failed.
     has_failed: bool,
 }
 
 impl Carried {
-    /// For requests that come by the link to which `has_ended` belongs.
+    /// For requests from the replication link to which `has_ended` belongs.
     pub fn by(has_ended: &Arc<AtomicBool>) -> Carried {
         Carried {
             has_ended: has_ended.clone(),
@@ -63,24 +64,25 @@ impl Carried {
         self.has_failed = false;
     }
 
-    /// From now on a write that fails does not take back the rest of its transaction.
+    /// From now on, a write that fails does not roll back the rest of its transaction.
     pub(crate) fn skip_failures(&mut self) {
         self.skips_failures = true;
     }
 
-    /// A write of the request has replied an error, so nothing of the request may be stored.
+    /// Records that a write of the request has replied with an error, so nothing of the request may be stored.
     pub(crate) fn fail(&mut self) {
         if self.fate == Fate::Waiting && !self.skips_failures {
             (self.fate, self.has_failed) = (Fate::Refused, true);
         }
     }
 
-    /// Whether the request was refused because a write of it failed.
+    /// Whether the request was refused because one of its writes failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.has_failed
     }
 
-    /// The request starts a transaction (MULTI), and is stored together with all of it.
+    /// Marks the request as done without storing it: it starts a transaction (MULTI), and is stored later with the
+    /// whole transaction.
     pub fn let_go(&mut self) {
         self.fate = Fate::Done;
     }
@@ -89,7 +91,7 @@ impl Carried {
         self.fate
     }
 
-    /// Excludes the present view: its work will be done again in another one.
+    /// Makes the next commit leave out the request's bytes: the work of that view will be done again in another view.
     pub fn put_off(&mut self) {
         self.is_put_off = true;
     }

@@ -1,13 +1,14 @@
 //! Bytes that take the place of others in the replication stream, so that all offsets stay valid.
 //!
-//! A *stand-in* replaces a request that this node has refused, or that a replica cannot take. It changes nothing when it
-//! is read: by replicas, and from an append-only file, which redis-server does not load if it has an unknown command.
+//! A *stand-in* replaces a request that this node has refused, or that a replica does not support. It changes nothing
+//! when a replica runs it or when it is loaded from an append-only file. It must be a real command, as redis-server
+//! does not load a file with an unknown one.
 //!
-//! *Padding* goes before a request that has become shorter. It consists of arrays with a negative length. Redis and Valkey
-//! pass over those, and count them together with the next request.
+//! *Padding* goes before a request that has become shorter. It consists of arrays with a negative length. Redis and
+//! Valkey skip those, and count their bytes with the next request.
 //!
-//! Neither gives a replica a new place to stop at. So the offset from which it continues is the start of a request at
-//! every other node too.
+//! Neither adds a request boundary at which a replica could stop. So the offset from which a replica resumes is the
+//! start of a request at every other node too.
 
 use super::request;
 
@@ -23,7 +24,7 @@ const PLAIN: [&[u8]; 6] = [
 
 const SHORTEST: usize = 4;
 
-/// The length of a request with a name of one digit's length, without that name.
+/// The bytes of a request without arguments, not counting its name, if the name has at most nine letters.
 const FRAME_BYTES: usize = b"*1\r\n$4\r\n\r\n".len();
 
 /// The shortest and the longest line of padding.
@@ -41,14 +42,14 @@ pub fn stand_in(len: usize) -> Option<Vec<u8>> {
     } else if let Some(pad) = argument(len, b"*3\r\n$6\r\nPUBSUB\r\n$6\r\nNUMSUB\r\n") {
         request(&mut bytes, &[b"PUBSUB", b"NUMSUB", &pad]);
     } else {
-        // Only 30 bytes are left for this.
+        // Only a `len` of 30 gets here.
         request(&mut bytes, &[b"PUBSUB", b"CHANNELS"]);
     }
     Some(bytes)
 }
 
-/// The argument that makes a request of `len` bytes of `start`. Where one more byte needs one more digit too, a length
-/// is left out.
+/// The last argument that makes a request beginning with `start` exactly `len` bytes long. `None` if there is none:
+/// some lengths are skipped where one more byte also needs one more digit.
 fn argument(len: usize, start: &[u8]) -> Option<Vec<u8>> {
     (1..=20).find_map(|digits| {
         let pad = len.checked_sub(start.len() + b"$\r\n\r\n".len() + digits)?;
@@ -56,8 +57,8 @@ fn argument(len: usize, start: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// Appends a request with padding before it, `len` bytes together. Appends nothing, and returns `false`, if that leaves
-/// less than a stand-in needs: a replica of this kind stores one in place of the padding.
+/// Appends padding and then a request, `len` bytes in total. Appends nothing, and returns `false`, if the padding would
+/// be shorter than a stand-in: an EagleDB replica stores a stand-in in place of the padding.
 pub fn padded_request(out: &mut Vec<u8>, words: &[&[u8]], len: usize) -> bool {
     let mut bytes = Vec::new();
     request(&mut bytes, words);
@@ -78,8 +79,8 @@ pub fn padded_request(out: &mut Vec<u8>, words: &[&[u8]], len: usize) -> bool {
     true
 }
 
-/// The length of the whole lines of padding at the start of `input`, and whether more input must come to tell if that is
-/// all of it.
+/// The length of the complete padding lines at the start of `input`, and whether more input is needed to tell if the
+/// padding ends there.
 #[inline]
 pub fn padding(input: &[u8]) -> (usize, bool) {
     let mut rest = input;

@@ -22,7 +22,7 @@ pub fn history(label: &[u8; RING_LABEL_BYTES]) -> String {
     String::from_utf8_lossy(&label[..ID_BYTES]).into_owned()
 }
 
-/// The database selected in the stream, if it is that of a primary.
+/// The database selected in the stream, if the stream is copied from this node's primary.
 pub fn selected(label: &[u8; RING_LABEL_BYTES]) -> Option<u8> {
     let word = label[SELECTED_AT..SELECTED_AT + 8].try_into();
     let word = u64::from_le_bytes(word.expect("it has eight bytes"));

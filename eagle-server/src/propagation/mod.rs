@@ -24,7 +24,8 @@ pub struct Stream {
     db: u8,
     /// Starts with MULTI, which is left out if there is only one command.
     bytes: Vec<u8>,
-    /// How many expired keys of the view, and hashes with expired fields, have their deletion in the stream.
+    /// How many of the view's expired keys, and of its hashes with expired fields, already have their deletions in the
+    /// stream.
     expired: usize,
     lapsed: usize,
     is_apart: bool,
@@ -175,7 +176,7 @@ impl Stream {
         self.commit_framed(view, !self.is_apart)
     }
 
-    /// The same for [independent](Stream::set_apart) commands.
+    /// Like `commit`, for [independent](Stream::set_apart) commands.
     pub fn commit_apart<'a>(&mut self, mut view: View<'a>) -> Committed<'a> {
         self.commit_framed(&mut view, false)
     }

@@ -42,9 +42,9 @@ pub fn sync_data(file: &File) -> io::Result<()> {
     record::sync(SyncTarget::File(file), || file.sync_data())
 }
 
-/// Drops a file that was just synced from the system's cache, but for its end, to which more will be appended.
+/// Drops a file that was just synced from the page cache, except for its end, to which more will be appended.
 pub fn forget(file: &File) {
-    /// No page of the system is larger.
+    /// At least the page size of any system.
     const END_BYTES: u64 = 64 << 10;
     let len = file.metadata().map_or(0, |found| found.len());
     if let Some(len) = NonZeroU64::new(len / END_BYTES * END_BYTES) {
@@ -58,7 +58,7 @@ pub fn sync_all(file: &File) -> io::Result<()> {
     record::sync(SyncTarget::File(file), || file.sync_all())
 }
 
-/// Syncs the names in a folder.
+/// Syncs a directory, which makes its entries durable.
 #[track_caller]
 pub fn sync_names(folder: &Path) -> io::Result<()> {
     record::sync(SyncTarget::Folder(folder), || {

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! The draft is synced before the rename, because after a power cut the rename might survive and the data not. The
-//! caller decides whether to sync the rename itself ([`sync_folder`]). An unfinished draft is removed; one left by a
-//! killed process is removed by the next one.
+//! caller decides whether to sync the rename itself ([`sync_folder`]). An unfinished draft is removed; a draft left by
+//! a killed process is removed when the next draft of that name is created.
 //!
 //! Every system call first goes through `faults`, where tests can make it fail, and then through [`disk`], which is
 //! also used for files that grow.
@@ -49,7 +49,7 @@ struct Name {
 impl Draft {
     /// Creates a draft at `path`, which must be in the folder of `target`. The umask applies to `mode`.
     pub fn create(path: PathBuf, target: &Path, mode: u32) -> io::Result<Draft> {
-        // An earlier process with the same ID may have left one.
+        // An earlier process with the same PID may have left a draft at this path.
         match disk::remove(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -105,13 +105,14 @@ impl Write for Draft {
 impl Drop for Name {
     fn drop(&mut self) {
         if !self.is_renamed && !faults::is_killed() {
-            // Ignore errors: the caller reports the first failure, and a draft that stays is removed by the next one.
+            // Ignore errors: the caller reports the first failure, and a leftover draft is removed when the next draft
+            // is created.
             let _ = disk::remove(&self.path);
         }
     }
 }
 
-/// Syncs the names in the folder of `path`.
+/// Syncs the directory that contains `path`.
 #[track_caller]
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     let folder = path.parent().filter(|dir| !dir.as_os_str().is_empty());

@@ -244,7 +244,7 @@ impl Content {
         let len = lengths[dice.below(lengths.len())];
         let mut bytes = self.synced.clone();
         bytes.resize(len, 0);
-        // How many of the writes to it this sector has; `None` for all.
+        // Choose how many of its writes each sector keeps. Each page keeps none, all, or a random number per sector.
         let (mut page, mut page_keeps) = (usize::MAX, Keep::Some);
         for sector in 0..len.div_ceil(SECTOR_BYTES) {
             if sector / PAGE_SECTORS != page {
@@ -282,7 +282,7 @@ mod tests {
     use super::*;
     use std::fs::OpenOptions;
 
-    /// What is left of `a` and `b`, after many cuts.
+    /// The distinct images that many random power cuts leave after `steps`.
     fn left(steps: &[Step], muted: Option<Site>) -> Vec<Image> {
         let mut replay = Replay::new(steps, muted);
         while replay.step().is_some() {}

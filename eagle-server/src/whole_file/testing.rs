@@ -63,7 +63,7 @@ pub fn every_call_fails(path: &Path, mut save: impl FnMut(u32) -> io::Result<()>
             if failure != Failure::Killed {
                 assert_eq!(names(path), files, "{context}");
             }
-            // What a killed process has left must not cause problems.
+            // Files that a killed process has left must not cause problems.
             save(1).expect(&context);
             assert!(read() == new, "{context}");
             assert_eq!(names(path), files, "{context}");

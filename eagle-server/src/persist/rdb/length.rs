@@ -16,7 +16,7 @@ const WIDE_64: u8 = 0x81;
 
 const UNKNOWN_FORM: DecodeError = DecodeError::Corrupt("unknown length form");
 
-/// The longest form.
+/// The number of bytes of the longest form.
 pub(super) const BYTES_MAX: usize = 9;
 
 /// What was read where a length is expected.
@@ -53,8 +53,8 @@ pub fn read_plain(cursor: &mut Cursor<'_>) -> Result<u64, DecodeError> {
     })
 }
 
-/// Reads a number that is not a length. An unknown form, of one byte, gives the largest number: Redis does not check
-/// whether it could read such a number.
+/// Reads a number that is not a length. An unknown form consumes one byte and gives `u64::MAX`, because Redis does not
+/// check such reads for errors.
 pub fn read_number(cursor: &mut Cursor<'_>) -> Result<u64, DecodeError> {
     match read_plain(cursor) {
         Err(UNKNOWN_FORM) => Ok(u64::MAX),

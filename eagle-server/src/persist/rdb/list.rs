@@ -48,7 +48,7 @@ pub(super) fn read<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Elements<'a>
     Ok(elements)
 }
 
-/// Reads one of the counted parts of a list, and appends its elements. After an error, none is appended.
+/// Reads one node of a list (one element for type 1), and appends its elements. After an error, none is appended.
 pub(super) fn read_node<'a>(
     kind: u8,
     cursor: &mut Cursor<'a>,
@@ -90,7 +90,7 @@ impl NodeLimits {
         }
     }
 
-    /// Whether one packed node can take all these elements. Reads no more of them than it takes.
+    /// Whether all these elements fit into one packed node. Stops reading at the first element that does not fit.
     pub fn fit_one_node<'e>(&self, mut elements: impl Iterator<Item = &'e [u8]>) -> bool {
         let mut packed = listpack::ListpackWriter::default();
         elements.all(|element| {

@@ -64,7 +64,7 @@ pub struct Elements<'a> {
 }
 
 impl Elements<'_> {
-    /// The same, but ignoring the count in the header, as Redis does for the nodes of a stream.
+    /// Makes the iterator ignore the count in the header, as Redis does for the nodes of a stream.
     pub fn uncounted(mut self) -> Self {
         self.announced = COUNT_UNKNOWN;
         self
@@ -264,8 +264,8 @@ impl BackLength {
         &self.groups[self.from..]
     }
 
-    /// Reads a back length from its last byte, the end of `read`, as when walking backwards. It accepts any encoding
-    /// of the number, so it may read into what comes before. `None` if the number does not end.
+    /// Reads a back length from its last byte, the end of `read`, as when walking backwards. It accepts any encoding of
+    /// the number, so it may read into the preceding bytes. `None` if the number does not end.
     fn read(read: &[u8]) -> Option<u64> {
         let mut value = 0;
         for (shift, group) in read.iter().rev().take(5).enumerate() {

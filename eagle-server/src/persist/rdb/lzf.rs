@@ -38,8 +38,8 @@ pub trait Plain {
     /// Its length.
     fn size(&self) -> usize;
 
-    /// Returns some bytes and the position of the first. They reach from `DISTANCE_MAX` before `position` to at least
-    /// `AHEAD` after it, as far as the input does. `position` never decreases.
+    /// Returns a slice of the input and the position of its first byte. The slice reaches from `DISTANCE_MAX` before
+    /// `position` to at least `AHEAD` after it, within the bounds of the input. `position` never decreases.
     fn around(&mut self, position: usize) -> (&[u8], usize);
 }
 
@@ -100,13 +100,13 @@ impl<F: FnMut(Range<usize>, &mut Vec<u8>)> Plain for Window<F> {
 }
 
 /// Appends the compressed form of `input` if it fits into `bytes_max` bytes. Like Redis, it may also give up if the
-/// result would end within the last few of them. If it returns `None`, some bytes may have been appended.
+/// result would end within a few bytes of that limit. If it returns `None`, some bytes may have been appended.
 pub fn compress(out: &mut Vec<u8>, mut input: impl Plain, bytes_max: usize) -> Option<()> {
     RECENT.with_borrow_mut(|recent| compress_with(recent, out, &mut input, bytes_max))
 }
 
-/// Appends `input` as compressed bytes, even if that makes it longer. They refer to nothing before them, so the results
-/// for the pieces of a string are together a compressed form of the string.
+/// Appends the compressed form of `input`, even if it is longer than `input`. It has no back references to earlier
+/// output, so the results for the pieces of a string can be concatenated into a compressed form of the whole string.
 pub(super) fn compress_piece(out: &mut Vec<u8>, input: &[u8]) {
     let start = out.len();
     if compress(out, input, input.len()).is_none() {
@@ -240,8 +240,8 @@ impl Recent {
         Some(())
     }
 
-    /// Stores `position`, where the at least three bytes `here` are. Returns the last position with the same hash, if
-    /// a match can refer to it.
+    /// Records `position` under the hash of the first three bytes of `here`, the input at that position. Returns the
+    /// previous position with the same hash, if a match can refer to it.
     fn exchange(&mut self, here: &[u8], position: usize) -> Option<usize> {
         let &[a, b, c] = here.first_chunk()?;
         let three = u32::from_be_bytes([0, a, b, c]);
@@ -348,7 +348,7 @@ impl Output<'_> {
 /// The most input that one [`Step`] takes.
 pub(super) const STEP_BYTES_MAX: usize = 1 + LITERALS_MAX;
 
-/// One control byte with what belongs to it.
+/// One control byte with its operands.
 pub(super) enum Step<'a> {
     Literals(&'a [u8]),
     Match { distance: usize, len: usize },
@@ -373,7 +373,7 @@ impl<'a> Step<'a> {
         Ok(Some(Step::Match { distance, len }))
     }
 
-    /// Appends the bytes that this step produces. `out` must reach as far back as it refers.
+    /// Appends the bytes that this step produces. `out` must hold the bytes that a match refers to.
     pub(super) fn append_to(&self, out: &mut Vec<u8>) {
         match *self {
             Step::Literals(bytes) => out.extend_from_slice(bytes),

@@ -17,7 +17,7 @@ use super::{DecodeError, length, string};
 pub(super) const TYPES: [u8; 2] = [6, 7];
 /// Data outside the keys.
 pub(super) const AUX: u8 = 247;
-/// What modules have attached to the next key. Valkey has another record with this number.
+/// The opcode of metadata that modules have attached to the next key. Valkey uses this number for another record.
 pub(super) const KEY_META: u8 = 243;
 
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -28,7 +28,7 @@ pub(super) fn name(id: u64) -> String {
     (0..9).rev().map(letter).collect()
 }
 
-/// What users call the type with this name, in brackets after a space; empty if that is not known.
+/// The common name of the module type `name`, as a suffix for messages, such as ` (JSON)`. Empty for an unknown type.
 pub(super) fn explained(name: &str) -> &'static str {
     match name {
         "vectorset" => " (vector sets)",
@@ -41,7 +41,7 @@ pub(super) fn explained(name: &str) -> &'static str {
     }
 }
 
-/// Reads what follows [`KEY_META`]. Fails unless its modules allow readers to ignore all of it.
+/// Skips the record after [`KEY_META`]. Fails unless its modules allow readers to ignore all of it.
 pub(super) fn skip_key_meta(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
     const MAY_BE_IGNORED: u32 = 1;
     const CLASS_BYTES_MIN: usize = 5;
@@ -59,8 +59,8 @@ pub(super) fn skip_key_meta(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> 
     Ok(())
 }
 
-/// Reads what follows [`AUX`]. Fails unless it only says that the search module has no indexes, or no dictionaries: the
-/// module writes that into every file of a server that has loaded it.
+/// Skips the record after [`AUX`]. Fails unless the record only says that the search module has no indexes, or no
+/// dictionaries: the module writes such records into every file of a server that has loaded it.
 pub(super) fn skip_empty_aux(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
     /// Types whose record is a count, and then so many items.
     const COUNTED: [&str; 2] = ["scdtype00", "ft_index0"];

@@ -9,8 +9,9 @@
 //! 27   after the consumers of each group: the pendings that XNACK gave back: count, 16 bytes id each
 //! ```
 //!
-//! What a stream remembers of idempotent producers is dropped: it serves only XADD with IDMP. Pendings that were given
-//! back have no consumer. In the earlier forms they belong to the one that holds such pendings in the store.
+//! The state of idempotent producers is dropped: only XADD with IDMP needs it. Pending entries that XNACK gave back
+//! have no consumer. In the earlier forms they are assigned to the consumer `RELEASED`, which also holds them in the
+//! store.
 
 use super::cursor::Cursor;
 use super::value::{STREAM_3, STREAM_4, STREAM_5};
@@ -46,10 +47,10 @@ pub(super) fn rewrite(
     Ok(())
 }
 
-/// A consumer, in parts of the input.
+/// A consumer, as slices of the input.
 struct Consumer<'a> {
     name: &'a [u8],
-    /// When it was seen, and when it was active.
+    /// The consumer's seen time and active time.
     times: &'a [u8],
     pendings: [&'a [u8]; 2],
 }
@@ -130,7 +131,7 @@ fn skip_numbers(cursor: &mut Cursor<'_>, count: usize) -> Result<(), DecodeError
     (0..count).try_for_each(|_| length::read_number(cursor).map(drop))
 }
 
-/// The bytes that `read` passes.
+/// Runs `read`, and returns the bytes that it has consumed.
 fn spanned<'a>(
     cursor: &mut Cursor<'a>,
     read: impl FnOnce(&mut Cursor<'a>) -> Result<(), DecodeError>,

@@ -1,6 +1,7 @@
 //! Reading a large value of a file piece by piece. Memory is needed for a piece, or for one element if that is larger.
 //!
-//! Each piece is checked by itself. Only the caller, who stores them, can find an element that is in two pieces.
+//! Each piece is checked by itself. Only the caller, which stores the pieces, can detect an element that occurs in two
+//! of them.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -22,7 +23,8 @@ use super::{DecodeError, Value, double, string, zset};
 /// About how much memory a piece takes.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The same for the first piece of a collection. It is stored at once, which is faster than adding to what is there.
+/// The size of the first piece of a collection. That piece is stored in one step, which is faster than adding to an
+/// existing value.
 const FIRST_PIECE_BYTES: usize = 4 << 20;
 
 /// The memory that a decoded string takes besides its bytes.
@@ -90,18 +92,19 @@ fn own(string: Cow<'_, [u8]>, bytes: &mut usize) -> Cow<'static, [u8]> {
 }
 
 impl<R: Read, E: From<ReadError>> Pieces<'_, R, E> {
-    /// Passes a piece on.
+    /// Passes a piece to the `take` callback.
     pub fn give(&mut self, piece: Piece<'_>) -> Result<(), E> {
         (self.take)(piece, self.reader.position())
     }
 
-    /// Reads a number of things that follow. A wrong one makes the file end too early.
+    /// Reads a count of the items that follow. It is not validated: a wrong count shows as a file that ends too early.
     pub fn count(&mut self) -> Result<u64, ReadError> {
         self.reader.part(length::read_plain)
     }
 
-    /// Reads `count` parts, and passes them on in pieces. `read` appends what one part holds, and adds the memory that
-    /// this takes to its last argument; if the input is incomplete, it must have no effect. `wrap` checks a piece.
+    /// Reads `count` parts, and passes them on in pieces. `read` appends the items of one part, and adds their memory
+    /// use to its last argument; if the input is incomplete, it must have no effect. `wrap` checks the items and makes
+    /// a piece of them.
     pub fn parts<'p, T>(
         &mut self,
         mut count: u64,
@@ -111,7 +114,7 @@ impl<R: Read, E: From<ReadError>> Pieces<'_, R, E> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         while count > 0 {
             let bytes_max = self.piece_bytes;
-            // As many parts as the window has.
+            // Read as many parts as the reader's window holds.
             self.reader.part(|cursor| {
                 let count_before = count;
                 while count > 0 && bytes < bytes_max {

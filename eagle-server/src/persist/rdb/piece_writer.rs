@@ -1,7 +1,7 @@
 //! Encoding a large value piece by piece.
 //!
-//! The pieces make the *body*. The *head*, between the key and the body, is asked for at the end, as only then the
-//! number of nodes of a list and the length of a compressed string are known.
+//! The pieces make the *body*. The *head*, between the key and the body, is written last, because the number of a
+//! list's nodes and the length of a compressed string are known only at the end.
 
 use eagle_core::store::{KeyInfo, Kind, StoreError, View};
 
@@ -26,7 +26,7 @@ pub(in crate::persist) enum Wrote {
     /// More pieces follow.
     Piece,
     Last,
-    /// The caller must drop the whole body. It begins again with the next piece, in another form.
+    /// The caller must drop the whole body. The next piece starts the body again, uncompressed.
     InVain,
 }
 
@@ -60,12 +60,12 @@ struct StringBody {
     len: u64,
     /// How many of these bytes are encoded.
     done: u64,
-    /// How long they are compressed; `None` if the string is not compressed.
+    /// The compressed length of the encoded bytes; `None` if the string is not compressed.
     packed: Option<u64>,
 }
 
 impl PieceWriter {
-    /// Begins `entry`, a key of `db` that is not packed. Also returns what the reader of `format` lacks of it.
+    /// Begins to encode `entry`, a key of `db` that is not packed. Also returns what `format` cannot represent of it.
     pub fn begin(
         view: &View<'_>,
         db: u8,
@@ -178,7 +178,7 @@ impl PieceWriter {
         self.kind
     }
 
-    /// Appends the head. The last piece has been encoded.
+    /// Appends the head. Call it after the last piece is encoded.
     pub fn write_head(&self, out: &mut Vec<u8>) {
         match &self.body {
             Body::String(body) => match body.packed {

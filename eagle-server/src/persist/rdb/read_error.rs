@@ -1,4 +1,4 @@
-//! Why a file cannot be read, in words that help the user who brought it.
+//! Errors in reading an RDB file, with messages that help the user.
 
 use std::fmt;
 use std::io;
@@ -9,14 +9,14 @@ use super::{DecodeError, module};
 #[derive(Debug)]
 pub enum ReadError {
     Io(io::Error),
-    /// The file does not start like an RDB file; what it seems to be instead.
+    /// The file does not start like an RDB file. The text is a guess at what it is instead.
     Signature(Option<&'static str>),
-    /// It has a later version.
+    /// The file has a later RDB version than this server reads.
     Version {
         version: u32,
         writer: FileAuthor,
     },
-    /// It ends too early, or contains bytes that no server writes.
+    /// The file ends too early, or contains bytes that no server writes.
     Damaged {
         /// Where the record begins.
         at: u64,
@@ -28,7 +28,7 @@ pub enum ReadError {
         opcode: u8,
         writer: FileAuthor,
     },
-    /// It has data of a module: in a key, or outside the keys if there is none.
+    /// The file has data of a module: in `key`, or outside the keys if `key` is `None`.
     Module {
         name: String,
         key: Option<Vec<u8>>,
@@ -47,7 +47,7 @@ pub enum ReadError {
 pub struct FileAuthor(Option<String>);
 
 impl FileAuthor {
-    /// Learns the server from a note (AUX field), if that names it.
+    /// Takes the server's name and version from a note (AUX field), if the note has them.
     pub fn learn(&mut self, note: &[u8], value: &[u8]) {
         let name = match note {
             b"redis-ver" => "Redis",
@@ -139,6 +139,6 @@ impl fmt::Display for ReadError {
 
 impl std::error::Error for ReadError {}
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use FileAuthor as Writer;

@@ -30,7 +30,7 @@ use crate::persist::pieces::{Budget, StreamPart, StreamPosition};
 const DELETED: i64 = 1;
 const SAME_NAMES: i64 = 2;
 
-/// A pending entry has no consumer yet.
+/// The consumer index of a pending entry that has no consumer yet.
 const NOBODY: usize = usize::MAX;
 
 /// Versions of the encoding, each with its own type byte.
@@ -176,13 +176,13 @@ pub fn read(cursor: &mut Cursor<'_>, form: Form) -> Result<StreamImage, DecodeEr
     ))
 }
 
-/// The same for a stream in a file, whose stated length may be wrong: the first versions that had streams miscounted
-/// when they trimmed them, and later versions keep that length.
+/// Like `read`, for a stream in a file, whose stated length may be wrong: the first Redis versions with streams
+/// miscounted when trimming, and later versions keep that length.
 pub fn read_counting(cursor: &mut Cursor<'_>, form: Form) -> Result<StreamImage, DecodeError> {
     read_told(cursor, form).map(|(image, _)| image)
 }
 
-/// Also returns the length that the stream states.
+/// Reads a stream, and also returns the length that it states.
 fn read_told(cursor: &mut Cursor<'_>, form: Form) -> Result<(StreamImage, u64), DecodeError> {
     let start = cursor.clone();
     match read_entries(cursor, form, Entries::All) {
@@ -500,8 +500,8 @@ pub(super) fn read_consumer(
     })
 }
 
-/// How many entries had been added up to `id`, as far as that follows from a stream of `len` entries that does not
-/// store it.
+/// Derives a group's `entries-read` for the first form, which does not store it: the number of entries added up to `id`
+/// in a stream of `len` entries. `None` if it cannot be derived.
 fn entries_up_to(stream: &StreamImage, len: u64, id: StreamId) -> Option<u64> {
     let added = stream.entries_added;
     match () {

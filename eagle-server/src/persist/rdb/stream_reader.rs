@@ -1,6 +1,6 @@
 //! Reading a large stream of a file piece by piece. See `stream` and `older_stream` for its forms.
 //!
-//! Deleted entries are left out: they may be out of order, which would be found only after they are stored.
+//! Deleted entries are left out: they may be out of order, and that would be detected only after they are stored.
 
 use std::io::Read;
 

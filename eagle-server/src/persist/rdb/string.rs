@@ -29,9 +29,9 @@ const COMPRESSED_BYTES_MIN: usize = 21;
 /// Compression must save at least this much.
 const SAVED_BYTES_MIN: usize = 4;
 
-/// For strings of at least this length, memory is reserved at once instead of growing by doubling,
+/// For strings of at least this length, memory is reserved at once instead of growing by doubling.
 const LONG_WRITTEN_BYTES_MIN: usize = 64 << 10;
-/// including room for what is written before and after the string.
+/// Extra room in that reservation, for the bytes written before and after the string.
 const SPARE_BYTES: usize = 64;
 
 /// Whether long strings are compressed (directive `rdbcompression`).
@@ -98,7 +98,7 @@ pub fn write(out: &mut Vec<u8>, bytes: &[u8], compression: Compression) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends a long string that is stored in pieces. Only `out` has it in one piece.
+/// Appends a long string that is stored in pieces, without making a contiguous copy other than the one in `out`.
 pub fn write_apart(out: &mut Vec<u8>, string: &StringRead<'_, '_>, compression: Compression) {
     let len = string.len() as usize;
     make_room(out, len);
@@ -148,7 +148,7 @@ fn write_packed(out: &mut Vec<u8>, plain: impl lzf::Plain) -> bool {
     true
 }
 
-/// Appends what comes before `packed_len` compressed bytes that stand for `len` bytes.
+/// Appends the header of a compressed string: `packed_len` bytes that decompress to `len` bytes.
 pub(super) fn write_packed_head(out: &mut Vec<u8>, packed_len: u64, len: u64) {
     out.push(special(LZF));
     length::write(out, packed_len);

@@ -26,7 +26,8 @@ pub(super) const HASH_TIMED_VALKEY: u8 = 22;
 pub(super) const HASH_TIMED: u8 = 24;
 pub(super) const HASH_LISTPACK_TIMED: u8 = 25;
 
-/// Redis accepts no later expiry. One of Valkey that is later is written as this one in the forms of Redis.
+/// The latest field expiry that Redis accepts. A later expiry, which Valkey allows, is clamped to this in the Redis
+/// forms.
 pub(super) const AT_MS_MAX: u64 = (1 << 48) - 1;
 
 /// A field, its value and its expiry. Borrowed from the input where possible.
@@ -131,14 +132,15 @@ fn packed(elements: Vec<Cow<'_, [u8]>>) -> Result<Vec<TimedField<'_>>, DecodeErr
     Ok(fields)
 }
 
-/// Checks an expiry. Zero becomes 1, which has long passed as well, as zero means no expiry elsewhere.
+/// Checks an expiry. Zero means no expiry elsewhere, so it becomes 1, which is also long past.
 fn instant(at: Option<u64>) -> Result<u64, DecodeError> {
     at.filter(|at| *at <= AT_MS_MAX)
         .map(|at| at.max(1))
         .ok_or(DecodeError::Corrupt("an expiry is too late"))
 }
 
-/// Appends a hash with expiring fields in the form that the reader of `format` takes. Returns what that leaves out.
+/// Appends a hash with expiring fields in a form that `format` supports. Returns `Lack::FieldExpiry` if the expiries
+/// had to be dropped.
 pub(super) fn write_for<'f>(
     out: &mut Vec<u8>,
     fields: impl ExactSizeIterator<Item = HashField<'f>> + Clone,

@@ -193,6 +193,6 @@ pub(in crate::persist) fn write_key_head(
     string::write(out, key, compression);
 }
 
-// As released versions name it.
+// The name that released versions use.
 #[doc(hidden)]
 pub use RdbWriter as Writer;
