@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 /// The sets for each kind of [`Work`], if any list is in force. The directives cannot be changed.
 static SETS: OnceLock<[CpuSet; 3]> = OnceLock::new();
 
-/// What a thread does, if it serves no clients.
+/// The kind of work of a thread that serves no clients.
 #[derive(Clone, Copy)]
 pub enum Work {
     /// `bio_cpulist`
@@ -31,7 +31,7 @@ impl Work {
         }
     }
 
-    /// The body of a thread that does `work` on these processors.
+    /// Wraps `work` in a thread body that first moves the thread to these processors.
     pub fn pinned<T>(self, work: impl FnOnce() -> T) -> impl FnOnce() -> T {
         move || {
             self.pin();
@@ -40,7 +40,7 @@ impl Work {
     }
 }
 
-/// Puts the lists in force, and logs what has become of each. Call it before there are other threads.
+/// Applies the CPU lists and logs the result for each. Call it before other threads start.
 pub fn start(process: &Process) {
     let Ok(inherited) = sched_getaffinity(None) else {
         return;
@@ -55,13 +55,13 @@ pub fn start(process: &Process) {
     if has_others {
         let server = server.unwrap_or(inherited);
         let _ = SETS.set(others.map(|set| set.unwrap_or(server)));
-        // The system has granted it a moment ago.
+        // Errors are ignored: the system accepted this set a moment ago.
         let _ = sched_setaffinity(None, &server);
     }
 }
 
-/// Moves the calling thread to the processors of `list`, and returns those of them that the system allows. `None` if the
-/// list is empty or of no use, as with Redis, which starts all the same.
+/// Moves the calling thread to the processors of `list`, and returns those that the system allows. `None` if the list
+/// is empty or unusable; like Redis, the server starts anyway.
 fn granted(directive: &str, list: &str) -> Option<CpuSet> {
     if list.is_empty() {
         return None;

@@ -1,5 +1,5 @@
-//! The last resort when the system cannot read or store a page of the pool: it ends the server by SIGBUS, and the log names
-//! the file, the offset and the likely cause.
+//! The last resort when the system cannot read or store a page of the pool: the system kills the server with SIGBUS,
+//! and the log names the file, the offset and the likely cause.
 
 use crate::exposition::Observed;
 use crate::opening::FailureNote;
@@ -16,7 +16,8 @@ const FULL_BYTES: u64 = 8 << 20;
 const DISK_IS_FULL: &str = "its disk is full, and the change needs a new block: the file shares blocks with a copy, or has \
                             holes, or the file system copies on write";
 
-/// Has a SIGBUS logged from now on. If the log `is_file`, the line goes to standard error too: the file may be on the same disk.
+/// Installs a handler that logs a SIGBUS. If the log is a file (`is_file`), the line also goes to standard error,
+/// because the file may be on the pool's disk.
 pub fn report(observed: &Observed, is_file: bool) {
     let observed = observed.clone();
     let reporting = report_bus_errors(move |address| {

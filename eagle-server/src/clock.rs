@@ -30,8 +30,8 @@ pub fn until_after(deadline_ms: u64) -> Duration {
 pub struct ExpiryClock(AtomicU64);
 
 impl ExpiryClock {
-    /// The longest age of a batch. If the noted time is further ahead, the machine's clock was set back, and is
-    /// right.
+    /// The maximum age of a batch. If the recorded time is further ahead than this, the machine's clock was set back,
+    /// and the machine's clock counts.
     const BATCH_MS_MAX: u64 = 1000;
 
     /// Records that something had expired at `now_ms`.
@@ -56,8 +56,8 @@ impl ExpiryClock {
     }
 }
 
-/// A time for measuring commands: the monotonic clock, stopped while this thread waits for a lock of another one. So
-/// only moments of one thread can be compared. It is plain nanoseconds, which cost less than an `Instant`.
+/// A time for measuring commands: the monotonic clock, stopped while this thread waits for another thread's lock. So
+/// only moments of the same thread can be compared. It is plain nanoseconds, which cost less than an `Instant`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(u64);
 

@@ -1,5 +1,5 @@
-//! Periodic work. What concerns clients runs with the control tasks. What concerns the keyspace has its own thread,
-//! so that it never delays a heartbeat of the cluster bus.
+//! Periodic work. Work on clients runs with the control tasks. Work on the keyspace has its own thread, so that it
+//! never delays a heartbeat of the cluster bus.
 
 use crate::affinity::Work;
 use crate::clock::unix_ms;
@@ -59,7 +59,7 @@ pub async fn clients(node: Arc<Node>) {
     }
 }
 
-/// Looks after the certificates once a second, until shutdown.
+/// Checks the TLS certificates for renewal and expiry once a second, until shutdown.
 pub async fn certificates(node: Arc<Node>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -95,7 +95,7 @@ fn close_idle(node: &Node, now_ms: u64) {
     }
 }
 
-/// How often to check blocked clients after a change of the topology. Twice, because a client may block just after
+/// How many times to check blocked clients after a change of the topology. Twice, because a client may block just after
 /// the first check.
 const LOOKS: u32 = 2;
 
@@ -175,17 +175,17 @@ const INDEX_BUDGET: usize = 64;
 /// While other threads need the processor, the keyspace thread works for one part in this many of its time.
 const DUTY: u32 = 4;
 
-/// At the start, how often the thread checks whether it is needed.
+/// At startup, the interval at which the keyspace thread checks whether indexing is needed.
 const FIRST_LOOK: Duration = Duration::from_millis(1);
 
 /// How often threads may be asked to release memory that they keep for their next writes.
 const GIVE_BACK_PERIOD: Duration = Duration::from_secs(1);
-/// Only ask if they keep more than this,
+/// Threads are asked only if they keep more than this many bytes.
 const HELD_BYTES_MIN: u64 = 1 << 20;
-/// and more than one part in this many of the data.
+/// They must also keep more than one part in this many of the data.
 const HELD_SHARE: u64 = 8;
 
-/// What a background thread does until it is told to stop.
+/// The body of a background thread, which runs until the stop flag is set.
 type Job = fn(&Arc<Node>, &AtomicBool);
 
 /// The keyspace's background threads: one for active expiry, eviction and freeing deleted data, [`give_back`],
@@ -207,7 +207,7 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    /// Starts the threads of [`memory_bound`] and [`pool_disk`], which are needed while a file is loaded already.
+    /// Starts the threads of [`memory_bound`] and [`pool_disk`], which must already run while a file is being loaded.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
         let jobs: [(&str, Job); 2] = [
             ("memory", |node, stop| memory_bound::run(node, stop)),
@@ -268,7 +268,7 @@ fn stand_back(node: &Node, stop: &AtomicBool) {
 
 fn run(node: &Arc<Node>, stop: &AtomicBool) {
     stand_back(node, stop);
-    // No key is hot because this thread has looked at it.
+    // Accesses by this thread do not mark keys as hot for paging.
     let _passing = Passing::begin();
     let mut worker = node.keyspace.worker();
     let mut candidates = Candidates::default();
@@ -288,7 +288,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         let budget = period / DUTY;
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);
         let mut evicts = false;
-        // Eviction may not wait, and on an idle processor nobody is delayed. So both may use the whole period.
+        // Eviction must not wait, and work on an idle processor delays no other thread. In both cases the loop may use
+        // the whole period.
         while busy
             && !stop.load(Ordering::Acquire)
             && (started.elapsed() < budget
@@ -325,7 +326,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 let now_ms = unix_ms();
                 // WATCH knows the expiry time of a watched key, so only expired fields must be reported to it.
                 let mut commit = |view: View<'_>| {
-                    // A pause may have begun while this waited for the slot lock. Then nothing may be deleted.
+                    // A pause may have begun while this thread waited for the slot lock. Then nothing may be deleted.
                     if node.keeps_expired(unix_ms()) {
                         return false;
                     }
@@ -355,7 +356,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 node.latency
                     .record("expire-cycle", now_ms / 1000, took_ms, threshold_ms);
             }
-            // Writes wait for the walk.
+            // Leave the loop if writes are waiting for an urgent defragmentation walk.
             busy &= !defrag::is_urgent(node);
         }
         if node.following.is_replica() && node.active_expire.load(Ordering::Relaxed) {
@@ -387,7 +388,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     }
 }
 
-/// Works for a moment if the pool has few free pages. Returns whether more can be done at once.
+/// Briefly frees pages if the pool has few free ones. Returns whether more can be freed at once.
 fn make_headroom(node: &Node, worker: &mut Worker, candidates: &mut Candidates) -> bool {
     const TIME: Duration = Duration::from_millis(1);
     let target = headroom::target(node);

@@ -1,7 +1,7 @@
 //! DEBUG SLEEP: stops the whole node for a while, as it would stop a server with a single thread.
 //!
 //! The worker that runs the command sleeps. All other threads that serve clients, cluster nodes or the keyspace block
-//! too. In a thread with a runtime, a task blocks it ([`DebugSleep::obey`]) and so stops all other tasks there
+//! too. In a thread with a runtime, one task blocks the thread ([`DebugSleep::obey`]) and so stops all its other tasks
 //! (connections, bus links, heartbeats, timers). The keyspace thread checks between two steps
 //! ([`DebugSleep::sit_out`]). The monitoring pages continue.
 

@@ -10,10 +10,12 @@
 //! Without `activedefrag`, the same is done when at least a sixth of the data's size has been wasted for some
 //! seconds. It then uses little time, or more while the processor is idle. INFO does not show this.
 //!
-//! While the pool is [paged](crate::paging), a walk would read all of it, and writes need slabs with room. So single slabs
-//! are emptied, and only while nothing is written. A walk is left for when a third of the pages is wasted.
+//! While the pool is [paged](crate::paging), a walk would read the whole pool, and writes need slabs with room. So
+//! slabs are emptied one at a time, and only while no writes arrive. A walk starts only when a third of the pages is
+//! wasted.
 //!
-//! When the pool runs out of pages and [only a walk](crate::command::headroom) can free some, it runs at full speed.
+//! When the pool runs out of pages and [only a walk](crate::command::headroom) can free some, the walk runs at full
+//! speed.
 
 use crate::command::headroom::{self, WALK_SHARE};
 use crate::config::Config;
@@ -29,7 +31,7 @@ const STEP_BLOCKS: u64 = 32;
 /// After a walk that moved nothing, wait for this long.
 const REST: Duration = Duration::from_secs(10);
 
-/// How long an urgent walk waits at its end for what it has freed.
+/// How long an urgent walk waits at its end for the blocks that it has freed to be released.
 const RELEASE_TIME: Duration = Duration::from_millis(3);
 
 /// Without `activedefrag`: percent of the time to use, normally and while the processor is idle.
@@ -57,15 +59,15 @@ pub struct Defragmenter {
     /// sparsely used.
     has_asked: bool,
     urgent: Option<Urgent>,
-    /// The count of changes at the last round.
+    /// The node's count of changes in the last round, to detect that no writes arrive.
     changes: u64,
 }
 
-/// A walk that writes depend on.
+/// An urgent walk: writes need the pages that it will free.
 struct Urgent {
-    /// The free bytes that they may use only as it goes on.
+    /// The free bytes that writes may use only in proportion to the walk's progress.
     free: u64,
-    /// Wasted bytes at its start, and how many of them it is to free.
+    /// Wasted bytes at the start of the walk, and how many of them the walk is expected to free.
     waste: u64,
     gain: u64,
 }
@@ -132,7 +134,8 @@ impl Defragmenter {
         self.cursor = next;
     }
 
-    /// Walks for `time` without a rest, as writes depend on it. They may use up the free pages as fast as it goes on.
+    /// Walks for `time` without a pause, because writes depend on the walk. Writes may use up the free pages in
+    /// proportion to its progress.
     pub fn hurry(&mut self, node: &Node, worker: &mut Worker, time: Duration) {
         let (keyspace, walk) = (&node.keyspace, &node.pressure.walk);
         let urgent = self
@@ -154,7 +157,8 @@ impl Defragmenter {
             self.urgent = Some(urgent);
             return;
         }
-        // A slab that is allocated from again before its last blocks are released would not be freed.
+        // Release the freed blocks first: a slab that gets new allocations before its last blocks are released would
+        // not be freed.
         keyspace.release_freed(worker);
         let ended = Instant::now();
         while keyspace.deferred_bytes() > 0 && ended.elapsed() < RELEASE_TIME {
@@ -169,7 +173,7 @@ impl Defragmenter {
         walk.is_urgent.store(false, Relaxed);
     }
 
-    /// Begins a walk in the place of the present one, unless there is little to gain.
+    /// Replaces the current walk with an urgent one. The new walk is empty if there is little to gain.
     fn begin_urgent(&mut self, node: &Node) -> Urgent {
         if self.cursor.take().is_some() {
             self.end(node);
@@ -179,7 +183,7 @@ impl Defragmenter {
         self.hits = 0;
         self.cursor = (gain > usage.used / WALK_SHARE / 2).then(DefragCursor::default);
         Urgent {
-            // The other half is for the writes that come first, which would else all wait.
+            // Only half is held back. The other half is for the first writes, which would otherwise all wait.
             free: room.free.min(headroom::target(node)) / 2,
             waste: usage.pages.saturating_sub(usage.used),
             gain,
@@ -275,7 +279,7 @@ fn is_wasteful(node: &Node, share: u64) -> bool {
     usage.pages.saturating_sub(usage.used) >= WASTE_BYTES_MIN.max(usage.used / share)
 }
 
-/// Empties single slabs for a part of `period`, if much is wasted. Returns whether it has emptied any.
+/// Empties slabs one at a time for a part of `period`, if much memory is wasted. Returns whether any slab was emptied.
 fn pack(node: &Node, worker: &mut Worker, period: Duration) -> bool {
     let (started, mut has_emptied) = (Instant::now(), false);
     while started.elapsed() < period * IDLE_PERCENT / 100 && is_wasteful(node, WASTE_SHARE) {

@@ -1,6 +1,6 @@
-//! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait
-//! for its disk for each piece, and expiry and eviction must not wait for that. The thread also looks how much room
-//! that disk has left, keeps the pool's reserve filled, and unshares blocks that a copy has come to share.
+//! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait for
+//! its disk for each piece, and expiry and eviction must not wait for that. The thread also checks the free space on
+//! that disk, keeps the pool's reserve filled, and unshares blocks that the pool's file shares with a copy.
 
 use crate::node::Node;
 use crate::pool_disk::Unsharing;
@@ -16,10 +16,11 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// While other threads need the processor, use one part in this many of the time.
 const DUTY: u32 = 4;
 
-/// When half of at least this many clients have left, much of the heap can be released; and so with each half of the rest.
+/// Free heap memory is released when half of at least this many clients have disconnected, and again each time the rest
+/// halves.
 const CROWD_MIN: usize = 1000;
 
-/// The same once idle clients have released so much.
+/// Free heap memory is also released once idle clients have freed this many bytes of read buffers.
 const BUFFER_BYTES_MIN: u64 = 16 << 20;
 
 /// Releases free memory until `stop` is set.
@@ -41,7 +42,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             release_below = clients / 2;
             give_back_heap();
         }
-        // Those that were told a moment ago may still have theirs.
+        // Wait until the total stops growing: clients that were just told to free their buffers may still hold them.
         let before = std::mem::replace(&mut released, node.clients.memory.released.load(RELAXED));
         if released == before && released - given_back >= BUFFER_BYTES_MIN {
             given_back = released;

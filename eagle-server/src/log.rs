@@ -32,12 +32,12 @@ pub fn set_formats(line: u8, time: u8) {
     TIME_FORMAT.store(time, Ordering::Relaxed);
 }
 
-/// Sets whether [`user_data`] hides what it is given.
+/// Sets whether [`user_data`] redacts its argument.
 pub fn hide_user_data(hides: bool) {
     HIDES_USER_DATA.store(hides, Ordering::Relaxed);
 }
 
-/// A key, or the name of a client or user, as a line of the log may show it.
+/// A key, client name or user name for the log; redacted under `hide-user-data-from-log`.
 pub fn user_data(text: impl fmt::Display) -> String {
     match HIDES_USER_DATA.load(Ordering::Relaxed) {
         true => "*redacted*".to_owned(),
@@ -102,7 +102,7 @@ fn line(role: char, rank: u8, message: &str) -> String {
     }
     let role = if role == 'S' { "replica" } else { "primary" };
     let level = ["debug", "info", "notice", "warning"][usize::from(rank)];
-    // Both formats read a string with the escapes of JSON.
+    // Both logfmt and JSON accept a string with JSON escapes.
     let message = serde_json::Value::from(message);
     match format {
         1 => format!("pid={pid} role={role} timestamp=\"{now}\" level={level} message={message}\n"),

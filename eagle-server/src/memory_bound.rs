@@ -12,28 +12,30 @@ use std::sync::atomic::{AtomicBool, Ordering, Ordering::Relaxed};
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
-/// Time between two looks at the pool's size, and between two at the machine's memory.
+/// Intervals between checks of the pool's size, and between checks of the machine's memory.
 const PERIOD: Duration = Duration::from_millis(100);
 const MEMORY_PERIOD: Duration = Duration::from_secs(1);
 
-/// The rest while pages come in, and while the disk writes those that are to go.
+/// The pause while pages are being read in, and while the disk writes pages that are to be dropped.
 const SHORT_REST: Duration = Duration::from_millis(2);
 
-/// The least bound: of the directive, and without it.
+/// The minimum memory limit, with `pool-memory` set and without it.
 const BYTES_MIN: u64 = 4 << 20;
 const DEFAULT_BYTES_MIN: u64 = 32 << 20;
 
-/// Without the directive, one part in this many of the available memory is left for buffers and the kernel, within these limits.
+/// Without `pool-memory`, one part in this many of the available memory is left for buffers and the kernel, within
+/// these limits.
 const MARGIN_SHARE: u64 = 10;
 const MARGIN_BYTES: (u64, u64) = (24 << 20, 2 << 30);
 
-/// Sweeps begin one part in this many below the bound.
+/// Sweeps start when resident memory is within one part in this many of the limit.
 const LEAD_SHARE: u64 = 16;
 
-/// If the system has refused to drop pages for so long, and dropped none, it is of no use that writes wait.
+/// If the system has refused to drop any page for this long, writes are no longer delayed, because waiting does not
+/// help.
 const STUCK: Duration = Duration::from_secs(1);
 
-/// How much of the pool may be in memory. `None` if the pool cannot be paged, or nothing is known of the memory.
+/// How much of the pool may be in memory. `None` if the pool cannot be paged, or the available memory is unknown.
 pub fn bytes_max(node: &Node) -> Option<u64> {
     if node.opened.0.medium != MediumKind::File {
         return None;
@@ -49,7 +51,7 @@ fn default_bytes_max(available: u64) -> u64 {
     available.saturating_sub(margin).max(DEFAULT_BYTES_MIN)
 }
 
-/// Keeps the bound until `stop` is set.
+/// Enforces the memory limit until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
     thread::scope(|scope| {
         let mut keeper = Keeper::new(node);
@@ -65,13 +67,13 @@ struct Keeper<'n> {
     node: &'n Node,
     readers: usize,
     looked_at: Option<Instant>,
-    /// When the bound was found out, and the directive at that time.
+    /// When the limit was last computed, and the value of `pool-memory` at that time.
     measured: Option<(Instant, u64)>,
-    /// Paging has just begun, and the marks do not tell yet what is in memory.
+    /// Paging has just begun, and the pager's marks do not yet show which pages are in memory.
     is_surveying: bool,
-    /// Since when the system has only refused to drop pages.
+    /// Since when the system has refused every attempt to drop pages.
     refused_since: Option<Instant>,
-    /// Pages read at the last step, and the rest after it.
+    /// The count of pages read as of the last step, and the pause after that step.
     read: u64,
     rest: Duration,
     pace: Pace,
@@ -92,7 +94,7 @@ impl<'n> Keeper<'n> {
         }
     }
 
-    /// Turns paging on or off, as the sizes of the pool and of the memory ask for.
+    /// Turns paging on or off, depending on the pool's size and the memory limit.
     fn follow_bound<'s>(&mut self, scope: &'s Scope<'s, 'n>) {
         if self.looked_at.is_some_and(|at| at.elapsed() < PERIOD) {
             return;
@@ -110,7 +112,7 @@ impl<'n> Keeper<'n> {
         }
         let (bound, pool) = (paging.bytes_max.load(Relaxed), keyspace.usage().pages);
         let is_on = keyspace.is_paging();
-        // Not at the same size, or it would go on and off with each key.
+        // Paging ends at a smaller size than it starts at; otherwise a single key could toggle it.
         let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };
         let (pool, bound) = (human_bytes(pool), human_bytes(bound));
         if is_wanted && !is_on && self.start_readers(scope) {
@@ -128,7 +130,7 @@ impl<'n> Keeper<'n> {
         }
     }
 
-    /// Starts the threads that read for clients, unless they run. Returns whether there is any.
+    /// Starts the reader threads that are not running yet. Returns whether at least one runs.
     fn start_readers<'s>(&mut self, scope: &'s Scope<'s, 'n>) -> bool {
         let node = self.node;
         for _ in self.readers..worker_count(&node.config.load()).clamp(2, 8) {
@@ -139,7 +141,7 @@ impl<'n> Keeper<'n> {
         self.readers > 0
     }
 
-    /// Drops some pages if there are too many. Returns how long to rest.
+    /// Drops some pages if too many are in memory. Returns how long to pause.
     fn step(&mut self) -> Duration {
         let (keyspace, paging) = (&self.node.keyspace, &self.node.paging);
         let Some(pager) = keyspace.pager().filter(|_| keyspace.is_paging()) else {
@@ -151,8 +153,8 @@ impl<'n> Keeper<'n> {
             return Duration::ZERO;
         }
         let (bound, resident) = (paging.bytes_max.load(Relaxed), pager.resident_bytes());
-        // A page that could not be written is right only as long as it stays in memory. Beyond what the machine has, the
-        // kernel would drop pages itself.
+        // A page that could not be written is valid only while it stays in memory. Once the machine's memory is
+        // exceeded, the kernel would drop pages itself.
         let is_failing = keyspace.sync_error().is_some();
         let machine = is_failing.then(process::available_bytes).flatten();
         let is_out = machine.is_some_and(|bytes| resident > bound.max(default_bytes_max(bytes)));

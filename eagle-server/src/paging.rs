@@ -1,5 +1,5 @@
-//! What the threads share while the pool is larger than its memory: the requests that wait for the disk, and the readers
-//! that serve them.
+//! Shared state for a pool that is larger than its memory limit: the requests that wait for the disk, and the reader
+//! threads that serve them.
 //!
 //! ```text
 //!   worker   a request lacks pages --> ask --> serves others ...        --> runs the request
@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A reader has the reads of many requests under way, and waits for the oldest. That takes no more processor time than
-//! io_uring does, and works where that is forbidden (`tests/bench/kernel.c`).
+//! io_uring does, and works where io_uring is forbidden (`tests/bench/kernel.c`).
 
 use crate::metrics::Counter;
 use crate::session::ClientInfo;
@@ -19,24 +19,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-/// The most pages that one reader has under way. A request that lacks more is read apart.
+/// The most pages that one reader has in flight. A request that needs more pages is read separately.
 const PAGES_MAX: u64 = 128;
 
-/// Another reader is woken when so many requests wait for each that is awake.
+/// Another reader is woken when more than this many requests are queued per awake reader.
 const ASKS_PER_READER: usize = 32;
 
 /// The state of paging.
 #[derive(Default)]
 pub struct Paging {
-    /// Requests are checked for pages that they lack. Readers run while it is set.
+    /// Requests are checked for pages that are not in memory. The readers run while this flag is set.
     pub is_on: AtomicBool,
     /// Writes come faster than their pages can be written out, and have to wait.
     pub is_behind: AtomicBool,
-    /// The disk fails to write, so that no page can be dropped, and the memory is used up.
+    /// Disk writes fail, so no page can be dropped, and memory is exhausted.
     pub(crate) is_out_of_memory: AtomicBool,
     /// When a read of the pool has failed last, in Unix milliseconds; 0 if none has.
     pub(crate) read_failed_at_ms: AtomicU64,
-    /// Bytes of the pool's file whose blocks a copy shares.
+    /// Bytes of the pool's file whose disk blocks are shared with a copy of the file.
     pub(crate) shared_bytes: AtomicU64,
     /// How much of the pool may be in memory; 0 if there is no bound.
     pub bytes_max: AtomicU64,
@@ -67,14 +67,14 @@ impl Ask {
     }
 }
 
-/// How much of the pool is where, and what that has cost.
+/// Paging statistics: how much of the pool is in memory and on disk, and the reads and waits so far.
 #[derive(Clone, Copy, Debug)]
 pub struct Figures {
     pub is_on: bool,
     pub bytes_max: u64,
     pub resident_bytes: u64,
     pub cold_bytes: u64,
-    /// Pages of the system.
+    /// Counted in pages of the operating system.
     pub pages_read: u64,
     pub pages_stalled: u64,
     pub pages_dropped: u64,
@@ -83,13 +83,13 @@ pub struct Figures {
 }
 
 impl Paging {
-    /// Whether requests are checked for pages that they lack.
+    /// Whether requests are checked for pages that are not in memory.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
     }
 
-    /// Has pages read for a client's request. The client is alerted when they are there.
+    /// Queues the read of the pages that a client's request needs. The client is alerted when they are in memory.
     pub fn ask(&self, lacking: Lacking, client: &Arc<ClientInfo>) {
         client.begin_disk_wait();
         let (client, since) = (client.clone(), Instant::now());
@@ -126,7 +126,7 @@ impl Paging {
         }
     }
 
-    /// The next request. If it `waits` for one, `None` means the end.
+    /// The next queued request. With `waits`, blocks until there is one, and `None` means that the queue is closed.
     fn take(&self, waits: bool) -> Option<Ask> {
         let mut queue = self.queue.lock();
         while waits && queue.asks.is_empty() && !queue.is_closed {
@@ -154,13 +154,13 @@ impl Paging {
         ask.client.end_disk_wait();
     }
 
-    /// Lets the readers end.
+    /// Closes the queue, so that the readers exit.
     pub fn close(&self) {
         self.queue.lock().is_closed = true;
         self.has_asks.notify_all();
     }
 
-    /// A pool that is not paged counts as being in memory.
+    /// The paging statistics. A pool that is not paged counts as fully in memory.
     pub fn figures(&self, keyspace: &Keyspace) -> Figures {
         let (pages, counts) = (keyspace.usage().pages, keyspace.paging_counts());
         let pager = keyspace.pager().filter(|_| self.is_on());

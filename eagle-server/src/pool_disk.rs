@@ -1,5 +1,6 @@
-//! Watches the disk of the pool: notices failed writes and reads, has writes refused while data are at risk, and writes the
-//! pool again when the disk has recovered. `eagle-core/src/pmem/pool_disk.rs` says what the kernel does with such pages.
+//! Watches the disk of the pool: notices failed writes and reads, makes the server reject writes while data are at
+//! risk, and writes the pool again when the disk has recovered. `eagle-core/src/pmem/pool_disk.rs` says what the kernel
+//! does with such pages.
 
 use crate::clock::unix_ms;
 use crate::command::saving;
@@ -52,7 +53,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
 struct Watcher<'n> {
     node: &'n Node,
     thorough_at: Instant,
-    /// While the disk is failing: when the pool is written again.
+    /// While the disk is failing: the time of the next attempt to write the pool again.
     retry_at: Option<Instant>,
     lacks_room: bool,
     read_errors: u64,
@@ -150,14 +151,14 @@ impl Watcher<'_> {
     }
 }
 
-/// Gives the pool blocks of its own after a copy of its file has come to share them.
+/// Gives the pool's file its own disk blocks again when it shares them with a copy.
 #[derive(Default)]
 pub struct Unsharing {
     due_at: Option<Instant>,
 }
 
 impl Unsharing {
-    /// Makes a step if one is due. It may wait for the disk.
+    /// Runs one step if one is due. The step may wait for the disk.
     pub fn follow(&mut self, node: &Node) {
         let started = Instant::now();
         if self.due_at.is_some_and(|at| started < at) {
@@ -166,7 +167,7 @@ impl Unsharing {
         let step = node.keyspace.disk().unshare_step();
         let rest = THOROUGH_PERIOD.max(started.elapsed() * SEARCH_DUTY);
         self.due_at = (!matches!(step, Ok((_, true)))).then(|| Instant::now() + rest);
-        // After an error the blocks are still shared, and the watcher keeps a margin of the disk for that.
+        // After an error the blocks are still shared, and the watcher keeps a margin of free disk space for them.
         let Ok((bytes, is_unsharing)) = step else {
             return;
         };

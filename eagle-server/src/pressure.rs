@@ -1,42 +1,42 @@
-//! What the threads share while the pool is short of free pages: who needs how many, and the walk that frees some.
-//! `command/service/headroom.rs` says how room is made.
+//! Shared state for a pool that is short of free pages: how many bytes are requested, and the defragmentation walk that
+//! frees pages. `command/service/headroom.rs` says how room is made.
 
 use eagle_core::store::Lack;
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// For how long it is believed that no room can be made, as long as nothing is deleted.
+/// How long the finding that no room can be made stays valid, as long as nothing is deleted.
 const REST: Duration = Duration::from_millis(100);
 
 /// The state of a node's search for room.
 #[derive(Default)]
 pub struct Pressure {
-    /// The most free bytes that anybody has asked for: in the present round of the keyspace thread, and in the last.
+    /// The largest request for free bytes in the current round of the keyspace thread, and in the previous round.
     asked: [AtomicU64; 2],
     pub walk: Walk,
     /// When no room could be made, and how many bytes were in use then.
     exhausted: Mutex<Option<(Instant, u64)>>,
-    /// When a write last found nothing to do ahead of its need.
+    /// When a write last found no way to free pages in advance.
     idle_at: Mutex<Option<Instant>>,
-    /// When the threads were last asked for the pages that they keep.
+    /// When the threads were last asked to release the pages that they keep for their next writes.
     recalled_at: Mutex<Option<Instant>>,
-    /// The keyspace thread is wanted before its time.
+    /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
     call: Condvar,
 }
 
-/// The walk through the keyspace that empties the slabs which cannot be emptied singly.
+/// The defragmentation walk through the keyspace, which empties the slabs that cannot be emptied one at a time.
 #[derive(Default)]
 pub struct Walk {
-    /// Writes depend on it: it runs at full speed, or is about to.
+    /// Writes depend on the walk, which runs at full speed or is about to.
     pub is_urgent: AtomicBool,
     /// Free bytes that writes must leave, so that the pages last until the walk ends.
     pub kept_bytes: AtomicU64,
-    /// Wasted bytes that the last walk could do nothing about.
+    /// Wasted bytes that the last walk could not free.
     pub lasting_waste: AtomicU64,
-    /// The free bytes with which a walk must begin, so that writes need not wait for it. That depends on how fast they
-    /// come and on the time that a walk takes, so it is learnt from those that had to wait.
+    /// How many bytes must be free when a walk begins, so that writes need not wait for it. The amount depends on the
+    /// write rate and on the duration of a walk, so it is learnt from writes that had to wait.
     lead_bytes: AtomicU64,
 }
 
@@ -66,12 +66,12 @@ impl Pressure {
         self.asked[0].fetch_max(bytes, Relaxed);
     }
 
-    /// The most that was asked for lately.
+    /// The largest request for free bytes in this round or the previous one.
     pub fn asked(&self) -> u64 {
         self.asked[0].load(Relaxed).max(self.asked[1].load(Relaxed))
     }
 
-    /// Forgets what was not asked for again since the last call.
+    /// Starts a new round, and forgets the requests that were not repeated since the last call.
     pub fn next_round(&self) {
         self.asked[1].store(self.asked[0].swap(0, Relaxed), Relaxed);
     }
@@ -95,23 +95,23 @@ impl Pressure {
         *self.exhausted.lock() = Some((Instant::now(), used));
     }
 
-    /// Whether that was found a moment ago, and nothing has been freed since.
+    /// Whether an attempt to make room failed a moment ago, and nothing has been freed since.
     pub fn is_exhausted(&self, used: u64) -> bool {
         let exhausted = *self.exhausted.lock();
         exhausted.is_some_and(|(at, then)| used >= then && at.elapsed() < REST)
     }
 
-    /// Notes that nothing can be done for more free pages, though no write has failed yet.
+    /// Records that no more pages can be freed, though no write has failed yet.
     pub fn note_idle(&self) {
         *self.idle_at.lock() = Some(Instant::now());
     }
 
-    /// Whether that was found a moment ago.
+    /// Whether `note_idle` was called a moment ago.
     pub fn is_idle(&self) -> bool {
         self.idle_at.lock().is_some_and(|at| at.elapsed() < REST)
     }
 
-    /// Whether the threads may be asked for their pages again. If so, they count as asked.
+    /// Whether the threads may be asked again to release their pages. If so, records the time of this request.
     pub fn may_recall(&self) -> bool {
         const PERIOD: Duration = Duration::from_millis(10);
         let mut at = self.recalled_at.lock();
@@ -134,9 +134,9 @@ pub fn reason(lack: Lack) -> &'static str {
 /// A request that has found the pool full, and waits for room.
 #[derive(Clone, Copy, Debug)]
 pub struct Demand {
-    /// The free bytes with which it is tried again.
+    /// The request is retried when this many bytes are free.
     pub bytes: u64,
     pub since: Instant,
-    /// No more room can be made for it: if it fails again, it is refused.
+    /// No more room can be made: if the request fails again, it is rejected.
     pub is_last: bool,
 }

@@ -1,5 +1,6 @@
-//! Brings the pool's file into memory after a reboot, piece by piece, while clients are served. Without this each request would
-//! wait for the disk when it is the first to need a page. After a mere restart the file is still there, and nothing is read.
+//! Brings the pool's file into memory after a reboot, piece by piece, while clients are served. Without this each
+//! request would wait for the disk when it is the first to need a page. After a mere restart the file is still in the
+//! page cache, and nothing is read.
 
 use crate::memory_bound;
 use crate::node::Node;
@@ -11,7 +12,7 @@ const FREE_SHARE: u64 = 16;
 
 /// Reads the pool's file, as far as there is free memory for it.
 pub fn run(node: &Node, stop: &AtomicBool) {
-    // Of a pool that does not fit, clients know better what is worth its memory.
+    // If the pool does not fit, read nothing ahead: client requests show better which pages belong in memory.
     let fits = |bytes_max| node.keyspace.usage().pages <= bytes_max;
     let mut at = memory_bound::bytes_max(node).is_none_or(fits).then_some(0);
     while let Some(from) = at.filter(|_| !stop.load(Ordering::Acquire)) {

@@ -1,4 +1,4 @@
-//! A redis-server 7.0.15 to compare with, for tests. Where it is not installed, these tests say so and pass.
+//! A redis-server 7.0.15 for tests to compare with. If it is not installed, those tests print a message and pass.
 
 use eagledb_tests::{Client, Launch, Reply, Server, binary};
 
@@ -36,13 +36,13 @@ impl Reference {
         self.client.call(words)
     }
 
-    /// Its working directory, which contains its `redis.conf`, as the server itself names it.
+    /// The server's working directory, which contains its `redis.conf`, as the server itself names it.
     pub fn dir(&self) -> String {
         let path = self.server.dir().canonicalize().expect("it exists");
         path.display().to_string()
     }
 
-    /// Its client port.
+    /// The server's client port.
     pub fn port(&self) -> u16 {
         self.server.port()
     }

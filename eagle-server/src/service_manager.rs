@@ -5,10 +5,10 @@
 //!   EXTEND_TIMEOUT_USEC                 EXTEND_TIMEOUT_USEC, until it ends or goes on after all
 //! ```
 //!
-//! systemd kills a service that takes longer to start than `TimeoutStartSec`, or to end than `TimeoutStopSec`. Loading a
-//! large file, writing the last snapshot and syncing the pool may take longer. So while there is such work, a thread
-//! keeps asking for more time. It stops for a script that does not end: then the service manager must be able to end the
-//! server.
+//! systemd kills a service that takes longer to start than `TimeoutStartSec`, or to end than `TimeoutStopSec`. Loading
+//! a large file, writing the last snapshot and syncing the pool may take longer. So while there is such work, a thread
+//! keeps asking for more time. The thread stops asking while a script is stuck, so that the service manager can kill
+//! the server.
 
 use crate::config::Config;
 use crate::config::topic::Supervision;
@@ -22,7 +22,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// How often to look whether there is work.
+/// How often to check whether a start or shutdown is in progress.
 const LOOK: Duration = Duration::from_millis(250);
 /// Time between two requests for more time.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -43,15 +43,15 @@ struct Link {
     is_cut: Mutex<bool>,
 }
 
-/// What the server does. Locked while the node is looked at, so that nobody has a reference to it once the phase has
-/// changed.
+/// The server's phase. Its lock is held while the node is inspected, so that this module holds no reference to the node
+/// once the phase has changed.
 enum Phase {
     Starting,
     Serving(Weak<Node>),
     Ending,
 }
 
-/// What a service manager limits the time of.
+/// The operations on which a service manager sets a timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Work {
     Start,
@@ -94,7 +94,7 @@ impl ServiceManager {
         ServiceManager(Some(link))
     }
 
-    /// The server is ready.
+    /// Reports that the server is ready.
     pub fn tell_ready(&self, node: &Arc<Node>) {
         if let Some(link) = &self.0 {
             *link.phase.lock() = Phase::Serving(Arc::downgrade(node));
@@ -102,7 +102,7 @@ impl ServiceManager {
         }
     }
 
-    /// The server ends, whatever happens. From now on nobody here has a reference to the node.
+    /// Reports that the shutdown can no longer be cancelled. From now on this module holds no reference to the node.
     pub fn tell_ending(&self) {
         if let Some(link) = &self.0 {
             *link.phase.lock() = Phase::Ending;
@@ -112,8 +112,8 @@ impl ServiceManager {
 }
 
 impl Link {
-    /// Asks for more time as long as there is work that must not be cut short. Each kind of work has a time limit of its own,
-    /// so it is asked for at once when that begins.
+    /// Asks for more time as long as a start or shutdown is in progress. Each of the two has its own timeout, so a
+    /// request is sent as soon as either begins.
     fn ask_for_time(&self) {
         let mut asked: Option<(Work, Instant)> = None;
         loop {

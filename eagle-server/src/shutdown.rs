@@ -7,9 +7,9 @@
 //! ```
 //!
 //! A server needs time before it can end (for replicas, and for a last snapshot), and the shutdown can be cancelled
-//! during that time (SHUTDOWN ABORT). So each scheduled shutdown has a number, which tells it from a later one, and
-//! one lock decides whether the server ends or continues. A signal counts as soon as it could be read, whichever
-//! thread reads it. So it can be cancelled as soon as its sender knows that it was sent.
+//! during that time (SHUTDOWN ABORT). So each scheduled shutdown has a number, which tells it from a later one, and one
+//! lock decides whether the server ends or continues. A signal counts as soon as it could be read, whichever thread
+//! reads it. So its shutdown can be cancelled as soon as the sender knows that the signal was sent.
 
 use eagle_core::process::Signals;
 use parking_lot::{Mutex, MutexGuard};
@@ -29,9 +29,9 @@ pub struct ShutdownRequest {
     pub save: Option<bool>,
     /// Do not end while this node is a primary with slots.
     pub safe: bool,
-    /// Have a replica take this node's slots first.
+    /// Fail over to a replica first.
     pub failover: bool,
-    /// It was requested by a signal, so no client is waiting for an error.
+    /// The shutdown was requested by a signal, so no client is waiting for an error.
     pub by_signal: bool,
 }
 
@@ -204,7 +204,7 @@ impl Shutdown {
         self.saves.load(SeqCst)
     }
 
-    /// Locks the dataset against the last snapshot: for the thread that writes it, and for those that temporarily
+    /// The lock that guards the last snapshot. Taken by the thread that writes it, and by threads that temporarily
     /// bring the dataset into a state that must not be saved.
     pub fn hold_dataset(&self) -> MutexGuard<'_, ()> {
         self.dataset.lock()

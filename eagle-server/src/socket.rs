@@ -71,7 +71,8 @@ fn bind(name: &str, port: u16, backlog: i32) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// Gives the file of a Unix socket to `group`: a number, or a name in `/etc/group`. An empty one changes nothing.
+/// Sets the group of a Unix socket's file to `group`: a number, or a name in `/etc/group`. An empty `group` changes
+/// nothing.
 pub fn give_to_group(path: &str, group: &str) -> io::Result<()> {
     if group.is_empty() {
         return Ok(());

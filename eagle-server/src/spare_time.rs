@@ -1,8 +1,8 @@
 //! Detects whether there is spare processor time. Background work normally uses only a small part of the time, and
 //! more if the processor is idle.
 //!
-//! A thread can find out by itself: if other threads need the processor, it must wait for it, and the kernel counts
-//! for how long.
+//! A thread can detect this itself: if other threads need the processor, the thread has to wait, and the kernel counts
+//! the waiting time.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ const LOOK_PERIOD: Duration = Duration::from_millis(1);
 /// The processor is shared if the thread had to wait for more than one part in this many of the time.
 const WAIT_SHARE: u32 = 20;
 
-/// A thread's knowledge about its processor.
+/// Tracks whether a thread shares its processor with other threads.
 pub struct SpareTime {
     looked_at: Instant,
-    /// How long the thread had waited at that time; `None` if the kernel does not say.
+    /// The thread's total waiting time at `looked_at`; `None` if the kernel does not report it.
     waited: Option<Duration>,
     is_spare: bool,
 }

@@ -32,7 +32,7 @@ pub fn main() -> ExitCode {
     if words.first().is_some_and(|word| admin::is_subcommand(word)) {
         return admin::run(&args);
     }
-    // A configuration file of such a name comes first.
+    // If a file with this name exists, the word names a configuration file.
     if let Some(word) = words.first().filter(|_| !Path::new(&args[1]).exists()) {
         if *word == b"help" {
             print!("{}", help_text(&program));

@@ -1,4 +1,4 @@
-//! How to get into a server: the options for signing in and for TLS, named as those of redis-cli.
+//! Connecting to a server: the options for authentication and TLS, named like those of redis-cli.
 
 use super::client::{self, Client};
 use super::outcome::shell_word;
@@ -132,20 +132,21 @@ impl Access {
             .collect()
     }
 
-    /// Connects and signs in.
+    /// Connects and authenticates.
     pub fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
         let mut client = self.open(host, port)?;
         self.sign_in(&mut client)?;
         Ok(client)
     }
 
-    /// Connects without signing in.
+    /// Connects without authenticating.
     pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
         let name = self.tls.sni.as_deref().unwrap_or(host);
         let connector = self.tls.connector()?;
         let stream = BlockingStream::connect(client::connect(host, port)?, connector, name);
         Client::over(stream.map_err(|error| {
-            // A port without TLS waits for the end of a line. If the handshake happens to have one, it replies an error.
+            // A port without TLS waits for the end of a line. If the handshake happens to contain one, the server
+            // replies with an error.
             let may_be_plain = error.kind() == ErrorKind::TimedOut
                 || error.to_string().contains("does not speak TLS");
             let hint = if may_be_plain {
@@ -157,8 +158,8 @@ impl Access {
         })?)
     }
 
-    /// Signs in. Returns whether the server took a password: one that has none is used without. An error of the kind
-    /// `PermissionDenied` means that trying again does not help.
+    /// Authenticates. Returns whether the server accepted a password; a server that has none is used without one. An
+    /// error of the kind `PermissionDenied` means that retrying does not help.
     pub fn sign_in(&self, client: &mut Client) -> io::Result<bool> {
         let password = self.password();
         let reply = match (&self.user, &password) {
@@ -182,7 +183,8 @@ impl Access {
         let Reply::Error(refusal) = reply else {
             return Ok(has_tried);
         };
-        // An error that the server makes of an unknown command quotes its arguments, so it is not shown.
+        // The error for an unknown command quotes its arguments, which include the password, so the server's text is
+        // not shown.
         let refusal = String::from_utf8_lossy(&refusal);
         let denied = |text: &str| Err(io::Error::new(ErrorKind::PermissionDenied, text));
         match refusal.split(' ').next().unwrap_or_default() {
@@ -205,7 +207,7 @@ impl Access {
 /// Takes passwords out of the command line that `ps` shows. Call it while the process has one thread.
 pub fn hide_passwords(args: &[OsString]) {
     let words: Vec<_> = args.iter().map(|word| word.to_string_lossy()).collect();
-    // Any option of a server may follow `--`, and any command `--restart`.
+    // A password may also be among the server options after `--`, or in the command after `--restart`.
     let may_lead_to_one = |word: &str| {
         let names = ["-a", "--pass", "--to-pass", "--restart"];
         word == "--" || names.iter().any(|name| word.starts_with(name))

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-/// The error at the end of the connection.
+/// The error text when the server closes the connection.
 const CLOSED: &str = "it has closed the connection";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time to block on the socket at once, so that Ctrl-C is noticed.
@@ -137,7 +137,7 @@ fn patiently<T>(timeout: Duration, mut call: impl FnMut() -> io::Result<T>) -> i
     let begun = Instant::now();
     loop {
         if waiting::is_interrupted() {
-            // Not `ErrorKind::Interrupted`: readers try again after that.
+            // Not `ErrorKind::Interrupted`: callers of `read` would retry on that.
             return Err(io::Error::other("interrupted"));
         }
         let is_last = begun.elapsed() >= timeout;

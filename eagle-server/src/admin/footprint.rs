@@ -19,7 +19,7 @@ const TABLE_BYTES: u64 = 160;
 /// The entry of one element in a hash table, and in a skip list.
 const TABLE_ENTRY_BYTES: u64 = 40;
 const SKIP_LIST_ENTRY_BYTES: u64 = 56;
-/// What a packed element takes besides its own bytes.
+/// The overhead of a packed element, besides its own bytes.
 const PACKED_ENTRY_BYTES: u64 = 3;
 /// A pending entry of a consumer group, in the trees of the group and of its consumer.
 const PENDING_BYTES: u64 = 128;
@@ -146,7 +146,7 @@ fn packed(lens: impl Iterator<Item = usize>) -> u64 {
     lens.map(|len| len as u64 + PACKED_ENTRY_BYTES).sum()
 }
 
-/// The nodes of an encoded stream, which are compressed in the file only.
+/// The memory of an encoded stream's nodes, which are compressed only in the file.
 fn stream_nodes(encoded: &[u8]) -> Result<u64, DecodeError> {
     let (mut cursor, mut bytes) = (Cursor::new(encoded), 0);
     // Each node is two strings: its first ID and its entries.

@@ -1,7 +1,7 @@
 //! Whether a replica is a full copy of its primary, and so may take its place.
 //!
-//! Equal offsets do not say that. EagleDB leaves out what a replica of another version cannot hold, and reports it in
-//! the `older_replica` lines of INFO.
+//! Equal offsets do not prove that. EagleDB leaves out data that a replica of another version cannot hold, and reports
+//! it in the `older_replica` lines of INFO.
 
 use super::address::Address;
 use super::outcome::{Failure, counted, fail};
@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(20);
 /// How long the replica may take to catch up during that pause.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
-/// What a primary says of one replica.
+/// A primary's report on whether one replica has all its data.
 pub enum Verdict {
     /// Nothing was left out.
     Whole,
@@ -31,7 +31,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Asks the primary. Fails if that has replicas of another version, and does not show which of them is `replica`.
+    /// Asks the primary. Fails if the primary has replicas of another version, and does not show which of them is
+    /// `replica`.
     pub fn ask(primary: &mut Peer<'_>, replica: &mut Peer<'_>) -> Result<Verdict, Failure> {
         let is_redis = |info: &Info| Release::of(info) != Release::EagleDb;
         if is_redis(&primary.section("server")?) {
@@ -84,8 +85,8 @@ impl Verdict {
 
 /// Runs `hand_over` if `heir` is a full copy of `primary`.
 ///
-/// If the primary may leave something out, its writers are paused from before the check until after the handover, so
-/// that no such write comes in between.
+/// If the primary may leave data out of replication, its writes are paused from before the check until after the
+/// handover, so that no unreplicated write happens in between.
 pub fn if_whole<'a, T>(
     primary: &mut Peer<'a>,
     heir: &mut Peer<'a>,
@@ -99,7 +100,7 @@ pub fn if_whole<'a, T>(
         return hand_over(primary, heir);
     }
     if info.is_cluster() {
-        // After this question, a node that forwards counts only its own keys.
+        // After a CLUSTER command, a proxying node counts only its own keys.
         primary.cluster_info()?;
         heir.cluster_info()?;
     }
@@ -116,7 +117,7 @@ fn check_at_rest(primary: &mut Peer<'_>, replica: &mut Peer<'_>) -> Result<(), F
     let offset = primary.section("replication")?.number("master_repl_offset");
     wait_for_offset(replica, offset, CATCH_UP_MAX)?;
     Verdict::ask(primary, replica)?.require_whole(&replica.address)?;
-    // An earlier EagleDB reports nothing, and another primary may have left out keys before.
+    // Compare key counts too: an older EagleDB reports no omissions, and a previous primary may have left out keys.
     let (keys, copied) = (
         primary.section("keyspace")?.keys(),
         replica.section("keyspace")?.keys(),

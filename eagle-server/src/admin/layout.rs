@@ -34,7 +34,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Asks a node. From then on, a node that forwards tells this connection of its own keys only.
+    /// Reads the layout from a node. From then on, a proxying node reports only its own keys on this connection.
     pub fn of(peer: &mut Peer<'_>) -> Result<Layout, Failure> {
         let text = peer.ask_cluster("NODES")?;
         let unreadable = |why: &str| format!("{}: can't read CLUSTER NODES: {why}", peer.address);
@@ -66,7 +66,7 @@ impl Layout {
         self.members.iter().find(|member| member.line.id == id)
     }
 
-    /// The nodes that own slots, in the order of these.
+    /// The nodes that own slots, ordered by their first slot.
     pub fn primaries(&self) -> impl Iterator<Item = &Member> {
         self.members
             .iter()
@@ -86,8 +86,8 @@ impl Layout {
         self.members.iter().filter(follows)
     }
 
-    /// Asks each primary itself. Fails unless it has the slots that this layout gives it, and none of them moves.
-    /// Returns their epochs: one of these changes whenever a slot gets another owner.
+    /// Queries each primary directly. Fails unless it has the slots that this layout shows, and none of them is
+    /// migrating. Returns the primaries' config epochs, one of which changes whenever a slot gets another owner.
     pub fn check_slots_rest(&self, access: &Access) -> Result<Vec<u64>, Failure> {
         let check = |primary: &Member| {
             let own = Layout::of(&mut Peer::new(&primary.address, access))?;
@@ -108,12 +108,12 @@ impl Layout {
         self.primaries().map(check).collect()
     }
 
-    /// Fails unless every node answers, is content with the cluster, and has its primary's data if it is a replica.
+    /// Fails unless every node answers, reports `cluster_state:ok`, and has its primary's data if it is a replica.
     pub fn check_health(&self, access: &Access) -> Result<(), Failure> {
         self.check_health_of(access, |_| true)
     }
 
-    /// The same for some of the nodes.
+    /// Like `check_health`, for the nodes that `counts` selects.
     pub fn check_health_of(
         &self,
         access: &Access,
@@ -140,7 +140,7 @@ impl Layout {
         self.check_slots_rest(access).map(drop)
     }
 
-    /// Waits until every node says of `member` what `is_known` wants to hear.
+    /// Waits until every node's view of `member` satisfies `is_known`.
     pub fn wait_until_all_know(
         &self,
         access: &Access,

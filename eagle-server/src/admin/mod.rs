@@ -1,7 +1,7 @@
 //! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `move` and `pool`, and system checks.
 //!
-//! Those that talk to servers stand on `layout` (a cluster), `peer` (one server), `access` (signing in, TLS) and
-//! `client` (the connection). `waiting` handles Ctrl-C, and `outcome` messages and exit codes.
+//! The commands that talk to servers build on `layout` (a cluster), `peer` (one server), `access` (authentication, TLS)
+//! and `client` (the connection). `waiting` handles Ctrl-C, and `outcome` messages and exit codes.
 
 mod access;
 mod address;
@@ -57,7 +57,7 @@ pub fn is_subcommand(word: &[u8]) -> bool {
     )
 }
 
-/// What to tell somebody who has typed `word` as a command, where the name of a configuration file belongs.
+/// A hint for a user who typed `word` as a command, where the name of a configuration file is expected.
 pub fn hint_for_missing_file(program: &str, word: &[u8]) -> Option<String> {
     let word = std::str::from_utf8(word).ok()?;
     match word {

@@ -1,5 +1,5 @@
-//! What an administrative command tells: its results on standard output, its progress and failures on standard error,
-//! and its exit code.
+//! The output of an administrative command: its results on standard output, its progress and failures on standard
+//! error, and its exit code.
 
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
@@ -44,7 +44,7 @@ impl Failure {
         self.cause == Cause::Interrupted
     }
 
-    /// Adds a line: the state that things are in now, or what to do next.
+    /// Adds a line that describes the resulting state, or the next step.
     pub fn and(mut self, line: impl fmt::Display) -> Failure {
         self.text = format!("{}\n{line}", self.text);
         self
@@ -86,7 +86,7 @@ pub fn say(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
-/// Prints to standard error what does not stop the command.
+/// Prints a warning, which does not stop the command, to standard error.
 pub fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "Warning: {text}");
 }
@@ -138,7 +138,7 @@ impl Progress {
         }
         (self.is_shown, self.shown_at) = (true, Instant::now());
         let _ = match self.is_terminal {
-            // Without wrapping: a line that is too long would leave its beginning behind.
+            // Line wrapping is turned off: the next update would not erase the first part of a wrapped line.
             true => write!(io::stderr(), "\r\x1b[K\x1b[?7l{}\x1b[?7h", line()),
             false => writeln!(io::stderr(), "{}", line()),
         };

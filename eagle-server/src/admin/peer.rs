@@ -9,26 +9,26 @@ use eagle_core::resp::Reply;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How long a server may take to reply. It may be busy with just what the command has asked of it.
+/// How long a server may take to reply. The request itself may keep the server busy for long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection that was idle for longer is not used again: a server with `timeout 1` may close it at any moment.
 const IDLE_MAX: Duration = Duration::from_millis(500);
 
-/// It connects when it is first used, and again after its connection was lost or idle. No request is sent twice. A new
-/// connection has database 0 selected.
+/// A connection to one server. It connects on first use, and reconnects after the connection was lost or idle. No
+/// request is sent twice. A new connection has database 0 selected.
 pub struct Peer<'a> {
     pub address: Address,
     pub access: &'a Access,
     client: Option<Client>,
     /// When the last request was sent.
     sent_at: Instant,
-    /// The subcommand by which it has asked about the cluster. Each new connection repeats that, as a node that forwards
-    /// tells such a connection of its own keys only.
+    /// The last CLUSTER subcommand that `ask_cluster` sent. Each new connection repeats it, because a proxying node
+    /// reports only its own keys after a CLUSTER command.
     cluster_question: Option<&'static str>,
-    /// The server took a password.
+    /// The server accepted a password.
     has_password: bool,
-    /// The server did not let this client in.
+    /// The server rejected this client's credentials or certificate.
     is_denied: bool,
 }
 
@@ -45,7 +45,7 @@ impl<'a> Peer<'a> {
         }
     }
 
-    /// Runs `work` on the connection. After an error that is closed, as a reply may still be under way.
+    /// Runs `work` on the connection. After an error the connection is closed, because a reply may still be in flight.
     pub fn with<T>(
         &mut self,
         work: impl FnOnce(&mut Client) -> io::Result<T>,
@@ -73,7 +73,7 @@ impl<'a> Peer<'a> {
             Ok((has_password, client))
         };
         let connected: io::Result<_> = connect();
-        // The second is what TLS makes of a certificate that one side does not accept.
+        // `InvalidData` is the TLS error for a certificate that either side rejects.
         let denials = [io::ErrorKind::PermissionDenied, io::ErrorKind::InvalidData];
         self.is_denied = connected
             .as_ref()
@@ -110,12 +110,12 @@ impl<'a> Peer<'a> {
         self.client = None;
     }
 
-    /// Whether the server took a password at the last connection.
+    /// Whether the server accepted a password at the last connection.
     pub fn has_password(&self) -> bool {
         self.has_password
     }
 
-    /// Whether the last connection failed because the server did not let this client in.
+    /// Whether the last connection failed because the server denied access.
     pub fn is_denied(&self) -> bool {
         self.is_denied
     }
@@ -157,19 +157,19 @@ impl<'a> Peer<'a> {
         self.ask_cluster("INFO").map(Info)
     }
 
-    /// The reply to `CLUSTER question`. From then on, a node that forwards tells of its own keys only.
+    /// The reply to `CLUSTER question`. From then on, a proxying node reports only its own keys.
     pub fn ask_cluster(&mut self, question: &'static str) -> Result<String, Failure> {
         let reply = self.text(&["CLUSTER", question])?;
         self.cluster_question = Some(question);
         Ok(reply)
     }
 
-    /// The value of a directive; `None` if the server does not know it, or does not tell.
+    /// The value of a directive; `None` if the server does not know it, or rejects CONFIG GET.
     pub fn setting(&mut self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
         Ok(match self.try_call(&["CONFIG", "GET", name])? {
             Ok(Reply::Array(pair)) => match pair.into_iter().nth(1) {
                 Some(Reply::Bulk(value)) => Some(value),
-                // Old versions, for a password that is not set.
+                // Old versions reply with null for a password that is not set.
                 Some(Reply::Null) => Some(Vec::new()),
                 _ => None,
             },
@@ -195,7 +195,7 @@ impl<'a> Peer<'a> {
         }
     }
 
-    /// Whether the server has a database with this number. The first one is selected afterwards.
+    /// Whether the server has a database with this number. Database 0 is selected afterwards.
     pub fn has_database(&mut self, db: u64) -> Result<bool, Failure> {
         if db == 0 {
             return Ok(true);
@@ -264,12 +264,12 @@ impl Info {
         self.text("role") == "master"
     }
 
-    /// It is a replica that has its primary's data and gets its stream.
+    /// Whether the server is a replica that has its primary's data and receives the replication stream.
     pub fn is_linked(&self) -> bool {
         self.text("master_link_status") == "up"
     }
 
-    /// Whom a replica follows.
+    /// The address of a replica's primary.
     pub fn primary(&self) -> Address {
         let port = self.text("master_port").parse().unwrap_or(0);
         Address::new(self.text("master_host"), port)

@@ -32,7 +32,8 @@ pub fn run(action: Action) -> ExitCode {
     }
 }
 
-/// These tools close the pool cleanly, which must not hide that its disk has failed.
+/// Applies a recorded disk failure to the pool first. These tools close the pool cleanly, which must not hide the
+/// failure.
 fn with_note(file: &Path) -> Result<(), store::OpenError> {
     Ok(crate::opening::FailureNote::apply(file)?)
 }

@@ -26,7 +26,8 @@ impl Release {
         }
     }
 
-    /// The format that it reads; `None` if it reads all. No format is written for servers before Redis 7.0.
+    /// The RDB format that this release reads; `None` if it reads all. Servers before Redis 7.0 get the format of 7.0,
+    /// because no older one is written.
     pub fn format(self) -> Option<Format> {
         let version = match self {
             Release::EagleDb => return None,
@@ -40,7 +41,8 @@ impl Release {
         Some(Format::limited(version))
     }
 
-    /// The value of `repl-oldest-redis` that suits it as a replica; `None` if it tells its version in the handshake.
+    /// The value of `repl-oldest-redis` for a replica of this release; `None` if it reports its version in the
+    /// handshake.
     pub fn oldest_redis(self) -> Option<&'static str> {
         match self {
             Release::EagleDb | Release::Valkey(8.., _) => None,
@@ -50,7 +52,7 @@ impl Release {
         }
     }
 
-    /// The `dialect` in which EagleDB answers most like it; `None` for EagleDB itself.
+    /// The `dialect` in which EagleDB answers most like this release; `None` for EagleDB itself.
     pub fn dialect(self) -> Option<&'static str> {
         match self {
             Release::EagleDb => None,

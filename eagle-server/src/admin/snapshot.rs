@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 /// What a snapshot holds.
 #[derive(Default)]
 pub struct Contents {
-    /// Keys of the slots that were asked for. A node may still have a few of slots that it has given away.
+    /// The number of keys in the requested slots. A node may still have a few keys of slots that it has given away.
     pub keys: u64,
     pub last_db: u64,
     /// The longest encoded value.
@@ -32,12 +32,12 @@ pub struct Contents {
     /// The code of each function library.
     pub functions: Vec<Vec<u8>>,
     pub bytes: u64,
-    /// Of the whole file, in hex digits.
+    /// The SHA-256 of the whole file, in hex.
     pub sha256: String,
     /// The first key that is an array, and the first with fields that expire.
     first_array: Option<Vec<u8>>,
     first_timed_hash: Option<Vec<u8>>,
-    /// It has streams in a form of Redis 8.6 or later.
+    /// The snapshot has streams in an encoding of Redis 8.6 or later.
     pub has_later_streams: bool,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
     memory: Vec<Footprint>,
@@ -54,9 +54,9 @@ impl Contents {
             .sum()
     }
 
-    /// Fails if the server at `address`, which has replied `info`, has no form for some of the data.
+    /// Fails if the server at `address`, whose INFO is `info`, cannot store some of the data.
     pub fn check_held_by(&self, address: &Address, info: &Info) -> Result<(), Failure> {
-        /// As much of a key as a message shows.
+        /// The most bytes of a key that a message shows.
         const NAME_BYTES_MAX: usize = 100;
         let Some(format) = Release::of(info).format() else {
             return Ok(());
@@ -75,12 +75,12 @@ impl Contents {
     }
 }
 
-/// How far the reading of some snapshots is.
+/// The shared progress of reading one or more snapshots.
 #[derive(Default)]
 pub struct Tally {
     pub keys: AtomicU64,
     pub bytes: AtomicU64,
-    /// Set it to make all of them fail.
+    /// Set this flag to cancel all of the reads.
     pub is_cancelled: AtomicBool,
 }
 
@@ -113,7 +113,7 @@ pub fn fetch(
         };
         survey(download, bytes, slots, copy, tally)
     });
-    // The connection is that of a replica now.
+    // After SYNC the server treats the connection as a replica's, so it cannot be reused.
     peer.close();
     contents
 }
@@ -155,7 +155,7 @@ pub fn survey(
     })
 }
 
-/// Names damage as such. The reader has the words of Redis for it, which begin with "Internal error".
+/// Rewords errors about a damaged snapshot. The reader uses the texts of Redis, which begin with "Internal error".
 fn explained(error: ReadError) -> io::Error {
     let damaged = |how: String| io::Error::other(format!("the snapshot is damaged: {how}"));
     match error {
@@ -171,12 +171,12 @@ fn explained(error: ReadError) -> io::Error {
 #[derive(Default)]
 struct Surveyor {
     contents: Contents,
-    /// The last key, if it counts, and whether it is a hash.
+    /// The last key, if it is in the requested slots, and whether it is a hash.
     last_key: Option<(Vec<u8>, bool)>,
 }
 
 impl Surveyor {
-    /// Returns whether the record is a key that counts.
+    /// Returns whether the record is a key in the requested slots.
     fn take(&mut self, record: Record<'_>, slots: &SlotSet) -> io::Result<bool> {
         let contents = &mut self.contents;
         match record {
@@ -261,7 +261,7 @@ fn go_on(tally: &Tally) -> io::Result<()> {
 /// The snapshot that a server sends after SYNC.
 struct Download<'c> {
     client: &'c mut Client,
-    /// If it is counted: what is left.
+    /// The end marker, or the number of bytes left if the server announced a length.
     length: Length,
 }
 
@@ -287,7 +287,7 @@ impl<'c> Download<'c> {
             if let Some(length) = Length::parse(&line) {
                 return Ok(Download { client, length });
             }
-            // Empty lines come while it prepares the snapshot.
+            // The server sends empty lines while it prepares the snapshot.
             if !line.is_empty() {
                 return Err(io::Error::other(format!(
                     "it gives no snapshot (SYNC): {}",
@@ -305,7 +305,7 @@ impl Read for Download<'_> {
             let ready = match &self.length {
                 Length::Counted(0) => return Ok(0),
                 Length::Counted(left) => (received.len() as u64).min(*left) as usize,
-                // Nothing follows the mark, as long as the snapshot is not confirmed.
+                // Nothing follows the end marker, because this client never acknowledges the snapshot.
                 Length::Marked(mark) if received == mark => return Ok(0),
                 Length::Marked(mark) => received.len().saturating_sub(mark.len()),
             };

@@ -1,8 +1,7 @@
 //! Waiting, and Ctrl-C.
 //!
-//! A signal only sets a flag. Whatever waits looks at the flag and fails, so that each command ends by its ordinary
-//! way for errors, which cleans up and says what state things are in. Steps that must not be cut in two hold the
-//! signal back.
+//! A signal only sets a flag. Every wait checks the flag and fails, so that each command ends through its normal error
+//! path, which cleans up and reports the resulting state. Steps that must not be interrupted defer the signal.
 
 use super::outcome::{Failure, Progress, fail};
 use std::io::{self, BufRead, Read, Write};
@@ -17,7 +16,7 @@ pub const POLL: Duration = Duration::from_millis(50);
 static IS_SIGNALLED: AtomicBool = AtomicBool::new(false);
 static HOLDS: AtomicUsize = AtomicUsize::new(0);
 
-/// From now on SIGINT, SIGTERM and the end of the terminal interrupt the command instead of ending the process.
+/// From now on SIGINT, SIGTERM and SIGHUP interrupt the command instead of ending the process.
 pub fn watch_signals() -> Result<(), Failure> {
     watch().or_else(|error| fail(format!("can't watch for signals: {error}")))
 }

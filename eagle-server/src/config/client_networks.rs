@@ -16,19 +16,19 @@ pub const NETWORKS_MAX: usize = 8;
 /// A network that clients come from. A port of 0 is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientNetwork {
-    /// The same on all nodes.
+    /// The network's name, the same on all nodes.
     pub name: String,
-    /// Its clients arrive at an address of this node in this range.
+    /// Clients of this network connect to an address of this node in this range.
     pub local: Option<IpNet>,
-    /// Its clients arrive at this port, without TLS. The node listens there.
+    /// Clients of this network connect to this port, without TLS. The node listens on it.
     pub listen: u16,
-    /// The same with TLS.
+    /// Like `listen`, for TLS.
     pub tls_listen: u16,
-    /// The address or host name that its clients are told.
+    /// The address or host name announced to clients of this network.
     pub host: String,
-    /// The port that its clients without TLS are told, if not the one at which they arrive.
+    /// The port announced to clients without TLS, if it differs from the port they connect to.
     pub port: u16,
-    /// The same with TLS.
+    /// Like `port`, for TLS.
     pub tls_port: u16,
 }
 
@@ -37,12 +37,14 @@ pub fn is_network_name(name: &str) -> bool {
     is_word(name, 32, b"-_")
 }
 
-/// Whether this may be an IP address or a host name. None has a character that separates fields in `nodes.conf`.
+/// Whether `host` may be an IP address or a host name. The characters that separate fields in `nodes.conf` are not
+/// allowed.
 pub fn is_host(host: &str) -> bool {
     is_word(host, 255, b".:-_")
 }
 
-/// Whether an address on the cluster bus may have this byte. None separates fields or lines in `nodes.conf`.
+/// Whether an address on the cluster bus may contain this byte. The bytes that separate fields or lines in `nodes.conf`
+/// are not allowed.
 pub(crate) fn is_address_byte(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b".:%-_".contains(byte)
 }
@@ -53,12 +55,12 @@ fn is_word(text: &str, bytes_max: usize, marks: &[u8]) -> bool {
 }
 
 impl ClientNetwork {
-    /// Whether it has ports of its own.
+    /// Whether the network has its own listening ports.
     pub fn listens(&self) -> bool {
         self.listen != 0 || self.tls_listen != 0
     }
 
-    /// Whether a client that arrives at this address of the node is of this network.
+    /// Whether a client that connects to the node's address `local` belongs to this network.
     pub fn admits(&self, local: SocketAddr) -> bool {
         let ip = local.ip().to_canonical();
         self.local.is_none_or(|range| range.contains(&ip))
@@ -167,7 +169,7 @@ impl ValueSyntax<Vec<ClientNetwork>> for ClientNetworks {
         };
         for word in words {
             let network = ClientNetwork::parse(&String::from_utf8_lossy(word))?;
-            // The last one counts, as with other directives.
+            // The last entry with a name wins, as with other directives.
             match networks.iter().position(|known| known.name == network.name) {
                 Some(at) => networks[at] = network,
                 None if networks.len() < NETWORKS_MAX => networks.push(network),

@@ -124,7 +124,7 @@ pub fn version_text() -> String {
     version_text_of(Dialect::Redis70)
 }
 
-/// The same for a server in this dialect.
+/// The output of `--version` for a server in this dialect.
 pub fn version_text_of(dialect: Dialect) -> String {
     let Product {
         title,

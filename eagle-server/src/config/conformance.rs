@@ -65,7 +65,7 @@ fn config_set_accepts_and_refuses_what_7_0_15_does() {
     config.network.port = server.port();
     config.security.enable_protected_configs = Permission::Everybody;
     let live = Live::new(config);
-    // What the server checks, besides the format of values.
+    // A stand-in for the check that the server makes besides the format of values.
     live.on_apply(&["maxclients"], |change: &mut Change<'_>| {
         if change.new.clients.maxclients < 100_000 {
             Ok(())
@@ -121,7 +121,7 @@ fn config_set_accepts_and_refuses_what_7_0_15_does() {
     ];
     for directive in of_7_0().filter(|d| !acts.contains(&d.name)) {
         for name in [directive.name].iter().chain(directive.aliases) {
-            // Redis 7.0 announces any text. Here an address must not break the lines that it is written to.
+            // Redis 7.0 announces any text. EagleDB rejects an address that would break the lines it is written to.
             let is_address = directive.name.ends_with("announce-ip");
             let is_compared = |value: &&str| !is_address || !value.contains([' ', '+']);
             for value in simple.into_iter().filter(is_compared) {

@@ -1,18 +1,18 @@
-//! As which server EagleDB answers, and the one table of the places where those servers differ.
+//! Dialects: which server EagleDB imitates, and the single table of the differences between those servers.
 //!
-//! A command or an option that any of them has is there in every dialect, and so is the mending of a fault. The table holds only
-//! what cannot be had at once: one request, two answers. A handler reads a row ([`Config::manners`](super::Config::manners)) and
-//! never asks which dialect is in force.
+//! Every dialect has all commands, options and bug fixes of any of these servers. The table holds only conflicts: the
+//! same request with different replies. A handler reads a row ([`Config::manners`](super::Config::manners)) and never
+//! checks which dialect is active.
 //!
-//! No row may refuse a write of a primary or an append-only file, or change its effect: those were accepted by a server
-//! of any kind. A handler that refuses by a row first checks `Session::is_primary`.
+//! No row may reject a write from a primary or an append-only file, or change its effect: a server of any dialect may
+//! have accepted that write. A handler that rejects a request because of a row first checks `Session::is_primary`.
 
 use super::kind::choices;
 use eagle_core::resp::Syntax;
 use eagle_core::text::double::DoubleForm;
 
 choices! {
-    /// The server whose answers are given.
+    /// The server whose replies EagleDB imitates.
     pub enum Dialect {
         Redis70 = "redis-7.0",
         Redis80 = "redis-8.0",
@@ -23,9 +23,9 @@ choices! {
 /// The name and version that the server gives as its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Product {
-    /// In fields that programs read.
+    /// The name in machine-readable fields.
     pub name: &'static str,
-    /// In sentences.
+    /// The name in messages for people.
     pub title: &'static str,
     pub version: &'static str,
 }
@@ -41,14 +41,14 @@ impl Product {
     }
 }
 
-/// What INFO errorstats says of errors whose codes found no room.
+/// How INFO errorstats reports errors once the limit of distinct error codes is reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorOverflow {
-    /// Nothing.
+    /// The further codes are not reported.
     Ignored,
     /// `ERRORSTATS_DISABLED` takes the place of all counts.
     EndsCounting,
-    /// `ERRORSTATS_OVERFLOW` counts them.
+    /// `ERRORSTATS_OVERFLOW` counts the errors with further codes.
     CountedApart,
 }
 
@@ -100,7 +100,7 @@ impl Manners {
 }
 
 impl Dialect {
-    /// What this dialect does where they differ.
+    /// This dialect's column of the table of differences.
     #[inline]
     pub fn manners(self) -> &'static Manners {
         &COLUMNS[self as usize]
@@ -108,23 +108,23 @@ impl Dialect {
 }
 
 differences! {
-    // What the server says of itself.
+    // How the server describes itself.
 
     /// `redis_version` in INFO.
     redis_version: &'static str = ["7.0.15", "8.0.6", "7.2.4"];
     /// Patterns of CONFIG GET find the directives and names that came after 7.0.
     lists_later_directives: bool = [false, true, true];
-    /// Who the server is in HELLO, LOLWUT, `--version` and errors; see [`Config::product`](super::Config::product).
+    /// The name and version in HELLO, LOLWUT, `--version` and errors; see [`Config::product`](super::Config::product).
     product: Product = [Product::redis("7.0.15"), Product::redis("8.0.6"), VALKEY];
-    /// The directives whose defaults are not those of their rows.
+    /// The directives whose defaults differ from those in the directive table.
     defaults: &'static [(&'static str, &'static str)] = [&[], &[], VALKEY_DEFAULTS];
-    /// CONFIG GET lists directives by name.
+    /// CONFIG GET sorts directives by name.
     sorts_directives: bool = [false, false, true];
     /// The last line of every HELP.
     help_on_help: &'static str = ["    Prints this help.", "    Print this help.", "    Print this help."];
     /// COMMAND INFO gives an empty list of subcommands as a set, not as an array.
     no_subcommands_are_a_set: bool = [true, true, false];
-    /// INFO has the fields that both families added after 7.0.
+    /// INFO has the fields that both Redis and Valkey added after 7.0.
     info_has_later_fields: bool = [false, true, true];
     /// INFO has the fields that only Valkey has.
     info_has_valkey_fields: bool = [false, false, true];
@@ -134,7 +134,7 @@ differences! {
     expired_fields_in_info: Option<&'static str> = [None, Some("expired_subkeys"), Some("expired_fields")];
 
     // Clients, users and reports.
-    /// The fields of CLIENT LIST that came after 7.0; `lib-name` and `lib-ver` are there even if they are empty.
+    /// CLIENT LIST has the fields added after 7.0, including `lib-name` and `lib-ver` even if they are empty.
     client_line_has_watch_and_library: bool = [false, true, true];
     /// CLIENT LIST has `io-thread`.
     client_line_has_thread: bool = [false, true, false];
@@ -144,15 +144,16 @@ differences! {
     query_buffer_holds_running_request: bool = [true, true, false];
     /// ID is a filter of CLIENT LIST and KILL like any other: it takes several ids, and adds them to earlier ones.
     client_ids_add_up: bool = [false, false, true];
-    /// CLIENT PAUSE refuses a time that is beyond the clock, instead of ignoring it.
+    /// CLIENT PAUSE rejects a timeout that overflows the clock, instead of ignoring it.
     refuses_endless_pause: bool = [false, true, true];
     /// READONLY and READWRITE are accepted outside of a cluster.
     readonly_without_cluster: bool = [false, false, true];
-    /// HELLO changes nothing unless all of its options are right.
+    /// HELLO changes nothing unless all of its options are valid.
     hello_is_all_or_nothing: bool = [false, true, true];
-    /// A client that has not logged in does not learn whether a command exists.
+    /// An unauthenticated client does not learn whether a command exists.
     login_comes_first: bool = [false, false, true];
-    /// Lines of requests must end with CR LF, and a quoted word of an inline request may go on behind the quote.
+    /// In Valkey, request lines must end with CR LF, and a word of an inline request may continue after its closing
+    /// quote.
     request_syntax: Syntax = [Syntax::Redis, Syntax::Redis, Syntax::Valkey];
     /// Commands that abort a transaction, besides those with the flag `no_multi`.
     also_refused_in_multi: &'static [&'static str] = [&[], &[], &["multi", "watch", "client|reply"]];
@@ -162,9 +163,9 @@ differences! {
     acl_file_error_is_plain: bool = [false, false, true];
     /// The error for a command that may not be part of a transaction names it.
     names_command_refused_in_multi: bool = [false, false, true];
-    /// Messages that a client causes for itself follow the whole reply. Otherwise they may stand before it.
+    /// Push messages that a client causes for itself follow the whole reply. Otherwise they may precede it.
     own_messages_follow_reply: bool = [false, true, true];
-    /// ACL shows the rules about commands as they were given, not as they follow from the permissions.
+    /// ACL shows command rules as they were given, instead of deriving them from the permissions.
     shows_rules_as_given: bool = [false, true, true];
     /// ACL shows the flags `sanitize-payload` and `skip-sanitize-payload`.
     shows_sanitize_flags: bool = [true, true, false];
@@ -172,7 +173,7 @@ differences! {
     users_start_sanitizing: bool = [false, true, false];
     /// ACL GETUSER has the field `databases`, even for a user that may use all.
     shows_databases_of_users: bool = [false, false, true];
-    /// Errors of ACL have the words of 7.2, which name the user.
+    /// ACL errors use the wording of Redis 7.2, which names the user.
     denials_name_user: bool = [false, true, true];
     /// Entries of ACL LOG have an id and time stamps.
     acl_log_has_ids: bool = [false, true, true];
@@ -182,24 +183,24 @@ differences! {
     latency_has_totals: bool = [false, false, true];
     /// What INFO says if there were more error codes than are counted.
     error_overflow: ErrorOverflow = [ErrorOverflow::Ignored, ErrorOverflow::EndsCounting, ErrorOverflow::CountedApart];
-    /// A client that caches keys is told of changes of those that its script declared, not of those that it read.
+    /// Client-side caching tracks the keys that a script declared, not the keys that it read.
     scripts_track_declared_keys: bool = [true, false, false];
-    /// RANDOMKEY names an expired key if all have expired, and may not be deleted now.
+    /// RANDOMKEY returns an expired key if all keys have expired and cannot be deleted now.
     randomkey_names_kept_key: bool = [false, true, true];
 
     // Scripts and functions.
 
     /// `REDIS_VERSION` in scripts.
     version_in_scripts: &'static str = ["7.0.15", "8.0.6", "7.2.4"];
-    /// `SERVER_NAME` and `VALKEY_VERSION` in scripts, if they are there.
+    /// `SERVER_NAME` and `VALKEY_VERSION` in scripts, if the dialect defines them.
     valkey_in_scripts: Option<(&'static str, &'static str)> = [None, None, Some(("valkey", "9.1.2"))];
     /// Scripts have the table `os`, with `clock` alone.
     scripts_have_clock: bool = [false, true, true];
-    /// Scripts may call BLPOP and its kin, XREAD with BLOCK, and WAIT. These reply at once, as in a transaction.
+    /// Scripts may call BLPOP and the like, XREAD with BLOCK, and WAIT. These reply at once, as in a transaction.
     scripts_call_blocking: bool = [false, true, true];
     /// TIME gives the same answer throughout a script.
     time_stands_in_scripts: bool = [false, true, true];
-    /// How many scripts are cached that only EVAL has brought. The one that was used longest ago makes room.
+    /// The limit of cached scripts that were loaded only by EVAL. The least recently used one is evicted.
     eval_scripts_max: Option<usize> = [None, Some(500), Some(500)];
     /// SCRIPT HELP names SHOW.
     script_help_has_show: bool = [false, false, true];
@@ -209,53 +210,53 @@ differences! {
     errors_name_script: bool = [true, true, false];
     /// What error texts call the table `redis`.
     script_api_name: &'static str = ["redis.", "redis.", "server."];
-    /// The cache has no script with this SHA1.
+    /// The error for a SHA1 that is not in the script cache.
     no_script: &'static str = [
         "NOSCRIPT No matching script. Please use EVAL.",
         "NOSCRIPT No matching script. Please use EVAL.",
         "NOSCRIPT No matching script.",
     ];
-    /// A script calls a command that does not exist.
+    /// The error when a script calls a command that does not exist.
     script_calls_unknown: &'static str = [
         "Unknown Redis command called from script",
         "Unknown Redis command called from script",
         "Unknown command called from script",
     ];
-    /// An unknown subcommand gets the error that a client would get instead.
+    /// For an unknown subcommand, a script gets the error that a client would get, instead of `script_calls_unknown`.
     script_calls_name_subcommand: bool = [false, false, true];
-    /// It calls one with too few or too many arguments.
+    /// The error when a script calls a command with too few or too many arguments.
     script_calls_wrong_arity: &'static str = [
         "Wrong number of args calling Redis command from script",
         "Wrong number of args calling Redis command from script",
         "Wrong number of args calling command from script",
     ];
-    /// It calls one that is not for scripts.
+    /// The error when a script calls a command that is not allowed in scripts.
     script_calls_forbidden: &'static str = [
         "This Redis command is not allowed from script",
         "This Redis command is not allowed from script",
         "This Valkey command is not allowed from script",
     ];
-    /// It calls without naming a command.
+    /// The error when a script's call names no command.
     script_calls_nothing: &'static str = [
         "Please specify at least one argument for this redis lib call",
         "Please specify at least one argument for this redis lib call",
         "Please specify at least one argument for this call",
     ];
-    /// It passes something that is neither a string nor a number.
+    /// The error when a script passes an argument that is neither a string nor a number.
     script_calls_wrong_type: &'static str = [
         "Lua redis lib command arguments must be strings or integers",
         "Lua redis lib command arguments must be strings or integers",
         "Command arguments must be strings or integers",
     ];
-    /// `redis.log` gets a level that does not exist.
+    /// The error when `redis.log` gets a level that does not exist.
     script_log_level_error: &'static str = ["Invalid debug level.", "Invalid log level.", "Invalid log level."];
-    /// `redis.set_repl` does not get one argument.
+    /// The error when `redis.set_repl` does not get exactly one argument.
     script_set_repl_error: &'static str = [
         "redis.set_repl() requires two arguments.",
         "redis.set_repl() requires one argument.",
         "server.set_repl() requires one argument.",
     ];
-    /// What the error about a function's invalid name says the name is of.
+    /// The first word of the error for an invalid function name.
     function_name_is_of: &'static str = ["Library", "Library", "Function"];
     /// The reply of a script that was killed.
     script_killed: &'static str = [
@@ -269,9 +270,9 @@ differences! {
         "ERR Script killed by user with SCRIPT KILL...",
         "ERR Script killed by user with FUNCTION KILL.",
     ];
-    /// The refusal of WAIT at a replica says since which version of Redis that is so.
+    /// The error of WAIT on a replica names the Redis version that introduced the restriction.
     wait_refusal_cites_redis: bool = [true, true, false];
-    /// What a FLUSHALL or FLUSHDB frees while only its client waits counts in `lazyfreed_objects`.
+    /// Keys that FLUSHALL or FLUSHDB frees while only the calling client waits count in `lazyfreed_objects`.
     awaited_flush_is_lazy: bool = [false, true, false];
 
     // Keys, strings and collections.
@@ -284,12 +285,13 @@ differences! {
     names_small_collections_listpack: bool = [false, true, true];
     /// OBJECT ENCODING of a small hash whose fields may expire.
     timed_hash_encoding: &'static str = ["listpackex", "listpackex", "hashtable"];
-    /// A string is `embstr` if it takes at most so many bytes with its key and expiry; `None`: if it has at most 44.
+    /// A string is `embstr` if it takes at most this many bytes with its key and expiry. With `None`, if the string
+    /// alone has at most 44 bytes.
     embedded_entry_bytes_max: Option<usize> = [None, None, Some(128)];
     /// OBJECT REFCOUNT says that small integers are shared.
     shares_small_integers: bool = [true, true, false];
-    /// A key or field that is given a time in the past has expired: it is counted so, and the event says so. Else it
-    /// was deleted, and SET stores such a key.
+    /// A key or field that gets an expiry time in the past counts as expired, in statistics and keyspace events.
+    /// Otherwise it counts as deleted, and SET stores such a key.
     past_time_expires: bool = [false, false, true];
     /// Replicas get a SET whose only option is PXAT as it was written.
     set_with_unix_time_is_kept: bool = [false, true, true];
@@ -303,7 +305,7 @@ differences! {
     ];
     /// Replicas get GETDEL as UNLINK under `lazyfree-lazy-user-del`.
     getdel_may_unlink: bool = [true, false, false];
-    /// Replicas get SPOP as SREM of many members; of a whole set as UNLINK under `lazyfree-lazy-server-del`.
+    /// SPOP is replicated as an SREM of many members; popping a whole set, as UNLINK under `lazyfree-lazy-server-del`.
     spop_removes_in_bulk: bool = [false, true, true];
     /// BITCOUNT and BITPOS check their range before they look for the key.
     checks_bit_range_first: bool = [false, true, true];
@@ -313,16 +315,16 @@ differences! {
     lrem_refuses_lowest_count: bool = [false, true, true];
     /// A key that has expired before its blocked clients could be served is removed at once.
     waking_removes_expired: bool = [true, false, false];
-    /// Replicas get the ends of a BLMOVE that has waited as they were written, not in upper case.
+    /// A BLMOVE that had to block is replicated with LEFT and RIGHT as the client wrote them, not in upper case.
     served_move_is_as_written: bool = [false, true, true];
-    /// The error for a timeout of more seconds than the clock has.
+    /// The error for a timeout that overflows the clock.
     endless_timeout_error: &'static str =
         ["ERR timeout is negative", "ERR timeout is out of range", "ERR timeout is out of range"];
-    /// An unknown third argument of ZRANK is a syntax error, not one too many.
+    /// An unknown third argument of ZRANK is a syntax error, not a wrong number of arguments.
     zrank_has_options: bool = [false, true, true];
-    /// A cursor of SCAN and its kin may be empty or negative.
+    /// A cursor of SCAN and the other scan commands may be empty or negative.
     takes_any_cursor: bool = [true, false, false];
-    /// Options of one kind of scan that another kind refuses by name.
+    /// Options of one scan command that the other scan commands reject with an error that names the option.
     misplaced_scan_options: &'static [&'static str] = [&[], &["NOVALUES"], &["NOVALUES", "NOSCORES"]];
     /// SCAN refuses an unknown TYPE, and does not remove the expired keys of other types.
     scan_checks_type_first: bool = [false, false, true];
@@ -340,21 +342,22 @@ differences! {
     expiring_hashes_in_info: Option<&'static str> = [None, Some("subexpiry"), Some("keys_with_volatile_items")];
     /// DEBUG DIGEST shows whether a field expires.
     digests_field_expiry: bool = [true, true, false];
-    /// HTTL and HEXPIRETIME add so many milliseconds before they cut to seconds.
+    /// HTTL and HEXPIRETIME add this many milliseconds before they truncate to seconds.
     field_time_rounding_ms: u64 = [999, 999, 500];
-    /// Commands leave an expired field to the cycle, and writes treat it as missing. Else the first to meet it removes it.
+    /// Commands leave an expired field to active expiry, and writes treat it as missing. Otherwise the first command
+    /// that accesses the field removes it.
     leaves_expired_fields: bool = [false, false, true];
 
     // Streams.
 
     /// XINFO shows when a consumer was last given an entry: `inactive` and `active-time`.
     shows_consumer_activity: bool = [false, true, true];
-    /// A consumer that asks for entries is made, and counts as seen, also if it gets none.
+    /// A consumer that asks for entries is created, and its seen time updated, even if it gets none.
     sees_consumer_without_entries: bool = [false, true, true];
-    /// XREADGROUP counts as a change also if it only reads what is pending.
+    /// XREADGROUP counts as a change even if it only reads pending entries.
     history_read_is_change: bool = [true, false, false];
-    /// A blocked XREAD or XREADGROUP runs again when a key is ready: it replies from all its streams, with no limit of
-    /// its own, and fails as a new one would if a key or group is gone.
+    /// A blocked XREAD or XREADGROUP runs again when a key is ready: it replies from all its streams, with no implicit
+    /// COUNT, and fails as a new request would if a key or group is gone.
     repeats_blocked_stream_read: bool = [false, true, true];
     /// The lag of a group includes entries that were trimmed before it read them.
     lag_counts_trimmed: bool = [false, false, true];
@@ -364,7 +367,7 @@ differences! {
     full_sequence_is_low_id: bool = [false, true, true];
     /// XREADGROUP says why it does not take `+`, instead of calling it an invalid ID.
     explains_last_entry_to_groups: bool = [false, true, true];
-    /// How the errors of XREAD and of XREADGROUP for keys without IDs name the command, and what it takes.
+    /// The command name and the accepted IDs in the errors of XREAD and XREADGROUP for keys without IDs.
     unbalanced_streams: [(&'static str, &'static str); 2] = [
         [("XREAD", "ID or '$'"); 2],
         [("'xread'", "ID, '+', or '$'"), ("'xreadgroup'", "ID or '>'")],
@@ -375,7 +378,8 @@ differences! {
 
     /// The RDB version of snapshot files, and of the payloads of DUMP and FUNCTION DUMP.
     rdb_version: u16 = [10, 12, 80];
-    /// A key that RESTORE replaces by an expired one is deleted as `lazyfree-lazy-server-del` says, at replicas too.
+    /// When RESTORE replaces a key with an already expired one, the deletion follows `lazyfree-lazy-server-del`, on
+    /// replicas too.
     restore_deletes_lazily: bool = [false, true, true];
 
     // Clusters.

@@ -46,7 +46,8 @@ impl Flags {
     pub const ACCUMULATES: Flags = Flags(1 << 6);
     /// A directive of EagleDB that Redis does not have.
     pub const OWN: Flags = Flags(1 << 7);
-    /// A directive of a later Redis or of Valkey. It can always be named; a pattern finds it only in their dialects.
+    /// A directive of a later Redis or of Valkey. Its exact name always works; CONFIG GET patterns match it only in the
+    /// later dialects.
     pub const LATER: Flags = Flags(1 << 8);
 
     /// Both sets of flags together.
@@ -61,7 +62,7 @@ impl Flags {
 }
 
 impl Directive {
-    /// Whether it takes several words.
+    /// Whether the directive takes several arguments.
     pub fn is_many(&self) -> bool {
         self.access.is_many()
     }
@@ -86,7 +87,7 @@ impl Directive {
         self.access.lines(config, default)
     }
 
-    /// Whether both configurations have the same value for it.
+    /// Whether both configurations have the same value for this directive.
     pub fn is_same(&self, one: &Config, other: &Config) -> bool {
         self.access.is_same(one, other)
     }
@@ -226,8 +227,8 @@ mod tests {
                 false => vec![&shown],
             };
             let mut again = config.clone();
-            // Without a primary, this is shown as an empty string, which cannot be set. That does not matter, as it
-            // is immutable.
+            // Without a primary, `replicaof` is shown as an empty string, which cannot be set. That does not matter,
+            // because the directive is immutable.
             if directive.name != "replicaof" {
                 directive
                     .assign(&mut again, &words)

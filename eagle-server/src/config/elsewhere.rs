@@ -4,9 +4,9 @@
 /// What a directive of a later version means here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Later {
-    /// The same as this directive.
+    /// Another name for the given directive.
     Is(&'static str),
-    /// Nothing depends on it; it is mentioned in the log, unless it has its default value.
+    /// The directive has no effect. It is logged, unless it has its default value.
     Inert,
 }
 
@@ -44,7 +44,7 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("slot-migration-max-failover-repl-bytes", Later::Inert),
 ];
 
-/// The defaults of those directives, where they are not empty. A stock configuration file spells some of them out.
+/// The defaults of the later directives, where they are not empty. A stock configuration file spells some of them out.
 const DEFAULTS: &[(&str, &str)] = &[
     ("cluster-blacklist-ttl", "60"),
     ("cluster-compatibility-sample-ratio", "0"),

@@ -1,8 +1,8 @@
 //! Reading the configuration at startup: the file, then standard input, then the command line.
 //!
-//! The three sources form one text; the defaults of an installation are read before it. It is read line by line, and later lines win. A line has a directive and its
-//! arguments, quoted as in `requirepass "a b"`; `#` starts a comment line. `include` inserts another file, or all
-//! files that match a pattern.
+//! The three sources form one text, which follows the installation's defaults. The text is read line by line, and later
+//! lines win. A line has a directive and its arguments, quoted as in `requirepass "a b"`; `#` starts a comment line.
+//! `include` inserts another file, or all files that match a pattern.
 //!
 //! Relative names, also of included files, are relative to the value of `dir` at that line, as `dir` takes effect at
 //! once. The process itself changes its directory only after everything is read.
@@ -34,7 +34,7 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 const NO_SENTINEL: &str = "EagleDB is no sentinel. Run redis-sentinel or valkey-sentinel with this configuration: they \
                            watch EagleDB servers as they watch their own";
 
-/// What the result depends on, besides the text.
+/// The inputs of loading a configuration, besides its text.
 pub struct Surroundings<'a> {
     /// The working directory of the process, absolute.
     pub dir: &'a str,
@@ -367,12 +367,12 @@ fn check_whole(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// What may have made a line wrong that looks right.
+/// The likely cause of an error in a line that looks correct.
 fn likely_cause(line: &[u8]) -> Option<String> {
     if let Some(found) = Misleading::first_in(line) {
         return Some(found.to_string());
     }
-    // In a line that was made of the command line, such characters are escaped.
+    // In a line built from the command line, misleading characters are escaped, so check the parsed words.
     let words = split_args(line).unwrap_or_default();
     words.iter().skip(1).find_map(|word| match word.first() {
         Some(b'#') => Some("a comment needs a line of its own".to_owned()),
@@ -380,7 +380,7 @@ fn likely_cause(line: &[u8]) -> Option<String> {
     })
 }
 
-/// Says which character of a word is not what it looks like.
+/// Describes the first misleading character in a word, such as a typographic dash.
 fn misleading_in(word: &[u8]) -> Option<String> {
     let found = Misleading::first_in(word)?;
     Some(format!("in '{}', {found}", String::from_utf8_lossy(word)))

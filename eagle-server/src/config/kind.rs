@@ -325,7 +325,7 @@ impl<T: Choice> ValueSyntax<T> for OneOf {
     }
 }
 
-/// One name of an enumeration, of which the error lists only so many: the others came after Redis 7.0.
+/// One name of an enumeration. The error lists only the given number of names, because the others came after Redis 7.0.
 pub struct OneOfFirst(pub usize);
 
 impl<T: Choice> ValueSyntax<T> for OneOfFirst {
@@ -452,7 +452,7 @@ pub fn memory_words(bytes: u64) -> String {
     bytes.to_string()
 }
 
-// As released versions name it.
+// The name of this trait in released versions.
 #[doc(hidden)]
 pub use ValueSyntax as Kind;
 

@@ -53,7 +53,7 @@ struct Hook {
     act: Box<Act>,
 }
 
-/// What else CONFIG SET depends on.
+/// The state of the client and the server that decides what CONFIG SET may change.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Caller {
     /// Whether the client may set protected directives.
@@ -260,8 +260,9 @@ fn admissible(
                 String::from_utf8_lossy(name).into_owned(),
             ));
         };
-        // Some tools set everything that they have read before. They do not know which of our own directives are
-        // immutable, so allow the same value. Nor do tools for later versions, where some inert ones may be set.
+        // Some tools write back everything that they have read. They do not know which of EagleDB's own directives are
+        // immutable, so setting the same value is allowed. The same holds for tools written for later versions, in
+        // which some inert directives can be set.
         let is_inert =
             directive.flags.has(Flags::INERT) && current.manners().lists_later_directives;
         let is_unexpected =

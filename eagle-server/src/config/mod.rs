@@ -46,8 +46,8 @@ pub struct Config {
     pub monitoring: topic::Monitoring,
     pub debug: topic::Debug,
     pub inert: topic::Inert,
-    /// A command that took fewer microseconds than this concerns no log of commands and no count by client. It follows
-    /// from the directives, so that one comparison is all that most commands need.
+    /// A command that took fewer microseconds than this needs no command log entry, latency sample or per-client count.
+    /// Derived from the directives, so that most commands need only one comparison.
     pub noted_from_us: u64,
 }
 
@@ -66,7 +66,7 @@ impl Config {
         config
     }
 
-    /// Gives the dialect's own defaults to the directives for whose names `is_unset` holds.
+    /// Applies the dialect's own defaults to the directives whose names satisfy `is_unset`.
     fn take_defaults(&mut self, dialect: Dialect, is_unset: impl Fn(&str) -> bool) {
         let defaults = dialect.manners().defaults.iter();
         for (name, value) in defaults.filter(|(name, _)| is_unset(name)) {
@@ -94,7 +94,8 @@ impl Config {
         self
     }
 
-    /// Who the server says it is. With `extended-redis-compatibility`, that is Redis in every dialect.
+    /// The name and version that the server reports. With `extended-redis-compatibility`, the name is Redis in every
+    /// dialect.
     pub fn product(&self) -> Product {
         match self.process.extended_redis_compatibility {
             true => Product::redis(self.manners().redis_version),
@@ -131,7 +132,8 @@ impl Config {
         (databases as usize).min(DATABASES_MAX)
     }
 
-    /// How much memory all clients together may use; `None` without a limit, so that it need not be counted.
+    /// How much memory all clients together may use. `None` if neither this limit nor `maxmemory` is set, so that
+    /// client memory need not be counted.
     pub fn client_bytes_max(&self) -> Option<u64> {
         let maxmemory = self.memory.maxmemory;
         let bound = self.clients.maxmemory_clients.bytes(maxmemory);
@@ -144,7 +146,7 @@ impl Config {
         self.pool.pool_log_size.max(backlog_bytes)
     }
 
-    /// As in Redis: moves accepted values that are out of range into it, and sets a default `pidfile` for a daemon.
+    /// As in Redis: clamps accepted values to their effective range, and sets a default `pidfile` for a daemon.
     pub fn settle(&mut self) {
         const BACKLOG_BYTES_MIN: u64 = 16 << 10;
         self.process.hz = self.process.hz.clamp(1, 500);

@@ -227,7 +227,7 @@ impl EventClasses {
     /// New keys (`n`); not part of `A`.
     pub const NEW_KEY: EventClasses = EventClasses(1 << 13);
     pub const ARRAY: EventClasses = EventClasses(1 << 14);
-    /// The classes that are shown as `A`. It stands for [`Self::ARRAY`] too, which older servers do not have.
+    /// The classes that are shown as `A`. Setting `A` enables [`Self::ARRAY`] too, which older servers do not have.
     pub const ALL: EventClasses = EventClasses(0b1_0111_1111_1100);
 
     /// The letters, in the order of CONFIG GET.
@@ -308,7 +308,7 @@ impl ValueSyntax<EventClasses> for EventLetters {
     }
 }
 
-/// A user who lives in a namespace of the keyspace.
+/// A user that is confined to a namespace of the keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserNamespace {
     pub user: String,
@@ -601,7 +601,7 @@ impl ValueSyntax<SignalShutdown> for ShutdownWords {
         }
         let mut shutdown = SignalShutdown::default();
         for word in words {
-            // The error for other words names only those of Redis.
+            // Valkey's words are matched separately, because the error for an unknown word lists only those of Redis.
             let later = [
                 ("safe", &mut shutdown.safe),
                 ("failover", &mut shutdown.failover),

@@ -37,7 +37,8 @@ struct OpenConnection {
 }
 
 impl Connections {
-    /// Adds a connection and returns its number. If the limit is reached, another one must end.
+    /// Adds a connection and returns its number. If the limit is reached, the connection longest without a reply is
+    /// closed.
     fn add(&mut self) -> u64 {
         if self.open.len() >= CONNECTIONS_MAX {
             let open = self.open.iter();
@@ -123,7 +124,8 @@ pub struct BoundedStream {
 }
 
 impl BoundedStream {
-    /// Whether the connection may continue. If not, the task is woken to end it.
+    /// Fails if the connection has timed out or was displaced. Otherwise registers the task to be woken when either
+    /// happens.
     fn check(&mut self, cx: &mut Context<'_>, answers: bool) -> io::Result<()> {
         if self.end.as_mut().poll(cx).is_ready() {
             return Err(io::ErrorKind::TimedOut.into());

@@ -1,15 +1,16 @@
-//! The limit that control groups set to the memory of this process, in a container or a unit of systemd.
+//! The memory limit that cgroups impose on this process, in a container or a systemd unit.
 
 use std::path::{Path, PathBuf};
 
-/// The files and figures of one version of control groups.
+/// The file and field names of one cgroup version.
 struct Version {
-    /// Below the root of all control groups.
+    /// The mount directory, relative to the cgroup root.
     mount: &'static str,
     limits: &'static [&'static str],
-    /// Lines of `memory.stat`: what counts for the limit, and does not give way as cached files do.
+    /// The lines of `memory.stat` for memory that counts toward the limit and, unlike the page cache, cannot be
+    /// reclaimed.
     held: &'static [&'static str],
-    /// A file with more of that.
+    /// A file with the kernel memory that counts too.
     held_by_kernel: Option<&'static str>,
 }
 
@@ -27,10 +28,10 @@ const SECOND: Version = Version {
     held_by_kernel: None,
 };
 
-/// The first version shows about 2^63 if there is no limit, the second a word.
+/// Without a limit, cgroup v1 shows about 2^63, and v2 the word `max`.
 const LIMIT_MAX: u64 = 1 << 62;
 
-/// The least that any group of this process has left, in bytes; `None` if none has a limit.
+/// The smallest amount of memory left in any cgroup of this process, in bytes; `None` if none has a limit.
 pub fn available_bytes() -> Option<u64> {
     let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     available_below(Path::new("/sys/fs/cgroup"), &membership)
@@ -44,7 +45,8 @@ fn available_below(root: &Path, membership: &str) -> Option<u64> {
             _ if controllers.split(',').any(|name| name == "memory") => &FIRST,
             _ => return None,
         };
-        // In a container the path may be that on the host, and the container's own group the root.
+        // Check the ancestors too: in a container the path may be the host's, while the container's own cgroup is
+        // mounted as the root.
         let above = Path::new(path.trim_start_matches('/')).ancestors();
         let folders = above.map(|group| root.join(version.mount).join(group));
         folders.filter_map(|folder| left_in(&folder, version)).min()

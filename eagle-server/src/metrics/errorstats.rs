@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// their length.
 const CODES_MAX: usize = 128;
 
-/// The codes of the server's own errors. A script can make any word a code, also the name of a key.
+/// The codes of the server's own errors. A script can make any word a code, even the name of a key.
 const OWN_CODES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT INVALIDOBJ IOERR LOADING \
     MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOMASTERLINK NOPERM NOPROTO NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT \
     TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
@@ -18,7 +18,7 @@ pub struct ErrorStats {
     counts: Mutex<BTreeMap<Box<[u8]>, u64>>,
     /// Errors sent to peers that do not read replies.
     unexpected: AtomicU64,
-    /// Errors whose codes found no room.
+    /// Errors that were not counted by code, because the limit of codes was reached.
     overflowed: AtomicU64,
 }
 
@@ -36,7 +36,7 @@ impl ErrorStats {
         }
     }
 
-    /// How many errors are in no count, as there were too many codes.
+    /// How many errors were not counted by code, because there were too many codes.
     pub fn overflowed(&self) -> u64 {
         self.overflowed.load(Relaxed)
     }
@@ -50,7 +50,7 @@ impl ErrorStats {
             .collect()
     }
 
-    /// The counts for readers who have not logged in: all codes that are not the server's own count as `other`.
+    /// The counts for unauthenticated readers: all codes that are not the server's own count as `other`.
     pub(crate) fn public_counts(&self) -> BTreeMap<&'static str, u64> {
         let mut counts = BTreeMap::new();
         for (code, count) in self.counts() {
@@ -77,12 +77,12 @@ impl ErrorStats {
         );
     }
 
-    /// Counts a request of a primary that was not run at all.
+    /// Counts a request from the primary that was not run at all, as an unexpected error.
     pub fn count_unexpected(&self) {
         self.unexpected.fetch_add(1, Relaxed);
     }
 
-    /// How many such errors there were.
+    /// The number of errors for peers that do not read replies.
     pub fn unexpected(&self) -> u64 {
         self.unexpected.load(Relaxed)
     }

@@ -1,8 +1,8 @@
 //! The Prometheus text format, built anew for every scrape.
 //!
-//! Each worker has its own counters, and they are added up here, so that counting stays cheap and scraping pays.
-//! Names begin with `eagledb_`, units are seconds and bytes, counters end in `_total`. Labels have only few, known
-//! values (command names, database numbers), never keys or clients.
+//! Each worker has its own counters, and they are added up here, so that counting stays cheap and the scrape bears the
+//! cost. Names begin with `eagledb_`, units are seconds and bytes, counters end in `_total`. Labels have only few,
+//! known values (command names, database numbers), never keys or clients.
 
 use super::stats::{CommandTotals, bucket_bound_us};
 use prometheus::proto::{
@@ -147,7 +147,7 @@ fn histogram(totals: &CommandTotals) -> Histogram {
     histogram
 }
 
-// As released versions name it.
+// The name of this enum in released versions.
 #[doc(hidden)]
 pub use MetricKind as Kind;
 

@@ -1,13 +1,13 @@
-//! The words for a server's health: what can be wrong, how bad it is, and what the server remembers to find it out.
+//! The types that describe a server's health: the possible problems, their severity, and the state kept to detect them.
 //!
-//! `command/service/health` judges. The page, `/readyz`, INFO, the metrics and `eagledb cluster status` all show that
-//! one [`Judgement`].
+//! `command/service/health` evaluates the health. INFO, `eagledb cluster status`, the status page, `/readyz` and the
+//! metrics all show the same [`Judgement`].
 
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// How bad something is. The number is the value of the metrics.
+/// The severity of a problem. The metrics report it as this number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
@@ -30,7 +30,7 @@ impl Level {
 
 macro_rules! reasons {
     ($($variant:ident $name:literal $summary:literal,)+) => {
-        /// What can be wrong. Causes stand before their effects.
+        /// The possible problems. Causes are listed before their effects.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Reason {
             $(#[doc = $summary] $variant,)+
@@ -39,7 +39,7 @@ macro_rules! reasons {
         impl Reason {
             pub const ALL: &[Reason] = &[$(Reason::$variant,)+];
 
-            /// Its name for programs. Alerts depend on it, so it never changes.
+            /// The machine-readable name. Alerts depend on it, so it never changes.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Reason::$variant => $name,)+
@@ -82,15 +82,15 @@ reasons! {
     Paused "paused" "clients are paused",
 }
 
-/// One thing that is wrong now.
+/// One current problem.
 #[derive(Clone, Debug)]
 pub struct Finding {
     pub reason: Reason,
     pub level: Level,
-    /// Sentences with the names and figures, in one line. Anybody may read them on the monitoring pages, so they must
-    /// have no key, value or argument, and no text of an error reply, which may quote these.
+    /// A one-line description with names and figures. Anybody may read it on the monitoring pages, so it must contain
+    /// no key, value or argument, and no text of an error reply, which may quote these.
     pub detail: String,
-    /// This node refuses reads too, for a cause that other nodes need not have. So clients should go elsewhere.
+    /// This node rejects reads too, for a cause that other nodes may not share. So clients should use another node.
     pub sends_away: bool,
     /// Since when the reason has been found without a break: Unix seconds.
     pub since_s: u64,
@@ -101,7 +101,7 @@ impl Finding {
         Finding {
             reason,
             level,
-            // Paths and announced addresses are in it, and INFO has a line for each field.
+            // The text may contain paths and announced addresses, and must stay on one line in INFO.
             detail: detail.into().replace(char::is_control, "?"),
             sends_away: false,
             since_s: 0,
@@ -121,7 +121,7 @@ impl Finding {
     }
 }
 
-/// All that is wrong with a server: at most one finding for each reason, the worst first.
+/// All problems of a server: at most one finding for each reason, the worst first.
 #[derive(Clone, Debug, Default)]
 pub struct Judgement {
     pub findings: Vec<Finding>,
@@ -150,11 +150,11 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    /// How long a refusal counts. Whether the next write would fit is known only when it comes.
+    /// How long a rejected write counts as recent. Whether the next write fits is known only when it arrives.
     pub const RECENT_S: u64 = 15;
 
     pub fn note(&self, now_ms: u64) {
-        // All threads may be refusing, so they write at most once a second.
+        // All threads may be rejecting writes, so the shared value is stored only when the second changes.
         if self.at_s.load(Relaxed) != now_ms / 1000 {
             self.at_s.store(now_ms / 1000, Relaxed);
         }
@@ -165,27 +165,27 @@ impl Refusals {
     }
 }
 
-/// A file system, in bytes.
+/// The space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// What a user without privileges may still write.
+    /// The bytes available to an unprivileged user.
     pub free: u64,
     pub size: u64,
 }
 
-/// What is too slow to ask for at every judgement. A thread measures it once a second.
+/// Values that are too slow to query for every judgement. A thread measures them once a second.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
-    /// The most bytes that the pool can get from its disk, or from the machine's memory: those that it has, and those
-    /// that are free there.
+    /// The largest size that the pool can reach on its disk, or in the machine's memory: its current bytes plus the
+    /// free ones.
     pub pool_bytes_max: Option<u64>,
     /// The disk of the pool's file.
     pub pool_disk: Option<DiskSpace>,
     /// The disk of snapshots and append-only files, if the server writes any by itself.
     pub files_disk: Option<DiskSpace>,
-    /// What the next snapshot or rewrite will need beside the present files.
+    /// The disk space that the next snapshot or rewrite will need in addition to the existing files.
     pub next_file_bytes: u64,
-    /// When the snapshot file was written, also by an earlier process: Unix seconds.
+    /// When the snapshot file was written, even if by an earlier process: Unix seconds.
     pub snapshot_at_s: Option<u64>,
     /// Why the next start may not find the pool.
     pub pool_loss: Option<String>,
@@ -197,15 +197,15 @@ pub struct Measured {
 #[derive(Default, Debug)]
 pub struct KnownReplicas {
     online: Vec<String>,
-    /// Those that have left and that no other has replaced, and when: Unix seconds.
+    /// The replicas that disconnected and were not replaced, with the time of the disconnection in Unix seconds.
     lost: Vec<(String, u64)>,
 }
 
 impl KnownReplicas {
-    /// How long a replica that has left is missed.
+    /// How long a disconnected replica is reported as lost.
     const MISSED_S: u64 = 3600;
 
-    /// Notes who is `online` now. Returns who is missed.
+    /// Records the replicas that are `online` now. Returns the lost ones.
     pub fn follow(&mut self, online: Vec<String>, now_s: u64) -> Vec<String> {
         let lost = &mut self.lost;
         let left = self.online.iter().filter(|name| !online.contains(name));
@@ -227,7 +227,7 @@ impl KnownReplicas {
     }
 }
 
-/// What a node remembers for its judgements.
+/// The state that a node keeps between health judgements.
 #[derive(Default, Debug)]
 pub struct Signs {
     pub pool_refusals: Refusals,
@@ -240,7 +240,7 @@ pub struct Signs {
 }
 
 impl Signs {
-    /// Orders `findings`, and dates them by the judgements before.
+    /// Sorts `findings`, worst first, and carries over their start times from the previous judgement.
     pub fn conclude(&self, mut findings: Vec<Finding>, now_s: u64) -> Judgement {
         findings.sort_by_key(|found| (std::cmp::Reverse(found.level), found.reason));
         let mut since_s = self.since_s.lock();

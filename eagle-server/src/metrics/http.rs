@@ -1,4 +1,4 @@
-//! The monitoring pages: `/metrics`, `/nodes`, `/healthz`, `/readyz`, and the [page for people](super::page).
+//! The monitoring pages: `/metrics`, `/nodes`, `/healthz`, `/readyz`, and the [status page](super::page).
 //!
 //! They have their own thread and runtime. So a slow scraper does not slow down clients, and a busy server can still
 //! say that it is alive. The content comes from [`Pages`]; this module knows only HTTP.
@@ -28,9 +28,9 @@ pub struct Pages {
     pub metrics: Box<dyn Fn() -> Vec<u8> + Send + Sync>,
     /// The text of `/nodes`: CLUSTER NODES; empty without a cluster.
     pub nodes: Box<dyn Fn() -> String + Send + Sync>,
-    /// What is wrong with this server, for `/readyz`.
+    /// The server's current problems, for `/readyz`.
     pub health: Box<dyn Fn() -> Judgement + Send + Sync>,
-    /// What the page for people shows.
+    /// The data of the status page.
     pub content: Arc<dyn Content>,
 }
 
@@ -46,7 +46,7 @@ impl Monitoring {
         Monitoring::start_with_tls(address, port, pages, Arc::default())
     }
 
-    /// The same, over TLS if `metrics-tls` says so.
+    /// Like `start`, but over TLS if `metrics-tls` says so.
     pub fn start_with_tls(
         address: &str,
         port: u16,
@@ -111,7 +111,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], (pages.metrics)())
 }
 
-/// A line for each finding, and the answer in the last one.
+/// Replies with a line for each finding, and a last line that says whether the server is ready.
 async fn readyz(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
     let judgement = (pages.health)();
     let lines = judgement.findings.iter().map(|found| {

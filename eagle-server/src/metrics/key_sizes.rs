@@ -1,14 +1,14 @@
 //! Histograms of the sizes of values, by database and type (INFO keysizes).
 //!
-//! They are not kept up to date by writes, which would make each write dearer, and would have to be counted anew at
-//! every start. They are counted when somebody asks (`command/service/key_sizes.rs`).
+//! Writes do not update the histograms: that would slow down every write, and need a recount at every start. They are
+//! counted on demand (`command/service/key_sizes.rs`).
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// What INFO calls the histogram of each type that has one, in its order.
+/// The INFO name of the histogram of each type that has one, in INFO's order.
 pub const TYPE_NAMES: [&str; 5] = [
     "strings_sizes",
     "lists_items",
@@ -20,7 +20,7 @@ pub const TYPE_NAMES: [&str; 5] = [
 /// Bin 0 is for size 0; bin `i` for the sizes from `2^(i - 1)` to `2^i - 1`.
 pub type Bins = [u64; u64::BITS as usize + 1];
 
-/// The histograms by database and place in [`TYPE_NAMES`].
+/// The histograms by database and index into [`TYPE_NAMES`].
 pub type Counts = BTreeMap<(u8, usize), Bins>;
 
 /// Counts one value of this size.
@@ -56,7 +56,7 @@ impl KeySizes {
         *self.latest.lock() = Some((Arc::new(counts), now_ms));
     }
 
-    /// Replaces the count by one that began at `at_ms`, unless there is one that may be later.
+    /// Replaces the count by one that began at `at_ms`, unless the stored count began at that time or later.
     pub fn publish(&self, counts: Counts, at_ms: u64) {
         let mut latest = self.latest.lock();
         if latest
@@ -72,7 +72,7 @@ impl KeySizes {
         self.is_asked_for.store(true, Relaxed);
     }
 
-    /// Whether somebody has asked since the last call.
+    /// Whether a new count was requested since the last call.
     pub fn take_asked(&self) -> bool {
         self.is_asked_for.swap(false, Relaxed)
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub struct CpuTimes {
     pub user: Duration,
     pub system: Duration,
-    /// That of child processes that have ended and were waited for.
+    /// CPU time of child processes that have ended and were waited for.
     pub children_user: Duration,
     pub children_system: Duration,
 }

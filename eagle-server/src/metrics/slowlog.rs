@@ -14,7 +14,7 @@ pub struct SlowEntry {
     pub id: u64,
     /// Unix time in seconds.
     pub time: u64,
-    /// In the logs of large requests and replies, their bytes.
+    /// The duration; in the logs of large requests and replies, the size in bytes instead.
     pub duration_us: u64,
     pub argv: Vec<Vec<u8>>,
     pub addr: String,

@@ -43,7 +43,7 @@ impl Counter {
 
     /// The count since `before`; the whole count if that is `None`.
     pub fn since(&self, before: Option<&Counter>) -> u64 {
-        // When a command is started again, its counts are taken back, even if `before` includes them.
+        // Saturating, because a restarted command takes back its counts, even if `before` includes them.
         self.value()
             .saturating_sub(before.map_or(0, Counter::value))
     }
@@ -138,7 +138,7 @@ worker_counters! {
     writes_processed,
     /// Single-key changes that were started while others could change the same slot.
     shared_changes,
-    /// Those of them that needed the slot alone, and were started again.
+    /// The shared changes that needed exclusive access to the slot, and were restarted.
     shared_changes_refused,
     /// Requests that had to wait for a lock of another thread.
     lock_waits,

@@ -1,13 +1,13 @@
 //! The tap on clients' requests: for the statistics of slots, and for samples of the keys in use.
 //!
-//! Each request asks [`Tap::is_open`], which is one load. The tap is open while `cluster-slot-stats-enabled` is set, and
-//! for a few requests at a time while somebody looks at the page.
+//! Each request checks [`Tap::is_open`], which is one load. The tap is open while `cluster-slot-stats-enabled` is set,
+//! and for a few requests at a time while the status page is being viewed.
 
 use eagle_core::store::key_slot;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// In the tap's word: it stays open. The other bits count the requests that are left of a window.
+/// The bit of the tap's word that keeps the tap open. The other bits count the requests left in the sampling window.
 const STAYS_OPEN: u32 = 1 << 31;
 
 /// A key, with a bound on its length.
@@ -33,12 +33,12 @@ impl KeyName {
     }
 }
 
-/// Has its cache lines for itself, as all threads read it all the time.
+/// The tap has its own cache lines, because all threads read it constantly.
 #[derive(Default, Debug)]
 #[repr(align(128))]
 pub struct Tap {
     word: AtomicU32,
-    /// At most one for each request of a window.
+    /// The sampled keys: at most one for each request of a window.
     samples: Mutex<Vec<KeyName>>,
 }
 
@@ -55,7 +55,7 @@ impl Tap {
         };
     }
 
-    /// Begins a window of so many requests. Returns the samples of the one before.
+    /// Starts a sampling window of `requests` requests. Returns the samples of the previous window.
     pub fn open_window(&self, requests: u16) -> Vec<KeyName> {
         let samples = std::mem::take(&mut *self.samples.lock());
         let opened = |word| Some(word & STAYS_OPEN | u32::from(requests));

@@ -104,7 +104,7 @@ impl<'e> KeyEvent<'e> {
 }
 
 impl PublishGuard<'_> {
-    /// Sends an event to those who hear it. Not all do that of another node.
+    /// Publishes a keyspace event. Events of other nodes go only to clients that listen to all nodes.
     pub fn publish_event(&self, event: &KeyEvent<'_>, is_from_elsewhere: bool, to: Receipt<'_>) {
         let hears = |client: &ClientInfo, prefix: &[u8]| {
             let scope = client.subscriptions.event_scope();

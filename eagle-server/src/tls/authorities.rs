@@ -60,12 +60,13 @@ impl Authorities {
         Ok(store.build())
     }
 
-    /// The authorities between `own` and its root, from `own` upward. A peer has no use for the root: it must have that
-    /// one itself.
+    /// The intermediate authorities between `own` and its root, from `own` upward. The root is left out, because the
+    /// peer must have it already.
     pub fn intermediates_above(&self, own: &X509Ref) -> Result<Vec<X509>, ErrorStack> {
         let (store, none) = (self.store(&X509VerifyParam::new()?)?, Stack::new()?);
         X509StoreContext::new()?.init(&store, own, &none, |context| {
-            // This builds the chain as far as it can. Whether the chain is good is for the peer to say.
+            // This call builds as much of the chain as it can. Its verdict is ignored, because the peer verifies the
+            // chain.
             context.verify_cert()?;
             let above = context.chain().into_iter().flatten().skip(1);
             let between = above.filter(|issuer| issuer.issued(issuer) != X509VerifyResult::OK);
@@ -88,8 +89,8 @@ impl Authorities {
     }
 }
 
-/// The files of a folder of authorities, sorted. If `openssl rehash` has prepared the folder, only those that it has
-/// named, which are the ones that OpenSSL trusts. Otherwise those whose names end like those of certificates.
+/// The files of a CA directory, sorted. If `openssl rehash` has prepared the directory, only the files with hashed
+/// names, which are the ones that OpenSSL trusts. Otherwise the files that end in `.pem`, `.crt` or `.cer`.
 pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = dir.read_dir()?.map(|entry| Ok(entry?.path()));
     let mut files = entries.collect::<io::Result<Vec<_>>>()?;

@@ -1,4 +1,4 @@
-//! Certificates: reading them from files and from peers, and what they say.
+//! Certificates: reading them from files and from peers, and summarising them.
 
 use super::authorities::Authorities;
 use super::{key, pem};
@@ -10,10 +10,10 @@ use rustls::sign::CertifiedKey;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What people want to know of a certificate.
+/// The fields of a certificate that logs and reports show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Whose it is, with control characters escaped.
+    /// The subject, with control characters replaced by `?`.
     pub subject: String,
     /// The serial number in hex, as `openssl x509 -serial` prints it.
     pub serial: String,
@@ -40,7 +40,7 @@ impl Summary {
     }
 }
 
-/// `None` if the time is malformed.
+/// The time in Unix seconds; `None` if it is malformed.
 fn unix_s(time: &Asn1TimeRef) -> Option<i64> {
     let since = Asn1Time::from_unix(0).ok()?.diff(time).ok()?;
     Some(i64::from(since.days) * 24 * 3600 + i64::from(since.secs))
@@ -60,11 +60,11 @@ pub(super) fn name_text(name: &X509NameRef) -> String {
         .collect()
 }
 
-/// Parsed certificates of peers that were trusted, by their bytes. OpenSSL 3 takes longer to parse a certificate than to
-/// verify it, and most peers come again. No verdict is kept: each handshake verifies its chain.
+/// A cache of parsed certificates of trusted peers, keyed by their DER bytes. OpenSSL 3 takes longer to parse a
+/// certificate than to verify it, and most peers reconnect. No verdict is kept: each handshake verifies its chain.
 static PARSED: RwLock<BTreeMap<Vec<u8>, X509>> = RwLock::new(BTreeMap::new());
 
-/// Parses a certificate of any version. `None` if it is none, or if bytes follow it.
+/// Parses a certificate of any version. `None` if `der` is not a certificate or has trailing bytes.
 pub(super) fn parse(der: &[u8]) -> Option<X509> {
     if let Some(known) = PARSED.read().get(der) {
         return Some(known.clone());
@@ -73,7 +73,7 @@ pub(super) fn parse(der: &[u8]) -> Option<X509> {
     (certificate.to_der().ok()?.len() == der.len()).then_some(certificate)
 }
 
-/// Lets [`parse`] return `certificate` for `der` without work.
+/// Caches `certificate`, so that [`parse`] returns it for `der` without parsing.
 pub(super) fn remember(der: &[u8], certificate: &X509) {
     const COUNT_MAX: usize = 256;
     const BYTES_MAX: usize = 4096;
@@ -114,10 +114,10 @@ pub(super) fn read_all(path: &Path) -> Result<Vec<X509>, String> {
     Ok(certificates)
 }
 
-/// A certificate with its chain and its private key: what one side shows to the other.
+/// A certificate with its chain and its private key, with which one side authenticates to the other.
 pub(super) struct Identity {
     pub key: CertifiedKey,
-    /// Of the certificate in its file that expires first.
+    /// The summary of the certificate in the file that expires first.
     pub summary: Summary,
 }
 

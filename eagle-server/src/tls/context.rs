@@ -1,5 +1,5 @@
-//! A context: all that the `tls-*` directives and their files say, ready for handshakes. It never changes; a new one
-//! replaces it.
+//! A TLS context: the `tls-*` directives and their files, loaded and ready for handshakes. A context never changes; a
+//! new one replaces it.
 
 use super::authorities::Authorities;
 use super::certificate::{Identity, Summary};
@@ -20,20 +20,20 @@ use std::sync::Arc;
 
 /// Certificates, authorities and suites, for both sides of a connection.
 pub struct Context {
-    /// What it was made from, with whole paths.
+    /// The settings that the context was built from, with absolute paths.
     pub(super) settings: Tls,
     /// The state of the files before they were read.
     pub(super) stamp: Stamp,
-    /// For clients, by `tls-auth-clients`.
+    /// For clients; `tls-auth-clients` decides whether they must present a certificate.
     pub(super) for_clients: Acceptor,
     /// For other nodes, which must show a certificate.
     pub(super) for_bus: Acceptor,
     /// For the metrics port, if it speaks TLS.
     pub(super) for_metrics: Option<Acceptor>,
     pub(super) connector: Connector,
-    /// What was asked for and is not offered or has no effect, for the log.
+    /// Log messages about settings that are not supported or have no effect.
     pub(super) notes: Vec<String>,
-    /// Of the certificate in `tls-cert-file` that expires first.
+    /// The summary of the certificate in `tls-cert-file` that expires first.
     pub(super) server_certificate: Summary,
     /// The same for `tls-client-cert-file`, if that is set.
     client_certificate: Option<Summary>,
@@ -80,7 +80,8 @@ impl Context {
         let serve = |clients| parts.server(&server, clients, settings.tls_prefer_server_ciphers);
         let acceptor = |config| Acceptor(Arc::new(config));
         let mut for_clients = serve(settings.tls_auth_clients)?;
-        // The client port encrypts its records outside of the connection that has made the handshake.
+        // The client port encrypts its records outside of the rustls connection, so it needs the secrets of the
+        // handshake.
         for_clients.enable_secret_extraction = true;
         resumption::allow(&mut for_clients, settings).map_err(not_configured)?;
         let for_bus = acceptor(serve(ClientCertificates::Required)?);
@@ -118,7 +119,7 @@ impl Context {
     }
 }
 
-/// The files must be found again after CONFIG SET `dir`.
+/// Makes all paths absolute, so that the files are still found after CONFIG SET `dir`.
 fn with_whole_paths(settings: &Tls) -> Tls {
     let mut settings = settings.clone();
     for name in [
@@ -168,7 +169,7 @@ impl ClientFiles {
     }
 }
 
-/// What both sides of a connection are made from.
+/// The parts that the server and client configurations share.
 struct Parts {
     offer: Offer,
     provider: Arc<CryptoProvider>,
@@ -199,7 +200,7 @@ impl Parts {
         })
     }
 
-    /// A server's side that resumes no sessions.
+    /// A server configuration without session resumption.
     fn server(
         &self,
         own: &Identity,
@@ -231,7 +232,8 @@ impl Parts {
             Some(key) => builder.with_client_cert_resolver(Arc::new(key)),
             None => builder.with_no_client_auth(),
         };
-        // Links live long. And rustls keeps sessions by host, which does not tell the nodes of one machine apart.
+        // Resumption is off: links are long-lived, and rustls keeps sessions by host, which does not distinguish the
+        // nodes of one machine.
         config.resumption = Resumption::disabled();
         Ok(Connector(Arc::new(config)))
     }

@@ -1,4 +1,4 @@
-//! Why a peer was refused, or a connection has failed, in words for the log.
+//! Log messages that explain why a peer was rejected or a TLS connection failed.
 
 use super::certificate::{Summary, name_text};
 use openssl::error::ErrorStack;
@@ -14,11 +14,11 @@ use std::{fmt, io};
 pub(super) enum Distrust {
     Damaged,
     UnknownAuthority,
-    /// The certificate itself or one in its chain.
+    /// The peer's certificate, or one in its chain, has expired or is not yet valid.
     OutOfDate(Summary),
     /// The peer has not shown that it has the key of its certificate.
     BadSignature,
-    /// It is for clients and a server shows it, or the other way round.
+    /// A server presents a certificate that is only for clients, or the other way round.
     Purpose,
     Other(String),
 }
@@ -100,7 +100,7 @@ pub(super) fn date(at_s: i64) -> String {
     time.format("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
-/// An error of rustls, with a text that says what to look at.
+/// Converts a rustls error to an I/O error whose text names the likely cause.
 pub(crate) fn explained(error: &Error) -> io::Error {
     let text = match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
@@ -141,7 +141,7 @@ pub(crate) fn explained(error: &Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// The same for an error of a stream, which may have one of rustls inside.
+/// Like `explained`, for an I/O error that may wrap a rustls error.
 pub(super) fn explained_io(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(inner) => explained(inner),

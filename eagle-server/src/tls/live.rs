@@ -1,4 +1,4 @@
-//! The context in force. A connection takes it once, for its handshake, so a change concerns only new connections.
+//! The current TLS context. A connection reads it once, for its handshake, so a change affects only new connections.
 
 use super::context::Context;
 use super::renewal::Renewal;
@@ -37,15 +37,16 @@ const DIRECTIVES: &[&str] = &[
 pub struct LiveTls {
     /// `None` while nothing speaks TLS. Then the files are not read, and need not exist.
     context: ArcSwapOption<Context>,
-    /// The context before a CONFIG SET that may still be undone. Whoever changes `context` holds this lock.
+    /// The context before a CONFIG SET that may still be undone. This lock is held whenever `context` is changed.
     replaced: Mutex<Option<Arc<Context>>>,
     renewal: Mutex<Renewal>,
     pub tally: Tally,
 }
 
 impl LiveTls {
-    /// Loads the context if the configuration needs one, and follows CONFIG SET from now on. Call it before other parts
-    /// add their hooks for `tls-*` directives: those then find the new context in force. The error is a line for the log.
+    /// Loads the context if the configuration needs one, and follows CONFIG SET from now on. Call it before other
+    /// modules add their hooks for `tls-*` directives: those hooks then see the new context. The error is a line for
+    /// the log.
     pub fn start(config: &Live) -> Result<Arc<LiveTls>, String> {
         let tls = Arc::new(LiveTls::default());
         tls.context.store(load(&config.load())?);
@@ -76,7 +77,7 @@ impl LiveTls {
         Some(context.connector.clone())
     }
 
-    /// For any other connection that is to have TLS. `None` if nothing speaks TLS.
+    /// For any other outgoing connection that uses TLS. `None` if TLS is not in use.
     pub fn connector(&self) -> Option<Connector> {
         Some(self.context()?.connector.clone())
     }
@@ -92,16 +93,16 @@ impl LiveTls {
         self.context()?.for_metrics.clone()
     }
 
-    /// Whether there is anything to [look after](Self::look_after).
+    /// Whether a current or replaced context exists, so that [`look_after`](Self::look_after) has work to do.
     pub fn has_keys(&self) -> bool {
         let had_keys = || self.replaced.try_lock().is_none_or(|old| old.is_some());
         self.context.load().is_some() || had_keys()
     }
 
-    /// Takes up files that were renewed, and warns of certificates that end. Call it once a second, on a thread that may
-    /// block.
+    /// Reloads files that were renewed, and warns of certificates that are about to expire. Call it once a second, on a
+    /// thread that may block.
     pub fn look_after(&self, config: &Live, now_s: i64) {
-        // Lets go of the old key.
+        // Drops the replaced context, and with it the old private key.
         config.between_changes(|| *self.replaced.lock() = None);
         let Some(present) = self.context() else {
             return;
@@ -111,7 +112,7 @@ impl LiveTls {
         match renewal.renewed(&present, interval_s, now_s, &self.tally) {
             Some(renewed) => {
                 let _changing = self.replaced.lock();
-                // A CONFIG SET meanwhile has read the files itself.
+                // If a CONFIG SET has replaced the context meanwhile, keep that one: it has read the files itself.
                 if self
                     .context()
                     .is_some_and(|now| Arc::ptr_eq(&now, &present))
@@ -126,7 +127,7 @@ impl LiveTls {
     fn apply(&self, change: &Change<'_>) -> Result<(), Reject> {
         let mut replaced = self.replaced.lock();
         if change.is_undo {
-            // Not from the files: they may have changed or gone since.
+            // Restore the previous context instead of reloading it: the files may have changed or been removed since.
             self.context.store(replaced.take());
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! PEM files as people have them: with text between the sections, any line ends, a byte order mark, or in UTF-16.
+//! A tolerant parser of PEM files: with text between the sections, any line ends, a byte order mark, or in UTF-16.
 //!
 //! A file may hold a private key, so every copy of its bytes is wiped. The parser of rustls does not do that, and does
 //! not know the headers of encrypted keys.
@@ -10,10 +10,10 @@ use std::io::{self, Read};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// A bundle of all public authorities is far shorter.
+/// The limit of a file's size. A bundle of all public authorities is far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// What stands between `-----BEGIN label-----` and `-----END label-----`.
+/// The content between `-----BEGIN label-----` and `-----END label-----`.
 pub(super) struct Section {
     pub label: String,
     /// The header `DEK-Info` of a key that is encrypted in OpenSSL's traditional way.
@@ -28,7 +28,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Section>, String> {
 }
 
 fn read_bytes(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    // Asked first, because opening a named pipe would wait for a writer.
+    // Check the file type first, because opening a named pipe would wait for a writer.
     let metadata = path.metadata()?;
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
@@ -36,7 +36,7 @@ fn read_bytes(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     if metadata.len() > FILE_BYTES_MAX {
         return Err(io::Error::other("the file is longer than 16 MiB"));
     }
-    // A buffer that grew would leave copies behind.
+    // Allocate the full size at once: a buffer that grew would leave unwiped copies behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(metadata.len() as usize + 1));
     File::open(path)?
         .take(metadata.len())
@@ -47,8 +47,8 @@ fn read_bytes(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 /// The sections in the content of a file.
 pub(super) fn parse(mut bytes: Zeroizing<Vec<u8>>) -> Result<Vec<Section>, String> {
     let is_der = matches!(bytes[..], [0x30, 0x81..=0x83, ..] | [0x30, _, 0x02, ..]);
-    // What matters is ASCII. Without zeros and bytes above 127, that is all that is left of UTF-16 and of byte order
-    // marks, even in files that were joined from several.
+    // PEM is ASCII. Removing zeros and bytes above 127 turns UTF-16 into ASCII and drops byte order marks, even in
+    // concatenated files.
     bytes.retain(|byte| matches!(byte, 1..=127));
     let mut lines = bytes
         .split(|byte| matches!(byte, b'\n' | b'\r'))

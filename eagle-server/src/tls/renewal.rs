@@ -1,6 +1,7 @@
-//! Certificates have an end: this takes up files that were renewed in place, and warns when an end is near.
+//! Certificate renewal: reloads files that were renewed in place, and warns when a certificate is about to expire.
 //!
-//! The files are looked at, not watched: they may be links that are switched, as in Kubernetes, or on a network.
+//! The files are polled, not watched: they may be symbolic links that are switched, as in Kubernetes, or on a network
+//! file system.
 
 use super::authorities;
 use super::certificate::Summary;
@@ -13,8 +14,8 @@ use std::os::unix::fs::MetadataExt;
 
 const DAY_S: i64 = 24 * 3600;
 
-/// Warnings begin in the last fifth of a certificate's life, but no earlier than this before its end. Tools that
-/// renew certificates do so before that.
+/// Warnings begin in the last fifth of a certificate's life, but no earlier than this before it expires. Renewal tools
+/// act earlier than that.
 const WARNING_S_MAX: i64 = 30 * DAY_S;
 
 /// Changes when a file of a context is written or replaced.
@@ -47,14 +48,14 @@ impl Stamp {
     }
 }
 
-/// What is remembered from one look to the next.
+/// The state that is kept between two checks of the files.
 #[derive(Default)]
 pub(super) struct Renewal {
-    /// Seconds since the files were looked at.
+    /// Seconds since the last check.
     waited_s: u32,
-    /// The files at the last look, if they were not those of the context.
+    /// The stamp of the files at the last check, if it differed from that of the context.
     seen: Option<Stamp>,
-    /// The files that were last refused.
+    /// The stamp of the files that were last rejected.
     refused: Option<Stamp>,
     /// The last warnings, and when they were logged (Unix seconds).
     warnings: Vec<String>,
@@ -105,7 +106,7 @@ impl Renewal {
         }
     }
 
-    /// Logs the certificates that end soon or are not valid: when that begins, and then once a day.
+    /// Logs the certificates that expire soon or are not valid: when the warnings change, and then once a day.
     pub fn warn(&mut self, context: &Context, now_s: i64) {
         let certificates = context.certificates();
         let warnings = certificates.filter_map(|(role, summary)| warning(role, summary, now_s));
@@ -117,7 +118,7 @@ impl Renewal {
     }
 }
 
-/// Reads the files again. A certificate that is valid is not given up for one that is not, or not yet.
+/// Reads the files again. A valid certificate is not replaced by one that has expired or is not yet valid.
 fn load_if_better(present: &Context, now_s: i64) -> Result<Context, String> {
     let new = Context::load(&present.settings)?;
     let own = |(role, _): &(&str, &Summary)| *role != "ca";

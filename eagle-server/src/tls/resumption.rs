@@ -46,7 +46,7 @@ pub(super) fn forbid(config: &mut ServerConfig) {
     config.session_storage = Arc::new(NoServerSessionStorage {});
 }
 
-/// The tickets of rustls, with the time of their making inside.
+/// The tickets of rustls, with their creation time inside.
 #[derive(Debug)]
 struct Tickets {
     cipher: Arc<dyn ProducesTickets>,
@@ -87,7 +87,7 @@ struct Cache {
 #[derive(Default)]
 struct Sessions {
     by_id: HashMap<Vec<u8>, Zeroizing<Vec<u8>>>,
-    /// The ids with the time of their making, oldest first.
+    /// The ids with their creation times, oldest first.
     order: VecDeque<(Vec<u8>, Instant)>,
 }
 

@@ -6,8 +6,8 @@
 //! - A read may leave decrypted bytes in a buffer, and a socket may be readable with nothing for the reader. So the
 //!   socket does not tell whether there is something to read.
 //!
-//! A peer that closes its socket without TLS's own goodbye has ended the stream like any other. Redis does that, and
-//! a message that was cut off shows in the protocols above.
+//! A peer that closes its socket without `close_notify` ends the stream normally. Redis closes connections that way,
+//! and the protocols above TLS detect a truncated message.
 
 use super::failure::explained_io;
 use rustls::pki_types::ServerName;
@@ -33,7 +33,7 @@ pub struct Acceptor(pub(super) Arc<ServerConfig>);
 #[derive(Clone, Debug)]
 pub struct Connector(pub(super) Arc<ClientConfig>);
 
-/// A connection in the runtime.
+/// A connection for async tasks.
 #[derive(Debug)]
 pub enum Stream {
     Plain(TcpStream),
@@ -50,7 +50,8 @@ impl Stream {
         Ok(Stream::Tls(Box::new(stream.into())))
     }
 
-    /// Makes the client's side of the handshake, if there is a connector. If `host` is a name, the server is told it.
+    /// Makes the client's side of the handshake, if there is a connector. If `host` is a name, it is sent to the server
+    /// (SNI).
     ///
     /// In TLS 1.3 a server checks the client's certificate after this has returned. If it refuses, the first read fails.
     pub async fn connect(
@@ -269,7 +270,7 @@ pub(super) fn too_slow() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
 
-/// The outcome of a read, in which a closed socket is the end of the stream and no error.
+/// Maps the result of a read so that a closed socket is the end of the stream, not an error.
 fn ended_if_closed<T: Default>(read: io::Result<T>) -> io::Result<T> {
     match read {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(T::default()),
@@ -277,7 +278,7 @@ fn ended_if_closed<T: Default>(read: io::Result<T>) -> io::Result<T> {
     }
 }
 
-/// rustls needs a name, though it is not verified. An address is not sent to the server.
+/// rustls needs a name, though it is not verified. An IP address is not sent to the server as SNI.
 fn server_name(host: &str) -> ServerName<'static> {
     ServerName::try_from(host.to_owned()).unwrap_or(Ipv4Addr::UNSPECIFIED.into())
 }

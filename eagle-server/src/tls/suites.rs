@@ -1,7 +1,8 @@
 //! Versions of TLS and cipher suites, chosen by the names that OpenSSL gives them.
 //!
-//! rustls has TLS 1.2 and 1.3, and only suites with forward secrecy and authenticated encryption. A configuration
-//! that also names others gets those that exist, and a note. It never gets a suite that it has not chosen.
+//! rustls has TLS 1.2 and 1.3, and only suites with forward secrecy and authenticated encryption. If a configuration
+//! also names others, the supported ones are used and the rest are logged. A suite that was not chosen is never
+//! enabled.
 
 use crate::config::topic::Tls;
 use rustls::crypto::ring::cipher_suite::*;
@@ -54,18 +55,18 @@ static TLS13_SUITES: [(&str, &SupportedCipherSuite); 3] = [
     ("TLS_AES_128_GCM_SHA256", &TLS13_AES_128_GCM_SHA256),
 ];
 
-/// What connections may use.
+/// The TLS versions and cipher suites that connections may use.
 #[derive(Default)]
 pub(super) struct Offer {
     pub versions: Vec<&'static SupportedProtocolVersion>,
     /// The preferred one first.
     pub suites: Vec<SupportedCipherSuite>,
-    /// What was asked for and is not offered, for the log.
+    /// Log messages about requested versions and suites that are not supported.
     pub notes: Vec<String>,
 }
 
 impl Offer {
-    /// By `tls-protocols`, `tls-ciphers` and `tls-ciphersuites`.
+    /// The offer that `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` select.
     pub fn of(settings: &Tls) -> Result<Offer, String> {
         let mut offer = Offer::default();
         let (mut has_tls12, mut has_tls13, mut missing) = (false, false, Vec::new());
@@ -139,7 +140,7 @@ fn words(list: &str) -> impl Iterator<Item = &str> {
     list.split([':', ',', ' ', ';']).filter(|w| !w.is_empty())
 }
 
-/// The suites in a list of names, and the names that mean none.
+/// The suites in a list of names, and the names that match no supported suite.
 fn tls13_suites(list: &str) -> (Vec<SupportedCipherSuite>, Vec<&str>) {
     let (mut suites, mut missing) = (Vec::new(), Vec::new());
     if words(list).next().is_none() {
@@ -155,13 +156,13 @@ fn tls13_suites(list: &str) -> (Vec<SupportedCipherSuite>, Vec<&str>) {
     (suites, missing)
 }
 
-/// Evaluates a cipher list of OpenSSL. Returns places in [`TLS12_SUITES`], and the words that would add a suite but mean
-/// none.
+/// Evaluates an OpenSSL cipher list. Returns indexes into [`TLS12_SUITES`], and the words that should add a suite but
+/// match none.
 ///
-/// A word is a name, or groups joined by `+`. It adds its suites. With `-` before it, it removes them; with `!`, for
-/// good; with `+`, it moves them to the end.
+/// A word is a name, or groups joined by `+`, and adds the suites that it matches. The prefix `-` removes them, `!`
+/// removes them permanently, and `+` moves them to the end.
 fn tls12_suites(list: &str) -> (Vec<usize>, Vec<&str>) {
-    // All that may still be chosen, and whether they are. OpenSSL keeps the order of those that are removed, too.
+    // The suites that may still be chosen, and whether each is. OpenSSL also keeps the order of removed suites.
     let mut all: Vec<(usize, bool)> = (0..TLS12_SUITES.len()).map(|at| (at, false)).collect();
     let mut missing = Vec::new();
     for word in words(list) {
@@ -187,7 +188,7 @@ fn tls12_suites(list: &str) -> (Vec<usize>, Vec<&str>) {
             }
         }
         match command {
-            // The level counts for certificates. Up to 3 it forbids none of these suites.
+            // The security level applies to certificates. Levels up to 3 forbid none of these suites.
             "" | "SECLEVEL=0" | "SECLEVEL=1" | "SECLEVEL=2" | "SECLEVEL=3" => {}
             "STRENGTH" => all.sort_by_key(|&(at, is_chosen)| is_chosen && is_meant(at, "AES128")),
             _ => missing.push(command),

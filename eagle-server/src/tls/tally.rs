@@ -1,4 +1,4 @@
-//! What is counted of TLS, and the log of failed connections.
+//! TLS counters, and the rate-limited log of failed connections.
 
 use parking_lot::Mutex;
 use std::fmt;
@@ -28,15 +28,15 @@ impl Count {
 pub struct Tally {
     /// Handshakes on the client port that made a new session.
     pub full_handshakes: Count,
-    /// Those that resumed one.
+    /// Handshakes on the client port that resumed a session.
     pub resumed_handshakes: Count,
-    /// Those that failed.
+    /// Handshakes on the client port that failed.
     pub failed_handshakes: Count,
     /// Clients whose certificate names no enabled user (`tls-auth-clients-user`).
     pub unknown_users: Count,
-    /// How often files that had changed were taken up.
+    /// How often changed TLS files were reloaded.
     pub reloads: Count,
-    /// How often such files were refused.
+    /// How often changed TLS files were rejected.
     pub failed_reloads: Count,
     /// When the present period began, and how many failures it has had.
     period: Mutex<Option<(Instant, u32)>>,

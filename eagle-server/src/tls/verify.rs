@@ -54,7 +54,7 @@ impl fmt::Debug for Trust {
 fn security_level(ciphers: &str) -> Result<i32, ErrorStack> {
     let mut context = SslContext::builder(SslMethod::tls())?;
     if ciphers.contains("@SECLEVEL") && !ciphers.contains('\0') {
-        // This fails if the list names no suite of OpenSSL, and has set the level even then.
+        // The call fails if the list names no OpenSSL suite, but sets the level even then.
         let _ = context.set_cipher_list(ciphers);
     }
     Ok(context.build().security_level() as i32)
@@ -137,7 +137,7 @@ impl ClientCertVerifier for Verifier {
         self.is_required
     }
 
-    /// None, as in Redis: some clients would hold back a certificate whose issuer is not in the list.
+    /// No issuers are listed, as in Redis: some clients would withhold a certificate whose issuer is not in the list.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

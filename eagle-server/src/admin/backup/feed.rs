@@ -1,9 +1,9 @@
 //! Sending the keys of a backup to the servers that own them, by RESTORE, in pipelines.
 //!
-//! Each server has one batch under way while the next is filled, so memory does not grow with the backup.
+//! Each server has one batch in flight while the next is filled, so memory does not grow with the backup.
 //!
-//! A *rehearsal* sends the same keys with a time of expiry that has long passed, and without REPLACE. The server checks
-//! the user's rights and the payload, and stores nothing.
+//! A *rehearsal* sends the same keys with an expiry time long in the past, and without REPLACE. The server checks the
+//! user's permissions and the payload, and stores nothing.
 
 use super::stored::{Stored, StoredFile};
 use crate::admin::client::append_request;
@@ -21,21 +21,22 @@ use std::fs::File;
 
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_REQUESTS: usize = 1000;
-/// As much of a key as a message shows.
+/// The most bytes of a key that a message shows.
 const NAME_BYTES_MAX: usize = 100;
 
-/// In a rehearsal: a time of expiry in 1970.
+/// The expiry time of a rehearsal, in 1970.
 const PAST_MS: &[u8] = b"1";
-/// The refusals that do not count in a rehearsal. The key is there and will be replaced; room is checked apart.
+/// Error codes that a rehearsal ignores. An existing key will be replaced, and memory is checked separately.
 const REHEARSED: &[&str] = &["BUSYKEY", "OOM"];
-/// The same for a sample of a type. It has a made-up name, which the user may not be allowed to write.
+/// Error codes that are ignored for the sample of a type. The sample has a made-up key name, which the user may not be
+/// allowed to write.
 const SAMPLED: &[&str] = &["BUSYKEY", "OOM", "NOPERM"];
 
 /// A request whose reply has not been read.
 struct Pending {
     /// The beginning of its key.
     key: Vec<u8>,
-    /// The codes of errors that are no failure.
+    /// The error codes that do not count as a failure.
     harmless: &'static [&'static str],
 }
 
@@ -43,22 +44,23 @@ struct Pending {
 pub struct Target<'a> {
     pub peer: Peer<'a>,
     pub slots: SlotSet,
-    /// The ID of its process when it was found.
+    /// The server's `run_id` when it was discovered, to detect a restart.
     pub run_id: String,
-    /// It has keys or functions of its own.
+    /// The server already has keys or functions.
     pub has_data: bool,
-    /// What it reads; `None` if it reads everything.
+    /// The RDB format that the server reads; `None` if it reads all formats.
     format: Option<Format>,
     /// The database that the batch has selected so far.
     db: Option<u64>,
-    /// Some batch has selected another database than 0. A batch may go over a new connection, so each selects its own.
+    /// Some batch has selected a database other than 0. A batch may use a new connection, so each batch sends its own
+    /// SELECT.
     has_selected: bool,
     /// The type bytes of which a rehearsal has sent a sample.
     sampled: Vec<u8>,
     batch: Writer,
     /// The requests in the batch.
     batched: Vec<Pending>,
-    /// The same for the batch under way.
+    /// The requests of the batch in flight.
     sent: Vec<Pending>,
 }
 
@@ -107,7 +109,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Reads the replies to the batch under way, and sends the next.
+    /// Reads the replies to the batch in flight, and sends the next.
     fn send(&mut self) -> Result<(), Failure> {
         for Pending { key, harmless } in self.sent.drain(..) {
             if let Reply::Error(refusal) = self.peer.with(|client| client.receive())? {
@@ -137,7 +139,7 @@ impl<'a> Target<'a> {
         let Some(format) = self.format.filter(|format| !format.knows(key.kind)) else {
             return Ok(payload);
         };
-        // Data that would be lost by this were refused before: see `fit`.
+        // A backup that would lose data in this conversion was rejected earlier: see `fit`.
         match convert::convert(&payload, format) {
             Ok(converted) => Ok(dump::seal(converted.value)),
             Err(lack) => fail(format!(
@@ -148,7 +150,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Has the server check that it would take `key`.
+    /// Lets the server check that it would accept `key`, without storing it.
     fn rehearse(&mut self, key: &Key<'_>) -> Result<(), Failure> {
         let mut empty = Vec::new();
         value::write_string(&mut empty, b"", Compression::Off);
@@ -161,7 +163,8 @@ impl<'a> Target<'a> {
             return Ok(());
         }
         self.sampled.push(key.kind);
-        // A server reads no payload for a key that it has, so the sample gets another name in one of its slots.
+        // A server does not parse the payload for a key that exists, so the sample gets another name in one of the
+        // server's slots.
         let name = |number: u32| [&key.key[..], format!(":rehearsal-{number}").as_bytes()].concat();
         let name = (0..u32::MAX)
             .map(name)
@@ -189,14 +192,14 @@ fn hint(refusal: &str) -> &'static str {
 /// What the servers do with the keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// They check them, and store nothing.
+    /// The servers check the keys and store nothing.
     Rehearse,
-    /// They store them, and refuse a key that is there.
+    /// The servers store the keys, and reject a key that already exists.
     Add,
     Overwrite,
 }
 
-/// The sending of one backup.
+/// Sends one backup to its targets.
 pub struct Feed<'t, 'a> {
     targets: &'t mut [Target<'a>],
     /// The index of each slot's target.
@@ -204,7 +207,7 @@ pub struct Feed<'t, 'a> {
     mode: Mode,
     /// The time at the targets, Unix milliseconds.
     now_ms: u64,
-    /// The last key that was sent with its database, and a field of it that expires.
+    /// The database and name of the last key sent, and the field of that key whose expiry time comes next.
     last_key: Option<(u64, Vec<u8>)>,
     field: Vec<u8>,
     pub sent: u64,
@@ -212,7 +215,7 @@ pub struct Feed<'t, 'a> {
 }
 
 impl<'t, 'a> Feed<'t, 'a> {
-    /// The targets must have all slots.
+    /// The targets together must own all slots.
     pub fn new(targets: &'t mut [Target<'a>], mode: Mode, now_ms: u64) -> Feed<'t, 'a> {
         let mut owners = vec![0; SLOT_COUNT.into()];
         for (index, target) in targets.iter().enumerate() {
@@ -233,7 +236,7 @@ impl<'t, 'a> Feed<'t, 'a> {
         }
     }
 
-    /// Returns when every key is acknowledged.
+    /// Sends all keys, and returns when each is acknowledged.
     pub fn run(&mut self, stored: &Stored) -> Result<(), Failure> {
         let (keys, mut progress) = (stored.keys(), Progress::begin());
         let doing = match self.mode {
@@ -279,7 +282,7 @@ impl<'t, 'a> Feed<'t, 'a> {
                 self.last_key = Some((key.db, key.key.into_owned()));
             }
             Record::Empty { .. } => self.last_key = None,
-            // KeyDB notes the expiry of fields after their hash.
+            // KeyDB stores the expiry times of fields in records after their hash.
             Record::Note(name, field) if *name == *member_expiry::MEMBER => {
                 self.field = field.into_owned()
             }
@@ -287,7 +290,8 @@ impl<'t, 'a> Feed<'t, 'a> {
                 if let Some((db, key)) = &self.last_key {
                     let target = &mut self.targets[self.owners[usize::from(key_slot(key))]];
                     match self.mode {
-                        // Rights are checked before arguments, and this time is no number.
+                        // Permissions are checked before arguments, so a time that is not a number tests them and
+                        // changes nothing.
                         Mode::Rehearse => target.add(
                             *db,
                             &[b"HPEXPIREAT", key, b"never", b"FIELDS", b"1", b""],

@@ -1,4 +1,4 @@
-//! Whether a server can take a backup, found out without changing its data.
+//! Checks whether a server can take a backup, without changing the server's data.
 //!
 //! [`Feed`](super::feed::Feed) rehearses the keys themselves.
 
@@ -10,7 +10,7 @@ use crate::admin::release::Release;
 use crate::persist::rdb::VERSION_MAX;
 use eagle_core::text::human_bytes::human_bytes;
 
-/// Fails if the server lacks a database or a type of the backup, or does not let in its longest value.
+/// Fails if the server lacks a database or a type of the backup, or would reject the backup's longest value.
 pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
     let info = peer.info()?;
     let last_db = stored
@@ -38,7 +38,7 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
         .max()
         .unwrap_or(0);
     for limit in ["proto-max-bulk-len", "client-query-buffer-limit"] {
-        /// The rest of a RESTORE, for a key of usual length.
+        /// The size of a RESTORE request without its payload, for a key of usual length.
         const REQUEST_BYTES: u64 = 1024;
         if peer
             .number_setting(limit)?
@@ -114,8 +114,8 @@ pub fn lack_of_room(
     }))
 }
 
-/// Fails unless the server has this command, and lets the user run it now. The last word of `words` must be a wrong
-/// argument: servers check rights before arguments, so a complaint about that shows that the right is there.
+/// Fails unless the server has this command and lets the user run it now. The last word of `words` must be an invalid
+/// argument: servers check permissions before arguments, so an error about that argument proves the permission.
 pub fn check_allowed(peer: &mut Peer<'_>, name: &str, words: &[&str]) -> Result<(), Failure> {
     match peer.try_call(words)? {
         Err(refusal) if !refusal.starts_with("ERR") || refusal.contains("unknown command") => {
@@ -127,8 +127,8 @@ pub fn check_allowed(peer: &mut Peer<'_>, name: &str, words: &[&str]) -> Result<
 
 /// Fails unless the server can load this function library.
 ///
-/// The server runs the library's code, and then a call of a name that does not exist. So the loading fails at its very end
-/// and changes nothing, and the error shows how far it has come.
+/// The server runs the library's code, and then a call of a name that does not exist. So loading fails at the very end
+/// and changes nothing, and the error shows how far it got.
 pub fn check_library(peer: &mut Peer<'_>, name: &str, code: &[u8]) -> Result<(), Failure> {
     const END: &str = "eagledb_restore_rehearsal";
     let (head, body) = code.split_at(memchr::memchr(b'\n', code).map_or(code.len(), |at| at + 1));
@@ -142,7 +142,7 @@ pub fn check_library(peer: &mut Peer<'_>, name: &str, code: &[u8]) -> Result<(),
     ]
     .concat();
     match peer.try_call(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code])? {
-        // A server that is full refuses before it reads the code. Room is checked apart.
+        // A server that is out of memory rejects the command before it reads the code. Memory is checked separately.
         Err(refusal) if !refusal.contains(END) && !refusal.starts_with("OOM") => fail(format!(
             "{} refuses the functions of {name}: {refusal}",
             peer.address

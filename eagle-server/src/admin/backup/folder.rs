@@ -1,7 +1,7 @@
-//! The folder that a backup is written into.
+//! The directory that a backup is written into.
 //!
-//! Files are written as `NAME.partial`, and get their names only when all are whole; the manifest is the last of them.
-//! A failure removes what was written. What a killed process leaves, the next backup into that folder removes.
+//! Files are written as `NAME.partial`, and renamed only when all are complete, the manifest last. A failure removes
+//! the written files. The next backup into the directory removes the partial files of a killed process.
 
 use super::manifest::{self, Manifest};
 use crate::whole_file::{Draft, sync_folder};
@@ -18,17 +18,17 @@ pub struct Folder {
     _lock: File,
     /// The folder was made for this backup.
     is_new: bool,
-    /// Files that have their names, although the backup is not whole yet.
+    /// Files that are already renamed, while the backup is not complete yet.
     named: Vec<PathBuf>,
 }
 
 impl Folder {
-    /// Makes the folder, or takes an empty one. Only the owner may read what is made.
+    /// Creates the directory, or uses an empty one. Only the owner may read new directories and files.
     pub fn claim(path: &Path) -> io::Result<Folder> {
         let is_new = !path.exists();
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let lock = File::open(path)?;
-        // Some file systems of networks have no locks.
+        // Other errors are ignored, because some network file systems have no locks.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(io::Error::other("another backup is being written into it"));
         }
@@ -59,9 +59,9 @@ impl Folder {
         Draft::create(partial, &self.path.join(name), 0o600)
     }
 
-    /// Makes the drafts a backup. They are in the order of the manifest.
+    /// Completes the backup: renames the drafts and writes the manifest. `drafts` are in the order of the manifest.
     pub fn complete(mut self, drafts: Vec<Draft>, manifest: &Manifest) -> io::Result<()> {
-        // All the slow work comes before the first file has its name.
+        // Sync everything, which is slow, before the first file is renamed.
         drafts
             .iter()
             .try_for_each(|draft| draft.file().sync_all())?;
@@ -87,7 +87,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // The failure that has led here is the one to report.
+        // Cleanup errors are ignored, so that the original failure is reported.
         for file in &self.named {
             let _ = fs::remove_file(file);
         }
@@ -97,7 +97,7 @@ impl Drop for Folder {
     }
 }
 
-/// The name of a shard's file, or of a single server's: that is the one which a server loads.
+/// The file name for a shard. A single server gets `dump.rdb`, the name that a server loads by default.
 pub fn file_name(shard: Option<usize>) -> String {
     shard.map_or("dump.rdb".to_owned(), |index| {
         format!("shard-{}.rdb", index + 1)

@@ -102,7 +102,7 @@ impl ShardSnapshot {
             slots.insert_range(first, last);
         }
         Some(ShardSnapshot {
-            // The files of a backup are in its folder.
+            // Reject paths: the files of a backup must be in its directory.
             name: Some(name).filter(|name| !name.contains('/'))?.to_owned(),
             bytes: bytes.parse().ok()?,
             keys: keys.parse().ok()?,

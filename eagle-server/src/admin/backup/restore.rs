@@ -57,7 +57,7 @@ pub struct Restore {
 /// The code of each function library, by its name.
 type Libraries = BTreeMap<String, Vec<u8>>;
 
-/// Where a backup goes.
+/// The servers and the namespace that a backup is restored into.
 struct Destination<'a> {
     targets: Vec<Target<'a>>,
     /// The user's namespace. Functions are shared with all other namespaces.
@@ -92,7 +92,8 @@ impl Restore {
     }
 
     fn prepare(&self) -> Result<(Stored, Libraries, Destination<'_>), Failure> {
-        // Before the backup is read, which takes long; and after it, because much may have changed.
+        // Check the servers before reading the backup, which takes long, and again afterwards, because they may have
+        // changed.
         if self.backup.exists() {
             self.destination()?;
         }
@@ -143,7 +144,7 @@ impl Restore {
             }
         }
         let now_ms = now_ms(&mut targets[0].peer)?;
-        // Empty servers have nothing to lose, and are spared the time.
+        // Empty servers have no data to lose, so the slow rehearsal is skipped.
         match has_data {
             true => Feed::new(targets, Mode::Rehearse, now_ms).run(stored),
             false => Ok(()),
@@ -153,7 +154,7 @@ impl Restore {
     /// Finds the servers, and checks that they may be written to.
     fn destination(&self) -> Result<Destination<'_>, Failure> {
         let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
-        // This comes first: a connection that asks about the cluster leaves its namespace.
+        // Ask for the namespace first: a connection that sends a CLUSTER command leaves its namespace.
         let namespace = match seed.try_call(&["CLIENT", "NAMESPACE"])? {
             Ok(name @ Reply::Bulk(_)) => Some(text_of(&name)),
             Err(refusal)
@@ -210,7 +211,7 @@ impl Restore {
         let mut targets = Vec::new();
         for primary in layout.primaries() {
             let mut peer = Peer::new(&primary.address, &self.access);
-            // After this question, a node that forwards counts and deletes only its own keys.
+            // After a CLUSTER command, a proxying node counts and deletes only its own keys for this connection.
             if peer.cluster_info()?.text("cluster_state") != "ok" {
                 return fail(format!("{} says that the cluster is down", peer.address));
             }
@@ -259,7 +260,8 @@ impl Restore {
         let mut feed = Feed::new(targets, mode, now_ms);
         feed.run(stored)?;
         let counts = (feed.sent, feed.expired);
-        // A new connection does not show that the server is still the one that took the earlier keys.
+        // A reconnect may have hidden a restart or failover, so check that each server is still the one that took the
+        // keys.
         for Target { peer, run_id, .. } in targets.iter_mut() {
             let info = peer.info()?;
             if info.text("run_id") != run_id || !info.is_primary() {
@@ -288,7 +290,7 @@ fn now_ms(peer: &mut Peer<'_>) -> Result<u64, Failure> {
     Ok(now_s.unwrap_or(0).saturating_mul(1000))
 }
 
-/// Whether the server has function libraries. INFO tells that also to a user who may not list them.
+/// Whether the server has function libraries. INFO reports that even to a user who may not list them.
 fn has_functions(peer: &mut Peer<'_>) -> Result<bool, Failure> {
     Ok(peer.section("memory")?.number("number_of_libraries") > 0)
 }
@@ -302,7 +304,7 @@ fn wait_until_freed(peer: &mut Peer<'_>) -> Result<(), Failure> {
         || {
             let memory = match peer.section("memory") {
                 Ok(memory) => memory,
-                // A server that is gone is not waited for.
+                // Stop waiting if the server is unreachable.
                 Err(failure) => return Ok(Err(failure)),
             };
             match (
@@ -321,7 +323,7 @@ fn evicted(targets: &mut [Target<'_>]) -> Result<u64, Failure> {
     targets.iter_mut().map(count).sum()
 }
 
-/// Every shard has its own copy of the libraries, and normally the same.
+/// The function libraries of all files. Every shard has its own copy, normally with the same code.
 fn libraries(stored: &Stored) -> Libraries {
     let mut libraries = Libraries::new();
     for file in &stored.files {

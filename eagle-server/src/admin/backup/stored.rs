@@ -1,4 +1,4 @@
-//! A backup on the disk, read through and found whole.
+//! A backup on disk that has been read completely and verified.
 
 use super::folder::PARTIAL;
 use super::manifest::{self, Manifest, ShardSnapshot};
@@ -33,7 +33,8 @@ pub struct StoredFile {
 }
 
 impl Stored {
-    /// Checks the backup in a folder, or a single RDB file. One that lacks slots is refused, unless `allows_gaps`.
+    /// Checks the backup in a folder, or a single RDB file. A backup that lacks slots is rejected, unless
+    /// `allows_gaps`.
     pub fn check(path: &Path, allows_gaps: bool) -> Result<Stored, Failure> {
         if !path.is_dir() {
             if path

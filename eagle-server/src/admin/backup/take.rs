@@ -124,7 +124,7 @@ impl Backup {
             taken: chrono::Utc::now().format("%Y-%m-%dT%H:%M:%SZ").to_string(),
             files: self.fetch_all(&shards, &mut drafts)?,
         };
-        // A key that has moved between the instants of two shards is in both files, or in none.
+        // A key that moved between the snapshots of two shards would be in both files, or in neither.
         if epochs()? != epochs_before {
             return fail(
                 "slots have changed their owner meanwhile; try again when the cluster is at rest",
@@ -171,7 +171,7 @@ impl Backup {
     fn count_keys(&self, shards: &[Shard]) -> Result<u64, Failure> {
         let count = |shard: &Shard| {
             let mut peer = Peer::new(&shard.address, &self.access);
-            // After a question about the cluster, a node that forwards counts only its own keys.
+            // After a CLUSTER command, a proxying node counts only its own keys.
             let _ = peer.try_call(&["CLUSTER", "MYID"])?;
             Ok(peer.section("keyspace")?.keys())
         };

@@ -1,4 +1,4 @@
-//! Settings and users that a node has before its restart, and gets again afterwards.
+//! The settings and users that a node has before its restart, which are restored afterwards.
 //!
 //! CONFIG SET and ACL SETUSER last only until a restart, unless CONFIG REWRITE or ACL SAVE has followed. From outside, such
 //! a loss looks the same as an edit of the node's files, so whatever differs after the restart is set again.
@@ -8,7 +8,7 @@ use crate::admin::peer::{Peer, items_of};
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
 
-/// Directives that follow from the node's role in the cluster.
+/// Directives that depend on the node's role in the cluster, and are not restored.
 const OF_ROLE: [&[u8]; 2] = [b"replicaof", b"slaveof"];
 
 /// Values by their names.
@@ -29,7 +29,7 @@ impl Carried {
         })
     }
 
-    /// Gives the restarted node what it had, and says what that was. Returns whether there was anything.
+    /// Restores the settings and users on the restarted node, and prints their names. Returns whether any had changed.
     pub fn put_back(&self, node: &mut Peer<'_>) -> Result<bool, Failure> {
         // `requirepass` changes the user `default`, so users come last.
         let (settings, users) = (self.put_back_settings(node)?, self.put_back_users(node)?);
@@ -58,7 +58,8 @@ impl Carried {
                     Ok(_) if done.contains(&shown) => {}
                     Ok(_) => done.push(shown),
                     Err(_) if !is_last => {}
-                    // Nobody can have set these while the node ran.
+                    // These directives cannot have been set at run time, so the new values come from the node's files
+                    // or options.
                     Err(why) if why.contains("immutable") || why.contains("protected") => {
                         fixed.push(shown)
                     }
@@ -89,7 +90,7 @@ impl Carried {
         for (name, rules) in &self.users {
             if present.get(name) != Some(rules) {
                 let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
-                // The server joins the words of a selector again.
+                // A selector may be split at its spaces: the server joins its words again.
                 let rules = rules
                     .split(|byte| *byte == b' ')
                     .filter(|rule| !rule.is_empty());
@@ -101,13 +102,13 @@ impl Carried {
         for name in present.keys().filter(is_deleted) {
             requests.push(vec![b"ACL", b"DELUSER", name]);
         }
-        // This command's own user may lose rights.
+        // Change this command's own user last, because it may lose permissions.
         let own = node.access.user.as_deref().unwrap_or("default").as_bytes();
         requests.sort_by_key(|words| words[2] == own);
         let mut done = Vec::new();
         for words in requests {
             let name = words[2].escape_ascii().to_string();
-            // The reply may quote a rule, and that may be the hash of a password.
+            // The reply is not shown: it may quote a rule with a password hash.
             if node.try_call(&words)?.is_err() {
                 return fail(format!(
                     "the restart has changed the user {name} at {}, which refuses the earlier rules",
@@ -142,7 +143,7 @@ fn users(node: &mut Peer<'_>) -> Result<Named, Failure> {
         .collect())
 }
 
-/// The strings that a command replies. None if the server has no such command: then nobody has used it.
+/// The strings in a command's reply. Empty if the server lacks the command, which then cannot have changed anything.
 fn strings(node: &mut Peer<'_>, words: &[&str]) -> Result<Vec<Vec<u8>>, Failure> {
     let bytes = |item: &Reply| match item {
         Reply::Bulk(bytes) | Reply::Simple(bytes) => bytes.clone(),

@@ -1,6 +1,6 @@
 //! The certificates of a local cluster: a small authority, one certificate for all nodes, and one for clients.
 //!
-//! The authority's key is never written. So whoever trusts the authority trusts these two certificates, and no more.
+//! The authority's key is never written. So trusting the authority means trusting only these two certificates.
 
 use crate::admin::access::TlsOptions;
 use crate::admin::outcome::{Failure, say};
@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 const FOLDER: &str = "tls";
 const VALID_DAYS: u64 = 3650;
 
-/// What the nodes of a cluster show and trust, and what this command does.
+/// The certificate files of a cluster's nodes, and the TLS options with which this command connects to them.
 pub struct Certificates {
     pub ca: PathBuf,
     pub node_cert: PathBuf,
@@ -28,8 +28,8 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Those that the user has named, or those in the cluster's folder, which `--tls` makes if they are not there.
-    /// `None` if the cluster does not speak TLS.
+    /// The certificates that the user has named, or else those in the cluster's directory, which `--tls` creates if
+    /// they are missing. `None` if the cluster does not use TLS.
     pub fn find(dir: &Path, given: &TlsOptions) -> Result<Option<Certificates>, Failure> {
         match (&given.cacert, &given.cert, &given.key, &given.cacertdir) {
             (Some(ca), Some(cert), Some(key), None) => {
@@ -73,7 +73,7 @@ impl Certificates {
     }
 }
 
-/// The folder gets its name when all files are in it.
+/// Creates the certificates in a temporary directory, which is renamed to `folder` when all files are written.
 fn make(folder: &Path) -> Result<(), Box<dyn Error>> {
     let draft = folder.with_extension("partial");
     fs::create_dir_all(&draft)?;
@@ -101,7 +101,7 @@ fn make(folder: &Path) -> Result<(), Box<dyn Error>> {
         holder.is_ca = IsCa::ExplicitNoCa;
         holder.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         holder.extended_key_usages = purposes;
-        // Strict verifiers, such as that of Python 3.13, want it.
+        // Strict verifiers, such as that of Python 3.13, require this extension.
         holder.use_authority_key_identifier_extension = true;
         let key = Zeroizing::new(KeyPair::generate()?);
         write(

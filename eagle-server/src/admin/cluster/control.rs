@@ -1,5 +1,6 @@
-//! Orders to a running `cluster start`. They go through a Unix socket in the cluster's folder, which only its owner may
-//! use: one line with the order, then `+` or `-` and a text for the user, up to the end of the connection.
+//! Control commands for a running `cluster start`. They go through a Unix socket in the cluster's directory, which only
+//! its owner may use. The request is one line. The reply is `+` or `-` and a text for the user, up to the end of the
+//! connection.
 
 use super::DEFAULT_DIR;
 use crate::admin::outcome::{Failure, fail, program, say, shell_word};
@@ -44,7 +45,8 @@ impl Order {
     }
 }
 
-/// The path of the socket. It leads through the open folder, as that of a socket may have only 107 bytes.
+/// The path of the socket. It goes through the open directory's descriptor, because a socket path may have only 107
+/// bytes.
 fn socket_in(folder: &File) -> PathBuf {
     format!("/proc/self/fd/{}/control.sock", folder.as_raw_fd()).into()
 }
@@ -114,22 +116,22 @@ fn running_already(dir: &Path) -> String {
     )
 }
 
-/// The end that takes orders.
+/// The listening end of the control socket.
 pub struct Control {
-    /// Locked, so that there is one of these for a folder.
+    /// The directory, locked so that only one `cluster start` runs for it.
     folder: File,
     listener: UnixListener,
 }
 
 impl Control {
-    /// `None` if the file system has no sockets.
+    /// Locks the directory and listens. `None` if its file system does not support sockets.
     pub fn open(dir: &Path) -> Result<Option<Control>, Failure> {
         let folder = File::open(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         if let Err(TryLockError::WouldBlock) = folder.try_lock() {
             return fail(running_already(dir));
         }
         let path = socket_in(&folder);
-        // One that was killed has left its socket.
+        // A `cluster start` that was killed leaves its socket file behind.
         let _ = fs::remove_file(&path);
         let listen = || {
             let listener = UnixListener::bind(&path)?;
@@ -140,7 +142,7 @@ impl Control {
         Ok(listen().ok().map(|listener| Control { folder, listener }))
     }
 
-    /// An order that has come, if any.
+    /// The next pending order, if any.
     pub fn next(&self) -> Option<(Order, Caller)> {
         let (stream, _) = self.listener.accept().ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
@@ -159,12 +161,12 @@ impl Drop for Control {
     }
 }
 
-/// The command that has given an order.
+/// The connection of the `eagledb` process that has sent an order.
 pub struct Caller(UnixStream);
 
 impl Caller {
     pub fn answer(mut self, outcome: &Result<String, Failure>) {
-        // It may have been interrupted.
+        // Errors are ignored: the caller may have been interrupted.
         let _ = match outcome {
             Ok(text) => write!(self.0, "+{text}"),
             Err(failure) => write!(self.0, "-{failure}"),

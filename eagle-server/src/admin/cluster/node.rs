@@ -20,9 +20,9 @@ pub struct Node {
     port: u16,
     process: Child,
     pub started_at: Instant,
-    /// When it was asked to end.
+    /// When the process was sent the signal to end.
     asked_at: Option<Instant>,
-    /// Its log, and how long that was before this process.
+    /// The node's log file, and its length before this process started.
     log: Option<(PathBuf, u64)>,
 }
 
@@ -102,7 +102,7 @@ impl Node {
     }
 
     pub fn death(&self, status: ExitStatus) -> String {
-        // After a signal, the log has nothing to say.
+        // If a signal killed the process, its log does not show the cause.
         let words = status.code().map(|_| self.last_words()).unwrap_or_default();
         format!("node 127.0.0.1:{} has ended ({status}){words}", self.port)
     }
@@ -134,7 +134,7 @@ impl Node {
 
     /// Tells the process to end, without waiting for that.
     pub fn ask_to_end(&mut self, signal: Signal) {
-        // Once it has been waited for, its ID may be that of another process.
+        // Once the process has been reaped, its ID may belong to another process.
         if self.asked_at.is_none() && self.ended().is_none() {
             let _ = kill_process(Pid::from_child(&self.process), signal);
             self.asked_at = Some(Instant::now());

@@ -1,4 +1,4 @@
-//! Why a port cannot be bound. A connection that a program has opened from it, and closed, holds it for another minute.
+//! Finds out why a port cannot be bound. A closed outgoing connection from that port holds it for another minute.
 
 /// Whether the only sockets on this port are connections that are ending, which belong to no program any more.
 pub fn is_only_ending(port: u16) -> bool {
@@ -6,7 +6,7 @@ pub fn is_only_ending(port: u16) -> bool {
     is_only_ending_in(&(read("/proc/net/tcp") + &read("/proc/net/tcp6")), port)
 }
 
-/// The same by the kernel's table of sockets.
+/// Like `is_only_ending`, given the text of the kernel's socket table.
 fn is_only_ending_in(table: &str, port: u16) -> bool {
     /// `FIN_WAIT1`, `FIN_WAIT2`, `TIME_WAIT`, `LAST_ACK` and `CLOSING`.
     const ENDING: [&str; 5] = ["04", "05", "06", "09", "0B"];

@@ -1,4 +1,4 @@
-//! What the nodes of a local cluster are started with, and how to sign in to them.
+//! The configuration of a local cluster's nodes, and the credentials for connecting to them.
 //!
 //! A node reads its configuration from standard input, so that no password is in its command line.
 
@@ -23,7 +23,8 @@ const LOG_FILE: &str = "eagledb.log";
 pub struct Settings {
     /// The cluster's folder, absolute.
     pub dir: PathBuf,
-    /// Where this program was at its start. A node that is started later runs what is there then.
+    /// The path of this program at its start. A node that is started later runs the binary that is at that path by
+    /// then.
     pub program: PathBuf,
     pub access: Access,
     /// The log of a node, relative to its folder; empty if it has none.
@@ -33,9 +34,9 @@ pub struct Settings {
     pub node_timeout: Duration,
     /// The nodes have a password, or users.
     pub has_login: bool,
-    /// What is added to a node's port to get the port of its page.
+    /// The offset from a node's client port to its metrics port.
     pub metrics_offset: Option<i32>,
-    /// Lines for every node.
+    /// Configuration lines shared by all nodes.
     lines: Zeroizing<Vec<u8>>,
 }
 
@@ -153,7 +154,7 @@ fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {
         reads_stdin: true,
         ..Sources::default()
     };
-    // The nodes check users and names of commands.
+    // Users and command names are not checked here; the nodes check them.
     let mut around = Surroundings {
         dir: &folder.to_string_lossy(),
         stdin: &mut io::Cursor::new(lines),
@@ -179,7 +180,7 @@ fn has_login(startup: &Startup) -> bool {
     !startup.users.is_empty() || !security.aclfile.is_empty() || !security.requirepass.is_empty()
 }
 
-/// How this command signs in. The nodes sign in to each other in the same way, unless `masterauth` says otherwise.
+/// The credentials of this command. The nodes use the same ones among themselves, unless `masterauth` is set.
 fn sign_in_by(startup: &Startup, given: &Access, lines: &mut Vec<u8>) -> Access {
     let (security, replication) = (&startup.config.security, &startup.config.replication);
     let mut access = given.clone();

@@ -87,7 +87,7 @@ impl Start {
         Ok(())
     }
 
-    /// Waits for the nodes, and makes a cluster of them if they are none yet.
+    /// Waits for the nodes, and forms a cluster from them unless that was done before.
     fn bring_up(
         &self,
         supervisor: &mut Supervisor<'_>,
@@ -100,7 +100,7 @@ impl Start {
         if let Some(death) = deaths.first().filter(|_| !is_formed) {
             return fail(death.reason.clone());
         }
-        // Not earlier: if no node ever ran, the next start need not keep the same size.
+        // The manifest is written only now: if no node ever ran, the next start need not keep the same size.
         if is_new {
             manifest
                 .write(&self.manifest_path())
@@ -140,7 +140,8 @@ impl Start {
         Ok(())
     }
 
-    /// Warns if the nodes had a password or users at an earlier start, and have none now. An empty file records that they had.
+    /// Warns if the nodes had a password or users at an earlier start, and have none now. An empty marker file records
+    /// the earlier state.
     fn compare_login(&self, settings: &Settings) -> Result<(), Failure> {
         let mark = self.dir.join("had-password");
         if settings.has_login {
@@ -215,7 +216,7 @@ impl Start {
                 "the cluster as a page",
             ));
         }
-        // A line that is too long to have a comment after it has it before.
+        // A command longer than this gets its comment on the line above instead of after it.
         const WIDTH_MAX: usize = 80;
         let widths = lines.iter().map(|(command, _)| command.len());
         let width = widths

@@ -25,7 +25,7 @@ pub struct Status {
     access: Access,
 }
 
-/// How many nodes are asked at once. One that hangs takes seconds.
+/// How many nodes are queried in parallel. A node that hangs takes seconds to time out.
 const ASKED_AT_ONCE: usize = 32;
 
 /// What a node reports about itself.
@@ -35,12 +35,12 @@ struct Load {
     requests_per_s: String,
     /// `health_status`. A redis-server has none, and is judged by the link to its primary.
     state: String,
-    /// Each with its level, which sorts the worst first.
+    /// The node's health findings. Each starts with its level, which sorts the worst first.
     findings: Vec<String>,
 }
 
 impl Status {
-    /// Prints the report. Fails if the node that was asked takes the cluster for down.
+    /// Prints the report. Fails if the queried node reports that the cluster is down.
     pub fn run(&self) -> Result<(), Failure> {
         let (text, is_up) = self.report()?;
         say(text.trim_end());
@@ -100,7 +100,7 @@ impl Status {
         self.access.connect(host, port)
     }
 
-    /// A node without an address is the one that was asked: it does not know its own.
+    /// The IP address of a node. Only the queried node may lack one, because it may not know its own.
     fn ip_of<'a>(&'a self, node: &'a NodeLine) -> &'a str {
         match node.ip.as_str() {
             "" => &self.host,
@@ -121,7 +121,7 @@ impl Status {
 
     fn load(&self, node: &NodeLine) -> io::Result<Load> {
         let mut client = self.connect(self.ip_of(node), node.port)?;
-        // A node that forwards answers DBSIZE and `INFO keyspace` for the whole cluster, but this for itself.
+        // A proxying node answers DBSIZE and `INFO keyspace` for the whole cluster, but plain INFO only for itself.
         let info = client.text(&["INFO"])? + &client.text(&["INFO", "health"])?;
         let fields = || info.lines().filter_map(|line| line.split_once(':'));
         let text = |name: &str| fields().find(|field| field.0 == name).map(|field| field.1);

@@ -36,7 +36,7 @@ pub struct Death {
     pub reason: String,
 }
 
-/// Dropping it stops all nodes.
+/// Runs the nodes of a local cluster. Dropping it stops all nodes.
 pub struct Supervisor<'a> {
     settings: &'a Settings,
     /// The folder as the user has named it.
@@ -65,7 +65,8 @@ impl<'a> Supervisor<'a> {
         Ok(supervisor)
     }
 
-    /// Waits until each node serves or has ended. Returns the ports of the first, and why the others have ended.
+    /// Waits until each node serves or has ended. Returns the ports of the serving nodes, and why the others have
+    /// ended.
     pub fn wait_until_ready(&mut self) -> Result<(Vec<u16>, Vec<Death>), Failure> {
         let (mut ports, mut deaths) = (Vec::new(), Vec::new());
         for (port, state) in &mut self.nodes {
@@ -95,7 +96,7 @@ impl<'a> Supervisor<'a> {
         say(&format!("The {}\n  It is left down; {back}", death.reason));
     }
 
-    /// Looks after the nodes until all of them are to be stopped. Returns who has ordered that.
+    /// Supervises the nodes until an order to stop all of them arrives. Returns the caller that sent that order.
     pub fn run(&mut self, control: Option<&Control>) -> Result<Caller, Failure> {
         loop {
             self.look_after_nodes()?;
@@ -158,7 +159,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn after_crash(&self, death: &str, started_at: Instant) -> ProcessState {
-        // A primary that comes back empty, before a replica has its place, would empty its replicas too.
+        // A primary that comes back empty, before a replica has taken over, would empty its replicas too.
         let (at, when) = match self.settings.is_volatile && self.has_replicas {
             true => {
                 let delay = self.settings.node_timeout.min(Duration::from_secs(3600)) * 2

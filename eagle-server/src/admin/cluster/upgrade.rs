@@ -100,12 +100,13 @@ impl Upgrade {
             self.carried(&mut peer)?;
             due.push(member.clone());
         }
-        // A replica of a new version understands a primary of an old one; the other way round is less sure.
+        // Upgrade replicas first: a new replica understands an old primary, but the reverse is less certain.
         due.sort_by_key(|member| !member.line.slots.is_empty());
         Ok(due)
     }
 
-    /// The replica that serves the slots of `node` while that restarts; `None` if it has no slots, or may leave them unserved.
+    /// The replica that serves the slots of `node` during its restart; `None` if `node` has no slots, or may leave them
+    /// unserved.
     fn stand_in<'l>(
         &self,
         layout: &'l Layout,
@@ -132,7 +133,7 @@ impl Upgrade {
             }
         }
         match refusal {
-            // Such a replica would be elected while the primary restarts, so --allow-gaps does not help.
+            // An incomplete replica would be elected while the primary restarts, so --allow-gaps does not help.
             Some(failure) => Err(failure),
             None => self.check_gap(&mut primary).map(|()| None),
         }
@@ -177,7 +178,7 @@ impl Upgrade {
         waiting::go_on()?;
         let carried = self.carried(&mut self.peer(&node.address))?;
         self.restart(&node.address, node.line.id)?;
-        // This comes first: without `masterauth` the node may not be able to follow its primary.
+        // Restore the settings first: without `masterauth` the node may not be able to replicate from its primary.
         let has_unsaved = match carried {
             Some(carried) => carried.put_back(&mut self.peer(&node.address))?,
             None => false,
@@ -191,7 +192,7 @@ impl Upgrade {
         Ok(has_unsaved)
     }
 
-    /// Has the node restarted, and waits until it answers again.
+    /// Restarts the node, or asks the operator to, and waits until it answers again.
     fn restart(&self, address: &Address, id: NodeId) -> Result<(), Failure> {
         let mut peer = self.peer(address);
         let before = peer.section("server")?;
@@ -206,7 +207,7 @@ impl Upgrade {
                     fail("the old process still runs")
                 }
                 Err(failure) if !peer.is_denied() => Err(failure),
-                // Waiting does not help against a login that is refused.
+                // Do not keep waiting if authentication is rejected.
                 outcome => Ok(outcome),
             }
         })?;
@@ -253,7 +254,8 @@ impl Upgrade {
     }
 }
 
-/// The address is passed in the environment, so that what a node calls itself is never read as a command.
+/// Runs the `--restart` command. The address is passed in the environment, so that the shell never interprets an
+/// address that a node announces.
 fn run_shell(command: &str, node: &Address) -> Result<(), Failure> {
     let status = Command::new("sh")
         .args(["-c", command])

@@ -1,4 +1,4 @@
-//! What stands in the way of one server following another, found before anything is changed.
+//! Checks, before anything is changed, whether one server can replicate from another.
 
 use crate::admin::outcome::{Failure, counted, fail, say, warn};
 use crate::admin::peer::{Info, Peer, items_of, part, text_of};
@@ -10,7 +10,7 @@ use eagle_core::resp::Reply;
 use eagle_core::text::human_bytes::human_bytes;
 use std::io;
 
-/// All findings are told at once, so that they can be put right at once.
+/// Collects all obstacles and warnings, so that the operator can fix them in one go.
 #[derive(Default)]
 pub struct Findings {
     obstacles: Vec<String>,
@@ -22,7 +22,7 @@ impl Findings {
         self.obstacles.push(text);
     }
 
-    /// The nodes of a cluster often have the same to say.
+    /// Adds a warning, unless it is a duplicate: the nodes of a cluster often cause the same one.
     pub fn warning(&mut self, text: String) {
         if !self.warnings.contains(&text) {
             self.warnings.push(text);
@@ -47,7 +47,7 @@ impl Findings {
         self.check_replication(old)?;
         self.check_commands(old, new)?;
         self.check_users(old, new)?;
-        // Each of the two follows the other in its time.
+        // Both must match, because each server replicates from the other at some stage.
         for name in ["tls-replication", "tls-cluster"] {
             if old.is_on(name)? != new.is_on(name)? {
                 self.obstacle(format!(
@@ -106,7 +106,7 @@ impl Findings {
         Ok(())
     }
 
-    /// Warns if clients will get the replies of another server than they are used to.
+    /// Warns if the new server answers clients in a different dialect than the old one.
     fn check_dialect(
         &mut self,
         old: (&mut Peer<'_>, &Info),
@@ -142,7 +142,8 @@ impl Findings {
             let names = items_of(&modules)
                 .iter()
                 .filter_map(|module| items_of(module).get(1));
-            // Redis 8 and Valkey 9 list parts of themselves. Their commands are found if they were used.
+            // Redis 8 and Valkey 9 list built-in parts as modules. `check_commands` finds their commands if they were
+            // used.
             let is_loaded = |name: &String| !["vectorset", "lua"].contains(&name.as_str());
             let names: Vec<String> = names.map(text_of).filter(is_loaded).collect();
             if !names.is_empty() {
@@ -218,7 +219,7 @@ impl Findings {
     }
 }
 
-/// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not tell.
+/// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not report it.
 fn dialect_of(peer: &mut Peer<'_>, info: &Info) -> Result<Option<String>, Failure> {
     Ok(match Release::of(info).dialect() {
         Some(dialect) => Some(dialect.to_owned()),
@@ -230,7 +231,7 @@ fn dialect_of(peer: &mut Peer<'_>, info: &Info) -> Result<Option<String>, Failur
 
 /// Whether a server has a command.
 pub enum Known {
-    /// With these flags.
+    /// The server has the command, with these flags.
     Yes(Vec<String>),
     No,
     NotTold,

@@ -12,10 +12,10 @@ use crate::admin::peer::Peer;
 use crate::admin::release::Release;
 use crate::admin::waiting::{self, wait_for};
 
-/// What becomes of a shard.
+/// The plan for moving one shard.
 struct Shard {
     primary: Member,
-    /// The new nodes that are to be in it. The first is to be its primary, and may be that already.
+    /// The new nodes assigned to the shard. The first will be its primary, or already is.
     newcomers: Vec<Member>,
 }
 
@@ -24,7 +24,7 @@ impl Shard {
         self.newcomers[0].line.id == self.primary.line.id
     }
 
-    /// The new nodes that follow its present primary, or will.
+    /// The new nodes that replicate from the shard's current primary, or will.
     fn followers(&self) -> &[Member] {
         &self.newcomers[usize::from(self.is_moved())..]
     }
@@ -93,7 +93,7 @@ fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>), Fai
     let mut findings = Findings::default();
     for shard in &shards {
         let mut old = Peer::new(&shard.primary.address, access);
-        // After this question, a node that forwards counts only its own keys.
+        // After a CLUSTER command, a proxying node counts only its own keys.
         old.cluster_info()?;
         let info = old.info()?;
         checks::introduce(if shard.is_moved() { "Done" } else { "From" }, &old, &info);
@@ -145,7 +145,8 @@ fn newcomers(
     Ok(newcomers)
 }
 
-/// New nodes stay in the shard that they are in. Each of the others goes to the shard that has the fewest.
+/// Assigns the new nodes to shards. A node that is already in a shard stays there; each other node goes to the shard
+/// with the fewest new nodes.
 fn deal_out(layout: &Layout, newcomers: Vec<Member>) -> Result<Vec<Shard>, Failure> {
     let shard = |primary: &Member| Shard {
         primary: primary.clone(),
@@ -194,7 +195,7 @@ fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), 
                 .map(move |new| (&shard.primary, new))
         })
     };
-    // Every node may come to follow another now, also a primary that never had to sign in.
+    // Any node may become a replica now, including a primary that never had to authenticate to another node.
     let strangers = pairs()
         .map(|(_, new)| new)
         .filter(|new| layout.find(new.line.id).is_none());
@@ -249,7 +250,8 @@ fn give_login(node: &mut Peer<'_>) -> Result<bool, Failure> {
     }
 }
 
-/// Makes `member` a replica of `primary`. If that needs a new `masterauth`, its address is added to `given_login`.
+/// Makes `member` a replica of `primary`. If that needs a new `masterauth`, the member's address is added to
+/// `given_login`.
 fn join(
     primary: &Member,
     member: &Member,

@@ -53,7 +53,7 @@ pub struct Move {
 }
 
 impl Move {
-    /// How to sign in at the new server, if not as at the old one.
+    /// The credentials for the new server, if they differ from those for the old one.
     pub fn to_access(&self) -> Option<Access> {
         let pass = self
             .to_pass
@@ -67,7 +67,7 @@ impl Move {
         })
     }
 
-    /// Asks the operator, unless --yes has answered.
+    /// Asks the operator for confirmation, unless --yes was given.
     pub fn agree(&self, question: &str) -> Result<(), Failure> {
         match self.yes || waiting::agrees(question)? {
             true => Ok(()),

@@ -1,4 +1,4 @@
-//! Watching a new replica until it has all that its primary has.
+//! Watches a new replica until it has all data of its primary.
 
 use super::checks;
 use crate::admin::access::Access;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// How long the new server may show no sign of having reached the old one.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(20);
-/// A replica that has asked for this many snapshots will not get on with the next.
+/// A replica that has requested this many full synchronisations is assumed to fail the next one too.
 const SNAPSHOTS_MAX: u64 = 3;
 
 /// Directives that were changed, with their values before.
@@ -21,7 +21,7 @@ const SNAPSHOTS_MAX: u64 = 3;
 pub struct Changed(Vec<(&'static str, Vec<u8>)>);
 
 impl Changed {
-    /// Sets a directive, unless it has this value. One that the server does not show counts as empty.
+    /// Sets a directive, unless it already has this value. A directive that the server does not show counts as empty.
     pub fn set(
         &mut self,
         peer: &mut Peer<'_>,
@@ -36,7 +36,8 @@ impl Changed {
         Ok(())
     }
 
-    /// Lets `replica` sign in to its primary as this command does; `None` if that needs no password.
+    /// Sets `masteruser` and `masterauth` on `replica` to the credentials in `login`, which is `None` if the primary
+    /// needs no password.
     pub fn give_login(
         &mut self,
         replica: &mut Peer<'_>,
@@ -79,12 +80,12 @@ pub fn warn_of_unsaved_login(servers: &[Address]) {
     }
 }
 
-/// How a replica has to sign in to this server.
+/// The credentials that a replica needs for this server; `None` if it has no password.
 pub fn login_at<'a>(primary: &Peer<'a>) -> Option<&'a Access> {
     primary.has_password().then_some(primary.access)
 }
 
-/// Waits until `new` has the snapshot of `old`, for as long as it gets on.
+/// Waits until `new` has loaded the snapshot of `old`, for as long as the synchronisation makes progress.
 fn wait_until_linked(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     let first = old.info()?;
     let (mut contact_at, mut progress) = (Instant::now(), Progress::begin());
@@ -156,7 +157,8 @@ fn state_of(replica: &Info, primary: &Info) -> String {
     }
 }
 
-/// The replica says why only in its log, so the snapshot is read here too.
+/// Explains a failed synchronisation. The replica gives the reason only in its log, so this command reads the snapshot
+/// itself.
 fn why_not_loaded(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Failure {
     let address = new.address.clone();
     match checks::read_all_data(old, new) {
@@ -169,7 +171,7 @@ fn why_not_loaded(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Failure {
     }
 }
 
-/// Waits until `new` is only a moment behind `old`. Fails if it has left out writes.
+/// Waits until `new` is only a moment behind `old`. Fails if `new` has rejected writes.
 fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     const MOMENT: Duration = Duration::from_secs(1);
     const LIMIT: Duration = Duration::from_secs(300);
@@ -199,8 +201,8 @@ pub fn wait_until_whole(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fa
             Ok(Verdict::Checking) => shown_at = Instant::now(),
             Ok(Verdict::Incomplete { reason, .. }) if is_checked_again => return fail(reason),
             Ok(Verdict::Incomplete { client_id, reason }) => {
-                // The operator may have removed these data since. When the replica connects again, its primary checks
-                // that, and sends a new snapshot if so.
+                // The operator may have removed the omitted data since. Force a reconnect: the primary then checks
+                // again, and sends a new snapshot if the data is gone.
                 if old
                     .try_call(&["CLIENT", "KILL", "ID", &client_id])?
                     .is_err()
@@ -210,7 +212,7 @@ pub fn wait_until_whole(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fa
                 (is_checked_again, shown_at) = (true, Instant::now());
             }
             Err(failure) if failure.is_interrupted() => return Err(failure),
-            // The replica is not shown while it connects again. If it loads a snapshot then, that may take long.
+            // The primary does not list the replica while it reconnects, which may take long if it loads a snapshot.
             Err(_) if !new.section("replication")?.is_linked() => shown_at = Instant::now(),
             Err(failure) if shown_at.elapsed() > CONTACT_TIMEOUT => return Err(failure),
             Err(_) => {}

@@ -1,7 +1,7 @@
 //! Exchanging the roles of a single server and its replica, without losing an acknowledged write.
 //!
 //! Since Redis 6.2 the servers do that by themselves (FAILOVER). For others this command does it, in an order in which
-//! at most one of the two takes writes, wherever it is cut short:
+//! at most one of the two accepts writes, wherever the sequence is interrupted:
 //!
 //! ```text
 //!   1. old: refuses writes, by min-slaves-to-write
@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// How long writers may be held up, or refused.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The port of a primary that is nowhere.
+/// The port for SLAVEOF that makes a server a replica of no real primary.
 const NO_PORT: u16 = 0;
 const FENCE: &str = "min-slaves-to-write";
 const FENCE_REPLICAS: &[u8] = b"1000000";
@@ -42,7 +42,7 @@ pub fn exchange<'a>(
     let mut changed = Changed::default();
     let mut prepare = || {
         changed.give_login(old, follow::login_at(new))?;
-        // What clients wrote there afterwards would be acknowledged, and lost.
+        // Make the old server read-only as a replica: later client writes to it would be acknowledged and then lost.
         match old.setting("slave-read-only")? {
             Some(_) => changed.set(old, "slave-read-only", b"yes"),
             None => Ok(()),
@@ -66,7 +66,7 @@ pub fn exchange<'a>(
             .map(|info| info.is_primary())
     };
     match (is_primary(old), is_primary(new)) {
-        // Only a reply was lost.
+        // The roles were exchanged; only a reply was lost.
         (Some(false), Some(true)) => {
             warn(&failure.to_string());
             replicate(old, &new_at)
@@ -86,7 +86,7 @@ pub fn exchange<'a>(
     }
 }
 
-/// What to do if the old server refuses writes, and the new one has not taken over.
+/// Recovery instructions for when the old server rejects writes and the new one has not taken over.
 pub fn way_out(old: &Peer<'_>) -> String {
     let cli = old.redis_cli();
     format!(
@@ -131,7 +131,7 @@ fn by_failover(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Resu
         Ok(_) if new.section("replication")?.is_primary() => Ok(()),
         Ok(_) => fail(format!("{} has not become the primary", new.address)),
         Err(failure) => {
-            // The old server would hold its writers for ever.
+            // Abort the failover, or the old server would keep its writes paused forever.
             if !new
                 .section("replication")
                 .is_ok_and(|info| info.is_primary())
@@ -152,7 +152,8 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
         fence.set(old, FENCE, FENCE_REPLICAS)?;
         let offset = old.section("replication")?.number("master_repl_offset");
         wait_for_offset(new, offset, PAUSE_MAX)?;
-        // Not of the new server yet: if that lacked a write, a full synchronisation would delete it here too.
+        // Do not replicate from the new server yet: if it lacked a write, a full synchronisation would delete that
+        // write on the old server too.
         replicate(old, &Address::local(NO_PORT))?;
         let offset = old.section("replication")?.number("master_repl_offset");
         wait_for_offset(new, offset, Duration::from_secs(2))?;
@@ -167,7 +168,7 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
             Err(_) => failure.and(way_out(old)),
         });
     }
-    // From here on there is no way back by itself: the new server may have become the primary, whatever is heard of it.
+    // From here on there is no automatic rollback: the new server may have become the primary even if the call fails.
     let promoted = new.call(&["SLAVEOF", "NO", "ONE"]);
     let unfenced = fence.undo(old);
     promoted.and(unfenced)?;

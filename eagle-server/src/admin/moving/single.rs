@@ -1,4 +1,4 @@
-//! Moving a server that is in no cluster.
+//! Moving a standalone server.
 
 use super::checks::{self, Findings, Known, flags_of};
 use super::command::Move;
@@ -12,7 +12,7 @@ use crate::admin::release::Release;
 use crate::admin::waiting::{self, wait_for};
 use std::time::Duration;
 
-/// The two ends.
+/// The old and the new server.
 struct Single<'a> {
     options: &'a Move,
     old: Peer<'a>,
@@ -53,7 +53,7 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
         return Ok(());
     }
     if stage == Stage::Apart && single.new.section("keyspace")?.keys() > 0 {
-        // Following deletes these keys, so first find out whether the move can succeed.
+        // Replication deletes the new server's keys, so first check that the move can succeed.
         single.read_all_data()?;
     }
     single.tell_versions(stage)?;
@@ -172,7 +172,8 @@ impl Single<'_> {
             .map_err(|failure| failure.and("Nothing was changed."))
     }
 
-    /// Each of the two follows the other in its time. Other replicas may be older than this command knows.
+    /// Sets `repl-oldest-redis` on both servers, because each replicates from the other at some stage. The value is not
+    /// raised on a server with other replicas of unknown version, which may be older.
     fn tell_versions(&mut self, stage: Stage) -> Result<(), Failure> {
         let (old, new) = (
             Release::of(&self.old.info()?),
@@ -207,7 +208,7 @@ impl Single<'_> {
         if failure.is_interrupted() || stage != Stage::Apart {
             return Err(failure.and(self.still_following()));
         }
-        // Otherwise it would make the old server write snapshots for ever.
+        // Stop the replication, or the new server would keep making the old one write snapshots.
         let stopped = self
             .new
             .call(&["SLAVEOF", "NO", "ONE"])
@@ -228,7 +229,7 @@ impl Single<'_> {
         self.options.agree(&format!(
             "After the handover {old} refuses writes, and clients must use {new}. Hand over now?"
         ))?;
-        // The answer may have taken hours.
+        // Reconnect: the operator may have taken hours to answer.
         self.old.close();
         self.new.close();
         let (primary, replica) = (self.old.info()?, self.new.info()?);

@@ -1,4 +1,4 @@
-//! Telling EagleDB which Redis its replicas are. Redis says no version in its handshake, but this command knows it.
+//! Tells EagleDB the Redis version of its replicas. Redis sends no version in its handshake, but this command knows it.
 
 use crate::admin::outcome::{Failure, say};
 use crate::admin::peer::{Peer, part};
@@ -32,7 +32,7 @@ pub fn tell(server: &mut Peer<'_>, replicas: &[Release], may_raise: bool) -> Res
     Ok(())
 }
 
-/// How many replicas of `server` have told no version.
+/// How many replicas of `server` have reported no version.
 pub fn count_unknown(server: &mut Peer<'_>) -> Result<usize, Failure> {
     let info = server.section("replication")?;
     let has_told = |line: &str| {

@@ -110,7 +110,7 @@ fn select(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let index = args.db_number()?;
     if cx.has_one_database() && index != 0 {
         return Err(CommandError::new(match cx.forwards() {
-            // To whom it speaks, the cluster is one server.
+            // A proxied client sees one server, so name the directive that adds databases.
             true => {
                 "ERR SELECT is not allowed in cluster mode: 'cluster-databases' in the configuration of all nodes gives it \
                  more databases than number 0"

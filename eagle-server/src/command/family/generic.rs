@@ -379,7 +379,7 @@ fn randomkey(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         return within::random_key(cx, namespace);
     }
     if !cx.session.in_exec && !cx.session.in_script {
-        // What it meets after its time may be many keys.
+        // RANDOMKEY may find many expired keys; replicate their deletions separately.
         cx.stream.set_apart();
     }
     match cx.view.random_key(cx.db(), &mut rand::random::<u64>) {

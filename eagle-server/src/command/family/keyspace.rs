@@ -259,7 +259,7 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     cx.effects.force();
     cx.flushed();
-    // What is being written would bring back what is gone.
+    // Cancel the running snapshot: it still has the flushed keys.
     cx.node.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
     after_flush(cx, is_lazy, saves)
@@ -294,7 +294,7 @@ async fn clear_away(thread: Rc<Thread>, is_lazy: bool, saves: bool) {
     }
     if saves {
         let node = thread.node.clone();
-        // What goes wrong is in the log. Whoever has this one given up writes a later one.
+        // Save errors are logged. Code that cancels this snapshot starts a newer one.
         let _ = tokio::task::spawn_blocking(move || saving::instead(&node)).await;
     }
 }

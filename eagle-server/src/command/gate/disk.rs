@@ -132,8 +132,8 @@ pub(super) fn wait_for_room(
     (writes && lacks_room && !is_queued && !session.is_file).then_some(WAIT_FOR_ROOM)
 }
 
-/// What the request lacks. If it `looks_ahead`, and lacks anything or begins a run, also what the next requests of its client
-/// lack.
+/// The pages that this request must read from disk. With `looks_ahead`, after a miss or at the start of a pipeline run,
+/// also those of the client's next requests.
 fn lacking(batch: &Batch<'_>, db: u8, request: &Request<'_>, looks_ahead: bool) -> Lacking {
     let (keyspace, guard) = (&batch.thread.node.keyspace, batch.guard);
     let (mut lacking, mut need) = (Lacking::default(), Need::default());

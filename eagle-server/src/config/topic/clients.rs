@@ -10,7 +10,7 @@ topic! {
 
     /// Connections accepted at a time.
     maxclients: u32 = 10_000, "maxclients", int(1, u32::MAX as i128);
-    /// Idle seconds after which a client is closed; 0 never does.
+    /// Idle seconds after which a client is closed; 0 disables the timeout.
     timeout: u32 = 0, "timeout", int(0, INT_MAX);
     /// Bytes of all client buffers together beyond which clients are evicted.
     maxmemory_clients: ByteBound = ByteBound::Bytes(0), "maxmemory-clients", MemoryOrPercent;

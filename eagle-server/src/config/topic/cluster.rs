@@ -28,9 +28,9 @@ choices! {
 
 choices! {
     /// Which clients may use `CLIENT ROUTING PROXY` if `cluster-routing` says otherwise. Other nodes see this node's
-    /// login instead of the client's, so what a client may do here, it may also do there.
+    /// credentials instead of the client's, so the client has the same permissions on them as on this node.
     pub enum RoutingClient {
-        /// Users with all permissions. They could read that login anyway.
+        /// Users with all permissions. They could read this node's credentials anyway.
         Unrestricted = "unrestricted",
         /// All users that may run the command.
         All = "all",
@@ -43,9 +43,9 @@ choices! {
     /// The keys that DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB and FLUSHALL refer to, for a client whose commands are
     /// forwarded and that has not run any CLUSTER command.
     pub enum ProxyScope {
-        /// Those of all nodes, which look like one server to the client.
+        /// The keys of all nodes, which look like one server to the client.
         Cluster = "cluster",
-        /// Those of this node.
+        /// The keys of this node.
         Node = "node",
     }
 }
@@ -62,7 +62,7 @@ topic! {
     cluster_node_timeout: u64 = 15_000, "cluster-node-timeout", int(0, LONG_MAX);
     /// Bus port; 0 means the client port plus 10000.
     cluster_port: u16 = 0, "cluster-port", PORT, IMMUTABLE;
-    /// Address told to other nodes; empty lets them see for themselves.
+    /// Address announced to other nodes; if empty, they take it from the connection.
     cluster_announce_ip: String = String::new(), "cluster-announce-ip", Text { check: check_ip };
     /// Host name told to other nodes; empty means none.
     cluster_announce_hostname: String = String::new(),
@@ -81,27 +81,29 @@ topic! {
         "cluster-preferred-endpoint-type", OneOf;
     /// Refuse all commands while any slot is not served.
     cluster_require_full_coverage: bool = true, "cluster-require-full-coverage", YesNo;
-    /// Disconnection times of the primary after which a replica does not stand for election; 0 always stands.
+    /// A replica does not attempt a failover if it has been disconnected from its primary for longer than this many
+    /// node timeouts plus one ping period; 0 disables the check.
     cluster_replica_validity_factor: u32 = 10,
         "cluster-replica-validity-factor" | "cluster-slave-validity-factor", int(0, INT_MAX);
     /// Replicas a primary has to keep before one may migrate to an orphaned primary.
     cluster_migration_barrier: u32 = 1, "cluster-migration-barrier", int(0, INT_MAX);
     /// Let replicas migrate to orphaned primaries.
     cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", YesNo;
-    /// Never stand for election by itself.
+    /// As a replica, never start a failover automatically.
     cluster_replica_no_failover: bool = false,
         "cluster-replica-no-failover" | "cluster-slave-no-failover", YesNo;
     /// Answer reads while the cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", YesNo;
     /// Deliver sharded messages while the cluster is down.
     cluster_allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", YesNo;
-    /// Bytes waiting on one bus link beyond which it is dropped; 0 sets no bound.
+    /// Bytes queued on one bus link above which the link is closed; 0 sets no limit.
     cluster_link_sendbuf_limit: u64 = 0, "cluster-link-sendbuf-limit", memory(0, SIZE_MAX);
-    /// Slot migrations that are listed, with those that have ended.
+    /// How many slot migrations are listed, including finished ones.
     cluster_slot_migration_log_max_len: u64 = 1000, "cluster-slot-migration-log-max-len", int(0, LONG_MAX), LATER;
-    /// Milliseconds that writers of migrating slots wait for the target to ask for the slots.
+    /// Milliseconds that writes to migrating slots stay paused while the source waits for the target to request the
+    /// slots.
     cluster_slot_migration_write_pause_timeout: u64 = 10_000, "cluster-slot-migration-write-pause-timeout", int(0, LONG_MAX), LATER;
-    /// Numbered databases of a cluster node, as Valkey 9 has them; one, as in Redis, is number 0 alone.
+    /// The number of databases of a cluster node, as in Valkey 9; 1 means database 0 only, as in Redis.
     cluster_databases: u32 = 1, "cluster-databases", int(1, 16), IMMUTABLE, OWN;
     /// Count the resources used by each slot, for CLUSTER SLOT-STATS; otherwise it knows only the number of keys.
     cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", YesNo, OWN;
@@ -112,20 +114,20 @@ topic! {
     /// Which clients may have commands forwarded if `cluster-routing` is `redirect`.
     cluster_routing_client: RoutingClient = RoutingClient::Unrestricted,
         "cluster-routing-client", OneOf, OWN;
-    /// Which keys commands on all keys refer to, for clients whose commands are forwarded.
+    /// The scope of commands on the whole keyspace, for clients whose commands are forwarded.
     cluster_proxy_scope: ProxyScope = ProxyScope::Cluster, "cluster-proxy-scope", OneOf, OWN;
     /// Milliseconds a forwarded command may take.
     cluster_proxy_timeout: u64 = 5000, "cluster-proxy-timeout", int(1, INT_MAX), OWN;
     /// Connections kept open to each other node for forwarded commands, per worker thread.
     cluster_proxy_connections: u32 = 1, "cluster-proxy-connections", int(1, 64), OWN;
-    /// Users whose keys are kept in a namespace of their own: each an application that knows one Redis.
+    /// Users whose keys are kept in a separate namespace, each for an application written for a single Redis server.
     user_namespaces: Vec<UserNamespace> = Vec::new(), "user-namespaces", UserNamespaces, OWN;
     /// The most connections to other nodes that serve one client alone, while it is blocked or watches keys.
     cluster_proxy_dedicated_connections: u32 = 1000,
         "cluster-proxy-dedicated-connections", int(0, INT_MAX), OWN;
 }
 
-/// Accepts what fits into a message of the bus and into `nodes.conf`. The errors are those of Valkey.
+/// Accepts an address that fits into a bus message and into `nodes.conf`. The errors are those of Valkey.
 fn check_ip(address: &str) -> Result<(), &'static str> {
     const BYTES_MAX: usize = 45;
     if address.len() > BYTES_MAX {

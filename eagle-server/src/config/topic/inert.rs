@@ -26,7 +26,7 @@ topic! {
     min_string_size_avoid_copy_reply_threaded: u32 = 64 << 10,
         "min-string-size-avoid-copy-reply-threaded", int(0, INT_MAX), HIDDEN, INERT, LATER;
     prefetch_batch_max_size: u32 = 16, "prefetch-batch-max-size", int(0, 128), INERT, LATER;
-    /// Accepting connections does not hold up the clients that are served.
+    /// No limit is needed: accepting connections does not delay connected clients.
     max_new_connections_per_cycle: u32 = 10, "max-new-connections-per-cycle", int(1, 1000), INERT, LATER;
     max_new_tls_connections_per_cycle: u32 = 1, "max-new-tls-connections-per-cycle", int(1, 1000), INERT, LATER;
     active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", int(0, 100_000), INERT, LATER;
@@ -42,12 +42,13 @@ topic! {
     rdma_completion_vector: i32 = -1, "rdma-completion-vector", int(-1, 1024), IMMUTABLE, INERT, LATER;
     enable_debug_assert: bool = false, "enable-debug-assert", YesNo, HIDDEN, IMMUTABLE, INERT, LATER;
     debug_context: String = String::new(), "debug-context", TEXT, HIDDEN, INERT, LATER;
-    /// Scripts never have `getfenv`, `setfenv` and `newproxy`, by which one could change what others see, or not be killed.
+    /// Scripts never have `getfenv`, `setfenv` and `newproxy`, with which a script could affect other scripts or evade
+    /// being killed.
     lua_enable_insecure_api: bool = false,
         "lua-enable-insecure-api", YesNo, HIDDEN, PROTECTED, INERT, LATER;
     /// Pieces of a list are never compressed.
     list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX), INERT;
-    /// Keys are agreed on elliptic curves only.
+    /// TLS key exchange uses only elliptic curves.
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", TEXT, INERT;
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", YesNo, INERT;
     watchdog_period: u32 = 0, "watchdog-period", int(0, INT_MAX), HIDDEN, INERT;

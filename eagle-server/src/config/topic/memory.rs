@@ -28,7 +28,7 @@ impl EvictionPolicy {
         )
     }
 
-    /// Whether it uses access frequency instead of access time.
+    /// Whether the policy uses access frequency instead of access time.
     pub fn is_lfu(self) -> bool {
         matches!(
             self,
@@ -43,7 +43,7 @@ topic! {
 
     /// Bytes of data at which eviction begins; 0 sets no bound.
     maxmemory: u64 = 0, "maxmemory", memory(0, SIZE_MAX);
-    /// Which keys go first.
+    /// Which keys are evicted first.
     maxmemory_policy: EvictionPolicy = EvictionPolicy::NoEviction, "maxmemory-policy", OneOf;
     /// Keys sampled for one eviction.
     maxmemory_samples: u32 = 5, "maxmemory-samples", int(1, INT_MAX);
@@ -53,7 +53,7 @@ topic! {
     lfu_log_factor: u32 = 10, "lfu-log-factor", int(0, INT_MAX);
     /// Minutes after which the access counter is decremented; 0 never.
     lfu_decay_time: u32 = 1, "lfu-decay-time", int(0, INT_MAX);
-    /// Effort of the periodic search for expired keys, 1 to 10.
+    /// In Redis, the effort of the periodic search for expired keys, 1 to 10. Stored but not used.
     active_expire_effort: u32 = 1, "active-expire-effort", int(1, 10);
     /// Neither expire nor evict keys, because a tool copies another server's data and changes to this one.
     import_mode: bool = false, "import-mode", YesNo, LATER;
@@ -74,6 +74,6 @@ topic! {
     active_defrag_threshold_upper: u32 = 100, "active-defrag-threshold-upper", int(0, 1000);
     active_defrag_cycle_min: u32 = 1, "active-defrag-cycle-min", int(1, 99);
     active_defrag_cycle_max: u32 = 25, "active-defrag-cycle-max", int(1, 99);
-    /// Large collections are not moved.
+    /// No effect: defragmentation does not move large collections.
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", int(1, LONG_MAX), INERT;
 }

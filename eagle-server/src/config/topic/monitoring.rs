@@ -5,9 +5,9 @@ use crate::config::kind::{LONG_MAX, OneOf, YesNo, choices, int};
 use crate::config::special::{EventClasses, EventLetters, Percentiles};
 
 choices! {
-    /// Whether the page for people has names of keys and arguments of commands.
+    /// Whether the status page shows key names and command arguments.
     pub enum ShowKeys {
-        /// Only for a reader who could as well connect to the server and ask for them.
+        /// Only to a visitor who could also connect to the server and query them.
         Auto = "auto",
         Yes = "yes",
         No = "no",
@@ -37,7 +37,7 @@ topic! {
     /// Percentiles shown by INFO latencystats.
     latency_tracking_info_percentiles: Vec<f64> = vec![50.0, 99.0, 99.9],
         "latency-tracking-info-percentiles", Percentiles;
-    /// Whether the page on `metrics-port` has names of keys and arguments of commands.
+    /// Whether the status page on `metrics-port` shows key names and command arguments.
     metrics_show_keys: ShowKeys = ShowKeys::Auto, "metrics-show-keys", OneOf, OWN;
     /// Which keyspace events are published.
     notify_keyspace_events: EventClasses = EventClasses::default(), "notify-keyspace-events", EventLetters;

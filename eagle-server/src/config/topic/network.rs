@@ -24,7 +24,7 @@ topic! {
     tcp_keepalive: u32 = 300, "tcp-keepalive", int(0, INT_MAX);
     /// Source address of outgoing connections; empty leaves it to the kernel.
     bind_source_addr: String = String::new(), "bind-source-addr", TEXT;
-    /// `SO_MARK` of listening sockets; 0 sets none.
+    /// In Redis, the `SO_MARK` of listening sockets; 0 sets none. Stored but not used.
     socket_mark_id: u32 = 0, "socket-mark-id", int(0, u32::MAX as i128), IMMUTABLE;
     /// Refuse clients from other hosts as long as the default user has no password.
     protected_mode: bool = true, "protected-mode", YesNo;

@@ -16,10 +16,10 @@ choices! {
 }
 
 choices! {
-    /// Whether files and payloads of versions that are not known are refused.
+    /// Whether RDB files and DUMP payloads of unknown versions are rejected.
     pub enum VersionCheck {
         Strict = "strict",
-        /// They are read, as long as they have only known types.
+        /// Unknown versions are loaded, as long as they contain only known types.
         Relaxed = "relaxed",
     }
 }
@@ -40,11 +40,12 @@ topic! {
     rdbcompression: bool = true, "rdbcompression", YesNo;
     /// Write and check the checksum of snapshots.
     rdbchecksum: bool = true, "rdbchecksum", YesNo, IMMUTABLE;
-    /// Whether files and payloads of versions that are not known are refused. Those of both families are known.
+    /// Whether RDB files and DUMP payloads of unknown versions are rejected. The versions of Redis and Valkey are
+    /// known.
     rdb_version_check: VersionCheck = VersionCheck::Strict, "rdb-version-check", OneOf, LATER;
     /// Remove snapshot files that only served replication.
     rdb_del_sync_files: bool = false, "rdb-del-sync-files", YesNo;
-    /// Flush snapshots to the medium piece by piece.
+    /// Fsync snapshots incrementally while they are written.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", YesNo;
     /// Refuse writes after a snapshot failed.
     stop_writes_on_bgsave_error: bool = true, "stop-writes-on-bgsave-error", YesNo;
@@ -64,7 +65,7 @@ topic! {
     auto_aof_rewrite_percentage: u32 = 100, "auto-aof-rewrite-percentage", int(0, INT_MAX);
     /// Bytes below which no rewrite starts by itself.
     auto_aof_rewrite_min_size: u64 = 64 << 20, "auto-aof-rewrite-min-size", memory(0, LONG_MAX);
-    /// Flush a rewrite to the medium piece by piece.
+    /// Fsync a rewritten append-only file incrementally while it is written.
     aof_rewrite_incremental_fsync: bool = true, "aof-rewrite-incremental-fsync", YesNo;
     /// Load an append-only file whose last command is cut short.
     aof_load_truncated: bool = true, "aof-load-truncated", YesNo;
@@ -72,7 +73,7 @@ topic! {
     aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", YesNo;
     /// Write time stamps into the append-only file.
     aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", YesNo;
-    /// Keep append-only files no manifest names any more.
+    /// Keep append-only files that the manifest no longer lists.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", YesNo;
 }
 

@@ -20,8 +20,8 @@ pub const POOL_NAME: &str = "eagle.pool";
 /// The snapshot file of a server whose configuration names none.
 pub const SNAPSHOT_NAME: &str = "dump.rdb";
 
-/// The default of `pool-path` for a server whose snapshot file is `dbfilename`. Servers may share a folder if that differs,
-/// so each of them gets a pool of its own.
+/// The default of `pool-path` for a server whose snapshot file is `dbfilename`. Servers with different `dbfilename` may
+/// share a directory, so each gets its own pool.
 pub fn pool_beside(dbfilename: &str) -> String {
     /// File names have at most 255 bytes, and a pool that is set aside gets a longer one.
     const BYTES_MAX: usize = 200;

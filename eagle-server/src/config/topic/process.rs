@@ -111,17 +111,17 @@ topic! {
     databases: u32 = 16, "databases", int(1, INT_MAX), IMMUTABLE;
     /// The most threads that serve clients; 0 means one per core.
     worker_threads: u32 = 0, "worker-threads", int(0, 1024), IMMUTABLE, OWN;
-    /// Which of those threads serves a client.
+    /// How clients are assigned to the worker threads.
     worker_assignment: Assignment = Assignment::OnDemand, "worker-assignment", OneOf, IMMUTABLE, OWN;
     /// The processors that the server runs on, such as `0-3,8` or `0-7:2`; empty means any.
     server_cpulist: String = String::new(), "server_cpulist", TEXT, IMMUTABLE;
-    /// The same for its threads in the background; empty means those of the server.
+    /// The processors for background threads; empty means those of `server_cpulist`.
     bio_cpulist: String = String::new(), "bio_cpulist", TEXT, IMMUTABLE;
-    /// The same for rewriting the append-only file.
+    /// Like `bio_cpulist`, for rewriting the append-only file.
     aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE;
-    /// The same for writing snapshots, to a file or to replicas.
+    /// Like `bio_cpulist`, for writing snapshots to a file or to replicas.
     bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE;
-    /// The server whose answers are given where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
+    /// The server to imitate where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
     dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
     /// In Valkey's dialect, use Redis's name where clients may look for it.
     extended_redis_compatibility: bool = false, "extended-redis-compatibility", YesNo, LATER;
@@ -156,17 +156,17 @@ topic! {
     /// Template of the process title.
     proc_title_template: String = "{title} {listen-addr} {server-mode}".to_owned(),
         "proc-title-template", Text { check: check_title_template };
-    /// Log a report when the process is ended by a fault.
+    /// In Redis, logs a report when the process is ended by a fault. Stored but not used.
     crash_log_enabled: bool = true, "crash-log-enabled", YesNo;
     /// Adjust the kernel's out-of-memory score.
     oom_score_adj: OomScoreAdjust = OomScoreAdjust::Off, "oom-score-adj", OneOf;
     /// Scores as primary, as replica and of background children.
     oom_score_adj_values: [i32; 3] = [0, 200, 800], "oom-score-adj-values", OomScores;
-    /// Keep transparent huge pages off the process's private memory.
+    /// In Redis, keeps transparent huge pages off the process's private memory. Stored but not used.
     disable_thp: bool = true, "disable-thp", YesNo, IMMUTABLE;
-    /// Runs of the periodic work per second, 1 to 500; other values are moved into these bounds.
+    /// Runs of the periodic work per second, 1 to 500; other values are clamped to this range.
     hz: u32 = 10, "hz", int(0, INT_MAX);
-    /// Run the periodic work more often when there are many clients.
+    /// In Redis, runs the periodic work more often when there are many clients. Stored but not used.
     dynamic_hz: bool = true, "dynamic-hz", YesNo;
     /// Milliseconds after which a script may be killed and other clients are answered BUSY; 0 never.
     busy_reply_threshold: u64 = 5000, "busy-reply-threshold" | "lua-time-limit", int(0, LONG_MAX);

@@ -26,7 +26,7 @@ choices! {
 }
 
 choices! {
-    /// The release that a replica is taken for if it does not tell.
+    /// The Redis version assumed for a replica that does not report its version.
     pub enum OldestRedis {
         Redis70 = "7.0",
         Redis80 = "8.0",
@@ -40,9 +40,9 @@ topic! {
 
     /// The primary to replicate; none makes this node a primary.
     replicaof: Option<PrimaryAddress> = None, "replicaof" | "slaveof", PrimaryHostPort, IMMUTABLE;
-    /// Password towards the primary; empty sends none.
+    /// Password for authenticating to the primary; empty sends none.
     masterauth: Secret = Secret::default(), "masterauth", Password, SENSITIVE;
-    /// ACL user towards the primary; empty means the default user.
+    /// ACL user for authenticating to the primary; empty means the default user.
     masteruser: Secret = Secret::default(), "masteruser", Password, SENSITIVE;
     /// Seconds of silence after which a replication link counts as lost.
     repl_timeout: u32 = 60, "repl-timeout", int(1, INT_MAX);
@@ -56,15 +56,16 @@ topic! {
     repl_diskless_sync: bool = true, "repl-diskless-sync", YesNo;
     /// Seconds to wait for more replicas before a full synchronisation begins.
     repl_diskless_sync_delay: u32 = 5, "repl-diskless-sync-delay", int(0, INT_MAX);
-    /// Replicas that end this wait early; 0 waits in any case.
+    /// The number of waiting replicas that ends the delay early; 0 always waits for the whole delay.
     repl_diskless_sync_max_replicas: u32 = 0, "repl-diskless-sync-max-replicas", int(0, INT_MAX);
     /// How a replica loads a full synchronisation.
     repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", OneOf, DENY_LOADING;
     /// Let the kernel delay small packets to replicas.
     repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", YesNo;
-    /// The oldest Redis among the replicas. Redis tells its primary no version, and gets only what this one can take.
+    /// The oldest Redis version among the replicas. Redis does not report its version to its primary, so Redis replicas
+    /// get only what this version supports.
     repl_oldest_redis: OldestRedis = OldestRedis::Redis70, "repl-oldest-redis", OneOf, OWN;
-    /// Leave out writes of the primary that this server cannot run, as Redis does, instead of ending the link. Also load
+    /// Skip writes from the primary that this server cannot run, as Redis does, instead of closing the link. Also load
     /// append-only files with writes that fail.
     replica_skip_unknown_commands: bool = false, "replica-skip-unknown-commands", YesNo, OWN;
     /// No effect: a snapshot and the stream after it share one connection; the primary keeps the stream meanwhile.
@@ -85,7 +86,7 @@ topic! {
     replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", YesNo;
     /// Show this replica in ROLE and INFO of the primary.
     replica_announced: bool = true, "replica-announced", YesNo;
-    /// Address told to the primary; empty lets it see for itself.
+    /// Address announced to the primary; if empty, the primary takes it from the connection.
     replica_announce_ip: String = String::new(),
         "replica-announce-ip" | "slave-announce-ip", Text { check: check_address };
     /// Port told to the primary; 0 means the client port.
@@ -96,7 +97,7 @@ topic! {
     min_replicas_to_write: u32 = 0, "min-replicas-to-write" | "min-slaves-to-write", int(0, INT_MAX);
     /// Seconds since its last acknowledgement within which a replica is in good standing.
     min_replicas_max_lag: u32 = 10, "min-replicas-max-lag" | "min-slaves-max-lag", int(0, INT_MAX);
-    /// Whose serialized values are checked in full.
+    /// Which serialized payloads are fully validated.
     sanitize_dump_payload: SanitizeDump = SanitizeDump::Never, "sanitize-dump-payload", OneOf;
 }
 

@@ -27,7 +27,7 @@ topic! {
 
     /// Password of the default user; empty means none.
     requirepass: Secret = Secret::default(), "requirepass", Password, SENSITIVE;
-    /// File of ACL users; empty means that they stand in the configuration file.
+    /// File of ACL users; empty means that the users are in the configuration file.
     aclfile: String = String::new(), "aclfile", TEXT, IMMUTABLE;
     /// Entries of ACL LOG.
     acllog_max_len: u64 = 128, "acllog-max-len", int(0, LONG_MAX);

@@ -28,7 +28,7 @@ choices! {
     pub enum MetricsTls {
         No = "no",
         Yes = "yes",
-        /// And its clients have to show a certificate.
+        /// TLS, and clients must present a certificate.
         Mutual = "mutual",
     }
 }
@@ -45,11 +45,11 @@ topic! {
     tls_replication: bool = false, "tls-replication", YesNo;
     /// Whether clients have to show a certificate.
     tls_auth_clients: ClientCertificates = ClientCertificates::Required, "tls-auth-clients", OneOf;
-    /// Log a client in as the user that this field of its certificate names.
+    /// Authenticate a client as the user named by this field of its certificate.
     tls_auth_clients_user: CertificateUser = CertificateUser::Off, "tls-auth-clients-user", OneOf, OWN;
     /// Speak TLS on the metrics port.
     metrics_tls: MetricsTls = MetricsTls::No, "metrics-tls", OneOf, IMMUTABLE, OWN;
-    /// Seconds between looks for files that were renewed in place; 0 never looks.
+    /// Seconds between checks for TLS files that were renewed in place; 0 disables the checks.
     tls_auto_reload_interval: u32 = 5, "tls-auto-reload-interval", int(0, INT_MAX), OWN;
     /// Server certificate, PEM file.
     tls_cert_file: String = String::new(), "tls-cert-file", TEXT;

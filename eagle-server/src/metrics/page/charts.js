@@ -1,4 +1,5 @@
-// The timeline: the strip of health, the events, and a chart for each figure. Pointing at a time shows its values in all.
+// The timeline: the strip of health, the events, and a chart for each figure. Pointing at a time shows its values in
+// all charts.
 
 import { bytes, capital, clock, count, element, fill, find, minute, say, seconds, shape, whole } from "./text.js";
 
@@ -34,7 +35,7 @@ const CHARTS = [
 
 // What is drawn: the node, the server's time, and the timeline with each point as an object.
 let shown = null;
-// Where the reader points, as a share of the width; null if nowhere.
+// The pointer's position as a fraction of the width; null if it is outside the charts.
 let pointer = null;
 let showsAllEvents = false;
 
@@ -82,7 +83,7 @@ function paths(name, top) {
 
 function drawChart({ chart, scale, plot, ends }) {
   const max = highest(chart.name);
-  // A limit far above the data would press it flat.
+  // A limit far above the data is not drawn, because it would flatten the curve.
   const limit = chart.limit ? (shown.points.at(-1)?.[chart.limit] ?? Infinity) : Infinity;
   const showsLimit = limit <= 4 * max;
   const top = ceiling(Math.max(max, showsLimit ? limit * 1.02 : 0, chart.least ?? 0) || 1, chart.base);
@@ -134,7 +135,7 @@ function drawStrip() {
   find("times").replaceChildren(...labels);
 }
 
-// Newest first. In the short list, routine takes no place from news.
+// Newest first. The short list shows routine events only if there is room for all events, or there are no others.
 function listEvents() {
   const all = [...shown.marks].reverse();
   const news = all.filter((mark) => mark.tone !== "routine");

@@ -45,7 +45,7 @@ function group(nodes, missesReplicas) {
     const isWeak = isBare || replicas.some((node) => node.tone !== "ok");
     return {
       owner, isBare, nodes: [owner, ...replicas],
-      // With many shards a colour names none of them, and would only hide those with trouble.
+      // With many shards, colours cannot identify them, and would only hide the shards with trouble.
       colour: `owner-${owner.tone !== "ok" ? owner.tone : owners.length > COLOURS ? "many" : index}`,
       tone: owner.tone === "ok" && isWeak ? "warning" : owner.tone,
     };

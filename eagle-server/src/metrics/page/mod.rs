@@ -1,4 +1,4 @@
-//! The routes of the page for people: its files, and the two documents that it draws.
+//! The routes of the status page: its static files, and the two JSON documents that it renders.
 
 use super::http::Pages;
 use axum::Router;
@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// What the page shows, as JSON.
 pub trait Content: Send + Sync {
-    /// How the server is now. `is_local`: the browser takes the server for one on its own machine.
+    /// The server's current status. `is_local` means that the browser addresses the server as the local machine,
+    /// without a proxy.
     fn status(&self, is_local: bool) -> String;
     /// The figures and marks of the last `span_s` seconds.
     fn timeline(&self, span_s: u64) -> String;
@@ -67,8 +68,8 @@ async fn timeline(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) ->
     reply(JSON, pages.content.timeline(span_s.unwrap_or(3600)))
 }
 
-/// Whether the request names this machine and has passed no proxy. The address that it comes from does not tell: a
-/// foreign site can point its own name at 127.0.0.1, and a proxy here may serve the world.
+/// Whether the request names this machine and has passed no proxy. The peer address is no proof: a foreign site can
+/// point its own name at 127.0.0.1, and a local proxy may serve remote users.
 fn is_local(headers: &HeaderMap) -> bool {
     let host = headers
         .get(header::HOST)

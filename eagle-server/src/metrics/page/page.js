@@ -1,4 +1,4 @@
-// Asks the server how it is, every two seconds, and shows its health at the head of the page.
+// Polls the server's status every two seconds, and shows its health at the head of the page.
 
 import { showTimeline } from "./charts.js";
 import { parseNodes, showCluster } from "./cluster.js";
@@ -10,7 +10,7 @@ const PATIENCE_MS = 5000;
 const ICON_COLOURS = { ok: "#2c9c5f", warning: "#e9a73a", critical: "#dc4438" };
 const buttons = [...find("spans").children];
 
-// The span that the address names; null leaves the choice to the page.
+// The time span in the URL's fragment; null lets the page choose.
 const chosenSpan = () => buttons.map((button) => Number(button.dataset.span)).find((span) => location.hash === `#${span}`) ?? null;
 
 // The last status and when it came, by the browser's clock; the last timeline and the status that it came with.
@@ -33,7 +33,7 @@ async function timelineFor(status) {
   let timeline = await ask(`timeline.json?span=${chosen ?? 3600}`);
   const isYoung = !timeline.points.some(([at]) => at < status.now_s - 900);
   if (chosen === null && isYoung) {
-    // What little a new server has gets the whole width.
+    // A new server's short history is stretched over the whole width.
     timeline = await ask("timeline.json?span=900");
     const first = Math.min(timeline.points[0]?.[0] ?? Infinity, timeline.marks[0]?.at_s ?? Infinity);
     timeline.span_s = Math.min(900, Math.max(120, 60 * Math.ceil((status.now_s - first + 5) / 60)));
@@ -97,7 +97,7 @@ function showHead({ node, version, now_s }, nodes) {
 }
 
 function show(status, timeline) {
-  // A server that opens its pool has no figures yet. Those from before stay pale.
+  // A server that is opening its pool has no figures yet. The earlier figures stay dimmed.
   document.body.classList.toggle("gone", !status.node);
   if (status.node) {
     const nodes = status.node.cluster ? parseNodes(status.node.cluster) : [];
@@ -114,7 +114,7 @@ function show(status, timeline) {
 let timer = null;
 let looks = 0;
 
-// Of looks that overlap, only the newest counts.
+// Polls the server once. If polls overlap, only the newest is shown.
 async function look() {
   clearTimeout(timer);
   const number = ++looks;
@@ -123,7 +123,7 @@ async function look() {
     const status = await ask("status.json");
     answer = { status, timeline: status.node && (await timelineFor(status)), atMs: Date.now() };
   } catch {
-    // Shown below.
+    // The failure is shown below, by `showGone`.
   }
   if (number !== looks) return;
   timer = setTimeout(look, document.hidden ? 10 * EVERY_MS : EVERY_MS);

@@ -4,7 +4,7 @@ import { age, bytes, clock, count, element, fill, find, say, seconds, whole } fr
 
 const ROWS = 8;
 
-// A cell is a text, or a list of its classes and what it has. `remark` stands below the rows, or in their place.
+// A cell is a text, or an array of its classes and its children. `remark` is shown below the rows, or instead of them.
 function table(id, heads, rows, remark) {
   const cell = (name) => (content) => (Array.isArray(content) ? element(name, ...content) : element(name, "", content));
   const head = element("tr", "", ...(rows.length ? heads : heads.slice(0, 1)).map(cell("th")));

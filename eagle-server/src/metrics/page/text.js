@@ -17,7 +17,7 @@ export function shape(name, attributes, ...children) {
   return made;
 }
 
-// Replaces what `parent` has, unless the reader has selected some of it to copy it.
+// Replaces the children of `parent`, unless the user has selected text in it for copying.
 export function fill(parent, ...children) {
   const selection = getSelection();
   if (selection.isCollapsed || !parent.contains(selection.anchorNode)) parent.replaceChildren(...children.filter(Boolean));

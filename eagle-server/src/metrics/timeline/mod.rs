@@ -9,8 +9,8 @@
 //!   mark    | number u64 | time u64 | tone u8 | length u8 | text | checksum u32 |
 //! ```
 //!
-//! Numbers are little-endian, times are Unix seconds. A new record overwrites the oldest of its ring. One whose checksum
-//! is wrong does not exist, so the file needs no sync and no order of writes. A file of another format is begun anew.
+//! Numbers are little-endian, times are Unix seconds. A new record overwrites the oldest of its ring. A record with a
+//! wrong checksum is ignored, so the file needs no sync and no order of writes. A file of another format is reset.
 
 mod file;
 
@@ -57,11 +57,12 @@ pub const SAMPLE_S: u64 = 2;
 
 /// The spans that are kept, each with the time between its points: seconds.
 const SPANS: [(u64, u64); 4] = [(900, SAMPLE_S), (3600, 10), (21_600, 60), (86_400, 240)];
-/// Places for the points of each span.
+/// The capacity of each span's ring of points.
 const POINTS_MAX: usize = 451;
 const POINT_BYTES: usize = 8 + 4 + 4 * FIGURES.len() + CHECKSUM_BYTES;
 
-/// Places in each of the two rings of marks. Snapshots have their own, or they would push out all others.
+/// The capacity of each of the two rings of marks. Routine marks (snapshots) have their own ring, so that they do not
+/// displace the others.
 const MARKS_MAX: usize = 192;
 const TEXT_BYTES_MAX: usize = 234;
 const MARK_BYTES: usize = 8 + 8 + 1 + 1 + TEXT_BYTES_MAX + CHECKSUM_BYTES;
@@ -70,7 +71,7 @@ const CHECKSUM_BYTES: usize = 4;
 const MARKS_AT: usize = MAGIC.len() + SPANS.len() * POINTS_MAX * POINT_BYTES;
 const BYTES: usize = MARKS_AT + 2 * MARKS_MAX * MARK_BYTES;
 
-/// What kind of news a mark is.
+/// The severity of a mark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Tone {
@@ -89,17 +90,17 @@ const TONES: [Tone; 5] = [
     Tone::Critical,
 ];
 
-/// Something that happened.
+/// An event on the timeline.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Mark {
-    /// Counts all marks, from 1.
+    /// The sequence number among all marks, from 1.
     pub number: u64,
     pub at_s: u64,
     pub tone: Tone,
     pub text: String,
 }
 
-/// What is known of the last `span_s` seconds, oldest first.
+/// The points and marks of the last `span_s` seconds, oldest first.
 #[derive(Debug, Serialize)]
 pub struct Excerpt {
     pub span_s: u64,
@@ -110,7 +111,7 @@ pub struct Excerpt {
     pub marks: Vec<Mark>,
 }
 
-/// Bytes that have changed, and their place.
+/// The offset of changed bytes, and those bytes.
 pub type Change = (usize, Vec<u8>);
 
 pub struct Timeline {
@@ -220,7 +221,7 @@ impl Timeline {
         })
     }
 
-    /// A record without its checksum, if that is right.
+    /// A record without its checksum; `None` if the checksum is wrong.
     fn get(&self, at: usize, len: usize) -> Option<&[u8]> {
         let (record, sum) = self.bytes[at..at + len].split_last_chunk()?;
         (*sum == checksum(record)).then_some(record)

@@ -25,30 +25,30 @@ use tokio::time::{Instant, timeout_at};
 /// The most bytes that a client may send during its handshake.
 const RECEIVED_BYTES_MAX: usize = 128 << 10;
 
-/// How long a client may be silent before its handshake. Some libraries connect ahead, and shake hands with their first
-/// request.
+/// How long a client may be silent before its handshake. Some libraries connect early, and start the handshake only
+/// with their first request.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
 /// The most bytes of one read.
 const READ_BYTES: usize = 4096;
 
-/// A handshake in progress. It does no input or output itself, but for [`Handshake::run`].
+/// A handshake in progress. It does no I/O itself, except in [`Handshake::run`].
 pub struct Handshake {
     connection: UnbufferedServerConnection,
-    /// Received, and not yet used up. rustls has been shown the bytes before `shown`.
+    /// Bytes received and not yet consumed. rustls has been given the bytes before `shown`.
     incoming: Vec<u8>,
     shown: usize,
     received_bytes: usize,
-    /// To be sent, even after an error.
+    /// Bytes to send to the client, even after an error.
     pub outgoing: Vec<u8>,
 }
 
 /// A client whose handshake is complete.
 pub struct Accepted {
     pub records: Records,
-    /// It has resumed a session.
+    /// The client has resumed a session.
     pub is_resumed: bool,
-    /// Its certificate, if it has shown one. That was verified.
+    /// The client's verified certificate, if it presented one.
     certificate: Option<CertificateDer<'static>>,
 }
 
@@ -64,7 +64,7 @@ impl Handshake {
         })
     }
 
-    /// Makes the whole handshake. Returns `None` if the client leaves without a word, as probes of the port do.
+    /// Runs the whole handshake. Returns `None` if the client disconnects without sending anything, as port probes do.
     ///
     /// A step may take a millisecond, for a signature. The handshakes of a thread share `turns`, which has one permit:
     /// between any two steps the thread serves its other clients. The time limit does not count the wait for a turn.
@@ -73,7 +73,7 @@ impl Handshake {
         socket: &mut TcpStream,
         turns: &Semaphore,
     ) -> io::Result<Option<Accepted>> {
-        // Unlike a wait for readiness, this never ends without a cause.
+        // Unlike a wait for readiness, `peek` has no spurious wake-ups.
         let begun = timeout_at(Instant::now() + SILENCE_MAX, socket.peek(&mut [0])).await;
         if !matches!(begun.map_err(|_| silent())?, Ok(1)) {
             return Ok(None);
@@ -109,7 +109,7 @@ impl Handshake {
         }
     }
 
-    /// Takes bytes of the client. Returns whether the handshake is complete.
+    /// Processes bytes from the client. Returns whether the handshake is complete.
     pub fn receive(&mut self, bytes: &[u8]) -> io::Result<bool> {
         self.received_bytes += bytes.len();
         if self.received_bytes > RECEIVED_BYTES_MAX {
@@ -117,7 +117,7 @@ impl Handshake {
         }
         self.incoming.extend_from_slice(bytes);
         self.advance().map_err(|error| {
-            // The alert that tells the client.
+            // Queue the alert that tells the client about the error.
             while self.connection.wants_write() && self.step().is_ok() {}
             explained(&error)
         })

@@ -11,7 +11,7 @@ pub(super) struct Numbered<C: ?Sized> {
     pub next: u64,
 }
 
-/// The secrets of one direction, and the sequence number of its next record.
+/// The sequence number of the next record in one direction, and that direction's secrets.
 type Secrets = (u64, ConnectionTrafficSecrets);
 
 /// Makes the ciphers of a connection.

@@ -1,4 +1,4 @@
-//! What a client sends: from records to the bytes of requests.
+//! The incoming direction: decrypts a client's records into the bytes of requests.
 
 use super::keys::{KEY_UPDATE, Keys, Numbered};
 use rustls::crypto::cipher::{InboundOpaqueMessage, MessageDecrypter};
@@ -16,7 +16,8 @@ pub const RECORD_BYTES_MAX: usize = HEADER_BYTES + (16 << 10) + 2048;
 /// The most bytes of one read from the socket.
 const READ_BYTES_MAX: usize = 64 << 10;
 
-/// The most records in a row that have nothing for the reader. Otherwise a client could keep its thread busy with them.
+/// The most consecutive records without application data. Without a limit, a client could keep its thread busy with
+/// them.
 const EMPTY_RECORDS_MAX: u32 = 32;
 
 thread_local! {
@@ -41,9 +42,10 @@ pub(super) fn record_len(bytes: &[u8]) -> Result<Option<usize>, Error> {
 
 /// Why nothing more will be read.
 pub(super) enum End {
-    /// The client has said goodbye, or closed its socket.
+    /// The client has sent `close_notify` or closed its socket.
     Closed,
-    /// The client has broken the protocol, and is to be sent this alert; or it has sent one.
+    /// The client has violated the protocol and must be sent this alert; or, with `None`, no alert is due, as when the
+    /// client sent one itself.
     Failed(Error, Option<AlertDescription>),
 }
 
@@ -63,7 +65,7 @@ pub(super) struct Opener {
     key: Numbered<dyn MessageDecrypter>,
     /// The start of a record whose end has not arrived.
     partial: Vec<u8>,
-    /// Decrypted bytes for which the reader had no room. It has taken those before `taken`.
+    /// Decrypted bytes that did not fit into the reader's buffer. The reader has taken those before `taken`.
     unread: Zeroizing<Vec<u8>>,
     taken: usize,
     empty_records: u32,
@@ -71,12 +73,12 @@ pub(super) struct Opener {
     is_socket_empty: bool,
     /// The client wants us to change our key before we send more.
     pub is_update_asked: bool,
-    /// It comes after `unread`.
+    /// The end of the stream, which is reported only after `unread` is consumed.
     pub end: Option<End>,
 }
 
 impl Opener {
-    /// `early` has arrived behind the handshake.
+    /// `early` has the bytes that arrived right after the handshake.
     pub fn new(key: Numbered<dyn MessageDecrypter>, keys: &mut Keys, early: &mut [u8]) -> Opener {
         let mut opener = Opener {
             key,
@@ -175,7 +177,8 @@ impl Opener {
                     sink(now);
                     given += now.len();
                     if !later.is_empty() && self.unread.is_empty() {
-                        // Once for all: a buffer that grew would leave copies behind.
+                        // Reserve for all remaining records at once: a buffer that grew would leave unwiped copies
+                        // behind.
                         self.unread.reserve_exact(left);
                     }
                     self.unread.extend_from_slice(later);
@@ -190,7 +193,7 @@ impl Opener {
         given
     }
 
-    /// Decrypts one record in place. Returns what it has for the reader.
+    /// Decrypts one record in place. Returns its application data, if any.
     fn open<'a>(&mut self, keys: &mut Keys, record: &'a mut [u8]) -> Result<&'a [u8], End> {
         let (header, payload) = record.split_at_mut(HEADER_BYTES);
         let kind = ContentType::from(header[0]);
@@ -213,7 +216,7 @@ impl Opener {
         Ok(&[])
     }
 
-    /// Acts on a record that has nothing for the reader.
+    /// Handles a record without application data.
     fn obey(&mut self, keys: &mut Keys, kind: ContentType, payload: &[u8]) -> Result<(), End> {
         const WARNING: u8 = 1;
         match (kind, payload) {

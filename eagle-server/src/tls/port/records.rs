@@ -38,7 +38,7 @@ impl Directions {
 }
 
 impl Records {
-    /// `early` has arrived behind the handshake.
+    /// `early` has the bytes that arrived right after the handshake.
     pub(super) fn new(
         mut keys: Keys,
         secrets: ExtractedSecrets,
@@ -65,7 +65,7 @@ impl Records {
         opener.read(keys, socket, room, sink)
     }
 
-    /// Whether a read would return without asking the socket. Then do not wait for the socket.
+    /// Whether a read would return without reading from the socket. If so, the caller must not wait for the socket.
     pub fn has_unread(&self) -> bool {
         self.0.lock().opener.has_unread()
     }
@@ -75,8 +75,8 @@ impl Records {
         self.0.lock().opener.is_drained()
     }
 
-    /// Encrypts the start of `plain` and writes it to `socket`. Returns how many plain bytes the socket has now, or
-    /// its error.
+    /// Encrypts the start of `plain` and writes it to `socket`. Returns how many plain bytes this call has completely
+    /// sent, or the socket's error.
     pub fn write(
         &self,
         mut socket: impl FnMut(&[u8]) -> io::Result<usize>,
@@ -95,17 +95,19 @@ impl Records {
         }
     }
 
-    /// The first half of a write: lets `send` have the encrypted bytes to send next. It gets none if a write would fail.
+    /// The first half of a write: calls `send` with the encrypted bytes to send next. They are empty if a write would
+    /// fail.
     pub fn with_sealed<T>(&self, plain: &[u8], send: impl FnOnce(&[u8]) -> T) -> T {
         send(self.0.lock().seal(plain).unwrap_or_default())
     }
 
-    /// The second half: the socket has taken `count` of those bytes. Returns how many plain bytes it has now.
+    /// The second half of a write: the socket has taken `count` encrypted bytes. Returns how many plain bytes are now
+    /// completely sent.
     pub fn note_sent(&self, count: usize) -> usize {
         self.0.lock().sealer.note_sent(count)
     }
 
-    /// Ends the connection. Returns the record that tells the client, and why, if there is one to send.
+    /// Ends the connection. Returns the alert record that tells the client why, if there is one to send.
     pub fn close(&self) -> Option<Vec<u8>> {
         let mut directions = self.0.lock();
         let alert = match directions.opener.end {
@@ -116,7 +118,7 @@ impl Records {
         directions.sealer.close(alert)
     }
 
-    /// The client shall learn of the end only from the socket.
+    /// Suppresses `close_notify`, so that the client sees only the socket close.
     pub fn omit_goodbye(&self) {
         self.0.lock().says_goodbye = false;
     }
@@ -130,7 +132,7 @@ impl Records {
     }
 }
 
-/// A socket that does not block, read and written through its records if it has any.
+/// A non-blocking socket, read and written through TLS records if the connection has TLS.
 pub struct Wire<'a> {
     pub socket: &'a Socket,
     pub records: Option<&'a Records>,

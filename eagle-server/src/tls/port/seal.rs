@@ -1,4 +1,4 @@
-//! What a client is sent: from the bytes of replies to records.
+//! The outgoing direction: encrypts the bytes of replies into records.
 
 use super::keys::{KEY_UPDATE, Keys, Numbered};
 use rustls::crypto::cipher::{MessageEncrypter, OutboundPlainMessage};
@@ -15,10 +15,10 @@ pub(super) struct Sealer {
     key: Numbered<dyn MessageEncrypter>,
     /// How many more blocks of 16 bytes the key may encrypt.
     pub blocks_left: u64,
-    /// Records that the socket has not taken whole. It has taken the bytes before `sent`.
+    /// Records that are not yet completely sent. The socket has taken the bytes before `sent`.
     records: Vec<u8>,
     sent: usize,
-    /// How many of the writer's bytes are in `records`.
+    /// How many plain bytes are encrypted in `records`.
     covered: usize,
     /// Nothing more may be sent.
     pub is_closed: bool,
@@ -42,7 +42,7 @@ impl Sealer {
     }
 
     /// Encrypts the start of `plain`, unless that was done before and the socket has not taken all of it. If
-    /// `is_update_asked`, it changes the key first and resets that.
+    /// `is_update_asked`, changes the key first and clears the flag.
     pub fn seal(
         &mut self,
         keys: &mut Keys,
@@ -72,7 +72,7 @@ impl Sealer {
         Ok(())
     }
 
-    /// The socket has taken `count` of the unsent bytes. Returns how many of the writer's bytes are sent by that: none
+    /// Records that the socket has taken `count` of the unsent bytes. Returns how many plain bytes are now sent: none
     /// until all records are.
     pub fn note_sent(&mut self, count: usize) -> usize {
         self.sent += count;
@@ -83,7 +83,7 @@ impl Sealer {
         std::mem::take(&mut self.covered)
     }
 
-    /// Ends the connection with an alert. Returns its record, unless others are still in the way.
+    /// Ends the connection with an alert. Returns its record, unless earlier records are still unsent.
     pub fn close(&mut self, alert: AlertDescription) -> Option<Vec<u8>> {
         if std::mem::replace(&mut self.is_closed, true) || !self.records.is_empty() {
             return None;

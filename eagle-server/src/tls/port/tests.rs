@@ -12,7 +12,7 @@ use trial::{good_client, hear, misbehave, read_all, sent_by, shake_hands};
 #[path = "trial.rs"]
 mod trial;
 
-/// Places among the suites of [`good_client`].
+/// Indexes into the suites of [`good_client`].
 const TLS13_AES: u8 = 0;
 const TLS12_AES: u8 = 3;
 
@@ -26,7 +26,8 @@ fn bytes_of(len: usize) -> Vec<u8> {
     (0..len).map(|at| (at % 251) as u8).collect()
 }
 
-/// Writes all of `plain` to a socket that takes `cut` bytes, and is then full for one call. Returns what it has got.
+/// Writes all of `plain` to a socket that takes `cut` bytes, and is then full for one call. Returns the bytes that the
+/// socket received.
 fn write_all(records: &Records, mut plain: &[u8], cut: usize) -> Vec<u8> {
     let (mut sent, mut is_full) = (Vec::new(), true);
     while !plain.is_empty() {

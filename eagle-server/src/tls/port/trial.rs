@@ -1,5 +1,5 @@
-//! A client in memory that sends what it likes, and what must hold whatever that is. The property tests and the fuzz
-//! target `tls_client` share it, so it uses only what is public.
+//! An in-memory client that sends arbitrary input, and the invariants that must hold for any input. The property tests
+//! and the fuzz target `tls_client` share this file, so it uses only public items.
 
 use super::{Accepted, Acceptor, Config, Handshake, Live, LiveTls, Records};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -99,19 +99,20 @@ pub fn sent_by(client: &mut ClientConnection) -> Vec<u8> {
     bytes
 }
 
-/// Gives the client bytes of the server. Returns what they have for its reader.
+/// Feeds the server's bytes to the client. Returns the decrypted application data.
 pub fn hear(client: &mut ClientConnection, mut bytes: &[u8]) -> Vec<u8> {
     let mut plain = Vec::new();
     while !bytes.is_empty() {
         client.read_tls(&mut bytes).unwrap();
         client.process_new_packets().unwrap();
-        // It fails when there is no more.
+        // The read fails when no more data is available.
         let _ = io::Read::read_to_end(&mut client.reader(), &mut plain);
     }
     plain
 }
 
-/// Makes a handshake whose bytes arrive in pieces of `cut`. Also returns those that the client has sent behind it.
+/// Runs a handshake whose bytes arrive in pieces of `cut`. Also returns the bytes that the client sent after the
+/// handshake.
 pub fn shake_hands(client: &mut ClientConnection, cut: usize) -> io::Result<(Accepted, Vec<u8>)> {
     let mut handshake = Handshake::new(&WORLD.acceptor)?;
     loop {
@@ -128,8 +129,8 @@ pub fn shake_hands(client: &mut ClientConnection, cut: usize) -> io::Result<(Acc
     }
 }
 
-/// Reads all that `bytes` have, which arrive in pieces of `cut`, into buffers of `room`. Also returns whether the stream
-/// is still open.
+/// Decrypts all of `bytes`, which arrive in pieces of `cut`, into buffers of `room`. Also returns whether the stream is
+/// still open.
 pub fn read_all(records: &Records, mut bytes: &[u8], cut: usize, room: usize) -> (Vec<u8>, bool) {
     let mut plain = Vec::new();
     loop {
@@ -160,7 +161,7 @@ pub fn misbehave(input: &[u8]) {
     }
 }
 
-/// Changes a byte for each three of `changes`.
+/// Corrupts one byte for every three bytes of `changes`: two give the position, and one the bits to flip.
 fn spoil(bytes: &mut [u8], changes: &[u8]) {
     for change in changes.chunks_exact(3) {
         let at = usize::from(u16::from_le_bytes([change[0], change[1]])) % bytes.len();
@@ -181,7 +182,7 @@ fn spoil_greeting(suite: u8, cut: usize, rest: &[u8]) {
     assert!(!outcomes.any(|is_complete| is_complete));
 }
 
-/// A client is accepted only with what the authorities have signed.
+/// A client is accepted only if the signed parts of its certificates are intact.
 fn spoil_chain(suite: u8, changes: &[u8]) {
     /// The end of a certificate, which has the signature and is not signed.
     const UNSIGNED_BYTES_MAX: usize = 90;
@@ -196,7 +197,7 @@ fn spoil_chain(suite: u8, changes: &[u8]) {
     assert!(is_accepted || chain != WORLD.chain);
 }
 
-/// Whatever happens to records on their way, the reader gets only the start of what was sent.
+/// However records are corrupted in transit, the reader gets only a prefix of the data that was sent.
 fn spoil_records(suite: u8, cut: usize, changes: &[u8]) {
     let mut client = good_client(suite);
     let (accepted, _) = shake_hands(&mut client, usize::MAX).unwrap();
@@ -209,8 +210,8 @@ fn spoil_records(suite: u8, cut: usize, changes: &[u8]) {
     assert!(plain.starts_with(&read_all(&accepted.records, &bytes, cut, 64).0));
 }
 
-/// Records of any type and content, well encrypted: each is a type, a length and that many bytes of `rest`. The reader
-/// gets the data up to the first of another type at least, and nothing but data.
+/// Sends correctly encrypted records of any type and content: each is a type, a length and that many bytes of `rest`.
+/// The reader gets only application data, and at least all data before the first record that has none.
 fn send_any_records(suite: u8, cut: usize, mut rest: &[u8]) {
     let mut client = good_client(suite);
     let (accepted, _) = shake_hands(&mut client, usize::MAX).unwrap();

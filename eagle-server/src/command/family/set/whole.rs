@@ -83,7 +83,7 @@ fn sscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if let Some(set) = cx.noted(cx.view.set(cx.db(), key))? {
         let options = ScanOptions::parse(args, Scanned::Set, cx.config.manners())?;
         let mut buffer = itoa::Buffer::new();
-        // What is called a listpack comes whole, as it does there.
+        // As in Redis, SSCAN returns a listpack set in one reply.
         let is_whole = cursor == 0 && is_listpack_set(cx, &set);
         let count = if is_whole { usize::MAX } else { options.count };
         next = set.scan(cursor, count, &mut |member| {

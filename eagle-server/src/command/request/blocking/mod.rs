@@ -211,7 +211,7 @@ pub(in crate::command) fn note_ready(
     }
 }
 
-/// Leaves those of the keys that somebody waits for to a worker: what made them ready was no command, or one half of one.
+/// Queues ready keys for a worker, which unblocks their clients. For changes made outside a whole command.
 pub fn post_ready(node: &Node, committed: &Committed<'_>) {
     let mut ready = Vec::new();
     note_ready(node, committed, &mut ready);

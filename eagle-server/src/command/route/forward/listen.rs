@@ -105,7 +105,7 @@ fn events_elsewhere(node: &Node, kinds: &[EventChannel]) -> Vec<Subject> {
     others_with_keys(node).into_iter().flat_map(of).collect()
 }
 
-/// All other nodes that have keys, but for the one that this one copies.
+/// All reachable nodes that own slots, except this node and its primary.
 pub(super) fn others_with_keys(node: &Node) -> Vec<Address> {
     let Some(cluster) = &node.cluster else {
         return Vec::new();

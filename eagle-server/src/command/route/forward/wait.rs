@@ -42,7 +42,7 @@ use tokio::time::{Instant, sleep};
 
 /// How long the former owner of a slot may take to say that it is, or to hand over what it has given away before.
 pub(super) const MOVE_GRACE: Duration = Duration::from_secs(1);
-/// Refusals that are followed at once; later ones a little later.
+/// How many redirections are followed without a delay; later ones are followed after a short pause.
 const HOPS_AT_ONCE: u32 = 2;
 
 /// Where a command's timeout stands.
