@@ -27,6 +27,8 @@ pub(super) struct Copies {
     doomed: Option<(SlotSet, Round)>,
     /// Slots whose deletion has begun, and was logged. Deletion is requested again as long as they have keys.
     deleting: SlotSet,
+    /// On a primary: unmarked slots that another node has claimed, whose keys may not all be deleted yet.
+    lost: SlotSet,
 }
 
 impl Copies {
@@ -102,7 +104,10 @@ impl ClusterState {
 
     /// This node has become a replica. `keeps_data`: its new primary continues its data.
     pub(super) fn forget_copies(&mut self, keeps_data: bool) {
-        let marked = keeps_data.then(|| self.copies_in_use());
+        // A replica deletes no keys, so a deletion that is under way stops here. The marks resume it after an election.
+        let mut marked = self.copies_in_use();
+        marked.union_with(&self.moves.copies.lost);
+        let marked = keeps_data.then_some(marked);
         self.moves.copies = Copies::default();
         self.replace_marks(marked.unwrap_or_default());
     }
@@ -188,6 +193,9 @@ impl ClusterState {
             let level = [LogLevel::Warning, LogLevel::Verbose][usize::from(is_expected)];
             let text = format!("Node {id} has claimed {count} of my slots: deleting their keys.");
             self.log(level, text);
+            if !is_expected {
+                self.moves.copies.lost.union_with(&lost);
+            }
             self.effect(Effect::SlotsLost(lost));
         }
     }
@@ -212,6 +220,7 @@ impl ClusterState {
     pub(super) fn note_set_slot(&mut self, slot: u16) {
         let slots: SlotSet = [slot].into_iter().collect();
         self.stop_defending(&slots);
+        self.moves.copies.lost.remove(slot);
         let comes = self.me().slots.contains(slot) || self.slots.importing_from.contains_key(&slot);
         if comes && self.copies().contains(slot) {
             self.unmark_copies(&slots);

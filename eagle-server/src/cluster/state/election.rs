@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 /// The delay of the best replica, while it waits to hear from its siblings: a fixed part, and a random one in case
 /// two replicas consider themselves the best.
 const DELAY_BEST_MS: (u64, u64) = (200, 200);
-/// The delay of the others, plus [`DELAY_PER_RANK_MS`] for each better replica.
+/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica.
 const DELAY_MS: (u64, u64) = (500, 500);
 const DELAY_PER_RANK_MS: u64 = 1000;
 const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
@@ -151,7 +151,7 @@ impl ClusterState {
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())
     }
 
-    /// How many of them go first: those that have more data, or the same amount and a smaller ID.
+    /// How many rivals go first: those that have more data, or the same amount and a smaller ID.
     fn rank(&self, primary: NodeKey) -> usize {
         let mine = (self.replication.offset, std::cmp::Reverse(self.my_id()));
         let place = |node: &Node| (node.offset, std::cmp::Reverse(node.id));
@@ -168,7 +168,7 @@ impl ClusterState {
         }
     }
 
-    /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. It may be
+    /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. The primary may be
     /// about to take that epoch (`raise.rs`), and would then take its slots back from the winner.
     pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header, is_ping: bool) {
         let known = header.current_epoch;

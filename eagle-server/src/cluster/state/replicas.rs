@@ -93,7 +93,7 @@ impl ClusterState {
     pub(super) fn attach_replica(&mut self, replica: NodeKey, primary: NodeKey) {
         self.detach_replica(replica);
         self.node_mut(replica).primary = Some(primary);
-        // It is no successor any more, and needs none.
+        // A replica succeeds no node, and has no successor.
         for node in self
             .nodes
             .values_mut()
@@ -145,7 +145,7 @@ impl ClusterState {
         }
         self.forget_copies(has_my_data);
         if !has_my_data {
-            // By any other offset, clients would be sent here before the data are.
+            // With any other offset, other nodes would list this replica for clients before it has the data.
             self.replication.offset = 0;
         }
         self.attach_replica(self.myself, primary);
@@ -160,7 +160,7 @@ impl ClusterState {
         self.broadcast_pong();
     }
 
-    /// Has this node connect to its primary, at the port of the kind that replication speaks.
+    /// Connects this node to its primary, at the TLS port if replication uses TLS.
     pub(super) fn follow(&mut self, primary: NodeKey, has_my_data: bool) {
         let node = self.node(primary);
         let ports = node.announced(self.config.tls_cluster).ports;

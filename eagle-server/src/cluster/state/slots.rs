@@ -165,11 +165,22 @@ impl ClusterState {
         if !taken_from_us.is_empty() {
             self.distrust_answers();
         }
-        let all_is_ours = taken_from_us.len() == claimed.len();
+        self.act_on_taken(my_primary, claimant, &taken_from_us, claimed.len());
+    }
+
+    /// Decides this node's role after `claimant`, which claims `claimed_count` slots, has taken these from its shard.
+    fn act_on_taken(
+        &mut self,
+        my_primary: NodeKey,
+        claimant: NodeKey,
+        taken_from_us: &SlotSet,
+        claimed_count: usize,
+    ) {
+        let all_is_ours = taken_from_us.len() == claimed_count;
         let is_other_shard = self.shard_of(claimant) != self.shard_of(self.myself);
         // On a primary: its import has failed after the claim, and may begin again. On a replica: the slots are moving, and
-        // it goes wherever its primary goes.
-        let were_copies = is_other_shard && self.copies_in_use().contains_all(&taken_from_us);
+        // the replica goes wherever its primary goes.
+        let were_copies = is_other_shard && self.copies_in_use().contains_all(taken_from_us);
         // A node that cannot replicate must not count as a replica. Otherwise a spare replica would not move where it
         // is needed.
         let has_lost_all = self.config.can_replicate
@@ -179,14 +190,14 @@ impl ClusterState {
         let were_moving = self
             .moves()
             .iter()
-            .any(|one| one.slots.intersects(&taken_from_us));
+            .any(|one| one.slots.intersects(taken_from_us));
         let may_be_replaced = were_moving || self.node(my_primary).is_failed();
         let successor = (has_lost_all && may_be_replaced)
             .then(|| self.successor_of(my_primary))
             .flatten();
         let follow =
             has_lost_all && !were_copies && (self.config.allow_replica_migration || all_is_ours);
-        // Unless another replica has replaced the primary, with whom the moves go on.
+        // Open slots stay open if another replica has replaced the primary, as the migrations continue with that node.
         let keeps_open_slots = follow && all_is_ours && self.me().is_replica();
         if let Some(primary) = successor.or(follow.then_some(claimant)) {
             let id = self.node(primary).id;
@@ -198,7 +209,7 @@ impl ClusterState {
         } else if self.me().is_primary() {
             self.note_lost(taken_from_us.clone(), claimant);
         } else if !self.follow_primary_of_primary() && is_other_shard && !taken_from_us.is_empty() {
-            self.mark_copies(&taken_from_us);
+            self.mark_copies(taken_from_us);
         }
         if !keeps_open_slots {
             (self.slots.migrating_to).retain(|slot, _| !taken_from_us.contains(*slot));
@@ -222,7 +233,7 @@ impl ClusterState {
         }
     }
 
-    /// The same on a given link.
+    /// Like [`Self::correct_stale_claim`], on a given link.
     pub(super) fn correct_on(&mut self, link: LinkId, sender: NodeKey, header: &Header) {
         let mut foreign = header.slots.clone();
         foreign.subtract(&self.node(sender).slots);

@@ -373,3 +373,21 @@ fn a_primary_saves_a_new_replica_before_it_answers() {
     });
     assert!(saved.is_some_and(|text| text.contains(&format!("slave {me}"))));
 }
+
+#[test]
+fn a_primary_that_is_replaced_while_it_deletes_a_slot_hides_the_rest() {
+    let mut bench = three_voters();
+    let mut successor = header(b's', 0, 0..0);
+    (successor.primary, successor.flags) = (Some(bench.state.my_id()), NodeFlags::REPLICA);
+    bench.join(&successor);
+    let claimant = &mut bench.peers[0].header;
+    (claimant.config_epoch, claimant.current_epoch) = (7, 7);
+    claimant.slots.insert(99);
+    let taken: SlotSet = [99].into_iter().collect();
+    assert_eq!(lost(&bench.say(0, &ping())), Some(taken.clone()));
+    let place = bench.peers.len() - 1;
+    bench.peers[place].header = header(b's', 8, 0..99);
+    bench.say(place, &ping());
+    assert!(!bench.state.my_claim().0);
+    assert_eq!(bench.state.hidden_slots(), taken);
+}
