@@ -1,8 +1,8 @@
 //! Metrics of memory and files: eviction, the last snapshot, the append-only files.
 
-use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
-use crate::persist::aof::Mode;
+use eagle_metrics::export::{Exposition, MetricKind};
+use eagle_persist::aof::Mode;
 use std::sync::atomic::Ordering;
 
 pub(super) fn memory(page: &mut Exposition, node: &Node) {

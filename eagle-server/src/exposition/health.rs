@@ -1,9 +1,9 @@
 //! Metrics of the server's health, and of the room on its disks.
 
 use crate::command::health;
-use crate::metrics::export::{Exposition, MetricKind};
-use crate::metrics::health::{DiskSpace, Judgement, Level, Reason};
 use crate::node::Node;
+use eagle_metrics::export::{Exposition, MetricKind};
+use eagle_metrics::health::{DiskSpace, Judgement, Level, Reason};
 
 /// The judgement, also while there is no node yet.
 pub(super) fn judge(node: Option<&Node>) -> Judgement {

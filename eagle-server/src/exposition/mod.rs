@@ -7,16 +7,16 @@ mod paging;
 mod replication;
 mod tls;
 
-use crate::cluster::SLOT_COUNT;
 use crate::command::{self, pool_file};
-use crate::config::Config;
-use crate::config::command_line::REDIS_VERSION;
-use crate::metrics::export::{Exposition, MetricKind};
-use crate::metrics::http::{Monitoring, Pages};
-use crate::metrics::{CommandTotals, Counter, WorkerStats, process};
 use crate::node::Node;
-use crate::tls::LiveTls;
+use eagle_base::config::Config;
+use eagle_base::config::command_line::REDIS_VERSION;
+use eagle_cluster::SLOT_COUNT;
 use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::export::{Exposition, MetricKind};
+use eagle_metrics::http::{Monitoring, Pages};
+use eagle_metrics::{CommandTotals, Counter, WorkerStats, process};
+use eagle_tls::LiveTls;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 

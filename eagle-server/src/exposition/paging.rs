@@ -1,7 +1,7 @@
 //! Metrics of a pool that is larger than its memory, and of its disk.
 
-use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
+use eagle_metrics::export::{Exposition, MetricKind};
 use std::sync::atomic::Ordering;
 
 pub(super) fn paging(page: &mut Exposition, node: &Node) {

@@ -1,9 +1,9 @@
 //! Metrics of replication: the primary of this node, and its replicas.
 
-use crate::clock::unix_ms;
-use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
 use crate::repl::{Phase, Replica};
+use eagle_base::clock::unix_ms;
+use eagle_metrics::export::{Exposition, MetricKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

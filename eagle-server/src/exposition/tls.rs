@@ -1,8 +1,8 @@
 //! Metrics of TLS. There are none while it is off.
 
-use crate::metrics::export::{Exposition, MetricKind};
 use crate::node::Node;
-use crate::tls::Count;
+use eagle_metrics::export::{Exposition, MetricKind};
+use eagle_tls::Count;
 
 pub(super) fn tls(page: &mut Exposition, node: &Node) {
     let (tally, Some(context)) = (&node.tls.tally, node.tls.context()) else {

@@ -1,13 +1,13 @@
 //! Append-only files at startup: finding them, checking whether the pool has all their data, and loading them.
 
 use crate::command::replay;
-use crate::config::Config;
 use crate::node::Node;
-use crate::persist::aof::written::{Standing, standing};
-use crate::persist::aof::{AofPlace, FoundFiles};
-use crate::persist::load::Marks;
+use eagle_base::config::Config;
 use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
+use eagle_persist::aof::written::{Standing, standing};
+use eagle_persist::aof::{AofPlace, FoundFiles};
+use eagle_persist::load::Marks;
 use std::io;
 use std::sync::Arc;
 

@@ -16,14 +16,14 @@ mod own_pool;
 mod place;
 
 use crate::command::saving::{self, Present};
-use crate::config::Config;
 use crate::node::Node;
-use crate::persist::aof::found_files::ns;
-use crate::persist::lineage::{self, LOADING};
-use crate::persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 use append_only::Files;
+use eagle_base::config::Config;
 use eagle_core::pmem::{MediumKind, Mover, addressable, is_unstored, moved_by, set_aside};
 use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions};
+use eagle_persist::aof::found_files::ns;
+use eagle_persist::lineage::{self, LOADING};
+use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 pub use failure_note::FailureNote;
 pub use place::settle_place;
 use std::fs::File;

@@ -11,10 +11,10 @@
 //! | an unknown file, as the folder was moved | takes it over if it is of such a version | opens it |
 
 use crate::command::saving;
-use crate::config::Config;
-use crate::config::topic::{POOL_NAME, SNAPSHOT_NAME, pool_beside};
-use crate::persist::lineage::is_place;
+use eagle_base::config::Config;
+use eagle_base::config::topic::{POOL_NAME, SNAPSHOT_NAME, pool_beside};
 use eagle_core::pmem::{self, OpenError, Summary};
+use eagle_persist::lineage::is_place;
 use std::io;
 use std::path::{Path, PathBuf};
 

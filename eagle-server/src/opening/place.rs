@@ -6,8 +6,8 @@
 //! | `save`, `appendonly` or a `pool-path` of its own ask for data on the disk | it does not start |
 //! | nothing does: it is a pure cache | the keyspace is in memory alone, as that of redis-server, and the log says so |
 
-use crate::config::topic::pool_beside;
-use crate::config::{Config, Live};
+use eagle_base::config::topic::pool_beside;
+use eagle_base::config::{Config, Live};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
@@ -80,7 +80,7 @@ fn access(path: &Path, access: Access) -> Result<(), Errno> {
 
 /// The error and, if it is about rights, whose file it is.
 fn cause(path: &Path, error: Errno) -> String {
-    let text = crate::config::special::os_error_text(&error.into());
+    let text = eagle_base::config::special::os_error_text(&error.into());
     match path.metadata() {
         Ok(found) if matches!(error, Errno::ACCESS | Errno::PERM) => format!(
             "{text} ({} belongs to user {}, and the server runs as user {})",

@@ -1,13 +1,13 @@
 //! Keyspace events as messages, and who hears them.
 //!
 //! Only the node that has a key sends its events. A client to which the cluster is one server hears those of all nodes: this node
-//! listens there for it, by its [relay](crate::cluster::proxy::Relay). One that lives in a [namespace](crate::cluster::Namespace)
+//! listens there for it, by its [relay](eagle_cluster::proxy::Relay). One that lives in a [namespace](eagle_cluster::Namespace)
 //! hears of the keys in there alone, by the names that it knows.
 
 use super::message::Topic;
 use super::{PublishGuard, Receipt};
-use crate::cluster::parted;
 use crate::session::ClientInfo;
+use eagle_cluster::parted;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
@@ -163,9 +163,9 @@ impl RemoteListeners {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::Namespace;
     use crate::pubsub::Broker;
     use crate::session::EventScope;
+    use eagle_cluster::Namespace;
 
     #[test]
     fn subscriptions_that_may_bring_events_are_known() {

@@ -1,8 +1,8 @@
 //! The messages of pub/sub as clients see them.
 
-use crate::cluster::parted;
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_cluster::parted;
 use eagle_core::resp::{Protocol, Writer};
 
 /// The three kinds of names a client can subscribe to.

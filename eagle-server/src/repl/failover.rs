@@ -1,6 +1,6 @@
 //! The state of a FAILOVER: handing the role of primary over to a replica.
 
-use crate::config::special::PrimaryAddress;
+use eagle_base::config::special::PrimaryAddress;
 use parking_lot::Mutex;
 use std::time::Instant;
 

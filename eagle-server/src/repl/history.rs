@@ -26,10 +26,10 @@
 //! one that is in use elsewhere. Then other bytes follow under the old ID than replicas already have. With a new ID, a
 //! replica continues only if this very pool has all that the replica has. So one ID never names two streams.
 
-use crate::persist::load::StreamPosition;
-use crate::propagation::LabelWord;
-use crate::propagation::label::{self, ID_BYTES, INCOMPLETE_AT, SELECTED_AT};
+use eagle_base::propagation::LabelWord;
+use eagle_base::propagation::label::{self, ID_BYTES, INCOMPLETE_AT, SELECTED_AT};
 use eagle_core::store::{Guard, Keyspace, OutOfSpace, RING_LABEL_BYTES};
+use eagle_persist::load::StreamPosition;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

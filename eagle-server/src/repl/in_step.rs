@@ -14,7 +14,7 @@
 
 use super::replicas::Replicas;
 use super::unsent::Unsent;
-use crate::tls::{Records, Wire};
+use eagle_tls::{Records, Wire};
 use socket2::Socket;
 use std::io::Write;
 use std::sync::Arc;

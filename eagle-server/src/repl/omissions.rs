@@ -7,7 +7,7 @@
 //! The account outlives the connection, as a partial synchronisation continues the old data. If the primary has no
 //! account of a replica that continues, as after a restart or a failover, it searches its keyspace for such keys.
 
-use crate::persist::rdb::{Lack, LeftOut};
+use eagle_rdb::{Lack, LeftOut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! Such a replica logs a command that it does not know and goes on, with other data than its primary has; in a
 //! transaction it drops the whole transaction, and with `propagation-error-behavior panic` it ends. So it gets another
-//! request instead. That has exactly the [same length](crate::propagation::filler): every node counts the same offsets,
+//! request instead. That has exactly the [same length](eagle_base::propagation::filler): every node counts the same offsets,
 //! for WAIT, PSYNC and failover.
 //!
 //! | in the stream | a replica that lacks it gets |
@@ -15,9 +15,9 @@
 //!
 //! A replica that loses something by this is [no full copy](super::omissions).
 
-use crate::persist::rdb::{Format, Lack, LeftOut, VERSION_MAX, VERSION_VALKEY, convert};
-use crate::propagation::filler::{padded_request, stand_in};
-use crate::propagation::{parse_request, request};
+use eagle_base::propagation::filler::{padded_request, stand_in};
+use eagle_base::propagation::{parse_request, request};
+use eagle_rdb::{Format, Lack, LeftOut, VERSION_MAX, VERSION_VALKEY, convert};
 
 /// A request has no form of the same length that the replica can take. Only a snapshot brings it further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

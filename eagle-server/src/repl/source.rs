@@ -3,12 +3,10 @@
 
 use super::omissions::Account;
 use super::recode::{DoesNotFit, Recoder};
-use crate::config::topic::OldestRedis;
-use crate::persist::rdb::{
-    Format, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY,
-};
 use crate::session::ReplicaOffer;
+use eagle_base::config::topic::OldestRedis;
 use eagle_core::store::{Lapped, RingReader};
+use eagle_rdb::{Format, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::Waker;

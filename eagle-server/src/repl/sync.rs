@@ -13,11 +13,11 @@
 use super::history::{History, random_hex_id};
 use super::replicas::{Phase, Replica};
 use super::transfer::{End, Transfer};
-use crate::affinity::Work;
-use crate::persist::rdb::{Format, LeftOut, VERSION_TIMED};
-use crate::persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
 use bytes::Bytes;
+use eagle_base::process::affinity::Work;
 use eagle_core::store::{Keyspace, Snapshot};
+use eagle_persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
+use eagle_rdb::{Format, LeftOut, VERSION_TIMED};
 use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek};

@@ -1,12 +1,12 @@
 //! What the cluster tells this node and its clients, and asks of them.
 
-use crate::clock::unix_ms;
-use crate::cluster;
 use crate::command;
-use crate::config::special::PrimaryAddress;
 use crate::node::Node;
 use crate::repl::{LinkPhase, Recast};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::clock::unix_ms;
+use eagle_base::config::special::PrimaryAddress;
+use eagle_cluster as cluster;
 use eagle_core::store::Access;
 use std::sync::Weak;
 use std::time::Duration;

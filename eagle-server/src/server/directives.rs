@@ -1,11 +1,11 @@
 //! Passes directives on to the keyspace and the other parts of a node, at the start and when they change.
 
-use crate::cluster;
 use crate::command;
-use crate::config::Config;
-use crate::config::special::EventClasses;
-use crate::log;
 use crate::node::Node;
+use eagle_base::config::Config;
+use eagle_base::config::special::EventClasses;
+use eagle_base::log;
+use eagle_cluster as cluster;
 use eagle_core::store::Keyspace;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,16 +1,16 @@
 //! Puts a node together from its parts.
 
-use crate::acl::Acl;
-use crate::clock::unix_ms;
-use crate::cluster::Cluster;
 use crate::command;
 use crate::command::bulk;
-use crate::config::Live;
-use crate::metrics::{SlotStats, Stats};
 use crate::node::{Node, random_hex_id};
-use crate::persist::aof::AppendLog;
 use crate::repl::{History, Replicas};
+use eagle_acl::Acl;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::Live;
+use eagle_cluster::Cluster;
 use eagle_core::store::{Keyspace, OpenReport};
+use eagle_metrics::{SlotStats, Stats};
+use eagle_persist::aof::AppendLog;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ impl Node {
             tap: Default::default(),
             sources: command::SOURCES,
             latency: Default::default(),
-            scripts: crate::script::Shared::new(manners),
+            scripts: eagle_script::Shared::new(manners),
             rates: Default::default(),
             used_peak: Default::default(),
             shutdown: Default::default(),

@@ -1,7 +1,7 @@
 //! What the process has from the system: its limit of open files, and its PID file.
 
-use crate::config::{Config, Live};
-use crate::reconfigure::own_descriptors;
+use eagle_base::config::{Config, Live};
+use eagle_base::process::reconfigure::own_descriptors;
 
 /// Raises the limit of open files for `maxclients` and the server's own needs. If the system does not allow enough,
 /// lowers `maxclients`: a client without a file descriptor would wait forever.

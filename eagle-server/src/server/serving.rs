@@ -1,18 +1,18 @@
 //! From the first listener to the last thread: loading, serving, and the order in which all work ends.
 
-use crate::clock::unix_ms;
-use crate::cluster;
+use crate::background::cron;
 use crate::command;
 use crate::command::append_log;
-use crate::config::Config;
-use crate::cron;
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
 use crate::opening::Source;
-use crate::reconfigure::worker_count;
-use crate::service_manager::ServiceManager;
+use crate::server::service_manager::ServiceManager;
+use crate::server::signals;
 use crate::session::{PauseMode, PausedBy};
-use crate::signals;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::Config;
+use eagle_base::process::reconfigure::worker_count;
+use eagle_cluster as cluster;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

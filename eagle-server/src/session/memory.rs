@@ -6,7 +6,7 @@
 
 use super::hangup::hung_up;
 use super::{ClientInfo, ClientKind, Registry};
-use crate::config::OutputLimits;
+use eagle_base::config::OutputLimits;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::sync::atomic::{
@@ -163,7 +163,7 @@ impl Registry {
                 "Evicting client: id={} addr={} name={} tot-mem={bytes}",
                 client.id,
                 client.addr,
-                crate::log::user_data(client.name())
+                eagle_base::log::user_data(client.name())
             );
             self.memory.evicted.fetch_add(1, RELAXED);
         }

@@ -5,11 +5,11 @@ use super::hangup::hung_up;
 use super::memory::{ClientMemory, Share};
 use super::outbox::Outbox;
 use super::subscriptions::Subscriptions;
-use crate::acl::Identity;
-use crate::config::special::{OutputLimit, OutputLimits};
-use crate::metrics::Counter;
 use bytes::Bytes;
+use eagle_acl::Identity;
+use eagle_base::config::special::{OutputLimit, OutputLimits};
 use eagle_core::resp::Protocol;
+use eagle_metrics::Counter;
 use parking_lot::{Mutex, RwLock};
 use socket2::SockRef;
 use std::collections::BTreeMap;
@@ -481,7 +481,7 @@ impl ClientInfo {
             }
             return exceeds;
         }
-        let now_s = crate::clock::unix_ms() / 1000;
+        let now_s = eagle_base::clock::unix_ms() / 1000;
         match self.over_soft_limit_since_s.load(RELAXED) {
             0 => self.over_soft_limit_since_s.store(now_s, RELAXED),
             since => exceeds |= now_s.saturating_sub(since) > u64::from(limit.soft_seconds_max),
@@ -635,7 +635,7 @@ impl Registry {
             client.id,
             client.addr,
             client.laddr,
-            crate::log::user_data(client.name())
+            eagle_base::log::user_data(client.name())
         );
     }
 }

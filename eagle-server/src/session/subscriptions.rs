@@ -1,7 +1,7 @@
 //! What one client is subscribed to.
 
-use crate::cluster::Namespace;
-use crate::ordered::Ordered;
+use eagle_base::ordered::Ordered;
+use eagle_cluster::Namespace;
 use hashbrown::HashSet;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

@@ -6,7 +6,7 @@
 //!
 //! While nothing is watched, a writer only reads one counter, which the keyspace keeps (`Keyspace::watchers`).
 
-use crate::ordered::Ordered;
+use eagle_base::ordered::Ordered;
 use eagle_core::store::key_slot;
 use hashbrown::HashMap;
 use parking_lot::Mutex;

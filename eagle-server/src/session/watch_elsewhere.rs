@@ -1,8 +1,8 @@
 //! WATCH on keys of another node (`cluster-routing proxy`): the connection to that node which stands for the client
 //! from its first WATCH to EXEC.
 
-use crate::cluster::proxy::Link;
 use crossbeam_utils::atomic::AtomicCell;
+use eagle_cluster::proxy::Link;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 

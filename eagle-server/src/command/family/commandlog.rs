@@ -5,8 +5,8 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Traits};
-use crate::metrics::Slowlog;
 use crate::node::Node;
+use eagle_metrics::Slowlog;
 
 pub const FAMILY: Family = Family {
     name: "commandlog",

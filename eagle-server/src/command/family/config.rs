@@ -4,10 +4,10 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
-use crate::config::directive::{self, Flags as DirectiveFlags};
-use crate::config::live::matching;
-use crate::config::special::os_error_text;
-use crate::config::{Caller, Permission, SetError};
+use eagle_base::config::directive::{self, Flags as DirectiveFlags};
+use eagle_base::config::live::matching;
+use eagle_base::config::special::os_error_text;
+use eagle_base::config::{Caller, Permission, SetError};
 use std::io;
 use std::sync::atomic::Ordering;
 

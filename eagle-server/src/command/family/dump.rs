@@ -11,15 +11,15 @@ use crate::command::request::spec::{
 };
 use crate::command::run::bulk::{self, Author, Changed};
 use crate::command::service::saving;
-use crate::config::Config;
-use crate::config::special::EventClasses;
 use crate::node::{Node, unix_ms};
-use crate::persist::rdb::dump::{self, DumpError};
-use crate::persist::rdb::{Compression, DecodeError, Format, VERSION, Value, convert, keyspace};
-use crate::propagation::Stream;
 use bytes::Bytes;
+use eagle_base::config::Config;
+use eagle_base::config::special::EventClasses;
+use eagle_base::propagation::Stream;
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, KeyInfo, Ttl, View, Worker, key_slot};
+use eagle_rdb::dump::{self, DumpError};
+use eagle_rdb::{Compression, DecodeError, Format, VERSION, Value, convert, keyspace};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 

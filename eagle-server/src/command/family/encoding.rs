@@ -5,8 +5,8 @@
 //! server keeps the large form of a value that has shrunk.
 
 use crate::command::request::context::Context;
-use crate::persist::rdb::list::NodeLimits;
 use eagle_core::store::{Encoding, KeyInfo, Kind, SetRef};
+use eagle_rdb::list::NodeLimits;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The name for a key of the selected database. Its slot is locked.

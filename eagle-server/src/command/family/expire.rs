@@ -7,7 +7,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Traits,
 };
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use smallvec::SmallVec;
 
 pub const FAMILY: Family = Family {

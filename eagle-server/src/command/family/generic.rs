@@ -11,8 +11,8 @@ use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
 };
-use crate::config::EvictionPolicy;
-use crate::config::special::EventClasses;
+use eagle_base::config::EvictionPolicy;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{KeyInfo, Text};
 
 pub const FAMILY: Family = Family {

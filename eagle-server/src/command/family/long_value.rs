@@ -3,15 +3,15 @@
 //! Renaming a large collection takes no time, since the key only refers to it. But a long string, or a collection in a
 //! compact encoding, is in one block with its key and must be copied.
 
-use crate::cluster::Cluster;
 use crate::command::request::context::{Context, Flow};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
 use crate::command::run::bulk::{self, Author, Changed};
-use crate::config::special::EventClasses;
 use crate::node::Node;
-use crate::propagation::Stream;
 use bytes::Bytes;
+use eagle_base::config::special::EventClasses;
+use eagle_base::propagation::Stream;
+use eagle_cluster::Cluster;
 use eagle_core::store::{KeyInfo, Kind, View, Worker, key_slot};
 use smallvec::SmallVec;
 use std::sync::Arc;

@@ -11,8 +11,8 @@ use crate::command::request::errors;
 use crate::command::request::spec::{
     Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
 };
-use crate::metrics::process;
 use eagle_core::store::{KeyInfo, Kind, Overhead, StreamRef, Usage, View};
+use eagle_metrics::process;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {

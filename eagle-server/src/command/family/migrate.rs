@@ -1,9 +1,8 @@
-//! The MIGRATE command. It serializes the keys, runs the transfer ([`crate::cluster::migrate`]) as a task of its own,
+//! The MIGRATE command. It serializes the keys, runs the transfer ([`eagle_cluster::migrate`]) as a task of its own,
 //! and deletes here the keys that the other server has accepted. The head of that module explains why no write is
 //! lost.
 
 use super::dump::portable;
-use crate::cluster::migrate::{Credentials, Item, SlotClaim, Target, Transfer, TransferError};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome, reply_error};
 use crate::command::request::errors::{self, CommandError};
@@ -16,12 +15,13 @@ use crate::command::request::spec::{
 use crate::command::run::apply;
 use crate::command::run::bulk;
 use crate::command::run::redirect::entrance;
-use crate::config::special::EventClasses;
 use crate::node::{Node, Thread, unix_ms};
-use crate::persist::rdb::Compression;
-use crate::propagation::Stream;
+use eagle_base::config::special::EventClasses;
+use eagle_base::propagation::Stream;
+use eagle_cluster::migrate::{Credentials, Item, SlotClaim, Target, Transfer, TransferError};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{Access, KeyInfo, View, Worker, key_slot};
+use eagle_rdb::Compression;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,9 +11,9 @@ use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::older_replicas;
 use crate::command::service::replication;
-use crate::config::special::PrimaryAddress;
 use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer, limit_of};
 use crate::session::ADDRESS_BYTES_MAX;
+use eagle_base::config::special::PrimaryAddress;
 use eagle_core::store::Access;
 use eagle_core::text::split_args::split_args;
 use std::sync::Arc;
@@ -182,7 +182,7 @@ fn client_of(cx: &Context<'_>) -> String {
         cx.config.manners(),
         &mut client,
     );
-    crate::log::user_data(client.trim_end())
+    eagle_base::log::user_data(client.trim_end())
 }
 
 fn become_replica(cx: &mut Context<'_>, feed: Feed) -> Flow {

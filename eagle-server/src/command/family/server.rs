@@ -8,10 +8,10 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
 use crate::command::service::ending;
 use crate::command::service::replication;
-use crate::config::Product;
 use crate::node::Node;
+use crate::node::shutdown::ShutdownRequest;
 use crate::repl::Phase;
-use crate::shutdown::ShutdownRequest;
+use eagle_base::config::Product;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub const FAMILY: Family = Family {

@@ -4,7 +4,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Traits};
-use crate::metrics::Slowlog;
+use eagle_metrics::Slowlog;
 
 pub const FAMILY: Family = Family {
     name: "slowlog",

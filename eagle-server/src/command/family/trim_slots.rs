@@ -1,10 +1,10 @@
 //! TRIMSLOTS, from Redis 8.4. A primary sends it to its replicas when slots have moved away, or an import was given up.
 
-use crate::cluster::Cluster;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
+use eagle_cluster::Cluster;
 use eagle_core::store::{DATABASES_MAX, SLOTS, key_slot};
 
 pub const FAMILY: Family = Family {

@@ -1,16 +1,16 @@
-//! Commands about all keys, for a client that lives in a [namespace](crate::cluster::Namespace): KEYS, SCAN, DBSIZE, RANDOMKEY,
+//! Commands about all keys, for a client that lives in a [namespace](eagle_cluster::Namespace): KEYS, SCAN, DBSIZE, RANDOMKEY,
 //! FLUSHDB, FLUSHALL and `INFO keyspace`.
 //!
 //! The keys of a namespace are in one slot, which is locked here. Others may have keys in that slot as well, so all of them are
 //! looked at.
 
 use super::keyspace::{flush_mode, matches};
-use crate::cluster::Namespace;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
-use crate::metrics::info::Report;
+use eagle_cluster::Namespace;
 use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::info::Report;
 use rand::RngExt;
 
 /// A cursor of SCAN is a position in the slot, and above it a few bits that tell one node's order of keys from another's.

@@ -3,7 +3,6 @@
 //! A gate that does not apply costs one test. What a gate does if it applies is in [`checks`].
 
 use super::{checks, disk, headroom, young_script};
-use crate::cluster::route::Route;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
@@ -12,6 +11,7 @@ use crate::command::run::batch::Batch;
 use crate::command::run::pause::pause;
 use crate::command::run::{redirect, routing};
 use crate::session::Session;
+use eagle_cluster::route::Route;
 use eagle_core::store::Access;
 use std::sync::atomic::Ordering;
 

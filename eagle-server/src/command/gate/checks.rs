@@ -13,9 +13,9 @@ use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::follow;
 use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
-use crate::config::Permission;
 use crate::node::Node;
 use crate::session::Session;
+use eagle_base::config::Permission;
 use eagle_core::resp::Protocol;
 
 type Checked = Result<(), CommandError>;

@@ -1,4 +1,4 @@
-//! While the pool is [paged](crate::paging), a request whose data are on the disk steps aside until they are in memory.
+//! While the pool is [paged](crate::node::paging), a request whose data are on the disk steps aside until they are in memory.
 //! Nothing of it has run by then, and it is looked at anew. So this changes when a request runs, never what it does.
 //! It is refused if the disk cannot read its data.
 

@@ -8,9 +8,9 @@ use crate::command::run::batch::Batch;
 use crate::command::run::full_pool::{WAIT_FOR_ROOM, request_bytes};
 use crate::command::service::evict::Evictor;
 use crate::command::service::headroom::{self, Headway};
-use crate::config::Config;
 use crate::node::Node;
 use crate::session::Session;
+use eagle_base::config::Config;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,8 @@
-//! The entrance for requests of a node whose slots move here ([`moves`](crate::cluster::moves)).
+//! The entrance for requests of a node whose slots move here ([`moves`](eagle_cluster::moves)).
 //!
 //! They run like those of a primary, but only on keys of these slots. They get no replies: an error ends the import. What goes
 //! back are the messages of CLUSTER SYNCSLOTS.
 
-use crate::cluster::moves::Inbound;
 use crate::command::request::Request;
 use crate::command::request::context::{Flow, Hold};
 use crate::command::request::errors::one_line;
@@ -13,6 +12,7 @@ use crate::command::run::batch::Batch;
 use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::moves;
 use crate::session::{ReplyMode, Session};
+use eagle_cluster::moves::Inbound;
 use eagle_core::resp::Writer;
 
 /// How often the source is told that this node is alive, in milliseconds. It sends something at least as often.

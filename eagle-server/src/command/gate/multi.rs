@@ -1,7 +1,5 @@
 //! Between MULTI and EXEC: queueing a request, and reading the queue when EXEC comes.
 
-use crate::cluster::Cluster;
-use crate::cluster::route::Route;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
@@ -13,6 +11,8 @@ use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::{redirect, routing};
 use crate::node::Node;
 use crate::session::{Queued, Session};
+use eagle_cluster::Cluster;
+use eagle_cluster::route::Route;
 use eagle_core::resp::Writer;
 use eagle_core::store::Access;
 

@@ -4,8 +4,6 @@
 use super::admit::{Stop, admit};
 use super::headroom::has_room;
 use super::{importing, multi, slot_usage};
-use crate::cluster::Namespace;
-use crate::cluster::proxy::is_outage;
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
@@ -17,6 +15,8 @@ use crate::command::route::execute::execute;
 use crate::command::route::forward;
 use crate::command::run::batch::{Batch, refuse};
 use crate::session::{ReplyMode, Session};
+use eagle_cluster::Namespace;
+use eagle_cluster::proxy::is_outage;
 use eagle_core::resp::{Mark, Writer};
 use smallvec::SmallVec;
 

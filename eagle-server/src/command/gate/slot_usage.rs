@@ -7,9 +7,9 @@
 
 use crate::command::request::Request;
 use crate::command::run::batch::{Batch, Counted};
-use crate::metrics::tap::KeyName;
 use crate::node::Node;
 use crate::session::Session;
+use eagle_metrics::tap::KeyName;
 use rand::seq::IteratorRandom;
 use std::sync::Arc;
 

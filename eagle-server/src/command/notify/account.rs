@@ -1,13 +1,13 @@
 //! Recording slow and large commands, for SLOWLOG, COMMANDLOG and the latency monitor.
 
-use crate::clock::Moment;
 use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
-use crate::config::topic::Monitoring;
-use crate::metrics::Slowlog;
+use eagle_base::clock::Moment;
+use eagle_base::config::topic::Monitoring;
 use eagle_core::resp::Mark;
+use eagle_metrics::Slowlog;
 use smallvec::SmallVec;
 
 /// Accounts for the work done for a blocked client. Its time is added to that of the call, which was counted when the

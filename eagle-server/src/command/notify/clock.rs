@@ -6,7 +6,7 @@
 use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, Traits};
-use crate::config::EvictionPolicy;
+use eagle_base::config::EvictionPolicy;
 use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -1,18 +1,18 @@
 //! Sending keyspace events and published messages to clients.
 
 use super::caches::tell_caches;
-use crate::cluster::proxy::Channel;
 use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::event::{Event, EventsMark, Notice};
 use crate::command::request::keys;
 use crate::command::request::spec::{KeyFlags, Traits};
-use crate::config::special::EventClasses;
 use crate::node::Node;
 use crate::pubsub::{EventChannel, KeyEvent, PublishGuard};
 use crate::session::{ClientInfo, ReplyMode, Session};
 use crate::tracking;
 use bytes::Bytes;
+use eagle_base::config::special::EventClasses;
+use eagle_cluster::proxy::Channel;
 use eagle_core::resp::{Mark, Writer};
 use eagle_core::store::{Committed, ExpiredField, Lapsed, key_slot};
 use std::cell::RefCell;

@@ -1,10 +1,10 @@
 //! Recording how long requests have waited for locks. That time is not part of a command's own
-//! ([`Moment`](crate::clock::Moment)), so it is shown apart: in INFO, and as an event of the latency monitor.
+//! ([`Moment`](eagle_base::clock::Moment)), so it is shown apart: in INFO, and as an event of the latency monitor.
 
-use crate::clock::unix_ms;
 use crate::command::request::context::Flow;
 use crate::node::Thread;
 use crate::session::Session;
+use eagle_base::clock::unix_ms;
 use eagle_core::sync::waiting::waited_ns;
 
 /// Call it after each attempt to run a request. Reads no clock unless the request has waited.

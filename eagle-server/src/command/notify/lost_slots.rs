@@ -1,8 +1,8 @@
 //! Telling clients that watch or cache keys that slots have left this shard. This node sees no further change of their
 //! keys, so all of them count as changed, also those that do not exist.
 
-use crate::cluster::{SlotSet, Topology};
 use crate::node::Node;
+use eagle_cluster::{SlotSet, Topology};
 use parking_lot::Mutex;
 
 /// The slots of this node's shard, as its clients last heard.

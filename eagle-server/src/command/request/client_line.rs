@@ -1,8 +1,8 @@
 //! The description of a client in CLIENT LIST, CLIENT INFO and ACL LOG.
 
 use super::table::table;
-use crate::config::Manners;
 use crate::session::{CachingFlags, ClientInfo};
+use eagle_base::config::Manners;
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -4,10 +4,10 @@
 use super::describe::{arguments_of, write_docs, write_info};
 use super::syntax::{self, Argument, ArgumentKind};
 use super::table::{Entry, table};
-use crate::config::Dialect;
-use crate::reference::Reference;
+use eagle_base::config::Dialect;
 use eagle_core::resp::{Protocol, Writer};
 use eagledb_tests::Reply;
+use eagledb_tests::reference::Reference;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Map = BTreeMap<String, Reply>;

@@ -2,7 +2,7 @@
 
 use super::spec::{Categories, KeyFlags};
 use super::table::Entry;
-use crate::acl::DatabaseUse;
+use eagle_acl::DatabaseUse;
 use eagle_core::text::integer::parse_i64;
 use smallvec::SmallVec;
 

@@ -6,7 +6,7 @@
 use super::args::{Args, parse_integer};
 use super::context::Context;
 use super::errors::{self, CommandError};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 
 /// The unit of an expiry argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

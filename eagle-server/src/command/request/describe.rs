@@ -3,7 +3,7 @@
 use super::spec::{BeginSearch, Command, FindKeys, KeyFlags, KeySpec};
 use super::syntax::{self, Argument};
 use super::table::{Entry, Table};
-use crate::config::Manners;
+use eagle_base::config::Manners;
 use eagle_core::resp::Writer;
 
 /// Writes the entry of COMMAND INFO: ten elements, the last being the subcommands' entries.

@@ -5,7 +5,7 @@
 //! clock, on chance or on the data is made explicit: `EXPIRE` becomes `PEXPIREAT`, `SPOP` becomes `SREM`. A command
 //! that changed nothing has no effect. A command that runs others (EXEC, EVAL) has their effects.
 
-use crate::propagation::Stream;
+use eagle_base::propagation::Stream;
 use smallvec::SmallVec;
 
 /// A command of the stream: its words, and its database.

@@ -1,9 +1,9 @@
 //! Errors that more than one command replies.
 
-use crate::config::Manners;
-use crate::script::ScriptError;
+use eagle_base::config::Manners;
 use eagle_core::store::StoreError;
 use eagle_core::text::c_string::c_string;
+use eagle_script::ScriptError;
 use std::borrow::Cow;
 
 /// Why a command was refused or failed. Written as `-<text>\r\n`; the first word is the error code

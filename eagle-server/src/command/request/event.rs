@@ -7,9 +7,9 @@
 //! A client that gets its own events sees each one where Redis would have written it: before the reply of the command
 //! if the handler raised it first, else after the reply.
 
-use crate::config::special::EventClasses;
 use crate::session::CachingFlags;
 use crate::tracking::{Maker, PrefixList};
+use eagle_base::config::special::EventClasses;
 use eagle_core::resp::Mark;
 use std::cell::Cell;
 use std::ops::Range;

@@ -11,8 +11,8 @@ use super::spec::{Flags, KeyFlags, Scope};
 use super::table::Entry;
 use super::traits::Traits;
 use crate::node::Node;
-use crate::script::{ScriptFlags, Source};
 use eagle_core::store::{HashedKey, HashedKeys, Keyspace, View, key_slot};
+use eagle_script::{ScriptFlags, Source};
 use smallvec::SmallVec;
 use std::cell::OnceCell;
 

@@ -1,4 +1,4 @@
-//! The names that a client in a [namespace](crate::cluster::Namespace) says, and those by which its keys and channels are kept.
+//! The names that a client in a [namespace](eagle_cluster::Namespace) says, and those by which its keys and channels are kept.
 //!
 //! A request is translated once, where it enters: from then on all words that name keys are those of the keyspace, and routing,
 //! locks, replicas and transactions need to know nothing. Handlers that reply a key's name reply [`Context::said`]. What is
@@ -11,7 +11,7 @@ use super::forwarding::Forwarding;
 use super::keys;
 use super::spec::{Scope, Traits};
 use super::table::Entry;
-use crate::cluster::Namespace;
+use eagle_cluster::Namespace;
 use memchr::memmem;
 use smallvec::SmallVec;
 use std::borrow::Cow;

@@ -11,13 +11,13 @@ use super::errors::{self, CommandError};
 use super::keys;
 use super::spec::{Categories, Flags, KeyFlags};
 use super::table::{self, Entry};
-use crate::acl::{
+use crate::node::Node;
+use crate::session::{ClientInfo, Session};
+use eagle_acl::{
     AccessRequest, Catalogue, ChannelUse, CommandRow, Denial, DenialContext, Identity, KeyUse,
     LogEntry, Reason,
 };
-use crate::config::Config;
-use crate::node::Node;
-use crate::session::{ClientInfo, Session};
+use eagle_base::config::Config;
 use smallvec::SmallVec;
 use std::sync::OnceLock;
 

@@ -2,7 +2,7 @@
 
 use super::args::Args;
 use super::errors::{self, CommandError};
-use crate::config::Manners;
+use eagle_base::config::Manners;
 use eagle_core::store::{KeyInfo, Kind, View, key_slot};
 use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn options_are_read_in_any_order() {
         let parse = |words: &[&[u8]]| {
-            let manners = crate::config::Dialect::Redis70.manners();
+            let manners = eagle_base::config::Dialect::Redis70.manners();
             let options = ScanOptions::parse(Args::new(words, 0), Scanned::Set, manners);
             options.map(|options| (options.pattern.map(<[u8]>::to_vec), options.count))
         };

@@ -4,8 +4,6 @@
 //! check ([`is_settled`]). All others are [placed](place).
 
 use super::forward::{self, ExecOutcome};
-use crate::cluster::route::{self, CROSS_NODE, Route};
-use crate::cluster::{Cluster, Topology};
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Flow, reply_error};
 use crate::command::request::errors::CommandError;
@@ -17,6 +15,8 @@ use crate::command::run::redirect;
 use crate::command::run::routing::{self, WAIT, dialect};
 use crate::node::Thread;
 use crate::session::Session;
+use eagle_cluster::route::{self, CROSS_NODE, Route};
+use eagle_cluster::{Cluster, Topology};
 use eagle_core::resp::{Mark, Writer};
 
 /// Whether a request that runs now could overtake an earlier one of the client, which was forwarded.

@@ -2,7 +2,6 @@
 
 use super::execute::run_or_send;
 use super::forward;
-use crate::cluster::Cluster;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::{Forwarding, Gather};
@@ -10,6 +9,7 @@ use crate::command::request::spec::Flags;
 use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::routing::WAIT;
 use crate::session::Session;
+use eagle_cluster::Cluster;
 use eagle_core::resp::Writer;
 
 /// Runs one command, here or at other nodes.

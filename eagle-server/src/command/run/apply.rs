@@ -7,9 +7,9 @@ use crate::command::notify::end::commit;
 use crate::command::request::blocking::post_ready;
 use crate::command::request::event::Notice;
 use crate::node::{Node, Thread, unix_ms};
-use crate::propagation::Stream;
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_base::propagation::Stream;
 use eagle_core::store::{Access, View, Worker};
 
 /// Runs the second half of a command that replies later, with `slots` locked. It is committed like the first half, and

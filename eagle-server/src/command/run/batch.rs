@@ -1,6 +1,5 @@
 //! A batch: the requests that run between two waits for the socket, and what they share.
 
-use crate::clock::Moment;
 use crate::command::request::context::reply_error;
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
@@ -8,10 +7,11 @@ use crate::command::request::event::Events;
 use crate::command::request::permission;
 use crate::command::request::spec::Traits;
 use crate::command::request::table::Entry;
-use crate::config::Snapshot;
 use crate::node::{Thread, unix_ms};
-use crate::propagation::Stream;
 use crate::session::{ReadyKey, Session};
+use eagle_base::clock::Moment;
+use eagle_base::config::Snapshot;
+use eagle_base::propagation::Stream;
 use eagle_core::resp::Writer;
 use eagle_core::store::{Guard, HashedKeys, Section};
 use std::cell::Cell;

@@ -5,19 +5,19 @@
 //! comes later. Others that need the slot wait, as for any lock; reads without locks go on.
 
 use super::{apply, full_pool};
-use crate::clock::unix_ms;
 use crate::command::request::context::Context;
 use crate::command::request::context::reply_error;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
 use crate::command::service::evict::Evictor;
 use crate::command::service::headroom;
-use crate::eviction::Candidates;
+use crate::memory::eviction::Candidates;
+use crate::memory::pressure::Demand;
 use crate::node::{Node, Thread};
-use crate::pressure::Demand;
-use crate::propagation::Stream;
 use crate::session::{ClientInfo, ReplyMode};
 use bytes::Bytes;
+use eagle_base::clock::unix_ms;
+use eagle_base::propagation::Stream;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{View, Worker};
 use std::panic::resume_unwind;

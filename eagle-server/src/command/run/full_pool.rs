@@ -14,8 +14,8 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::service::evict::Evictor;
 use crate::command::service::headroom;
+use crate::memory::pressure::{self, Demand};
 use crate::node::Node;
-use crate::pressure::{self, Demand};
 use crate::session::{Multi, Session};
 
 /// The request is run again soon. Meanwhile its thread must leave the epoch, or nothing that is freed can be used.

@@ -2,7 +2,6 @@
 //! commands come here, including those of transactions and scripts.
 
 use super::full_pool;
-use crate::clock::Moment;
 use crate::command::notify::account::account_slow;
 use crate::command::notify::monitor::{Shown, shown};
 use crate::command::request::Request;
@@ -15,11 +14,12 @@ use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::command::service::follow;
 use crate::command::service::pool_file;
-use crate::metrics::Counter;
 use crate::session::CachingFlags;
+use eagle_base::clock::Moment;
 use eagle_core::pmem::try_reading;
 use eagle_core::resp::Mark;
 use eagle_core::store::{Savepoint, SlotHeld, SlotShared};
+use eagle_metrics::Counter;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 

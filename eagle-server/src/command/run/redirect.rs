@@ -1,15 +1,15 @@
 //! The cluster's say in whether a command runs here.
 
 use super::routing::joins_slots;
-use crate::cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
-use crate::cluster::{Entrance, Topology};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::{Request, RoutedWord, databases, namespace};
-use crate::config::Config;
 use crate::node::Thread;
 use crate::session::{ClientInfo, Session};
+use eagle_base::config::Config;
+use eagle_cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
+use eagle_cluster::{Entrance, Topology};
 use eagle_core::store::{DATABASES_MAX, View};
 use smallvec::SmallVec;
 

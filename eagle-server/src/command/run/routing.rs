@@ -1,17 +1,17 @@
 //! `cluster-routing`: whether a client's commands for other nodes are forwarded, and which of its commands concern all nodes.
 //! How they are forwarded is on the floor above.
 
-use crate::cluster::Topology;
-use crate::cluster::proxy::Dialect;
 use crate::command::request::context::{Context, Flow, Hold};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::table::Entry;
-use crate::config::Config;
-use crate::config::topic::{ProxyScope, Routing as ConfiguredRouting, RoutingClient};
 use crate::node::Node;
 use crate::pubsub::{EventChannel, Topic, events_meant};
 use crate::session::{ClientInfo, EventScope, Routing, Session, WatchedElsewhere};
+use eagle_base::config::Config;
+use eagle_base::config::topic::{ProxyScope, Routing as ConfiguredRouting, RoutingClient};
+use eagle_cluster::Topology;
+use eagle_cluster::proxy::Dialect;
 use eagle_core::resp::Protocol;
 use smallvec::SmallVec;
 use std::sync::Arc;

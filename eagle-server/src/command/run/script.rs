@@ -7,7 +7,6 @@
 //! [`late_slots`](super::late_slots).
 
 use super::routing;
-use crate::acl::DenialContext;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -18,10 +17,11 @@ use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
 use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
-use crate::script::{
+use eagle_acl::DenialContext;
+use eagle_core::resp::{Protocol, Writer};
+use eagle_script::{
     Busy, Failure, Finished, Given, Host, Refusal, ScriptError, ScriptFlags, SlowScript,
 };
-use eagle_core::resp::{Protocol, Writer};
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

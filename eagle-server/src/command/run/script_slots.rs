@@ -3,14 +3,14 @@
 use super::lock::names_patterns;
 use super::script::{ScriptHost, told};
 use super::{late_slots, redirect, routing};
-use crate::cluster::Cluster;
-use crate::cluster::route::{DOWN, DOWN_READ_ONLY, Route};
 use crate::command::request::Request;
 use crate::command::request::context::Again;
 use crate::command::request::namespace as names;
 use crate::command::request::spec::{Categories, Flags, Scope};
 use crate::command::service::moves;
-use crate::script::Refusal;
+use eagle_cluster::Cluster;
+use eagle_cluster::route::{DOWN, DOWN_READ_ONLY, Route};
+use eagle_script::Refusal;
 use std::sync::Arc;
 
 impl ScriptHost<'_, '_> {

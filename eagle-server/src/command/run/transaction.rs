@@ -2,13 +2,13 @@
 
 use super::full_pool;
 use super::invoke::invoke_within;
-use crate::acl::DenialContext;
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Context, Flow, reply_error};
 use crate::command::request::errors::CommandError;
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::session::Multi;
+use eagle_acl::DenialContext;
 
 /// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
 /// EXEC.

@@ -1,14 +1,14 @@
 //! The append-only file of a node: started at startup or by CONFIG SET, and rewritten on command or when it has grown.
 
 use super::saving;
-use crate::affinity::Work;
-use crate::config::{Change, Config};
+use crate::node::shutdown::ShutdownRequest;
 use crate::node::{Node, unix_ms};
-use crate::persist::aof::written::Resume;
-use crate::persist::aof::{self, AofPlace, Job, Manifest, Mode, Terms};
-use crate::persist::encoder::Spelling;
-use crate::persist::snapshot::{Form, Parts};
-use crate::shutdown::ShutdownRequest;
+use eagle_base::config::{Change, Config};
+use eagle_base::process::affinity::Work;
+use eagle_persist::aof::written::Resume;
+use eagle_persist::aof::{self, AofPlace, Job, Manifest, Mode, Terms};
+use eagle_persist::encoder::Spelling;
+use eagle_persist::snapshot::{Form, Parts};
 use std::io;
 use std::sync::Arc;
 

@@ -14,9 +14,9 @@
 use super::pool_file::{Loss, loss_after_sync};
 use super::saving::{self, SaveError};
 use super::{append_log, replication, step_down};
+use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
-use crate::shutdown::{Scheduled, ShutdownRequest};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 

@@ -10,10 +10,10 @@
 //! No node accepts writes between the moment when the replica has everything and the moment when it is the primary.
 
 use super::follow::{become_primary, become_replica};
-use crate::config::special::PrimaryAddress;
 use crate::node::Node;
 use crate::repl::{Handover, HandoverPhase, Phase, Replica};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::config::special::PrimaryAddress;
 use eagle_core::store::{Access, Guard};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -16,9 +16,9 @@
 //! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
 
 use super::evict::{Evictor, can_evict};
-use crate::config::Config;
+use crate::memory::pressure::Demand;
 use crate::node::{Node, unix_ms};
-use crate::pressure::Demand;
+use eagle_base::config::Config;
 use eagle_core::store::{Emptied, TrashLeft};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};

@@ -3,10 +3,10 @@
 //! A count in steps is of no single instant: a key that changes meanwhile has its old or its new size, and one in a
 //! table that grows meanwhile may be counted twice.
 
-use crate::metrics::key_sizes::{Counts, add};
 use crate::node::{Node, unix_ms};
 use eagle_core::pmem::try_reading;
 use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View, Worker};
+use eagle_metrics::key_sizes::{Counts, add};
 use std::time::{Duration, Instant};
 
 /// How long one step of a count may take. The keyspace thread makes `hz` steps a second.

@@ -1,9 +1,9 @@
 //! Compiling the function libraries of the dataset.
 
 use crate::node::{Node, unix_ms};
-use crate::persist::rdb::function;
-use crate::script::{Engines, Libraries, Policy, ScriptError};
 use eagle_core::store::Access;
+use eagle_rdb::function;
+use eagle_script::{Engines, Libraries, Policy, ScriptError};
 
 /// Compiles the libraries that the pool holds.
 pub fn load_libraries(node: &Node) {

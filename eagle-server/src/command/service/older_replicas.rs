@@ -1,12 +1,12 @@
 //! Replicas of another version: finding out what one lacks that continues with unknown data, and reconnecting those whose
 //! version the operator has corrected.
 
-use crate::config::Config;
 use crate::node::Node;
-use crate::persist::rdb::array::ARRAY;
-use crate::persist::rdb::{Format, Lack};
 use crate::repl::{Account, Omissions, Replica, limit_of};
+use eagle_base::config::Config;
 use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View};
+use eagle_rdb::array::ARRAY;
+use eagle_rdb::{Format, Lack};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -4,14 +4,14 @@
 use super::failover;
 use super::older_replicas;
 use super::saving;
-use crate::config::Config;
+use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
-use crate::persist::snapshot::Form;
-use crate::propagation::request;
 use crate::repl::{Batch, Job, Phase, Replica, Terms};
 use crate::session::PausedBy;
-use crate::shutdown::{Scheduled, ShutdownRequest};
+use eagle_base::config::Config;
+use eagle_base::propagation::request;
 use eagle_core::store::{Access, Keyspace};
+use eagle_persist::snapshot::Form;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,20 +1,20 @@
 //! Snapshot files (RDB): written by a command or at a save point, and loaded at startup. For the last one, before the
 //! server ends, see [`ending`](super::ending).
 
-use crate::affinity::Work;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
 use crate::command::service::libraries::load_libraries;
-use crate::config::topic::VersionCheck;
-use crate::config::{Config, EvictionPolicy};
 use crate::node::{Node, unix_ms};
-use crate::persist::encoder::Spelling;
-use crate::persist::load::{self, LoadError, Loaded, Options};
-use crate::persist::rdb::writer::Use;
-use crate::persist::rdb::{Compression, Format, Versions, function};
-use crate::persist::saving::SaveGuard;
-use crate::persist::snapshot::{self, Form, Parts, Plan};
-use crate::script::Library;
+use eagle_base::config::topic::VersionCheck;
+use eagle_base::config::{Config, EvictionPolicy};
+use eagle_base::process::affinity::Work;
 use eagle_core::store::{Access, DATABASES_MAX};
+use eagle_persist::encoder::Spelling;
+use eagle_persist::load::{self, LoadError, Loaded, Options};
+use eagle_persist::saving::SaveGuard;
+use eagle_persist::snapshot::{self, Form, Parts, Plan};
+use eagle_rdb::writer::Use;
+use eagle_rdb::{Compression, Format, Versions, function};
+use eagle_script::Library;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::replication;
 use crate::node::Node;
-use crate::shutdown::{Scheduled, ShutdownRequest};
+use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use eagle_core::store::SLOTS;
 use std::time::{Duration, Instant};
 

@@ -1,13 +1,13 @@
 //! Finds what has happened, by comparing the node with how it was a second ago. So no other part of the server needs to
 //! know of the timeline.
 
-use crate::cluster::{NodeFlags, NodeId, Topology};
 use crate::command::health::address_of;
-use crate::config::Config;
-use crate::config::directive::{self, Flags};
-use crate::metrics::health::{Judgement, Level, Reason, listed};
-use crate::metrics::timeline::Tone;
 use crate::node::Node;
+use eagle_base::config::Config;
+use eagle_base::config::directive::{self, Flags};
+use eagle_cluster::{NodeFlags, NodeId, Topology};
+use eagle_metrics::health::{Judgement, Level, Reason, listed};
+use eagle_metrics::timeline::Tone;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

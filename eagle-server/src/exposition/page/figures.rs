@@ -1,12 +1,12 @@
 //! Turns the node's counters into rates and times: one sample for the timeline, and the commands of the last minute.
 
 use crate::command::{self, health};
-use crate::metrics::health::{Level, Measured};
-use crate::metrics::timeline::{self, Figures};
-use crate::metrics::{BUCKETS, CommandTotals, bucket_bound_us};
 use crate::node::Node;
-use crate::paging;
+use crate::node::paging;
 use crate::repl::Phase;
+use eagle_metrics::health::{Level, Measured};
+use eagle_metrics::timeline::{self, Figures};
+use eagle_metrics::{BUCKETS, CommandTotals, bucket_bound_us};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;

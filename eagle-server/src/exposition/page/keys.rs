@@ -1,14 +1,14 @@
 //! Hot keys and large keys, by sampling. This runs only while somebody looks at the page.
 //!
-//! Hot keys: in each tick the [tap](crate::metrics::tap) is opened for a few requests, and some of these leave a key.
+//! Hot keys: in each tick the [tap](eagle_metrics::tap) is opened for a few requests, and some of these leave a key.
 //! Large keys: in each tick a cursor goes on through the keyspace for a millisecond, so a small keyspace is seen whole
 //! and a large one in part. Keys lie in the order of their hashes, so the part is a fair sample.
 
-use crate::clock::unix_ms;
 use crate::command::family::key_bytes;
-use crate::metrics::tap::KeyName;
 use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_core::store::{Access, DATABASES_MAX, Encoding, KeyInfo, Kind, SlotHeld, View};
+use eagle_metrics::tap::KeyName;
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

@@ -9,9 +9,9 @@ mod status;
 pub(super) use recorder::Recorder;
 
 use super::{Observed, node_of};
-use crate::clock::unix_ms;
-use crate::metrics::page::Content;
-use crate::metrics::timeline::Timeline;
+use eagle_base::clock::unix_ms;
+use eagle_metrics::page::Content;
+use eagle_metrics::timeline::Timeline;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

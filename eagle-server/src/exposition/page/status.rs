@@ -2,16 +2,16 @@
 
 use super::Records;
 use super::figures::memory_limit;
-use crate::clock::unix_ms;
 use crate::command::{self, Lookup, health};
-use crate::config::topic::ShowKeys;
 use crate::exposition::{busiest_slots, replication};
-use crate::metrics::page::is_loopback;
-use crate::metrics::tap::KeyName;
-use crate::metrics::{SlowEntry, timeline};
 use crate::node::Node;
 use crate::repl::Phase;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::topic::ShowKeys;
 use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::page::is_loopback;
+use eagle_metrics::tap::KeyName;
+use eagle_metrics::{SlowEntry, timeline};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;

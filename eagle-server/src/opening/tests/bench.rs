@@ -1,12 +1,12 @@
 //! A node without sockets, started as the server starts it, and a client to run commands on it.
 
-use crate::acl::Acl;
 use crate::command::{self, Batch, Flow, append_log, run};
-use crate::config::topic::Fsync;
-use crate::config::{Caller, Config, Live};
 use crate::node::{Node, Thread, unix_ms};
 use crate::opening;
 use crate::session::{ClientInfo, Session};
+use eagle_acl::Acl;
+use eagle_base::config::topic::Fsync;
+use eagle_base::config::{Caller, Config, Live};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
 use std::path::Path;
 use std::rc::Rc;

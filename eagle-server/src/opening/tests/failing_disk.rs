@@ -1,10 +1,10 @@
 //! Failing writes and syncs of the append-only file while the server keeps running.
 
 use super::bench::{Client, set, start, wait};
-use crate::config::topic::Fsync;
 use crate::node::Node;
-use crate::whole_file::record::{Fault, Record};
-use crate::whole_file::testing::folder;
+use eagle_base::config::topic::Fsync;
+use eagle_base::whole_file::record::{Fault, Record};
+use eagle_base::whole_file::testing::folder;
 use eagle_core::resp::Reply;
 use rustix::io::Errno;
 use std::sync::Arc;

@@ -7,14 +7,14 @@
 
 use super::bench::{Client, set, start, wait};
 use crate::command::{append_log, saving};
-use crate::config::topic::Fsync;
 use crate::node::Node;
-use crate::persist::aof::Mode;
-use crate::persist::aof::sum::{MARK, SECTOR_BYTES};
-use crate::whole_file::power_cut::{Dice, Image, Keep, Replay};
-use crate::whole_file::record::{Record, Site, Step};
-use crate::whole_file::testing::folder;
+use eagle_base::config::topic::Fsync;
+use eagle_base::whole_file::power_cut::{Dice, Image, Keep, Replay};
+use eagle_base::whole_file::record::{Record, Site, Step};
+use eagle_base::whole_file::testing::folder;
 use eagle_core::resp::Reply;
+use eagle_persist::aof::Mode;
+use eagle_persist::aof::sum::{MARK, SECTOR_BYTES};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! The link to the primary, as all threads of this node see it.
 
 use super::arrivals::Arrivals;
-use crate::clock::unix_ms;
-use crate::config::special::PrimaryAddress;
-use crate::log;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::special::PrimaryAddress;
+use eagle_base::log;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::{Shutdown, TcpStream};

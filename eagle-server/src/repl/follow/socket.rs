@@ -4,9 +4,9 @@
 //! the TLS session: clients of this node look at the socket to see whether there is something to wait for.
 
 use super::arrivals::Arrivals;
-use crate::config::special::PrimaryAddress;
-use crate::tls::{BlockingStream, Connector, explained};
 use bytes::BytesMut;
+use eagle_base::config::special::PrimaryAddress;
+use eagle_tls::{BlockingStream, Connector, explained};
 use rustls::ClientConnection;
 use socket2::{Domain, Protocol, Type};
 use std::io::{self, ErrorKind, Read, Write};

@@ -2,8 +2,8 @@
 
 use super::link::{Link, LinkPhase};
 use super::socket::{Dialing, Socket};
-use crate::propagation::request;
 use bytes::{Buf, BytesMut};
+use eagle_base::propagation::request;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::os::fd::AsRawFd;

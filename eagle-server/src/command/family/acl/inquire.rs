@@ -1,14 +1,14 @@
 //! ACL subcommands that change no user.
 
 use super::{admin, hide_user_names, open, wrong_subcommand};
-use crate::acl::{Denial, Numbered, Selector};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission;
 use crate::command::request::spec::{Command, Docs};
 use crate::command::request::table::{Lookup, table};
-use crate::config::Manners;
+use eagle_acl::{Denial, Numbered, Selector};
+use eagle_base::config::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::text::c_string::c_string;
 

@@ -1,13 +1,13 @@
 //! ACL subcommands that change users.
 
 use super::{admin, hide_user_names, wrong_subcommand};
-use crate::acl::{Identity, User};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs};
-use crate::config::topic::PubsubDefault;
 use crate::node::Node;
+use eagle_acl::{Identity, User};
+use eagle_base::config::topic::PubsubDefault;
 use std::sync::Arc;
 
 /// ACL SETUSER username [rule ...] -- changes a user, or creates one.

@@ -5,9 +5,9 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
-use crate::persist::rdb::array::double_of;
 use eagle_core::text::integer::parse_i64;
 use eagle_core::text::long_double::LongDouble;
+use eagle_rdb::array::double_of;
 
 /// AROP key start end operation -- returns the sum, the least or the greatest of the numbers, their bits combined, or
 /// how many elements exist or have a value.

@@ -6,7 +6,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{ArrayElement, ArrayRef, Ttl};
 
 /// ARINSERT key value [value ...] -- stores values from the array's next index on. Returns the index of the last.

@@ -1,13 +1,13 @@
 //! CLIENT ROUTING and NAMESPACE, which only EagleDB has: where the keys of a connection are, and how they are reached.
 
 use super::own;
-use crate::cluster::Namespace;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags};
 use crate::command::run::routing;
 use crate::session::Routing;
+use eagle_cluster::Namespace;
 
 /// With these nodes begin a connection, also if it is to end a slow script.
 const BETWEEN_NODES: &[Flags] = &[

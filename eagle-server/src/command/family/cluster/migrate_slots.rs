@@ -3,15 +3,15 @@
 
 use super::report::parse_slot;
 use super::{cluster, docs};
-use crate::cluster::moves::{Job, Phase, Role, Stage, ranges_text};
-use crate::cluster::{NodeId, NodeIndex, SlotSet, Topology};
 use crate::command::family::keyspace::flush_mode;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Handler, Scope};
 use crate::command::service::moves;
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
+use eagle_cluster::moves::{Job, Phase, Role, Stage, ranges_text};
+use eagle_cluster::{NodeId, NodeIndex, SlotSet, Topology};
 use eagle_core::resp::Writer;
 use eagle_core::store::DATABASES_MAX;
 use std::sync::Arc;

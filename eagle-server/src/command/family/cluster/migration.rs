@@ -2,13 +2,13 @@
 
 use super::migrate_slots::{O_SLOTS, check_room, error, row, slot};
 use super::{cluster, docs};
-use crate::cluster::moves::{Job, Phase, Role, Stage, ranges_text};
-use crate::cluster::{NodeId, SlotSet};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Command;
 use crate::command::service::moves;
+use eagle_cluster::moves::{Job, Phase, Role, Stage, ranges_text};
+use eagle_cluster::{NodeId, SlotSet};
 use eagle_core::resp::Writer;
 use std::sync::Arc;
 

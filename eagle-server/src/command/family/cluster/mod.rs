@@ -12,12 +12,12 @@ mod set_slot;
 mod slot_stats;
 mod sync_slots;
 
-use crate::cluster::Cluster;
-use crate::cluster::state::AdminError;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
+use eagle_cluster::Cluster;
+use eagle_cluster::state::AdminError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

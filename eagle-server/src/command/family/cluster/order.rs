@@ -1,12 +1,12 @@
 //! CLUSTER subcommands that change something.
 
 use super::{O_1, cluster, docs, refused};
-use crate::cluster::state::{AdminError, ClusterState, Takeover};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
 use crate::command::service::{follow, moves};
+use eagle_cluster::state::{AdminError, ClusterState, Takeover};
 use eagle_core::store::{DATABASES_MAX, View};
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
 //! CLUSTER subcommands that only report.
 
 use super::{O_1, cluster, docs, refused};
-use crate::cluster::state::{Direction, NodeEndpoint, ShardNode};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
+use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
 

@@ -17,8 +17,6 @@
 //! starts the slot again.
 
 use super::{cluster, docs};
-use crate::cluster::Topology;
-use crate::cluster::slot_tag::slot_tag;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -26,6 +24,8 @@ use crate::command::request::keys::KeyRef;
 use crate::command::request::keys::KeyRefs;
 use crate::command::request::scan::{ScanOptions, Scanned, check_kind, slot_of_pattern};
 use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, KeySpec, Traits};
+use eagle_cluster::Topology;
+use eagle_cluster::slot_tag::slot_tag;
 use eagle_core::store::{SLOTS, key_slot};
 use eagle_core::text::integer;
 use smallvec::SmallVec;

@@ -9,9 +9,9 @@ use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Scope};
 use crate::command::service::replication::ask_for_acks;
-use crate::propagation::request;
 use crate::repl::{Phase, Replica};
 use crate::session::ToldReplicas;
+use eagle_base::propagation::request;
 use eagle_core::store::{DATABASES_MAX, View};
 
 /// How long replicas are waited for without a TIMEOUT.

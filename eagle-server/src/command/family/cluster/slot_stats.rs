@@ -7,8 +7,8 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags};
-use crate::metrics::SlotUsage;
 use eagle_core::store::SLOTS;
+use eagle_metrics::SlotUsage;
 use std::cmp::Reverse;
 
 /// CLUSTER SLOT-STATS <SLOTSRANGE start-slot end-slot | ORDERBY metric [LIMIT limit] [ASC | DESC]>

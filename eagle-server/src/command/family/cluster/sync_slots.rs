@@ -1,4 +1,4 @@
-//! CLUSTER SYNCSLOTS: what nodes say to each other when slots move ([`moves`](crate::cluster::moves)), as Valkey 9.1 has it.
+//! CLUSTER SYNCSLOTS: what nodes say to each other when slots move ([`moves`](eagle_cluster::moves)), as Valkey 9.1 has it.
 //!
 //! Only ESTABLISH has a reply. After it the target answers with requests of the same form. A primary that is Valkey also sends
 //! ESTABLISH and FINISH to its replicas. Between EagleDB nodes there are more words:
@@ -10,18 +10,18 @@
 
 use super::migrate_slots::{check_room, error, export, owner, ranges, row};
 use super::{O_1, cluster, docs};
-use crate::cluster::moves::{Inbound, Job, Phase, Role, Stage};
-use crate::cluster::state::NOT_NOW;
-use crate::cluster::{Cluster, NodeId, SlotSet};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags, Traits};
 use crate::command::service::moves::{self, CAPABILITY, CONFIRMS, UNSAVED, change_copies};
 use crate::node::unix_ms;
-use crate::propagation::request;
 use crate::session::{ReplyMode, Routing};
 use bytes::Bytes;
+use eagle_base::propagation::request;
+use eagle_cluster::moves::{Inbound, Job, Phase, Role, Stage};
+use eagle_cluster::state::NOT_NOW;
+use eagle_cluster::{Cluster, NodeId, SlotSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

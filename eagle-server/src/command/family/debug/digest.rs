@@ -14,7 +14,7 @@
 //! mixes its number, and then adds, for each key, a digest in which first the key and then the value were mixed. All
 //! this follows the server of the dialect, so both have the same digest for a value.
 
-use crate::config::Manners;
+use eagle_base::config::Manners;
 use eagle_core::store::{KeyInfo, Kind, StoreError, StreamId, View};
 use eagle_core::text::double::{DoubleForm, DoubleText};
 use sha1::{Digest as _, Sha1};

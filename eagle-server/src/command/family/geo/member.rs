@@ -8,7 +8,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use crate::config::Manners;
+use eagle_base::config::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::store::AddRule;
 

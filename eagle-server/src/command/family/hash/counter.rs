@@ -5,7 +5,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::FieldTtl;
 use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;

@@ -10,7 +10,7 @@ use crate::command::request::errors;
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{FieldChange, FieldRule};
 use itoa::Buffer;
 

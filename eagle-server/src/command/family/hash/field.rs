@@ -5,7 +5,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use smallvec::SmallVec;
 
 /// HGET key field -- the value of a field, or null.

@@ -2,7 +2,7 @@
 
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 
 /// Removes those of these fields that have expired, unless the dialect leaves that to the cycle.
 pub(super) fn remove_expired(

@@ -10,7 +10,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{FieldChange, FieldRule, FieldTtl};
 use itoa::Buffer;
 use std::collections::HashSet;

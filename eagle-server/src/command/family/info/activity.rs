@@ -2,9 +2,9 @@
 
 use crate::command::request::context::Context;
 use crate::command::request::table;
-use crate::config::dialect::ErrorOverflow;
-use crate::metrics::info::Report;
-use crate::metrics::{CommandTotals, Counter, Rate, WorkerStats};
+use eagle_base::config::dialect::ErrorOverflow;
+use eagle_metrics::info::Report;
+use eagle_metrics::{CommandTotals, Counter, Rate, WorkerStats};
 use std::sync::atomic::Ordering;
 
 pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {

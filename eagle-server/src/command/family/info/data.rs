@@ -1,16 +1,16 @@
 //! INFO persistence, replication, cluster, keyspace, pool: the dataset and how it is stored.
 
-use crate::cluster::{Topology, TopologyNode};
 use crate::command::family::within;
 use crate::command::request::context::Context;
 use crate::command::service::{health, older_replicas, pool_file};
-use crate::metrics::info::Report;
-use crate::persist::aof::{Figures, Mode};
-use crate::persist::loading;
-use crate::persist::snapshot::Progress;
 use crate::repl::{Link, LinkPhase, Phase, Replica};
+use eagle_cluster::{Topology, TopologyNode};
 use eagle_core::pmem::try_reading;
 use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::info::Report;
+use eagle_persist::aof::{Figures, Mode};
+use eagle_persist::loading;
+use eagle_persist::snapshot::Progress;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

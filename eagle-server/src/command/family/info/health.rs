@@ -2,7 +2,7 @@
 
 use crate::command::request::context::Context;
 use crate::command::service::health::judge;
-use crate::metrics::info::Report;
+use eagle_metrics::info::Report;
 
 pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     let judgement = judge(cx.node);

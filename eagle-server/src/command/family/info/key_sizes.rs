@@ -2,8 +2,8 @@
 
 use crate::command::request::context::{Again, Context};
 use crate::command::service::key_sizes::count_all;
-use crate::metrics::info::Report;
-use crate::metrics::key_sizes::{TYPE_NAMES, bin_name};
+use eagle_metrics::info::Report;
+use eagle_metrics::key_sizes::{TYPE_NAMES, bin_name};
 
 /// Up to so many keys are counted while the client, and all others, wait.
 const COUNTED_AT_ONCE_MAX: u64 = 4096;

@@ -1,10 +1,10 @@
 //! The fields of INFO that came after Redis 7.0, as far as EagleDB has what they measure.
 
 use super::process::one_line;
-use crate::acl::Reason;
 use crate::command::request::context::Context;
-use crate::metrics::info::Report;
 use crate::session::{ClientInfo, PauseMode, PausedBy};
+use eagle_acl::Reason;
+use eagle_metrics::info::Report;
 use hashbrown::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

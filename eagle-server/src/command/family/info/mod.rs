@@ -16,7 +16,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::forwarding::{Forwarding, Gather};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
-use crate::metrics::info::Report;
+use eagle_metrics::info::Report;
 
 pub const FAMILY: Family = Family {
     name: "info",

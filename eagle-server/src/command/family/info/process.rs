@@ -2,12 +2,12 @@
 
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
-use crate::config::Choice;
-use crate::config::topic::Supervision;
-use crate::metrics::info::Report;
-use crate::metrics::process::{self, CpuTimes};
-use crate::script::Shared;
+use eagle_base::config::Choice;
+use eagle_base::config::topic::Supervision;
 use eagle_core::text::human_bytes::human_bytes;
+use eagle_metrics::info::Report;
+use eagle_metrics::process::{self, CpuTimes};
+use eagle_script::Shared;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 

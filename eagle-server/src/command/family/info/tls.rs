@@ -2,7 +2,7 @@
 //! that Valkey gives them.
 
 use crate::command::request::context::Context;
-use crate::metrics::info::Report;
+use eagle_metrics::info::Report;
 
 pub(super) fn tls(report: &mut Report, cx: &Context<'_>) {
     let (tally, context) = (&cx.node.tls.tally, cx.node.tls.context());

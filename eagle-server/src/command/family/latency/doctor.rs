@@ -1,7 +1,7 @@
 //! LATENCY DOCTOR: a report on the recorded spikes, with advice.
 
-use crate::config::topic::Monitoring;
-use crate::metrics::LatencyEvent;
+use eagle_base::config::topic::Monitoring;
+use eagle_metrics::LatencyEvent;
 use std::fmt::Write;
 
 /// Advice for each event that has spikes.

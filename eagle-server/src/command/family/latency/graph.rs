@@ -1,6 +1,6 @@
 //! LATENCY GRAPH: one column for each spike. Its height shows how bad the spike was, and its age is below.
 
-use crate::metrics::LatencyEvent;
+use eagle_metrics::LatencyEvent;
 use std::fmt::Write;
 
 /// Columns side by side; further spikes go on the next lines.

@@ -8,8 +8,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
 use crate::session::Awaited;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{End, Kind};
 
 const COMPLEXITY: &str = "O(N) where N is the number of elements moved.";

@@ -7,7 +7,7 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors;
 use crate::command::request::sample::COUNT_OUT_OF_RANGE;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::End;
 
 /// LSET key index element -- replaces the element at a position.

@@ -5,7 +5,7 @@ use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::resp::Writer;
 use eagle_core::store::End;
 use eagle_core::store::{ListRef, Popped};

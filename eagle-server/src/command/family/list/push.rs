@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::End;
 
 /// The common part of the rows in this file.

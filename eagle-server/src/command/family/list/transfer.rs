@@ -8,9 +8,9 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
 use crate::session::Awaited;
 use crate::tracking::Maker;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::End;
 use eagle_core::store::Kind;
 

@@ -7,7 +7,7 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
-use crate::script::{Given, Script as Compiled, Sha};
+use eagle_script::{Given, Script as Compiled, Sha};
 
 const DEPENDS: &str = "Depends on the script that is executed.";
 

@@ -6,8 +6,8 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
-use crate::script::Given;
 use eagle_core::text::integer::parse_i64;
+use eagle_script::Given;
 
 const DEPENDS: &str = "Depends on the function that is executed.";
 

@@ -11,9 +11,9 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::command::service::saving;
-use crate::persist::rdb::{Compression, dump, function};
-use crate::script::{Busy, Libraries, Library, Policy};
 use eagle_core::text::glob::{self, Case};
+use eagle_rdb::{Compression, dump, function};
+use eagle_script::{Busy, Libraries, Library, Policy};
 
 /// FUNCTION subcommand ...
 pub(super) const FUNCTION: Command = Command::new(

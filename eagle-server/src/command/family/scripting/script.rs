@@ -7,7 +7,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Flags};
 use crate::command::run::script::busy;
-use crate::script::{Busy, KillError};
+use eagle_script::{Busy, KillError};
 
 /// SCRIPT subcommand ...
 pub(super) const SCRIPT: Command = Command::new(

@@ -7,7 +7,7 @@ use crate::command::request::lookup::write_text;
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::set_algebra::{difference, intersection, union};
 use eagle_core::store::{SetRef, Text, Ttl};
 

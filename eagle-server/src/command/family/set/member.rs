@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 
 /// SADD key member [member ...] -- adds members to a set, which is created if missing. Returns how many were new.
 pub(super) const SADD: Command = Command::new(

@@ -9,7 +9,7 @@ use crate::command::request::sample::{
     COUNT_OUT_OF_RANGE, Plan, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct, plan, shuffle_front,
 };
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{SetRef, Text, Ttl};
 use smallvec::SmallVec;
 

@@ -12,7 +12,7 @@ use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::{
     BeginSearch, Categories, Command, Docs, Family, FindKeys, Flags, KeyFlags, KeySpec, Scope,
 };
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{Kind, Ttl};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::double::parse_f64;

@@ -2,7 +2,7 @@
 
 use super::effect::Group;
 use crate::command::request::context::Context;
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{ConsumerRef, GroupRef, Pending, RELEASED, StoreError, StreamEdit};
 
 /// One command of a consumer that asks its group for entries.

@@ -7,7 +7,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 
 const COUNT_RANGE: CommandError = CommandError::new("ERR Number of IDs must be a positive integer");
 const COUNT_WRONG: CommandError =

@@ -6,7 +6,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use crate::config::dialect::Manners;
+use eagle_base::config::dialect::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::store::{GroupRef, RELEASED, StreamId, StreamRef};
 

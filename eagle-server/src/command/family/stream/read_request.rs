@@ -5,7 +5,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::blocking;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
-use crate::config::dialect::Manners;
+use eagle_base::config::dialect::Manners;
 use eagle_core::store::{StreamId, StreamRef};
 
 const GROUP_OF_XREAD: CommandError = CommandError::new(
@@ -211,7 +211,7 @@ fn unbalanced(caller: Caller) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::dialect::Dialect;
+    use eagle_base::config::dialect::Dialect;
 
     #[test]
     fn mistakes_are_refused() {

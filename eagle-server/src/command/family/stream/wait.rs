@@ -2,13 +2,13 @@
 
 use super::deliver::{self, Budget};
 use super::read_request::{Caller, Limits, ReadRequest, Start};
-use crate::clock::until_after;
 use crate::command::request::args::Args;
 use crate::command::request::blocking::{Block, Blocked, Nothing, Served};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
 use crate::session::{Answer, Awaited, ReadyKey};
+use eagle_base::clock::until_after;
 use eagle_core::resp::Protocol;
 use eagle_core::store::{Kind, StreamId};
 use std::sync::Arc;

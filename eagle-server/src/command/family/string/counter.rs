@@ -7,7 +7,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Text, Ttl};
 use eagle_core::text::long_double::LongDouble;
 

@@ -8,7 +8,7 @@ use crate::command::request::forwarding::{Forwarding, Merge};
 use crate::command::request::spec::{
     BeginSearch, Categories, Command, Docs, FindKeys, Flags, KeyFlags, KeySpec,
 };
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Ttl};
 use eagle_core::text::integer;
 

@@ -9,7 +9,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::keys::KeyRef;
 use crate::command::request::keys::KeyRefs;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Ttl};
 use smallvec::SmallVec;
 

@@ -1,6 +1,6 @@
 //! Writes members of sorted sets, with or without their scores.
 
-use crate::config::Config;
+use eagle_base::config::Config;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::double::DoubleForm;
 

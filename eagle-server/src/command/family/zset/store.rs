@@ -1,7 +1,7 @@
 //! Stores the result of a command such as ZUNIONSTORE.
 
 use crate::command::request::context::{Context, Outcome};
-use crate::config::special::EventClasses;
+use eagle_base::config::special::EventClasses;
 use eagle_core::store::Ttl;
 
 /// Replaces the value at `key` with these members, or deletes the key if there are none. Replies with their number.

@@ -1,8 +1,8 @@
 //! Clients that wait for a key of another node.
 
-use crate::cluster::route::{DOWN, UNBOUND};
-use crate::cluster::{NodeFlags, NodeId, Topology};
 use crate::command::request::errors::CommandError;
+use eagle_cluster::route::{DOWN, UNBOUND};
+use eagle_cluster::{NodeFlags, NodeId, Topology};
 
 /// What is known of a blocked client that waits at another node.
 pub struct Abroad {

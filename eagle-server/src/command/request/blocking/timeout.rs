@@ -1,7 +1,7 @@
 //! How long a command waits: its timeout as a deadline.
 
 use crate::command::request::errors::CommandError;
-use crate::config::{Dialect, Manners};
+use eagle_base::config::{Dialect, Manners};
 use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;
 

@@ -3,9 +3,9 @@
 //! A node answers for all that it had written when the connection last sent a command. On a connection that many clients
 //! share, that point moves on with every question, and under steady writes no sync ever catches up with it.
 
-use crate::cluster::proxy::{Dialect, Peer, encode};
 use crate::command::service::confirmation::{Reached, Wanted};
 use crate::node::Thread;
+use eagle_cluster::proxy::{Dialect, Peer, encode};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 

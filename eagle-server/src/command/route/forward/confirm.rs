@@ -2,8 +2,6 @@
 
 use super::await_sync::await_sync;
 use super::lane::Lane;
-use crate::cluster::proxy::Peer;
-use crate::cluster::proxy::{Order, encode};
 use crate::command::request::blocking::wait_refusal;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
@@ -13,6 +11,8 @@ use crate::command::service::replication::ask_for_acks;
 use crate::node::Thread;
 use crate::session::{Routing, Session, WaitEnd};
 use bytes::Bytes;
+use eagle_cluster::proxy::Peer;
+use eagle_cluster::proxy::{Order, encode};
 use eagle_core::resp::Protocol;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(in crate::command) fn confirm(
     if session.order.wrote_at().is_empty() {
         return None;
     }
-    let (wanted, timeout) = Wanted::parse(&argv[1..], crate::clock::unix_ms()).ok()?;
+    let (wanted, timeout) = Wanted::parse(&argv[1..], eagle_base::clock::unix_ms()).ok()?;
     if session.order.under_way() > 0 {
         return Some(WAIT);
     }

@@ -1,11 +1,11 @@
 //! Changing what becomes of a reply that comes later.
 
-use crate::cluster::proxy::is_outage;
 use crate::command::request::blocking::Blocked;
 use crate::command::request::context::Flow;
 use crate::node::Node;
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_cluster::proxy::is_outage;
 use std::sync::Arc;
 
 /// Has the client's later commands wait for the reply of this one, which writes several keys. Those may be half moved, so

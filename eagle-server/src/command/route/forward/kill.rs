@@ -4,14 +4,14 @@
 //! ended a script is enough.
 
 use super::lane::{ForwardTarget, SHUTTING_DOWN};
-use crate::cluster::proxy::{Dialect, Fate, encode, failure};
-use crate::cluster::route::Route;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{dialect, sees_one_server};
 use crate::node::Thread;
 use crate::session::Session;
 use bytes::Bytes;
+use eagle_cluster::proxy::{Dialect, Fate, encode, failure};
+use eagle_cluster::route::Route;
 use eagle_core::resp::Protocol;
 use std::rc::Rc;
 use std::time::Duration;

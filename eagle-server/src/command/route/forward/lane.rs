@@ -1,14 +1,14 @@
 //! Where a forwarded request goes, and the pooled connection that it takes.
 
-use crate::cluster::proxy::{Dialect, ForwardedRequest, Peer, encode};
-use crate::cluster::route::Route;
-use crate::cluster::{NodeIndex, Topology};
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::WAIT;
 use crate::session::Session;
 use bytes::Bytes;
+use eagle_cluster::proxy::{Dialect, ForwardedRequest, Peer, encode};
+use eagle_cluster::route::Route;
+use eagle_cluster::{NodeIndex, Topology};
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -1,15 +1,11 @@
 //! Subscriptions to what only other nodes publish: their shard channels, and events of their keys. This node listens there for
-//! its clients, by its [relay](crate::cluster::proxy::Relay).
+//! its clients, by its [relay](eagle_cluster::proxy::Relay).
 //!
 //! To the client nothing differs: it stands in this node's broker like any other, and a message of the relay takes the way
 //! of a message published here. A client that subscribed in proxy mode keeps its subscription if the slot moves, from this
 //! node or between others; the relay follows the slot.
 
 use super::track::{changes_elsewhere, has_caches};
-use crate::acl::Identity;
-use crate::cluster::proxy::{Address, Channel, Host, Login, Owner, Subject};
-use crate::cluster::route::{DOWN, UNBOUND};
-use crate::cluster::{NodeFlags, NodeIndex, Topology};
 use crate::command::notify::caches::tell_of_elsewhere;
 use crate::command::notify::deliver::{deliver_event, deliver_published};
 use crate::command::request::Request;
@@ -21,6 +17,10 @@ use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
 use crate::node::{Node, Thread};
 use crate::pubsub::{Confirmation, EventChannel, KeyEvent, Topic};
 use crate::session::{ClientInfo, ReplyMode, Session};
+use eagle_acl::Identity;
+use eagle_cluster::proxy::{Address, Channel, Host, Login, Owner, Subject};
+use eagle_cluster::route::{DOWN, UNBOUND};
+use eagle_cluster::{NodeFlags, NodeIndex, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! `cluster-routing proxy`: what becomes of a command whose keys other nodes serve.
 //!
 //! [`Forwarding`] says what is done with each command; it stands in the command's row. How requests get to other nodes, and
-//! why a client still sees its commands in order, stands at the head of [`crate::cluster::proxy`].
+//! why a client still sees its commands in order, stands at the head of [`eagle_cluster::proxy`].
 //!
 //! ```text
 //!   call --decision--> forward --Owner, Script--> lane, pipelined       [owner]

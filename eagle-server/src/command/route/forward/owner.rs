@@ -3,9 +3,6 @@
 use super::flows::alone;
 use super::lane::{ForwardTarget, Lane, NO_ADDRESS, peer_of};
 use super::{wait, watch};
-use crate::cluster::proxy::{Dialect, ForwardedRequest, NamedScript, encode};
-use crate::cluster::route::{Route, TRY_AGAIN};
-use crate::cluster::{Cluster, Namespace, Topology};
 use crate::command::request::Request;
 use crate::command::request::context::{Flow, Hold};
 use crate::command::request::errors::CommandError;
@@ -17,6 +14,9 @@ use crate::command::run::redirect;
 use crate::command::run::routing::{WAIT, dialect, is_on};
 use crate::node::Node;
 use crate::session::Session;
+use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, encode};
+use eagle_cluster::route::{Route, TRY_AGAIN};
+use eagle_cluster::{Cluster, Namespace, Topology};
 use eagle_core::resp::Protocol;
 use std::time::Duration;
 

@@ -10,8 +10,6 @@
 
 use super::flows::alone;
 use super::merge::merge_all;
-use crate::cluster::Cluster;
-use crate::cluster::proxy::{Order, Redirection};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::Merge;
@@ -23,6 +21,8 @@ use crate::command::run::routing::{WAIT, WAIT_MILLIS, dialect};
 use crate::node::Thread;
 use crate::session::{Routing, Session};
 use bytes::Bytes;
+use eagle_cluster::Cluster;
+use eagle_cluster::proxy::{Order, Redirection};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
 use std::collections::BTreeMap;

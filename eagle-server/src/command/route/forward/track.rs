@@ -1,14 +1,13 @@
 //! CLIENT TRACKING of keys that other nodes have.
 //!
 //! A client that keeps copies of keys is told when they change. Only the node that has a key knows that. So this one listens there
-//! for all changes, by its [relay](crate::cluster::proxy::Relay), and tells its clients as it does of its own keys.
+//! for all changes, by its [relay](eagle_cluster::proxy::Relay), and tells its clients as it does of its own keys.
 //!
 //! A reply may be older than a change that this node has heard of already, and the client would keep what is out of date. So the
 //! keys are remembered before the request is sent. Those that are not any more when the reply comes have changed meanwhile: the
 //! client is told so again, behind the reply.
 
 use super::listen::others_with_keys;
-use crate::cluster::proxy::Subject;
 use crate::command::request::Request;
 use crate::command::request::blocking::Blocked;
 use crate::command::request::context::Flow;
@@ -19,6 +18,7 @@ use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo, Session};
 use crate::tracking::Delivery;
 use bytes::Bytes;
+use eagle_cluster::proxy::Subject;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,16 +7,13 @@
 //! EXEC sends the whole as one request, MULTI to EXEC, over the pooled connection. If the node refuses a command because the
 //! slot has moved, it has run nothing, and the whole goes on to where it says.
 //!
-//! WATCH is remembered by a node for one connection. So the first WATCH of a key elsewhere takes a [link](crate::cluster::proxy::Link), which EXEC
+//! WATCH is remembered by a node for one connection. So the first WATCH of a key elsewhere takes a [link](eagle_cluster::proxy::Link), which EXEC
 //! then uses as well; DISCARD, UNWATCH and the end of the client close it. All watched keys are at the node where the
 //! transaction will run. A watched key whose slot moves counts as changed, and EXEC replies null.
 
 use super::lane::{ForwardTarget, Lane, NO_ADDRESS};
 use super::owner::dialect_of_script;
 use super::watch::{Watched, watched_apart};
-use crate::cluster::proxy::{ForwardedRequest, encode, encode_transaction};
-use crate::cluster::route::{CROSS_NODE_TRANSACTION, Route, TRY_AGAIN};
-use crate::cluster::{Namespace, Topology};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
@@ -30,6 +27,9 @@ use crate::command::run::routing::{dialect, watched_elsewhere};
 use crate::node::Node;
 use crate::session::Session;
 use bytes::Bytes;
+use eagle_cluster::proxy::{ForwardedRequest, encode, encode_transaction};
+use eagle_cluster::route::{CROSS_NODE_TRANSACTION, Route, TRY_AGAIN};
+use eagle_cluster::{Namespace, Topology};
 use eagle_core::resp::Protocol;
 
 /// The connection that watches was opened before there was a script.

@@ -1,6 +1,6 @@
 //! Clients that wait at another node: BLPOP and its kin, and MIGRATE, which takes its time.
 //!
-//! Each has a [link](crate::cluster::proxy::Link) while it waits. It also stands among the blocked clients of this node, with no
+//! Each has a [link](eagle_cluster::proxy::Link) while it waits. It also stands among the blocked clients of this node, with no
 //! key, so that CLIENT UNBLOCK finds it and so that changes of the cluster reach it ([`blocking::Abroad`]).
 //!
 //! The wait ends by
@@ -18,10 +18,6 @@
 use super::lane::ForwardTarget;
 use super::owner::TRY_AGAIN_DELAY;
 use super::split::{by_ref, run_alone};
-use crate::acl::Identity;
-use crate::clock::unix_ms;
-use crate::cluster::proxy::{Dialect, Fate, Redirection, encode, failure};
-use crate::cluster::route::Route;
 use crate::command::request::Request;
 use crate::command::request::blocking::{self, Blocked};
 use crate::command::request::context::Flow;
@@ -33,6 +29,10 @@ use crate::command::run::routing::{WAIT, dialect};
 use crate::node::Thread;
 use crate::session::{Answer, ClientInfo, Routing, Session};
 use bytes::Bytes;
+use eagle_acl::Identity;
+use eagle_base::clock::unix_ms;
+use eagle_cluster::proxy::{Dialect, Fate, Redirection, encode, failure};
+use eagle_cluster::route::Route;
 use eagle_core::resp::Protocol;
 use eagle_core::text::integer;
 use std::rc::Rc;

@@ -2,16 +2,16 @@
 
 use super::lane::ForwardTarget;
 use super::wait::{MOVE_GRACE, StayOutcome, Waiting};
-use crate::clock::until_after;
-use crate::cluster::proxy::{
-    Dialect, Fate, ForwardedRequest, Link, Order, Redirection, encode_unblock, failure,
-};
-use crate::cluster::route::UNBOUND;
 use crate::command::request::blocking::Abroad;
 use crate::command::request::spec::Flags;
 use crate::node::Node;
 use crate::session::{Answer, Arrival, Awaited, Waiter};
 use bytes::Bytes;
+use eagle_base::clock::until_after;
+use eagle_cluster::proxy::{
+    Dialect, Fate, ForwardedRequest, Link, Order, Redirection, encode_unblock, failure,
+};
+use eagle_cluster::route::UNBOUND;
 use eagle_core::store::Kind;
 use std::sync::Arc;
 use std::time::Duration;

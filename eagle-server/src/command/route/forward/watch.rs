@@ -2,9 +2,6 @@
 
 use super::lane::{ForwardTarget, SHUTTING_DOWN};
 use super::owner::TRY_AGAIN_DELAY;
-use crate::cluster::proxy::{
-    Answered, Dialect, EXEC_ABORTED, Fate, Link, Redirection, encode, failure,
-};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
@@ -14,6 +11,9 @@ use crate::command::run::routing::{WAIT, dialect, watched_elsewhere};
 use crate::node::Thread;
 use crate::session::{Session, WatchedElsewhere};
 use bytes::Bytes;
+use eagle_cluster::proxy::{
+    Answered, Dialect, EXEC_ABORTED, Fate, Link, Redirection, encode, failure,
+};
 use eagle_core::resp::{Protocol, Writer};
 use std::io;
 use std::rc::Rc;

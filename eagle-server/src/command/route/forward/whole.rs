@@ -16,8 +16,6 @@ use super::flows::alone;
 use super::gather::{NONSENSE, counts, draw, join, keyspace, line, names};
 use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
-use crate::cluster::proxy::encode;
-use crate::cluster::{Cluster, NodeFlags, NodeIndex, Topology};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
@@ -31,6 +29,8 @@ use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect, sees_one_server};
 use crate::session::Session;
 use bytes::Bytes;
+use eagle_cluster::proxy::encode;
+use eagle_cluster::{Cluster, NodeFlags, NodeIndex, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use std::future::{Future, ready};
 use std::pin::Pin;
@@ -324,7 +324,7 @@ impl Step {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::TopologyBuilder;
+    use eagle_cluster::TopologyBuilder;
 
     #[test]
     fn a_cursor_says_which_shard_and_where() {

@@ -11,8 +11,8 @@ use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
-use crate::config::Config;
 use crate::node::Node;
+use eagle_base::config::Config;
 use std::sync::Arc;
 
 /// Records what a client has written here, if this node is a replica.

@@ -3,12 +3,12 @@
 //! Both happen with all slots locked. So a command runs before or after the change, and whether its changes go into
 //! the replication stream is the same throughout.
 
-use crate::cluster::Cluster;
 use crate::command::request::blocking;
-use crate::config::special::PrimaryAddress;
 use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
+use eagle_base::config::special::PrimaryAddress;
+use eagle_cluster::Cluster;
 use eagle_core::store::{Access, Guard};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Checks of the cluster, as this node sees it.
 
 use super::Case;
-use crate::cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
-use crate::metrics::health::{Finding, Reason, listed};
+use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
+use eagle_metrics::health::{Finding, Reason, listed};
 use std::collections::BTreeSet;
 
 /// A node's name for people.

@@ -1,12 +1,12 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
 use super::judge;
-use crate::clock::unix_ms;
 use crate::command::service::pool_file;
-use crate::metrics::health::{DiskSpace, Measured, Reason};
-use crate::metrics::process;
 use crate::node::Node;
-use crate::persist::aof::Mode;
+use eagle_base::clock::unix_ms;
+use eagle_metrics::health::{DiskSpace, Measured, Reason};
+use eagle_metrics::process;
+use eagle_persist::aof::Mode;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

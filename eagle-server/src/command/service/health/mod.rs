@@ -12,11 +12,11 @@ pub use cluster::address_of;
 pub use measure::{measured, watch};
 pub use room::{PoolRoom, pool_room};
 
-use crate::clock::unix_ms;
-use crate::config::Config;
-use crate::metrics::health::{Finding, Judgement, Measured, Reason};
 use crate::node::Node;
 use crate::session::PausedBy;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::Config;
+use eagle_metrics::health::{Finding, Judgement, Measured, Reason};
 use std::sync::atomic::Ordering;
 
 /// What the checks look at.

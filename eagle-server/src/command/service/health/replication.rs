@@ -2,8 +2,8 @@
 
 use super::{Case, size};
 use crate::command::service::replication::lacks_replicas;
-use crate::metrics::health::{Finding, Reason, listed};
 use crate::repl::{History, LinkPhase, Phase, Replica};
+use eagle_metrics::health::{Finding, Reason, listed};
 
 /// A replica is behind if it has not confirmed so many bytes,
 const BEHIND_BYTES: u64 = 64 << 20;

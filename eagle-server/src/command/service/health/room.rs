@@ -1,10 +1,10 @@
 //! Checks of room: the pool, the disks, `maxmemory`.
 
 use super::{Case, is_nearly_gone, size};
-use crate::config::EvictionPolicy;
-use crate::metrics::health::{DiskSpace, Finding, Measured, Reason};
 use crate::node::Node;
+use eagle_base::config::EvictionPolicy;
 use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::health::{DiskSpace, Finding, Measured, Reason};
 
 /// A disk with so much free is not nearly full by its share alone, however large it is.
 const AMPLE_BYTES: u64 = 1 << 30;

@@ -1,10 +1,10 @@
 //! Beginning and ending jobs, so that the cluster's state has the same moves.
 
-use crate::cluster::moves::{Job, Move, Role, Stage};
-use crate::cluster::state::ClusterState;
-use crate::cluster::{Cluster, SlotSet};
-use crate::config::Fsync;
 use crate::node::Node;
+use eagle_base::config::Fsync;
+use eagle_cluster::moves::{Job, Move, Role, Stage};
+use eagle_cluster::state::ClusterState;
+use eagle_cluster::{Cluster, SlotSet};
 use eagle_core::store::{DATABASES_MAX, Keyspace};
 use std::sync::Arc;
 

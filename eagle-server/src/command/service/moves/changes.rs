@@ -3,7 +3,7 @@
 use super::Failure;
 use crate::command::request::args::parse_integer;
 use crate::command::request::table::{Entry, Lookup, table};
-use crate::propagation::parse_request;
+use eagle_base::propagation::parse_request;
 use eagle_core::store::{Keyspace, RingReader};
 
 /// Bytes to read from the ring at once, unless a longer request is being read.

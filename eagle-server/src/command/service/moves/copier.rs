@@ -19,17 +19,17 @@ use super::changes::{Change, Changes};
 use super::outgoing::Outgoing;
 use super::pause::LOCK_WAIT_MAX;
 use super::pieces::Pieces;
-use crate::cluster::SlotSet;
-use crate::cluster::migrate::SlotClaim;
 use crate::command::request::databases;
 use crate::command::request::keys::{self, KeyRef};
 use crate::command::request::spec::{KeyFlags, Scope};
 use crate::node::Node;
-use crate::persist::aof::requests::write_key;
-use crate::propagation::request;
+use eagle_base::propagation::request;
+use eagle_cluster::SlotSet;
+use eagle_cluster::migrate::SlotClaim;
 use eagle_core::store::{
     Access, DATABASES_MAX, KeyInfo, Kind, Passing, StoreError, View, key_slot,
 };
+use eagle_persist::aof::requests::write_key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A step ends when it has made about so many bytes of requests.

@@ -8,11 +8,11 @@ use super::changes::Change;
 use super::copier::STEP_BYTES;
 use super::outgoing::Outgoing;
 use super::pieces::ELEMENT_BYTES;
-use crate::persist::aof::requests::Many;
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::ArrayRef;
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::integer::parse_u64_lenient;
+use eagle_persist::aof::requests::Many;
 use itoa::Buffer;
 
 /// How much of an array was sent, and what is known about the array after the changes so far.

@@ -3,8 +3,8 @@
 
 use super::link::{Link, call_with_slots, rest};
 use super::{Failure, libraries};
-use crate::cluster::moves::{Job, Move, Phase, Stage};
 use crate::node::Node;
+use eagle_cluster::moves::{Job, Move, Phase, Stage};
 
 /// Asks until the source has agreed or refused, or the job is ended.
 pub(super) fn run(node: &Node, job: &Job) {

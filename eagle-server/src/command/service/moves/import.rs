@@ -5,11 +5,11 @@
 use super::begin::end_in;
 use super::safety::{self, Part};
 use super::{Failure, pause, wait_until};
-use crate::cluster::Cluster;
-use crate::cluster::moves::{Job, Phase};
-use crate::cluster::state::Handover;
 use crate::node::{Node, unix_ms};
-use crate::propagation::request;
+use eagle_base::propagation::request;
+use eagle_cluster::Cluster;
+use eagle_cluster::moves::{Job, Phase};
+use eagle_cluster::state::Handover;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

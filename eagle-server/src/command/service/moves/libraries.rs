@@ -3,13 +3,13 @@
 
 use super::Failure;
 use super::link::Link;
-use crate::cluster::moves::Job;
 use crate::command::notify::end::commit;
 use crate::node::{Node, unix_ms};
-use crate::persist::rdb::{Compression, dump, function};
-use crate::script::{Engines, Libraries, Policy};
+use eagle_cluster::moves::Job;
 use eagle_core::resp::Reply;
 use eagle_core::store::Access;
+use eagle_rdb::{Compression, dump, function};
+use eagle_script::{Engines, Libraries, Policy};
 
 /// The libraries of this node, as a payload of FUNCTION DUMP.
 pub(in crate::command) fn dump_libraries(node: &Node) -> Vec<u8> {

@@ -2,11 +2,11 @@
 
 use super::Failure;
 use super::outgoing::Outgoing;
-use crate::cluster::moves::{Job, Phase};
 use crate::node::Node;
-use crate::propagation::request;
-use crate::tls::BlockingStream;
+use eagle_base::propagation::request;
+use eagle_cluster::moves::{Job, Phase};
 use eagle_core::resp::{Reply, ReplyLimits};
+use eagle_tls::BlockingStream;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};

@@ -6,10 +6,10 @@
 
 use super::copier::STEP_BYTES;
 use super::pieces::ELEMENT_BYTES;
-use crate::persist::aof::requests::Many;
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{Encoding, HashRef, Kind, StoreError, View};
 use eagle_core::text::double::DoubleText;
+use eagle_persist::aof::requests::Many;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The work of [atomic slot migration](crate::cluster::moves).
+//! The work of [atomic slot migration](eagle_cluster::moves).
 //!
 //! ```text
 //!   watch      one thread: starts the others, ends jobs that cannot go on, has copies deleted
@@ -38,8 +38,8 @@ pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_s
 pub(crate) use watch::pause_restored;
 pub use watch::{restore, watch};
 
-use crate::cluster::moves::Job;
 use crate::node::Node;
+use eagle_cluster::moves::Job;
 use std::time::{Duration, Instant};
 
 /// Why an attempt has ended early.

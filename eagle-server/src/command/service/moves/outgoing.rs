@@ -1,7 +1,7 @@
 //! The requests that wait to be sent to the target.
 
-use crate::persist::aof::requests::select;
-use crate::propagation::request;
+use eagle_base::propagation::request;
+use eagle_persist::aof::requests::select;
 
 /// Bytes that were sent are removed from the buffer when there are so many, or no others.
 const SENT_BYTES_MAX: usize = 1 << 20;

@@ -1,10 +1,10 @@
 //! The pause of a move: writers of its slots wait, and all others go on.
 
-use crate::cluster::Cluster;
-use crate::cluster::moves::Job;
 use crate::command::request::Request;
 use crate::command::request::spec::Flags;
 use crate::node::Node;
+use eagle_cluster::Cluster;
+use eagle_cluster::moves::Job;
 use eagle_core::store::Access;
 use std::time::Duration;
 

@@ -18,9 +18,9 @@ use super::elements::Elements;
 use super::members::Members;
 use super::outgoing::Outgoing;
 use crate::command::request::args::parse_integer;
-use crate::persist::aof::requests::{Many, id_text, write_stream_state};
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{KeyInfo, Kind, StoreError, StreamId, StreamRef, View};
+use eagle_persist::aof::requests::{Many, id_text, write_stream_state};
 
 /// Bytes of a string in one piece. A string of one piece is stored in one block on the target too.
 const STRING_BYTES: u64 = 1 << 20;

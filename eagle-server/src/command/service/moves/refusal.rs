@@ -5,8 +5,8 @@ use super::Failure;
 use super::export::field;
 use super::link::Link;
 use super::outgoing::Outgoing;
-use crate::cluster::moves::Job;
 use crate::node::Node;
+use eagle_cluster::moves::Job;
 use eagle_core::resp::Reply;
 
 /// The ACL rules that the source's user needs at a Valkey, which checks each command of an import.

@@ -4,13 +4,13 @@
 //! The news is a request in the replication stream, `PING "eagledb-copies 0-99+200-200"`, since every version of Redis and
 //! Valkey runs that without harm, also from an append-only file. It names all such slots, so it can be repeated.
 
-use crate::cluster::moves::{self, Job, Role, parse_ranges, ranges_text};
-use crate::cluster::{Cluster, NodeId, SlotSet};
 use crate::node::{Node, unix_ms};
-use crate::persist::rdb::reader::IMPORT_NOTE;
-use crate::propagation::request;
 use crate::repl::Phase;
 use crate::session::{PausedBy, Session};
+use eagle_base::propagation::request;
+use eagle_cluster::moves::{self, Job, Role, parse_ranges, ranges_text};
+use eagle_cluster::{Cluster, NodeId, SlotSet};
+use eagle_rdb::reader::IMPORT_NOTE;
 use std::sync::Arc;
 
 const WORD: &str = "eagledb-copies ";

@@ -3,13 +3,13 @@
 
 use super::begin::has_keys;
 use super::{Failure, wait_until};
-use crate::cluster::moves::Job;
-use crate::cluster::{Cluster, NodeFlags, Topology};
 use crate::command::service::pool_file;
 use crate::command::service::replication::ask_for_acks;
 use crate::command::service::saving::{self, SaveError};
-use crate::config::Config;
 use crate::node::Node;
+use eagle_base::config::Config;
+use eagle_cluster::moves::Job;
+use eagle_cluster::{Cluster, NodeFlags, Topology};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};

@@ -3,9 +3,9 @@
 use super::begin::{end_in, has_keys};
 use super::replicas::{announce, announce_anew};
 use super::{export, fetch, import, pause};
-use crate::cluster::Cluster;
-use crate::cluster::moves::{Job, Phase, Role, Stage};
 use crate::node::{Node, unix_ms};
+use eagle_cluster::Cluster;
+use eagle_cluster::moves::{Job, Phase, Role, Stage};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;

@@ -17,11 +17,11 @@ use crate::command::source::primary::incomplete::{self, FailedWrite};
 use crate::command::source::primary::obstacle;
 use crate::command::source::{failure, idempotent};
 use crate::node::{Thread, unix_ms};
-use crate::propagation::filler::{padding, stand_in};
-use crate::propagation::{Carried, Fate};
 use crate::repl::follow::Wire;
 use crate::repl::{History, Link, selected_word, tells_of_slots};
 use crate::session::{ClientInfo, Routing, Session};
+use eagle_base::propagation::filler::{padding, stand_in};
+use eagle_base::propagation::{Carried, Fate};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::Access;
 use std::borrow::Cow;
@@ -50,7 +50,7 @@ pub(in crate::command) struct Applier<'t> {
     link: Arc<Link>,
     session: Session,
     framing: Framing,
-    /// Bytes of [padding](crate::propagation::filler) before the next request, as far as it has arrived.
+    /// Bytes of [padding](eagle_base::propagation::filler) before the next request, as far as it has arrived.
     padding: usize,
     /// Replies, which nobody reads.
     out: Writer,

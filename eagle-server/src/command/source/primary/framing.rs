@@ -71,7 +71,7 @@ fn ends_lines(request: &[u8], argv: &Argv<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::propagation::request;
+    use eagle_base::propagation::request;
     use proptest::prelude::*;
 
     const MAX: usize = 1 << 20;

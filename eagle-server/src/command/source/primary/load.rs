@@ -17,14 +17,14 @@
 use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::saving;
-use crate::config::topic::DisklessLoad;
 use crate::node::{Node, unix_ms};
-use crate::persist::load::{LoadError, Loaded, load_from};
-use crate::persist::loading::LoadGuard;
-use crate::persist::rdb::{Compression, function};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
+use eagle_base::config::topic::DisklessLoad;
 use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
+use eagle_persist::load::{LoadError, Loaded, load_from};
+use eagle_persist::loading::LoadGuard;
+use eagle_rdb::{Compression, function};
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -155,7 +155,7 @@ fn stage(
     beat: impl FnMut() -> io::Result<()>,
 ) -> io::Result<Loaded> {
     let started = Instant::now();
-    let options = crate::persist::load::Options {
+    let options = eagle_persist::load::Options {
         keeps_expired: true,
         is_staged: true,
         ..saving::load_options(&node.config.load())
@@ -176,7 +176,7 @@ fn stage(
             }
             tracing::warn!("Failed trying to load the MASTER synchronization DB: {error}");
             Err(match error {
-                LoadError::Read(crate::persist::rdb::read_error::ReadError::Io(error)) => error,
+                LoadError::Read(eagle_rdb::read_error::ReadError::Io(error)) => error,
                 LoadError::Store(StoreError::OutOfSpace) => full(node),
                 error => io::Error::other(error.to_string()),
             })

@@ -12,10 +12,10 @@
 use crate::command::request::args::parse_integer;
 use crate::command::request::table::{Lookup, table};
 use crate::command::source::failure;
-use crate::config::Config;
-use crate::persist::rdb::cursor::Cursor;
-use crate::persist::rdb::{DecodeError, dump};
 use crate::repl::tells_of_slots;
+use eagle_base::config::Config;
+use eagle_rdb::cursor::Cursor;
+use eagle_rdb::{DecodeError, dump};
 use std::time::Duration;
 
 /// The longest pause between two snapshots that cannot be loaded.

@@ -1,0 +1,267 @@
+//! The rules of one user.
+
+use super::catalogue::Catalogue;
+use super::password::PasswordHash;
+use super::rule_error::RuleError;
+use super::selector::{AccessRequest, Denial, Selector};
+use eagle_base::config::{Dialect, Manners};
+use eagle_base::ordered::Ordered;
+use eagle_core::text::split_args::split_args;
+
+/// The flag `sanitize-payload`. It is only stored and shown, because all payloads are checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Sanitize {
+    Unsaid,
+    Skip,
+    Always,
+}
+
+/// A user's rules. To change them, a copy is changed and replaces the old value.
+#[derive(Clone, Debug)]
+pub struct User {
+    enabled: bool,
+    /// Any password is accepted.
+    nopass: bool,
+    sanitize: Sanitize,
+    passwords: Ordered<PasswordHash>,
+    root: Selector,
+    selectors: Vec<Selector>,
+}
+
+/// What rules depend on, besides their text.
+#[derive(Clone, Copy)]
+pub(super) struct Setting<'a> {
+    pub catalogue: &'a Catalogue,
+    /// `acl-pubsub-default allchannels`.
+    pub all_channels: bool,
+}
+
+impl User {
+    /// A user that cannot log in and has no permissions.
+    pub(super) fn new(setting: Setting<'_>) -> User {
+        User {
+            enabled: false,
+            nopass: false,
+            sanitize: Sanitize::Unsaid,
+            passwords: Ordered::default(),
+            root: Selector::new(setting.catalogue, setting.all_channels),
+            selectors: Vec::new(),
+        }
+    }
+
+    /// The default user of an unconfigured server: all permissions, no password.
+    pub(super) fn all_powerful(catalogue: &Catalogue) -> User {
+        let setting = Setting {
+            catalogue,
+            all_channels: true,
+        };
+        let mut user = User::new(setting);
+        for rule in ["+@all", "~*", "&*", "on", "nopass"] {
+            let applied = user.apply(setting, rule.as_bytes());
+            debug_assert!(applied.is_ok(), "these rules exist");
+        }
+        user
+    }
+
+    /// Applies one rule. After an error, part of it may have been applied.
+    pub(super) fn apply(&mut self, setting: Setting<'_>, rule: &[u8]) -> Result<(), RuleError> {
+        let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
+        if rule.is_empty() {
+            return Ok(());
+        }
+        if is("on") {
+            self.enabled = true;
+        } else if is("off") {
+            self.enabled = false;
+        } else if is("skip-sanitize-payload") {
+            self.sanitize = Sanitize::Skip;
+        } else if is("sanitize-payload") {
+            self.sanitize = Sanitize::Always;
+        } else if is("nopass") {
+            self.nopass = true;
+            self.passwords.clear();
+        } else if is("resetpass") {
+            self.nopass = false;
+            self.passwords.clear();
+        } else if is("clearselectors") {
+            self.selectors.clear();
+        } else if is("reset") {
+            *self = User {
+                sanitize: Sanitize::Always,
+                ..User::new(setting)
+            };
+        } else {
+            match rule {
+                [b'>', password @ ..] => self.add_password(PasswordHash::of(password)),
+                [b'#', hash @ ..] => {
+                    self.add_password(PasswordHash::parse(hash).ok_or(RuleError::NotAHash)?);
+                }
+                [b'<', password @ ..] => self.remove_password(&PasswordHash::of(password))?,
+                [b'!', hash @ ..] => {
+                    let hash = PasswordHash::parse(hash).ok_or(RuleError::NotAHash)?;
+                    self.remove_password(&hash)?;
+                }
+                [b'(', rules @ .., b')'] => self.add_selector(setting, rules)?,
+                _ => self.root.apply(setting.catalogue, rule)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn add_password(&mut self, hash: PasswordHash) {
+        self.nopass = false;
+        self.passwords.add(hash, ());
+    }
+
+    fn remove_password(&mut self, hash: &PasswordHash) -> Result<(), RuleError> {
+        match self.passwords.remove(hash) {
+            true => Ok(()),
+            false => Err(RuleError::NoSuchPassword),
+        }
+    }
+
+    fn add_selector(&mut self, setting: Setting<'_>, rules: &[u8]) -> Result<(), RuleError> {
+        let mut selector = Selector::new(setting.catalogue, setting.all_channels);
+        // With unbalanced quotes, the selector gets no rules.
+        for rule in split_args(rules).unwrap_or_default() {
+            selector.apply(setting.catalogue, &rule)?;
+        }
+        self.selectors.push(selector);
+        Ok(())
+    }
+
+    /// Whether the user can log in with `password`. The duration does not depend on the password.
+    pub(super) fn accepts(&self, password: &[u8]) -> bool {
+        let hash = PasswordHash::of(password);
+        let matching = self
+            .passwords
+            .keys()
+            .filter(|known| known.is(&hash))
+            .count();
+        self.enabled && (self.nopass || matching > 0)
+    }
+
+    /// Whether the user can log in.
+    pub fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    /// Whether any password is accepted.
+    pub fn is_nopass(&self) -> bool {
+        self.nopass
+    }
+
+    /// Whether nothing is forbidden.
+    pub(super) fn allows_everything(&self) -> bool {
+        self.selectors().any(Selector::allows_everything)
+    }
+
+    /// Whether a selector allows `request`. If none does, returns the reason to report.
+    pub fn check(&self, catalogue: &Catalogue, request: &AccessRequest<'_>) -> Result<(), Denial> {
+        let mut told = Denial::Database(0);
+        for selector in self.selectors() {
+            match selector.check(catalogue, request) {
+                Ok(()) => return Ok(()),
+                Err(denial) => told = told.max(denial),
+            }
+        }
+        Err(told)
+    }
+
+    /// Whether a selector allows `request`, and also allows reading every key.
+    pub fn check_reading_any_key(
+        &self,
+        catalogue: &Catalogue,
+        request: &AccessRequest<'_>,
+    ) -> bool {
+        self.selectors().any(|selector| {
+            selector.check(catalogue, request).is_ok() && selector.may_use_any_key(true, false)
+        })
+    }
+
+    /// Whether a channel, or pattern of channels, may be used.
+    pub fn may_use_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+        self.selectors()
+            .any(|selector| selector.may_use_channel(channel, is_pattern))
+    }
+
+    /// Whether every channel that `older` could use is still allowed. If so, no subscriber needs to be checked.
+    pub fn keeps_channels_of(&self, older: &User) -> bool {
+        if self.selectors().any(Selector::has_all_channels) {
+            return true;
+        }
+        let is_kept = |pattern: &[u8]| {
+            self.selectors()
+                .any(|selector| selector.has_channel_pattern(pattern))
+        };
+        older.selectors().all(|selector| {
+            let mut patterns = selector.channel_patterns();
+            !selector.has_all_channels() && patterns.all(|pattern| is_kept(pattern))
+        })
+    }
+
+    /// The permissions outside parentheses.
+    pub fn root(&self) -> &Selector {
+        &self.root
+    }
+
+    /// The permissions in parentheses.
+    pub fn further_selectors(&self) -> &[Selector] {
+        &self.selectors
+    }
+
+    fn selectors(&self) -> impl Iterator<Item = &Selector> {
+        std::iter::once(&self.root).chain(&self.selectors)
+    }
+
+    /// The names of the flags, in the same order as in Redis.
+    pub fn flags(&self) -> Vec<&'static str> {
+        self.flags_in(Dialect::Redis70.manners())
+    }
+
+    /// The flags that a dialect shows.
+    pub fn flags_in(&self, manners: &Manners) -> Vec<&'static str> {
+        let mut flags = vec![if self.enabled { "on" } else { "off" }];
+        if self.nopass {
+            flags.push("nopass");
+        }
+        match self.sanitize {
+            _ if !manners.shows_sanitize_flags => {}
+            Sanitize::Unsaid if !manners.users_start_sanitizing => {}
+            Sanitize::Skip => flags.push("skip-sanitize-payload"),
+            Sanitize::Unsaid | Sanitize::Always => flags.push("sanitize-payload"),
+        }
+        flags
+    }
+
+    /// The password hashes, in hex.
+    pub fn password_hashes(&self) -> Vec<String> {
+        self.passwords.keys().map(PasswordHash::to_string).collect()
+    }
+
+    /// Rules that recreate this user, in one line.
+    pub fn rules(&self, catalogue: &Catalogue) -> Vec<u8> {
+        self.rules_in(catalogue, Dialect::Redis70.manners())
+    }
+
+    /// Like `rules`, as a dialect shows them.
+    pub(super) fn rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
+        let mut words: Vec<Vec<u8>> = self
+            .flags_in(manners)
+            .iter()
+            .map(|flag| flag.as_bytes().to_vec())
+            .collect();
+        words.extend(
+            self.passwords
+                .keys()
+                .map(|hash| format!("#{hash}").into_bytes()),
+        );
+        words.push(self.root.rules_in(catalogue, manners));
+        let selectors = self.selectors.iter();
+        words.extend(
+            selectors
+                .map(|selector| [b"(", &*selector.rules_in(catalogue, manners), b")"].concat()),
+        );
+        words.join(&b' ')
+    }
+}

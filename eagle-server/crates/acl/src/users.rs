@@ -1,0 +1,281 @@
+//! All ACL users of the server.
+
+use super::catalogue::Catalogue;
+use super::file::{Declaration, merge_selectors, read_file};
+use super::identity::Identity;
+use super::log::Log;
+use super::rule_error::RuleError;
+use super::selector::has_spaces;
+use super::user::{Setting, User};
+use eagle_base::config::{Dialect, Manners};
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The user of connections that have not logged in.
+const DEFAULT: &[u8] = b"default";
+
+/// Access control of one server.
+pub struct Acl {
+    catalogue: &'static Catalogue,
+    /// How rules are shown and saved.
+    manners: &'static Manners,
+    /// Sorted by name, by bytes.
+    users: RwLock<BTreeMap<Box<[u8]>, Arc<Identity>>>,
+    default: Arc<Identity>,
+    /// Held while the ACL file is written.
+    saving: Mutex<()>,
+    pub log: Log,
+}
+
+impl Acl {
+    /// Starts with one user, `default`, which may do everything.
+    pub fn new(catalogue: &'static Catalogue) -> Acl {
+        let default = Arc::new(Identity::new(DEFAULT, User::all_powerful(catalogue)));
+        Acl {
+            catalogue,
+            manners: Dialect::Redis70.manners(),
+            users: RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())])),
+            default,
+            saving: Mutex::default(),
+            log: Log::default(),
+        }
+    }
+
+    /// Shows and saves rules as the dialect of `manners` does.
+    pub fn showing(self, manners: &'static Manners) -> Acl {
+        Acl { manners, ..self }
+    }
+
+    /// The user for requests from this node's primary. It may do everything, and nobody can log in as it.
+    pub fn primary(&self) -> Arc<Identity> {
+        let user = User::all_powerful(self.catalogue);
+        Arc::new(Identity::new(b"(superuser)", user))
+    }
+
+    pub fn catalogue(&self) -> &'static Catalogue {
+        self.catalogue
+    }
+
+    /// The user of a connection before it logs in.
+    pub fn default_user(&self) -> &Arc<Identity> {
+        &self.default
+    }
+
+    pub fn find(&self, name: &[u8]) -> Option<Arc<Identity>> {
+        self.users.read().get(name).cloned()
+    }
+
+    /// The user `name`, if `password` is right.
+    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<Identity>> {
+        self.find(name)
+            .filter(|identity| identity.user().accepts(password))
+    }
+
+    /// All users, sorted by name.
+    pub fn all(&self) -> Vec<Arc<Identity>> {
+        self.users.read().values().cloned().collect()
+    }
+
+    /// A line for each user that recreates it, without the word `user`.
+    pub fn lines(&self) -> Vec<Vec<u8>> {
+        let line = |identity: &Arc<Identity>| {
+            let rules = identity.user().rules_in(self.catalogue, self.manners);
+            [identity.name(), b" ", &rules].concat()
+        };
+        self.users.read().values().map(line).collect()
+    }
+
+    /// Changes or creates the user `name`, applying all `rules` or none. Then calls `changed` with the user, the old
+    /// rules and the new ones. By that time, no request is checked by the old rules any more.
+    ///
+    /// The error is the reply's text after `ERR `.
+    pub fn set(
+        &self,
+        name: &[u8],
+        rules: &[&[u8]],
+        all_channels: bool,
+        changed: impl FnOnce(&Arc<Identity>, &User, &User),
+    ) -> Result<(), Vec<u8>> {
+        let setting = self.setting(all_channels);
+        let rules = merge_selectors(rules).map_err(|index| {
+            [
+                b"Unmatched parenthesis in acl selector starting at '",
+                rules[index],
+                b"'.",
+            ]
+            .concat()
+        })?;
+        let mut users = self.users.write();
+        let known = users.get(name).cloned();
+        let mut user = match &known {
+            Some(identity) => User::clone(&identity.user()),
+            None => User::new(setting),
+        };
+        for rule in &rules {
+            user.apply(setting, rule).map_err(|error| {
+                let error = error.to_string();
+                // Redis prints the rule as a C string.
+                let shown = rule.split(|byte| *byte == 0).next().unwrap_or_default();
+                let parts: [&[u8]; 4] = [
+                    b"Error in ACL SETUSER modifier '",
+                    shown,
+                    b"': ",
+                    error.as_bytes(),
+                ];
+                parts.concat()
+            })?;
+        }
+        match known {
+            Some(identity) => {
+                let old = identity.user();
+                identity.replace(user);
+                changed(&identity, &old, &identity.user());
+            }
+            None => {
+                users.insert(name.into(), Arc::new(Identity::new(name, user)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes users, except `default`. Returns those that existed.
+    pub fn delete(&self, names: &[&[u8]]) -> Vec<Arc<Identity>> {
+        let mut users = self.users.write();
+        let deletable = names.iter().filter(|name| ***name != *DEFAULT);
+        let gone: Vec<_> = deletable.filter_map(|name| users.remove(*name)).collect();
+        gone.iter().for_each(|identity| identity.retire());
+        gone
+    }
+
+    /// Sets `requirepass`: the only password of the default user; none if it is empty.
+    pub fn set_default_password(&self, password: &[u8]) {
+        let setting = self.setting(false);
+        let _users = self.users.write();
+        let mut user = User::clone(&self.default.user());
+        let rule = if password.is_empty() {
+            b"nopass".to_vec()
+        } else {
+            [b">", password].concat()
+        };
+        let rule = zeroize::Zeroizing::new(rule);
+        let applied = user
+            .apply(setting, b"resetpass")
+            .and_then(|()| user.apply(setting, &rule));
+        debug_assert!(applied.is_ok(), "these rules exist");
+        self.default.replace(user);
+    }
+
+    /// Creates the users of the configuration file.
+    pub fn declare(&self, declarations: &[Declaration], all_channels: bool) -> Result<(), Vec<u8>> {
+        let setting = self.setting(all_channels);
+        let mut users = self.users.write();
+        for Declaration { name, rules } in declarations {
+            if has_spaces(name) {
+                return Err(b"Spaces not allowed in ACL usernames".to_vec());
+            }
+            let mut user = User::new(setting);
+            if **name == *DEFAULT {
+                let reset = user.apply(setting, b"reset");
+                debug_assert!(reset.is_ok(), "this rule exists");
+            }
+            for rule in rules {
+                user.apply(setting, rule).map_err(|error| {
+                    let error = error.to_string();
+                    let parts: [&[u8]; 6] = [
+                        b"Error loading ACL rule '",
+                        rule,
+                        b"' for the user named '",
+                        name,
+                        b"': ",
+                        error.as_bytes(),
+                    ];
+                    parts.concat()
+                })?;
+            }
+            if !user.is_enabled() {
+                tracing::info!(
+                    "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this is \
+                     not a configuration error.",
+                    eagle_base::log::user_data(String::from_utf8_lossy(name))
+                );
+            }
+            match users.get(&**name) {
+                Some(identity) => identity.replace(user),
+                None => {
+                    let identity = Arc::new(Identity::new(name, user));
+                    users.insert(name.clone(), identity);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces all users by those of the ACL file `path`, or leaves all unchanged after an error, which says what is
+    /// wrong with the file. Returns the users that no longer exist. The others keep their connections.
+    pub fn load(&self, path: &str, all_channels: bool) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
+        self.load_and_tell(path, all_channels, |_, _, _| {})
+    }
+
+    /// Like `load`, and calls `changed` as [`Acl::set`] does for each user that still exists.
+    pub fn load_and_tell(
+        &self,
+        path: &str,
+        all_channels: bool,
+        mut changed: impl FnMut(&Arc<Identity>, &User, &User),
+    ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
+        let mut fresh = read_file(path, self.setting(all_channels))?;
+        let all_powerful = || User::all_powerful(self.catalogue);
+        fresh.entry(DEFAULT.into()).or_insert_with(all_powerful);
+        let mut users = self.users.write();
+        let mut known = std::mem::take(&mut *users);
+        for (name, user) in fresh {
+            let identity = match known.remove(&name) {
+                Some(identity) => {
+                    let old = identity.user();
+                    identity.replace(user);
+                    changed(&identity, &old, &identity.user());
+                    identity
+                }
+                None => Arc::new(Identity::new(&name, user)),
+            };
+            users.insert(name, identity);
+        }
+        let gone: Vec<_> = known.into_values().collect();
+        gone.iter().for_each(|identity| identity.retire());
+        Ok(gone)
+    }
+
+    /// Writes all users to the ACL file `path`. The old file stays until the new one is complete.
+    pub fn save(&self, path: &str) -> std::io::Result<()> {
+        // Locked before the users are listed, so that the last file written has the latest users.
+        let _saving = self.saving.lock();
+        super::file::write_file(path, &self.lines())
+    }
+
+    /// Checks a `user` line of the configuration file. Unknown commands are only detected later.
+    pub fn check_declaration(
+        catalogue: &Catalogue,
+        declaration: &Declaration,
+    ) -> Result<(), (usize, RuleError)> {
+        let setting = Setting {
+            catalogue,
+            all_channels: false,
+        };
+        let mut user = User::new(setting);
+        for (index, rule) in declaration.rules.iter().enumerate() {
+            match user.apply(setting, rule) {
+                Ok(()) | Err(RuleError::UnknownCommand) => {}
+                Err(error) => return Err((index, error)),
+            }
+        }
+        Ok(())
+    }
+
+    fn setting(&self, all_channels: bool) -> Setting<'static> {
+        Setting {
+            catalogue: self.catalogue,
+            all_channels,
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Connecting to a server: the options for authentication and TLS, named like those of redis-cli.
+
+use super::client::{self, Client};
+use super::outcome::shell_word;
+use clap::{ArgAction, Args};
+use eagle_base::config::Secret;
+use eagle_core::process::title::TitleArea;
+use eagle_core::resp::Reply;
+use eagle_tls::{BlockingStream, ClientFiles, Connector};
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+#[derive(Args, Clone, Default)]
+#[command(next_help_heading = "Signing in")]
+pub struct Access {
+    /// The ACL user to sign in as.
+    #[arg(long)]
+    pub user: Option<String>,
+    /// The password; otherwise that in the environment variable REDISCLI_AUTH, which is safer.
+    #[arg(long, short = 'a', alias = "password", value_name = "PASSWORD")]
+    #[arg(value_parser = secret, allow_hyphen_values = true)]
+    pub pass: Option<Secret>,
+    #[command(flatten)]
+    pub tls: TlsOptions,
+}
+
+#[derive(Args, Clone, Default)]
+#[command(next_help_heading = "TLS")]
+pub struct TlsOptions {
+    /// Speak TLS.
+    #[arg(long)]
+    pub tls: bool,
+    /// The authorities that vouch for the servers. As with redis-cli, the name in a certificate is not compared.
+    #[arg(long, value_name = "FILE", requires = "tls")]
+    pub cacert: Option<PathBuf>,
+    /// A folder of such authorities.
+    #[arg(long, value_name = "FOLDER", requires = "tls")]
+    pub cacertdir: Option<PathBuf>,
+    /// The certificate to show to the servers.
+    #[arg(long, value_name = "FILE", requires_all = ["tls", "key"])]
+    pub cert: Option<PathBuf>,
+    /// Its private key.
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    pub key: Option<PathBuf>,
+    /// The name to tell the servers, if it is not their address.
+    #[arg(long, value_name = "NAME", requires = "tls")]
+    sni: Option<String>,
+    /// The files are read once.
+    #[arg(skip)]
+    connector: OnceLock<Result<Connector, String>>,
+}
+
+impl TlsOptions {
+    pub fn of_files(cacert: PathBuf, cert: PathBuf, key: PathBuf) -> TlsOptions {
+        TlsOptions {
+            tls: true,
+            cacert: Some(cacert),
+            cert: Some(cert),
+            key: Some(key),
+            ..TlsOptions::default()
+        }
+    }
+
+    /// `None` without `--tls`.
+    fn connector(&self) -> io::Result<Option<&Connector>> {
+        let read = || match (&self.cacert, &self.cacertdir) {
+            (None, None) => {
+                Err("--tls needs --cacert or --cacertdir, to verify the server".to_owned())
+            }
+            (ca_file, ca_dir) => ClientFiles {
+                ca_file: ca_file.clone(),
+                ca_dir: ca_dir.clone(),
+                cert_file: self.cert.clone(),
+                key_file: self.key.clone(),
+                ..ClientFiles::default()
+            }
+            .connector(),
+        };
+        let connector = self.tls.then(|| self.connector.get_or_init(read).as_ref());
+        connector
+            .transpose()
+            .map_err(|why| io::Error::new(ErrorKind::InvalidData, why.as_str()))
+    }
+}
+
+// For commands whose `-h` is the host, as that of redis-cli. Otherwise `backup -h db1 ...` would print its help, do
+// nothing, and succeed. (Not a doc comment: clap would show it.)
+#[derive(Args)]
+pub struct LongHelp {
+    /// Print help.
+    #[arg(long, action = ArgAction::Help)]
+    help: Option<bool>,
+}
+
+pub fn secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret::from(text.as_bytes()))
+}
+
+/// The password in an environment variable.
+pub fn secret_in(variable: &str) -> Option<Secret> {
+    let value = std::env::var_os(variable).filter(|value| !value.is_empty())?;
+    Some(Secret::from(value.as_bytes()))
+}
+
+impl Access {
+    pub fn password(&self) -> Option<Secret> {
+        self.pass.clone().or_else(|| secret_in("REDISCLI_AUTH"))
+    }
+
+    /// The options for a command line that is shown to the user, each after a space. The password is not among them.
+    pub fn options_to_type(&self) -> String {
+        let tls = &self.tls;
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let options = [
+            ("--cacert", path(&tls.cacert)),
+            ("--cacertdir", path(&tls.cacertdir)),
+            ("--cert", path(&tls.cert)),
+            ("--key", path(&tls.key)),
+            ("--sni", tls.sni.clone()),
+            ("--user", self.user.clone()),
+        ];
+        let typed = |(name, value): (&str, Option<String>)| {
+            Some(format!(" {name} {}", shell_word(&value?)))
+        };
+        let flag = tls.tls.then(|| " --tls".to_owned());
+        flag.into_iter()
+            .chain(options.into_iter().filter_map(typed))
+            .collect()
+    }
+
+    /// Connects and authenticates.
+    pub fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
+        let mut client = self.open(host, port)?;
+        self.sign_in(&mut client)?;
+        Ok(client)
+    }
+
+    /// Connects without authenticating.
+    pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
+        let name = self.tls.sni.as_deref().unwrap_or(host);
+        let connector = self.tls.connector()?;
+        let stream = BlockingStream::connect(client::connect(host, port)?, connector, name);
+        Client::over(stream.map_err(|error| {
+            // A port without TLS waits for the end of a line. If the handshake happens to contain one, the server
+            // replies with an error.
+            let may_be_plain = error.kind() == ErrorKind::TimedOut
+                || error.to_string().contains("does not speak TLS");
+            let hint = if may_be_plain {
+                "; if this is a port without TLS, leave out --tls"
+            } else {
+                ""
+            };
+            io::Error::new(error.kind(), format!("{error}{hint}"))
+        })?)
+    }
+
+    /// Authenticates. Returns whether the server accepted a password; a server that has none is used without one. An
+    /// error of the kind `PermissionDenied` means that retrying does not help.
+    pub fn sign_in(&self, client: &mut Client) -> io::Result<bool> {
+        let password = self.password();
+        let reply = match (&self.user, &password) {
+            (None, None) => client.request(&["PING"]),
+            (None, Some(password)) => client.request(&[b"AUTH", password.as_bytes()]),
+            (Some(user), _) => {
+                let password = password.as_ref().map_or(&[][..], Secret::as_bytes);
+                client.request(&[b"AUTH", user.as_bytes(), password])
+            }
+        };
+        let reply = reply.map_err(|error| {
+            let hint = match (self.tls.tls, &self.tls.cert) {
+                _ if error.kind() == ErrorKind::TimedOut => "",
+                (false, _) => "; if it speaks TLS, give --tls",
+                (true, None) => "; if it wants a certificate of its clients, give --cert and --key",
+                (true, Some(_)) => "",
+            };
+            io::Error::new(error.kind(), format!("{error}{hint}"))
+        })?;
+        let has_tried = self.user.is_some() || password.is_some();
+        let Reply::Error(refusal) = reply else {
+            return Ok(has_tried);
+        };
+        // The error for an unknown command quotes its arguments, which include the password, so the server's text is
+        // not shown.
+        let refusal = String::from_utf8_lossy(&refusal);
+        let denied = |text: &str| Err(io::Error::new(ErrorKind::PermissionDenied, text));
+        match refusal.split(' ').next().unwrap_or_default() {
+            "NOAUTH" => denied("it wants a password: give it by REDISCLI_AUTH or --pass"),
+            "DENIED" => denied("it is in protected mode, and lets only its own machine in"),
+            _ if refusal.contains("max number of clients") => Err(io::Error::other(refusal)),
+            _ if !has_tried => Ok(false),
+            _ if refusal.contains("without any password")
+                || refusal.contains("no password is set") =>
+            {
+                Ok(false)
+            }
+            _ => {
+                denied("it does not accept this user and password (--user, --pass, REDISCLI_AUTH)")
+            }
+        }
+    }
+}
+
+/// Takes passwords out of the command line that `ps` shows. Call it while the process has one thread.
+pub fn hide_passwords(args: &[OsString]) {
+    let words: Vec<_> = args.iter().map(|word| word.to_string_lossy()).collect();
+    // A password may also be among the server options after `--`, or in the command after `--restart`.
+    let may_lead_to_one = |word: &str| {
+        let names = ["-a", "--pass", "--to-pass", "--restart"];
+        word == "--" || names.iter().any(|name| word.starts_with(name))
+    };
+    if let Some(first) = words.iter().position(|word| may_lead_to_one(word))
+        && let Ok(mut title) = TitleArea::claim()
+    {
+        title.show(&format!("{} ...", words[..first].join(" ")));
+    }
+}

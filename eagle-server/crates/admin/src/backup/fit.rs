@@ -1,0 +1,152 @@
+//! Checks whether a server can take a backup, without changing the server's data.
+//!
+//! [`Feed`](super::feed::Feed) rehearses the keys themselves.
+
+use super::feed::Target;
+use super::stored::Stored;
+use crate::outcome::{Failure, fail, warn};
+use crate::peer::Peer;
+use crate::release::Release;
+use eagle_core::text::human_bytes::human_bytes;
+use eagle_rdb::VERSION_MAX;
+
+/// Fails if the server lacks a database or a type of the backup, or would reject the backup's longest value.
+pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
+    let info = peer.info()?;
+    let last_db = stored
+        .contents()
+        .map(|contents| contents.last_db)
+        .max()
+        .unwrap_or(0);
+    if !peer.has_database(last_db)? {
+        let directive = match info.is_cluster() {
+            true => "cluster-databases",
+            false => "databases",
+        };
+        return fail(format!(
+            "the backup has keys in database {last_db}, which {} does not have; start it with `{directive} {}`",
+            peer.address,
+            last_db.saturating_add(1)
+        ));
+    }
+    for contents in stored.contents() {
+        contents.check_held_by(&peer.address, &info)?;
+    }
+    let longest = stored
+        .contents()
+        .map(|contents| contents.value_bytes_max)
+        .max()
+        .unwrap_or(0);
+    for limit in ["proto-max-bulk-len", "client-query-buffer-limit"] {
+        /// The size of a RESTORE request without its payload, for a key of usual length.
+        const REQUEST_BYTES: u64 = 1024;
+        if peer
+            .number_setting(limit)?
+            .is_some_and(|bytes| bytes < longest + REQUEST_BYTES)
+        {
+            return fail(format!(
+                "the backup has a value of {}, more than {limit} of {} lets in; raise that",
+                human_bytes(longest),
+                peer.address
+            ));
+        }
+    }
+    let keeps_stream_extras = Release::of(&info)
+        .format()
+        .is_some_and(|format| format.version == VERSION_MAX);
+    if !keeps_stream_extras && stored.contents().any(|contents| contents.has_later_streams) {
+        warn(&format!(
+            "the backup has streams of Redis 8.6 or later. {} does not keep what they remember of idempotent producers.",
+            peer.address
+        ));
+    }
+    Ok(())
+}
+
+/// Says why the target's part of the backup will probably not fit into its memory or its pool; `None` if it will.
+/// `is_emptied`: the target's own keys are deleted first.
+pub fn lack_of_room(
+    target: &mut Target<'_>,
+    stored: &Stored,
+    is_emptied: bool,
+) -> Result<Option<String>, Failure> {
+    /// The buffers of clients, of the cluster bus and the like.
+    const BUFFER_BYTES: u64 = 512 << 10;
+    let peer = &mut target.peer;
+    let (info, pool) = (peer.info()?, peer.section("pool")?);
+    let release = Release::of(&info);
+    let needed: u64 = stored
+        .contents()
+        .map(|contents| contents.memory_of(&target.slots, release))
+        .sum();
+    let mut rooms = Vec::new();
+    if let limit @ 1.. = info.number("maxmemory") {
+        // A value is in the query buffer while it is restored, and a backlog for replicas fills up.
+        let longest = stored
+            .contents()
+            .map(|contents| contents.value_bytes_max)
+            .max();
+        let backlog = info.number("repl_backlog_active") * info.number("repl_backlog_size");
+        let own = info.number(if is_emptied {
+            "used_memory_startup"
+        } else {
+            "used_memory"
+        });
+        let taken = own + backlog + longest.unwrap_or(0) + BUFFER_BYTES;
+        rooms.push(("maxmemory", limit.saturating_sub(taken)));
+    }
+    if !pool.text("pool_free_bytes").is_empty() {
+        let freed = if is_emptied {
+            pool.number("pool_used_bytes")
+        } else {
+            0
+        };
+        rooms.push(("the pool", pool.number("pool_free_bytes") + freed));
+    }
+    let lacking = rooms.into_iter().find(|(_, room)| *room < needed);
+    Ok(lacking.map(|(limit, room)| {
+        format!(
+            "the keys for {} need about {}, and {limit} there leaves {}",
+            peer.address,
+            human_bytes(needed),
+            human_bytes(room)
+        )
+    }))
+}
+
+/// Fails unless the server has this command and lets the user run it now. The last word of `words` must be an invalid
+/// argument: servers check permissions before arguments, so an error about that argument proves the permission.
+pub fn check_allowed(peer: &mut Peer<'_>, name: &str, words: &[&str]) -> Result<(), Failure> {
+    match peer.try_call(words)? {
+        Err(refusal) if !refusal.starts_with("ERR") || refusal.contains("unknown command") => {
+            fail(format!("{} refuses {name}: {refusal}", peer.address))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails unless the server can load this function library.
+///
+/// The server runs the library's code, and then a call of a name that does not exist. So loading fails at the very end
+/// and changes nothing, and the error shows how far it got.
+pub fn check_library(peer: &mut Peer<'_>, name: &str, code: &[u8]) -> Result<(), Failure> {
+    const END: &str = "eagledb_restore_rehearsal";
+    let (head, body) = code.split_at(memchr::memchr(b'\n', code).map_or(code.len(), |at| at + 1));
+    let code = [
+        head,
+        b"(function(...) ",
+        body,
+        b"\nend)() ",
+        END.as_bytes(),
+        b"()",
+    ]
+    .concat();
+    match peer.try_call(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code])? {
+        // A server that is out of memory rejects the command before it reads the code. Memory is checked separately.
+        Err(refusal) if !refusal.contains(END) && !refusal.starts_with("OOM") => fail(format!(
+            "{} refuses the functions of {name}: {refusal}",
+            peer.address
+        )),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,351 @@
+//! `eagledb restore`: checks the backup and the servers, and only then changes anything.
+
+use super::feed::{Feed, Mode, Target};
+use super::fit;
+use super::stored::Stored;
+use crate::access::{Access, LongHelp};
+use crate::address::Address;
+use crate::layout::Layout;
+use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
+use crate::peer::{Peer, items_of, text_of};
+use crate::waiting::{self, wait_for};
+use clap::Args;
+use eagle_cluster::{SLOT_COUNT, SlotSet};
+use eagle_core::resp::Reply;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Put a backup into a running server, or a cluster of any number of nodes.
+///
+/// Each key goes to the node that owns its slot, with its database and its times of expiry; functions go to all nodes.
+/// The whole backup is checked first. Servers that have keys or functions are refused, unless --replace or --merge says
+/// what becomes of these; they are changed only if they have the types, the rights and the room for the whole backup.
+/// Keep applications away meanwhile: they would see a part of the data.
+///
+/// A user who lives in a namespace (user-namespaces) restores into that, and leaves all other keys alone.
+#[derive(Args)]
+#[command(disable_help_flag = true)]
+#[command(after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
+pub struct Restore {
+    /// The folder that `eagledb backup` has written, or a single RDB file.
+    backup: PathBuf,
+    /// Address of the server, or of any node of the cluster.
+    #[arg(long, short, default_value = "127.0.0.1")]
+    host: String,
+    /// Its port.
+    #[arg(long, short, default_value_t = 6379)]
+    port: u16,
+    /// DELETE all keys and functions that are there first.
+    #[arg(long, conflicts_with = "merge")]
+    replace: bool,
+    /// Keep the keys and functions that are there, but overwrite those that the backup has too.
+    #[arg(long)]
+    merge: bool,
+    /// Accept a backup that lacks slots, because they had no owner when it was taken.
+    #[arg(long)]
+    allow_gaps: bool,
+    /// Go on although the backup is estimated not to fit into maxmemory or the pool.
+    #[arg(long)]
+    ignore_size: bool,
+    #[command(flatten)]
+    help: LongHelp,
+    #[command(flatten)]
+    access: Access,
+}
+
+/// The code of each function library, by its name.
+type Libraries = BTreeMap<String, Vec<u8>>;
+
+/// The servers and the namespace that a backup is restored into.
+struct Destination<'a> {
+    targets: Vec<Target<'a>>,
+    /// The user's namespace. Functions are shared with all other namespaces.
+    namespace: Option<String>,
+}
+
+impl Restore {
+    pub fn run(&self) -> Result<(), Failure> {
+        let (stored, libraries, mut destination) = self
+            .prepare()
+            .map_err(|failure| failure.and("Nothing was changed."))?;
+        let again = if self.merge { "--merge" } else { "--replace" };
+        let (sent, expired) = self.write(&stored, &libraries, &mut destination).map_err(|failure| {
+            failure.and(format!(
+                "THE RESTORE IS NOT COMPLETE: a part of the backup may be there. Run it again with {again}."
+            ))
+        })?;
+        let place = match (&destination.namespace, &destination.targets[..]) {
+            (Some(name), _) => format!("the namespace {name}"),
+            (None, [only]) => only.peer.address.to_string(),
+            (None, all) => format!("{} nodes", all.len()),
+        };
+        let expired = match expired {
+            0 => String::new(),
+            count => format!("; {count} more had expired since the backup"),
+        };
+        say(&format!(
+            "Restored {} into {place}{expired}.",
+            counted(sent, "key")
+        ));
+        Ok(())
+    }
+
+    fn prepare(&self) -> Result<(Stored, Libraries, Destination<'_>), Failure> {
+        // Check the servers before reading the backup, which takes long, and again afterwards, because they may have
+        // changed.
+        if self.backup.exists() {
+            self.destination()?;
+        }
+        let stored = Stored::check(&self.backup, self.allow_gaps)?;
+        say(&stored.summary(&self.backup));
+        let mut destination = self.destination()?;
+        let libraries = libraries(&stored);
+        self.check_fit(&stored, &libraries, &mut destination)?;
+        waiting::go_on()?;
+        Ok((stored, libraries, destination))
+    }
+
+    /// Fails unless the servers can take the whole backup. It changes nothing.
+    fn check_fit(
+        &self,
+        stored: &Stored,
+        libraries: &Libraries,
+        destination: &mut Destination<'_>,
+    ) -> Result<(), Failure> {
+        // In a namespace, the keys of all other namespaces stay.
+        let owns_all = destination.namespace.is_none();
+        let targets = &mut destination.targets;
+        let has_data = targets.iter().any(|target| target.has_data);
+        for target in targets.iter_mut() {
+            fit::check_values(&mut target.peer, stored)?;
+            match fit::lack_of_room(target, stored, self.replace && owns_all)? {
+                Some(lack) if has_data && !self.ignore_size => {
+                    return fail(format!(
+                        "{lack}. Raise that limit. The size is an estimate: --ignore-size tries it all the same"
+                    ));
+                }
+                Some(lack) => warn(&format!("{lack}.")),
+                None => {}
+            }
+            let peer = &mut target.peer;
+            if self.replace {
+                fit::check_allowed(peer, "FLUSHALL", &["FLUSHALL", "ASYNC", "REHEARSAL"])?;
+                if owns_all && has_functions(peer)? {
+                    fit::check_allowed(
+                        peer,
+                        "FUNCTION FLUSH",
+                        &["FUNCTION", "FLUSH", "REHEARSAL"],
+                    )?;
+                }
+            }
+            for (name, code) in libraries {
+                fit::check_library(peer, name, code)?;
+            }
+        }
+        let now_ms = now_ms(&mut targets[0].peer)?;
+        // Empty servers have no data to lose, so the slow rehearsal is skipped.
+        match has_data {
+            true => Feed::new(targets, Mode::Rehearse, now_ms).run(stored),
+            false => Ok(()),
+        }
+    }
+
+    /// Finds the servers, and checks that they may be written to.
+    fn destination(&self) -> Result<Destination<'_>, Failure> {
+        let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
+        // Ask for the namespace first: a connection that sends a CLUSTER command leaves its namespace.
+        let namespace = match seed.try_call(&["CLIENT", "NAMESPACE"])? {
+            Ok(name @ Reply::Bulk(_)) => Some(text_of(&name)),
+            Err(refusal)
+                if refusal.starts_with("NOPERM") && seed.info()?.product().0 == "EagleDB" =>
+            {
+                return fail(format!(
+                    "can't tell whether the user lives in a namespace: {refusal}"
+                ));
+            }
+            _ => None,
+        };
+        let mut targets = match namespace.is_none() && seed.info()?.is_cluster() {
+            true => self.primaries(&Layout::of(&mut seed)?)?,
+            false => vec![Target::new(seed, SlotSet::full())?],
+        };
+        for Target { peer, has_data, .. } in &mut targets {
+            let info = peer.info()?;
+            if !info.is_primary() {
+                let primary = info.primary();
+                return fail(format!(
+                    "{} is a replica; restore into its primary, {primary}",
+                    peer.address
+                ));
+            }
+            let has_libraries = namespace.is_none() && has_functions(peer)?;
+            let keys = peer.section("keyspace")?.keys();
+            *has_data = keys > 0 || has_libraries;
+            let found = match (keys, has_libraries) {
+                _ if self.replace || self.merge => continue,
+                (0, false) => continue,
+                (0, _) => "functions".to_owned(),
+                (keys, _) => counted(keys, "key"),
+            };
+            return fail(format!(
+                "{} has {found} already. --replace deletes all that is there first; --merge keeps what the backup \
+                 does not have",
+                peer.address
+            ));
+        }
+        Ok(Destination { targets, namespace })
+    }
+
+    fn primaries(&self, layout: &Layout) -> Result<Vec<Target<'_>>, Failure> {
+        let owned: usize = layout
+            .primaries()
+            .map(|primary| primary.line.slots.len())
+            .sum();
+        if owned < SLOT_COUNT.into() {
+            return fail(format!(
+                "only {owned} of {SLOT_COUNT} slots have an owner; `redis-cli --cluster create` or `fix` deals them out"
+            ));
+        }
+        layout.check_slots_rest(&self.access)?;
+        let mut targets = Vec::new();
+        for primary in layout.primaries() {
+            let mut peer = Peer::new(&primary.address, &self.access);
+            // After a CLUSTER command, a proxying node counts and deletes only its own keys for this connection.
+            if peer.cluster_info()?.text("cluster_state") != "ok" {
+                return fail(format!("{} says that the cluster is down", peer.address));
+            }
+            targets.push(Target::new(peer, primary.line.slots.clone())?);
+        }
+        Ok(targets)
+    }
+
+    /// Returns how many keys were restored, and how many had expired.
+    fn write(
+        &self,
+        stored: &Stored,
+        libraries: &Libraries,
+        destination: &mut Destination<'_>,
+    ) -> Result<(u64, u64), Failure> {
+        let is_shared = destination.namespace.is_some();
+        let targets = &mut destination.targets;
+        for Target { peer, .. } in targets.iter_mut() {
+            if self.replace {
+                peer.call(&["FLUSHALL", "ASYNC"])?;
+                if !is_shared && has_functions(peer)? {
+                    peer.call(&["FUNCTION", "FLUSH"])?;
+                }
+                wait_until_freed(peer)?;
+            }
+            for (name, code) in libraries {
+                let words: &[&[u8]] = match self.replace || self.merge {
+                    true => &[b"FUNCTION", b"LOAD", b"REPLACE", code],
+                    false => &[b"FUNCTION", b"LOAD", code],
+                };
+                if let Err(refusal) = peer.try_call(words)? {
+                    return fail(format!(
+                        "{} refuses the functions of {name}: {refusal}",
+                        peer.address
+                    ));
+                }
+            }
+        }
+        let evicted_before = evicted(targets)?;
+        let mode = if self.merge {
+            Mode::Overwrite
+        } else {
+            Mode::Add
+        };
+        let now_ms = now_ms(&mut targets[0].peer)?;
+        let mut feed = Feed::new(targets, mode, now_ms);
+        feed.run(stored)?;
+        let counts = (feed.sent, feed.expired);
+        // A reconnect may have hidden a restart or failover, so check that each server is still the one that took the
+        // keys.
+        for Target { peer, run_id, .. } in targets.iter_mut() {
+            let info = peer.info()?;
+            if info.text("run_id") != run_id || !info.is_primary() {
+                return fail(format!(
+                    "{} was restarted or replaced meanwhile",
+                    peer.address
+                ));
+            }
+        }
+        match evicted(targets)?.saturating_sub(evicted_before) {
+            0 => Ok(counts),
+            keys => fail(format!(
+                "{} were evicted to make room; raise maxmemory",
+                counted(keys, "key")
+            )),
+        }
+    }
+}
+
+/// The server's time, Unix milliseconds.
+fn now_ms(peer: &mut Peer<'_>) -> Result<u64, Failure> {
+    let time = peer.call(&["TIME"])?;
+    let now_s = items_of(&time)
+        .first()
+        .and_then(|seconds| text_of(seconds).parse::<u64>().ok());
+    Ok(now_s.unwrap_or(0).saturating_mul(1000))
+}
+
+/// Whether the server has function libraries. INFO reports that even to a user who may not list them.
+fn has_functions(peer: &mut Peer<'_>) -> Result<bool, Failure> {
+    Ok(peer.section("memory")?.number("number_of_libraries") > 0)
+}
+
+/// Waits until the memory of deleted keys is free. Until then it counts against `maxmemory`.
+fn wait_until_freed(peer: &mut Peer<'_>) -> Result<(), Failure> {
+    const LIMIT: Duration = Duration::from_secs(3600);
+    wait_for(
+        &format!("{} to free its old keys", peer.address),
+        LIMIT,
+        || {
+            let memory = match peer.section("memory") {
+                Ok(memory) => memory,
+                // Stop waiting if the server is unreachable.
+                Err(failure) => return Ok(Err(failure)),
+            };
+            match (
+                memory.number("maxmemory"),
+                memory.number("lazyfree_pending_objects"),
+            ) {
+                (0, _) | (_, 0) => Ok(Ok(())),
+                (_, left) => fail(format!("{left} are left")),
+            }
+        },
+    )?
+}
+
+fn evicted(targets: &mut [Target<'_>]) -> Result<u64, Failure> {
+    let count = |target: &mut Target<'_>| Ok(target.peer.section("stats")?.number("evicted_keys"));
+    targets.iter_mut().map(count).sum()
+}
+
+/// The function libraries of all files. Every shard has its own copy, normally with the same code.
+fn libraries(stored: &Stored) -> Libraries {
+    let mut libraries = Libraries::new();
+    for file in &stored.files {
+        for code in &file.contents.functions {
+            let head = String::from_utf8_lossy(
+                code.split(|byte| *byte == b'\n').next().unwrap_or_default(),
+            );
+            let name = head
+                .split_whitespace()
+                .find_map(|word| word.strip_prefix("name="));
+            let name = name.unwrap_or(&head);
+            if libraries
+                .entry(name.to_owned())
+                .or_insert_with(|| code.clone())
+                != code
+            {
+                warn(&format!(
+                    "{} has other code for the library {name} than a file before it; the first is restored.",
+                    file.path.display()
+                ));
+            }
+        }
+    }
+    libraries
+}

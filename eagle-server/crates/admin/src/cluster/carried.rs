@@ -1,0 +1,160 @@
+//! The settings and users that a node has before its restart, which are restored afterwards.
+//!
+//! CONFIG SET and ACL SETUSER last only until a restart, unless CONFIG REWRITE or ACL SAVE has followed. From outside, such
+//! a loss looks the same as an edit of the node's files, so whatever differs after the restart is set again.
+
+use crate::outcome::{Failure, fail, say, warn};
+use crate::peer::{Peer, items_of};
+use eagle_core::resp::Reply;
+use std::collections::BTreeMap;
+
+/// Directives that depend on the node's role in the cluster, and are not restored.
+const OF_ROLE: [&[u8]; 2] = [b"replicaof", b"slaveof"];
+
+/// Values by their names.
+type Named = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// The settings and users of one node. The values include passwords, and are never shown.
+pub struct Carried {
+    settings: Named,
+    /// The rules of each user.
+    users: Named,
+}
+
+impl Carried {
+    pub fn read(node: &mut Peer<'_>) -> Result<Carried, Failure> {
+        Ok(Carried {
+            settings: settings(node)?,
+            users: users(node)?,
+        })
+    }
+
+    /// Restores the settings and users on the restarted node, and prints their names. Returns whether any had changed.
+    pub fn put_back(&self, node: &mut Peer<'_>) -> Result<bool, Failure> {
+        // `requirepass` changes the user `default`, so users come last.
+        let (settings, users) = (self.put_back_settings(node)?, self.put_back_users(node)?);
+        for (kind, names) in [("settings", &settings), ("users", &users)] {
+            if !names.is_empty() {
+                say(&format!(
+                    "  the restart had changed these {kind}, which are as before again: {}",
+                    names.join(", ")
+                ));
+            }
+        }
+        Ok(!settings.is_empty() || !users.is_empty())
+    }
+
+    fn put_back_settings(&self, node: &mut Peer<'_>) -> Result<Vec<String>, Failure> {
+        let (mut done, mut fixed, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        // One setting may depend on another, so those that were refused get a second try.
+        for is_last in [false, true] {
+            let present = settings(node)?;
+            let differs = |(name, value): &(&Vec<u8>, &Vec<u8>)| {
+                !OF_ROLE.contains(&&name[..]) && present.get(*name).is_some_and(|now| now != *value)
+            };
+            for (name, value) in self.settings.iter().filter(differs) {
+                let shown = name.escape_ascii().to_string();
+                match node.try_call(&[&b"CONFIG"[..], b"SET", name, value])? {
+                    Ok(_) if done.contains(&shown) => {}
+                    Ok(_) => done.push(shown),
+                    Err(_) if !is_last => {}
+                    // These directives cannot have been set at run time, so the new values come from the node's files
+                    // or options.
+                    Err(why) if why.contains("immutable") || why.contains("protected") => {
+                        fixed.push(shown)
+                    }
+                    Err(_) => refused.push(shown),
+                }
+            }
+        }
+        if !fixed.is_empty() {
+            warn(&format!(
+                "{} was started with other values of {}.",
+                node.address,
+                fixed.join(", ")
+            ));
+        }
+        match refused.is_empty() {
+            true => Ok(done),
+            false => fail(format!(
+                "{} has come back with other values of {}, and refuses the earlier ones. --from-files accepts the new values",
+                node.address,
+                refused.join(", ")
+            )),
+        }
+    }
+
+    fn put_back_users(&self, node: &mut Peer<'_>) -> Result<Vec<String>, Failure> {
+        let present = users(node)?;
+        let mut requests: Vec<Vec<&[u8]>> = Vec::new();
+        for (name, rules) in &self.users {
+            if present.get(name) != Some(rules) {
+                let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
+                // A selector may be split at its spaces: the server joins its words again.
+                let rules = rules
+                    .split(|byte| *byte == b' ')
+                    .filter(|rule| !rule.is_empty());
+                requests.push(head.into_iter().chain(rules).collect());
+            }
+        }
+        let is_deleted =
+            |name: &&Vec<u8>| !self.users.is_empty() && !self.users.contains_key(*name);
+        for name in present.keys().filter(is_deleted) {
+            requests.push(vec![b"ACL", b"DELUSER", name]);
+        }
+        // Change this command's own user last, because it may lose permissions.
+        let own = node.access.user.as_deref().unwrap_or("default").as_bytes();
+        requests.sort_by_key(|words| words[2] == own);
+        let mut done = Vec::new();
+        for words in requests {
+            let name = words[2].escape_ascii().to_string();
+            // The reply is not shown: it may quote a rule with a password hash.
+            if node.try_call(&words)?.is_err() {
+                return fail(format!(
+                    "the restart has changed the user {name} at {}, which refuses the earlier rules",
+                    node.address
+                ));
+            }
+            done.push(name);
+        }
+        Ok(done)
+    }
+}
+
+fn settings(node: &mut Peer<'_>) -> Result<Named, Failure> {
+    let words = strings(node, &["CONFIG", "GET", "*"])?;
+    let pairs = words.chunks_exact(2);
+    Ok(pairs
+        .map(|pair| (pair[0].clone(), pair[1].clone()))
+        .collect())
+}
+
+fn users(node: &mut Peer<'_>) -> Result<Named, Failure> {
+    let user = |line: &Vec<u8>| {
+        let mut words = line.splitn(3, |byte| *byte == b' ').skip(1);
+        Some((
+            words.next()?.to_vec(),
+            words.next().unwrap_or_default().to_vec(),
+        ))
+    };
+    Ok(strings(node, &["ACL", "LIST"])?
+        .iter()
+        .filter_map(user)
+        .collect())
+}
+
+/// The strings in a command's reply. Empty if the server lacks the command, which then cannot have changed anything.
+fn strings(node: &mut Peer<'_>, words: &[&str]) -> Result<Vec<Vec<u8>>, Failure> {
+    let bytes = |item: &Reply| match item {
+        Reply::Bulk(bytes) | Reply::Simple(bytes) => bytes.clone(),
+        _ => Vec::new(),
+    };
+    match node.try_call(words)? {
+        Ok(reply) => Ok(items_of(&reply).iter().map(bytes).collect()),
+        Err(refusal) if refusal.contains("unknown command") => Ok(Vec::new()),
+        Err(refusal) => fail(format!(
+            "can't tell which settings and users a restart of {} would lose: {refusal}. --from-files does without",
+            node.address
+        )),
+    }
+}

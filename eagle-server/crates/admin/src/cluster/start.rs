@@ -1,0 +1,250 @@
+//! `eagledb cluster start`.
+
+use super::control::{self, Caller, Control};
+use super::manifest::Manifest;
+use super::settings::{self, Settings};
+use super::supervisor::Supervisor;
+use super::{DEFAULT_DIR, READY_TIMEOUT, form, node};
+use crate::access::Access;
+use crate::outcome::{Failure, fail, program, say, warn};
+use crate::waiting::wait_for;
+use clap::Args;
+use std::io;
+use std::path::PathBuf;
+
+const PORT_MAX: u32 = 55_535;
+
+/// Start a local cluster, and stop it on Ctrl-C. Started again, it has its data again.
+///
+/// A node that crashes is started again; the others go on meanwhile. One that is shut down stays down, until `cluster
+/// restart` brings it back.
+///
+/// With `-- --requirepass PASSWORD` the nodes have a password, and sign in to each other with it. Options after `--`
+/// are not remembered for the next start.
+///
+/// With --tls, clients and nodes speak only TLS. A small authority and certificates are made in the folder `tls` of the
+/// cluster, which speaks TLS for as long as that is there. With --cacert, --cert and --key the nodes use yours instead.
+#[derive(Args)]
+pub struct Start {
+    /// Number of nodes that own slots (3 for a new cluster).
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    nodes: Option<u16>,
+    /// Replicas of each of them, which take over when it fails (0 for a new cluster).
+    #[arg(long, value_parser = clap::value_parser!(u16).range(0..=10))]
+    replicas: Option<u16>,
+    /// Folder of the nodes' data.
+    #[arg(long, default_value = DEFAULT_DIR)]
+    dir: PathBuf,
+    /// Port of the first node; the others follow (7000 for a new cluster). Bus ports are 10000 higher.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    base_port: Option<u16>,
+    /// Port of the first node's page for people and of its metrics; the others follow. None if it is not given.
+    #[arg(long)]
+    metrics_port: Option<u16>,
+    /// More options for every node, as on the command line of a server: `-- --maxclients 100`.
+    #[arg(last = true)]
+    options: Vec<String>,
+    #[command(flatten)]
+    access: Access,
+}
+
+impl Start {
+    pub fn run(&self) -> Result<(), Failure> {
+        let found =
+            Manifest::read(&self.manifest_path()).map_err(|error| self.at_manifest(&error))?;
+        let manifest = self.shape(found)?;
+        control::check_unused(&self.dir)?;
+        node::check_ports(&manifest, &self.dir, found.is_none())?;
+        std::fs::create_dir_all(settings::folder(&self.dir, manifest.base_port))
+            .map_err(|error| format!("can't create {}: {error}", self.dir.display()))?;
+        let control = Control::open(&self.dir)?;
+        if control.is_none() {
+            warn(
+                "the folder can hold no socket, so `cluster stop` and `cluster restart` will not work.",
+            );
+        }
+        let mut settings =
+            Settings::new(&self.dir, manifest.base_port, &self.options, &self.access)?;
+        settings.metrics_offset = self
+            .metrics_port
+            .map(|first| i32::from(first) - i32::from(manifest.base_port));
+        self.compare_login(&settings)?;
+        let mut supervisor = Supervisor::start(&settings, &self.dir, &manifest)?;
+        let served = self
+            .bring_up(&mut supervisor, &settings, &manifest, found.is_none())
+            .and_then(|()| supervisor.run(control.as_ref()));
+        let caller: Option<Caller> = match served {
+            Ok(caller) => Some(caller),
+            Err(failure) if failure.is_interrupted() => None,
+            Err(failure) => return Err(failure),
+        };
+        say("\nStopping the cluster");
+        drop((supervisor, control));
+        say("Stopped.");
+        if let Some(caller) = caller {
+            caller.answer(&Ok("The cluster is stopped.".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Waits for the nodes, and forms a cluster from them unless that was done before.
+    fn bring_up(
+        &self,
+        supervisor: &mut Supervisor<'_>,
+        settings: &Settings,
+        manifest: &Manifest,
+        is_new: bool,
+    ) -> Result<(), Failure> {
+        let (ports, deaths) = supervisor.wait_until_ready()?;
+        let is_formed = form::is_formed(settings, &ports)?;
+        if let Some(death) = deaths.first().filter(|_| !is_formed) {
+            return fail(death.reason.clone());
+        }
+        // The manifest is written only now: if no node ever ran, the next start need not keep the same size.
+        if is_new {
+            manifest
+                .write(&self.manifest_path())
+                .map_err(|error| self.at_manifest(&error))?;
+        }
+        if !is_formed {
+            form::form(settings, manifest)?;
+            say(&format!(
+                "{} slots dealt out to {}",
+                form::SLOTS,
+                members(manifest)
+            ));
+        }
+        let state = match deaths.len() {
+            0 => {
+                for port in &ports {
+                    let mut node = settings.peer(*port);
+                    wait_for("the cluster to come up", READY_TIMEOUT, || {
+                        supervisor.look_after_nodes()?;
+                        form::check_ok(&mut node, manifest)
+                    })?;
+                }
+                "The cluster is ready: cluster_state:ok".to_owned()
+            }
+            count => format!(
+                "The cluster runs WITHOUT {count} of its {} nodes",
+                manifest.node_count()
+            ),
+        };
+        deaths
+            .iter()
+            .for_each(|death| supervisor.tell_left_down(death));
+        say(&format!(
+            "\n{state}\n{}",
+            self.how_to_use(settings, manifest, ports[0])
+        ));
+        Ok(())
+    }
+
+    /// Warns if the nodes had a password or users at an earlier start, and have none now. An empty marker file records
+    /// the earlier state.
+    fn compare_login(&self, settings: &Settings) -> Result<(), Failure> {
+        let mark = self.dir.join("had-password");
+        if settings.has_login {
+            std::fs::write(&mark, "").map_err(|error| format!("{}: {error}", mark.display()))?;
+        } else if mark.exists() {
+            warn(&format!(
+                "this cluster had a password or users, and now has NO PASSWORD: options after `--` are not remembered. \
+                 Give them again, or delete {} if that is meant.",
+                mark.display()
+            ));
+        }
+        Ok(())
+    }
+
+    fn manifest_path(&self) -> PathBuf {
+        self.dir.join("cluster.manifest")
+    }
+
+    fn at_manifest(&self, error: &io::Error) -> String {
+        format!("{}: {error}", self.manifest_path().display())
+    }
+
+    /// The size of the cluster: from the folder if there is one, else from the options.
+    fn shape(&self, found: Option<Manifest>) -> Result<Manifest, Failure> {
+        let base = found.unwrap_or(Manifest {
+            nodes: 3,
+            base_port: 7000,
+            replicas: 0,
+        });
+        let wanted = Manifest {
+            nodes: self.nodes.unwrap_or(base.nodes),
+            base_port: self.base_port.unwrap_or(base.base_port),
+            replicas: self.replicas.unwrap_or(base.replicas),
+        };
+        if found.is_some() && wanted != base {
+            return fail(format!(
+                "{} holds a cluster of {} from port {}; start it without --nodes, --replicas and --base-port, \
+                 or choose another --dir",
+                self.dir.display(),
+                members(&base),
+                base.base_port
+            ));
+        }
+        let last = u32::from(wanted.base_port) + wanted.node_count() - 1;
+        if last > PORT_MAX {
+            return fail(format!(
+                "port {last} is too high: its bus port would be above 65535"
+            ));
+        }
+        Ok(wanted)
+    }
+
+    fn how_to_use(&self, settings: &Settings, manifest: &Manifest, port: u16) -> String {
+        let options = settings.access.options_to_type();
+        let last_port = manifest.ports().last().unwrap_or(port);
+        let order = |order: &str| control::command_line(&format!("{order} {last_port}"), &self.dir);
+        let mut lines = vec![
+            (
+                format!("redis-cli -c -p {port}{options}"),
+                "connect; any of the ports will do",
+            ),
+            (
+                format!("{} cluster status -p {port}{options}", program()),
+                "who follows whom, and what they do",
+            ),
+            (order("stop"), "stop one node"),
+            (order("restart"), "bring it back"),
+        ];
+        if let Some(offset) = settings.metrics_offset {
+            lines.push((
+                format!("http://127.0.0.1:{}/", i32::from(port) + offset),
+                "the cluster as a page",
+            ));
+        }
+        // A command longer than this gets its comment on the line above instead of after it.
+        const WIDTH_MAX: usize = 80;
+        let widths = lines.iter().map(|(command, _)| command.len());
+        let width = widths
+            .filter(|width| *width <= WIDTH_MAX)
+            .max()
+            .unwrap_or(0);
+        let row = |(command, purpose): &(String, &str)| match command.len() <= WIDTH_MAX {
+            true => format!("  {command:width$}   # {purpose}\n"),
+            false => format!("  # {purpose}\n  {command}\n"),
+        };
+        let mut text: String = lines.iter().map(row).collect();
+        let mut node = settings.peer(port);
+        if node.cluster_info().is_ok() && node.has_password() {
+            text.push_str(
+                "redis-cli and eagledb take the password from the variable REDISCLI_AUTH.\n",
+            );
+        }
+        format!(
+            "{text}Data and logs are in {}. Ctrl-C stops the cluster; this command starts it again.",
+            self.dir.display()
+        )
+    }
+}
+
+fn members(manifest: &Manifest) -> String {
+    match manifest.replicas {
+        0 => format!("{} nodes", manifest.nodes),
+        1 => format!("{} nodes, each with a replica", manifest.nodes),
+        replicas => format!("{} nodes, each with {replicas} replicas", manifest.nodes),
+    }
+}

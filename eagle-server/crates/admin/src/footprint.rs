@@ -1,0 +1,163 @@
+//! An estimate of the memory that a key takes in a server.
+//!
+//! It follows the structures of Redis with its default limits for packed values, and the size classes of its allocator.
+//! Valkey needs somewhat less, and EagleDB much less for its structures.
+
+use super::release::Release;
+use eagle_core::text::integer::parse_i64;
+use eagle_rdb::cursor::Cursor;
+use eagle_rdb::reader::Key;
+use eagle_rdb::{DecodeError, Value, length, string};
+use std::ops::Add;
+
+/// The object, and the entry in the table of keys.
+const KEY_BYTES: u64 = 64;
+/// The entry in the table of keys that expire, or of a field that expires.
+const EXPIRY_BYTES: u64 = 40;
+/// A hash table without entries.
+const TABLE_BYTES: u64 = 160;
+/// The entry of one element in a hash table, and in a skip list.
+const TABLE_ENTRY_BYTES: u64 = 40;
+const SKIP_LIST_ENTRY_BYTES: u64 = 56;
+/// The overhead of a packed element, besides its own bytes.
+const PACKED_ENTRY_BYTES: u64 = 3;
+/// A pending entry of a consumer group, in the trees of the group and of its consumer.
+const PENDING_BYTES: u64 = 128;
+/// The limits of a packed value.
+const PACKED_COUNT_MAX: usize = 128;
+const PACKED_LEN_MAX: usize = 64;
+const INTSET_COUNT_MAX: usize = 512;
+
+/// The memory of some keys.
+#[derive(Clone, Copy, Default)]
+pub struct Footprint {
+    /// Names, values and elements.
+    data: u64,
+    /// The tables and lists that hold them, in Redis.
+    structure: u64,
+}
+
+impl Footprint {
+    pub fn of(key: &Key<'_>) -> Footprint {
+        let value = match &key.value {
+            Value::String(bytes) => data(allocated(bytes.len() as u64)),
+            Value::PackedString(packed) => data(allocated(packed.len())),
+            Value::Hash(pairs) | Value::PackedHash(pairs) => {
+                let lens = pairs
+                    .iter()
+                    .flat_map(|(name, value)| [name.len(), value.len()]);
+                packed_or_table(pairs.len(), lens, TABLE_ENTRY_BYTES)
+            }
+            Value::TimedHash(fields) => {
+                let lens = fields
+                    .iter()
+                    .flat_map(|(name, value, _)| [name.len(), value.len()]);
+                packed_or_table(fields.len(), lens, TABLE_ENTRY_BYTES)
+                    + structure(fields.len() as u64 * EXPIRY_BYTES)
+            }
+            Value::Set(members) => {
+                // Redis 7.0 packs only sets of integers.
+                let is_intset = members.len() <= INTSET_COUNT_MAX
+                    && members.iter().all(|member| parse_i64(member).is_some());
+                match is_intset {
+                    true => data(allocated((members.len() * size_of::<i64>()) as u64)),
+                    false => table(
+                        members.len(),
+                        members.iter().map(|member| member.len()),
+                        TABLE_ENTRY_BYTES,
+                    ),
+                }
+            }
+            Value::Zset(members) | Value::PackedZset(members) => {
+                let lens = members
+                    .iter()
+                    .map(|(member, _)| member.len() + size_of::<f64>());
+                packed_or_table(
+                    members.len(),
+                    lens,
+                    TABLE_ENTRY_BYTES + SKIP_LIST_ENTRY_BYTES,
+                )
+            }
+            Value::List(elements) => {
+                data(packed(elements.iter().map(|element| element.len()))) + structure(TABLE_BYTES)
+            }
+            Value::Array(array) => table(0, array.lengths().map(|len| len + size_of::<u64>()), 0),
+            Value::Stream(image) => {
+                let pendings: usize = image.groups.iter().map(|group| group.pendings.len()).sum();
+                let nodes = stream_nodes(key.encoded).unwrap_or(key.encoded.len() as u64);
+                data(nodes)
+                    + structure(
+                        TABLE_BYTES * (1 + image.nodes.len() as u64)
+                            + pendings as u64 * PENDING_BYTES,
+                    )
+            }
+        };
+        let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);
+        value + data(allocated(key.key.len() as u64)) + structure(KEY_BYTES + expiry)
+    }
+
+    /// The bytes in a server of this release.
+    pub fn bytes_in(self, release: Release) -> u64 {
+        match release {
+            // Measured with small strings, hashes, sets and sorted sets.
+            Release::EagleDb => self.data + self.structure * 2 / 5,
+            _ => self.data + self.structure,
+        }
+    }
+}
+
+impl Add for Footprint {
+    type Output = Footprint;
+
+    fn add(self, other: Footprint) -> Footprint {
+        Footprint {
+            data: self.data + other.data,
+            structure: self.structure + other.structure,
+        }
+    }
+}
+
+fn data(data: u64) -> Footprint {
+    Footprint { data, structure: 0 }
+}
+
+fn structure(structure: u64) -> Footprint {
+    Footprint { data: 0, structure }
+}
+
+/// A collection of `count` elements, whose strings have the lengths `lens`.
+fn packed_or_table(
+    count: usize,
+    lens: impl Iterator<Item = usize> + Clone,
+    entry_bytes: u64,
+) -> Footprint {
+    match count <= PACKED_COUNT_MAX && lens.clone().all(|len| len <= PACKED_LEN_MAX) {
+        true => data(allocated(packed(lens))),
+        false => table(count, lens, entry_bytes),
+    }
+}
+
+fn table(count: usize, lens: impl Iterator<Item = usize>, entry_bytes: u64) -> Footprint {
+    data(lens.map(|len| allocated(len as u64)).sum())
+        + structure(TABLE_BYTES + count as u64 * entry_bytes)
+}
+
+fn packed(lens: impl Iterator<Item = usize>) -> u64 {
+    lens.map(|len| len as u64 + PACKED_ENTRY_BYTES).sum()
+}
+
+/// The memory of an encoded stream's nodes, which are compressed only in the file.
+fn stream_nodes(encoded: &[u8]) -> Result<u64, DecodeError> {
+    let (mut cursor, mut bytes) = (Cursor::new(encoded), 0);
+    // Each node is two strings: its first ID and its entries.
+    for _ in 0..2 * length::read_count(&mut cursor, 2)? {
+        bytes += allocated(string::read(&mut cursor)?.len() as u64);
+    }
+    Ok(bytes)
+}
+
+/// A string of `len` bytes with its header, rounded up to one of four size classes for each doubling.
+fn allocated(len: u64) -> u64 {
+    let size = len + if len < 256 { 4 } else { 10 };
+    size.next_multiple_of((size.next_power_of_two() / 8).max(8))
+}

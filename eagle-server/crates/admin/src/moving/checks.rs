@@ -1,0 +1,270 @@
+//! Checks, before anything is changed, whether one server can replicate from another.
+
+use crate::outcome::{Failure, counted, fail, say, warn};
+use crate::peer::{Info, Peer, items_of, part, text_of};
+use crate::release::Release;
+use crate::snapshot::{self, Tally};
+use crate::waiting;
+use eagle_cluster::SlotSet;
+use eagle_core::resp::Reply;
+use eagle_core::text::human_bytes::human_bytes;
+use std::io;
+
+/// Collects all obstacles and warnings, so that the operator can fix them in one go.
+#[derive(Default)]
+pub struct Findings {
+    obstacles: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Findings {
+    pub fn obstacle(&mut self, text: String) {
+        self.obstacles.push(text);
+    }
+
+    /// Adds a warning, unless it is a duplicate: the nodes of a cluster often cause the same one.
+    pub fn warning(&mut self, text: String) {
+        if !self.warnings.contains(&text) {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Prints the warnings, and fails if there are obstacles.
+    pub fn tell(self) -> Result<(), Failure> {
+        self.warnings.iter().for_each(|text| warn(text));
+        match self.obstacles.is_empty() {
+            true => Ok(()),
+            false => fail(format!(
+                "it cannot be moved like this:\n- {}",
+                self.obstacles.join("\n- ")
+            )),
+        }
+    }
+
+    /// Checks that `new` can follow `old`, and serve its clients afterwards.
+    pub fn check_pair(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        let (old_info, new_info) = (old.info()?, new.info()?);
+        self.check_replication(old)?;
+        self.check_commands(old, new)?;
+        self.check_users(old, new)?;
+        // Both must match, because each server replicates from the other at some stage.
+        for name in ["tls-replication", "tls-cluster"] {
+            if old.is_on(name)? != new.is_on(name)? {
+                self.obstacle(format!(
+                    "`{name}` must be the same at {} and {}",
+                    old.address, new.address
+                ));
+            }
+        }
+        let last_db = old_info.numbered("db").map(|(db, _)| db).max().unwrap_or(0);
+        if !new.has_database(last_db)? {
+            let directive = if new_info.is_cluster() {
+                "cluster-databases"
+            } else {
+                "databases"
+            };
+            self.obstacle(format!(
+                "{} has keys in database {last_db}, which {} does not have; raise `{directive}` there",
+                old.address, new.address
+            ));
+        }
+        let (used, limit) = (old_info.number("used_memory"), new_info.number("maxmemory"));
+        if limit != 0 && limit < used {
+            self.warning(format!(
+                "{} uses {}, and maxmemory of {} is {}: after the handover it may evict keys or refuse writes.",
+                old.address,
+                human_bytes(used),
+                new.address,
+                human_bytes(limit)
+            ));
+        }
+        if limit != old_info.number("maxmemory") {
+            let shown = |bytes| {
+                if bytes == 0 {
+                    "not set".to_owned()
+                } else {
+                    human_bytes(bytes)
+                }
+            };
+            self.warning(format!(
+                "maxmemory is {} at the old server and {} at the new one.",
+                shown(old_info.number("maxmemory")),
+                shown(limit)
+            ));
+        }
+        self.check_dialect((old, &old_info), (new, &new_info))?;
+        for name in ["maxmemory-policy", "appendonly", "notify-keyspace-events"] {
+            if let (Some(before), Some(after)) = (old.setting(name)?, new.setting(name)?)
+                && before != after
+            {
+                let (before, after) = (before.escape_ascii(), after.escape_ascii());
+                self.warning(format!(
+                    "{name} is \"{before}\" at the old server and \"{after}\" at the new one."
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Warns if the new server answers clients in a different dialect than the old one.
+    fn check_dialect(
+        &mut self,
+        old: (&mut Peer<'_>, &Info),
+        new: (&mut Peer<'_>, &Info),
+    ) -> Result<(), Failure> {
+        let advice = match Release::of(new.1) {
+            Release::EagleDb => {
+                " Start the new server with the other `dialect` if clients depend on it."
+            }
+            _ => "",
+        };
+        if let (Some(before), Some(after)) = (dialect_of(old.0, old.1)?, dialect_of(new.0, new.1)?)
+            && before != after
+        {
+            self.warning(format!(
+                "the old server answers in the dialect {before}, and the new one in {after}: some replies, errors and \
+                 defaults differ.{advice}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_replication(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
+        let address = old.address.clone();
+        let is_allowed = old.try_call(&["REPLCONF"])?.is_ok();
+        if !is_allowed || matches!(flags_of(old, "psync")?, Known::No) {
+            self.obstacle(format!(
+                "{address} lets no replica follow: the user needs +psync +replconf, and neither may be renamed. \
+                 Managed services forbid them; take an RDB file from there, and use `restore`"
+            ));
+        }
+        if let Ok(modules) = old.try_call(&["MODULE", "LIST"])? {
+            let names = items_of(&modules)
+                .iter()
+                .filter_map(|module| items_of(module).get(1));
+            // Redis 8 and Valkey 9 list built-in parts as modules. `check_commands` finds their commands if they were
+            // used.
+            let is_loaded = |name: &String| !["vectorset", "lua"].contains(&name.as_str());
+            let names: Vec<String> = names.map(text_of).filter(is_loaded).collect();
+            if !names.is_empty() {
+                self.warning(format!(
+                    "the old server has modules ({}). EagleDB has none, and cannot follow if they have data.",
+                    names.join(", ")
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A replica stops at a write that it does not know, so such commands must not be in use.
+    fn check_commands(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        let (mut writes, mut others) = (Vec::new(), Vec::new());
+        for (field, value) in old.section("commandstats")?.fields() {
+            let Some(name) = field
+                .strip_prefix("cmdstat_")
+                .filter(|_| part(value, "calls") != "0")
+            else {
+                continue;
+            };
+            if !matches!(flags_of(new, name)?, Known::No) {
+                continue;
+            }
+            let shown = name.to_uppercase().replace('|', " ");
+            match flags_of(old, name)? {
+                Known::Yes(flags) if flags.iter().any(|flag| flag == "write") => writes.push(shown),
+                Known::Yes(flags) if !flags.iter().any(|flag| flag == "admin") => {
+                    others.push(shown)
+                }
+                _ => {}
+            }
+        }
+        if !writes.is_empty() {
+            self.obstacle(format!(
+                "clients of {} write with {}, which {} does not know. If they no longer do, CONFIG RESETSTAT at \
+                 the old server says so",
+                old.address,
+                writes.join(", "),
+                new.address
+            ));
+        }
+        if !others.is_empty() {
+            self.warning(format!(
+                "clients have used {}, which the new server does not know.",
+                others.join(", ")
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_users(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        if old.has_password() && !new.has_password() {
+            self.warning("the old server has a password, and the new one has none.".to_owned());
+        }
+        if let (Ok(before), Ok(after)) = (
+            old.try_call(&["ACL", "USERS"])?,
+            new.try_call(&["ACL", "USERS"])?,
+        ) {
+            let missing = items_of(&before)
+                .iter()
+                .filter(|user| !items_of(&after).contains(user));
+            let missing: Vec<String> = missing.map(text_of).collect();
+            if !missing.is_empty() {
+                self.warning(format!(
+                    "users are not moved, and the new server lacks: {}.",
+                    missing.join(", ")
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not report it.
+fn dialect_of(peer: &mut Peer<'_>, info: &Info) -> Result<Option<String>, Failure> {
+    Ok(match Release::of(info).dialect() {
+        Some(dialect) => Some(dialect.to_owned()),
+        None => peer
+            .setting("dialect")?
+            .map(|name| String::from_utf8_lossy(&name).into_owned()),
+    })
+}
+
+/// Whether a server has a command.
+pub enum Known {
+    /// The server has the command, with these flags.
+    Yes(Vec<String>),
+    No,
+    NotTold,
+}
+
+pub fn flags_of(peer: &mut Peer<'_>, command: &str) -> Result<Known, Failure> {
+    let Ok(reply) = peer.try_call(&["COMMAND", "INFO", command])? else {
+        return Ok(Known::NotTold);
+    };
+    Ok(match items_of(&reply).first() {
+        Some(Reply::Array(row)) if row.len() > 2 => {
+            Known::Yes(items_of(&row[2]).iter().map(text_of).collect())
+        }
+        _ => Known::No,
+    })
+}
+
+/// Reads a whole snapshot of `old` as EagleDB would load it, and keeps nothing. Fails if `new` cannot hold all of it.
+/// Returns the number of keys.
+pub fn read_all_data(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
+    let (keys, tally) = (old.section("keyspace")?.keys(), Tally::default());
+    let read = || snapshot::fetch(old, &SlotSet::full(), io::sink(), &tally);
+    let contents = waiting::showing(|| tally.line(keys), read)?;
+    let info = new.section("server")?;
+    contents.check_held_by(&new.address, &info)?;
+    Ok(contents.keys)
+}
+
+pub fn introduce(role: &str, peer: &Peer<'_>, info: &Info) {
+    let ((product, version), keys) = (info.product(), counted(info.keys(), "key"));
+    let memory = human_bytes(info.number("used_memory"));
+    say(&format!(
+        "{role} {}: {product} {version}, {keys}, {memory}",
+        peer.address
+    ));
+}

@@ -1,0 +1,362 @@
+//! Moving a cluster: the new nodes join it as replicas, and one of them takes over each shard.
+
+use super::checks::{self, Findings};
+use super::command::Move;
+use super::follow::{self, Changed};
+use super::versions;
+use crate::access::Access;
+use crate::address::Address;
+use crate::layout::{AGREE_TIMEOUT, Layout, Member};
+use crate::outcome::{Failure, counted, fail, program, say};
+use crate::peer::Peer;
+use crate::release::Release;
+use crate::waiting::{self, wait_for};
+
+/// The plan for moving one shard.
+struct Shard {
+    primary: Member,
+    /// The new nodes assigned to the shard. The first will be its primary, or already is.
+    newcomers: Vec<Member>,
+}
+
+impl Shard {
+    fn is_moved(&self) -> bool {
+        self.newcomers[0].line.id == self.primary.line.id
+    }
+
+    /// The new nodes that replicate from the shard's current primary, or will.
+    fn followers(&self) -> &[Member] {
+        &self.newcomers[usize::from(self.is_moved())..]
+    }
+}
+
+pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
+    let access = &options.access;
+    let (layout, shards) =
+        plan(options, &mut seed).map_err(|failure| failure.and("Nothing was changed."))?;
+    let due = || shards.iter().filter(|shard| !shard.is_moved());
+    if options.check {
+        let read = |shard: &Shard| {
+            let mut primary = Peer::new(&shard.primary.address, access);
+            primary.cluster_info()?;
+            checks::read_all_data(
+                &mut primary,
+                &mut Peer::new(&shard.newcomers[0].address, access),
+            )
+        };
+        let keys = counted(due().map(read).sum::<Result<u64, Failure>>()?, "key");
+        say(&format!(
+            "It can be moved, with its {keys}. Nothing was changed."
+        ));
+        return Ok(());
+    }
+    let mut moved = shards.len() - due().count();
+    let mut work = || {
+        follow_all(&layout, &shards, access)?;
+        if due().next().is_some() {
+            options.agree("Writes to each shard wait for a moment, and clients are redirected. Hand over now?")?;
+        }
+        for shard in due() {
+            hand_over(shard, access)?;
+            moved += 1;
+        }
+        Ok(())
+    };
+    work().map_err(|failure: Failure| {
+        failure.and(format!(
+            "{moved} of {} shards are handed over, and the cluster serves. New nodes that have joined stay as \
+             replicas, and may take over if their primary fails. The same command goes on from here; `redis-cli \
+             --cluster del-node` removes a node.",
+            shards.len()
+        ))
+    })?;
+    seed.close();
+    tell_the_way_back(options, &Layout::of(&mut seed)?, &shards);
+    Ok(())
+}
+
+/// Checks both ends, and gives each new node its shard.
+fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>), Failure> {
+    let access = &options.access;
+    let layout = Layout::of(seed)?;
+    let mut findings = Findings::default();
+    let newcomers = newcomers(options, &layout, &mut findings)?;
+    // A new node that has joined may still be synchronising.
+    let is_old = |member: &Member| newcomers.iter().all(|new| new.line.id != member.line.id);
+    match layout.check_health_of(access, is_old) {
+        Err(failure) if failure.is_interrupted() => return Err(failure),
+        Err(failure) => findings.obstacle(failure.to_string()),
+        Ok(()) => {}
+    }
+    findings.tell()?;
+    let shards = deal_out(&layout, newcomers)?;
+    let mut findings = Findings::default();
+    for shard in &shards {
+        let mut old = Peer::new(&shard.primary.address, access);
+        // After a CLUSTER command, a proxying node counts only its own keys.
+        old.cluster_info()?;
+        let info = old.info()?;
+        checks::introduce(if shard.is_moved() { "Done" } else { "From" }, &old, &info);
+        for follower in shard.followers() {
+            let mut new = Peer::new(&follower.address, access);
+            new.cluster_info()?;
+            let info = new.info()?;
+            checks::introduce("  to", &new, &info);
+            findings.check_pair(&mut old, &mut new)?;
+        }
+    }
+    findings.tell()?;
+    Ok((layout, shards))
+}
+
+/// The nodes of `--to`: as the cluster knows them, or as they know themselves if they have not joined.
+fn newcomers(
+    options: &Move,
+    layout: &Layout,
+    findings: &mut Findings,
+) -> Result<Vec<Member>, Failure> {
+    let mut newcomers: Vec<Member> = Vec::new();
+    for address in &options.to {
+        let mut peer = Peer::new(address, &options.access);
+        if !peer.info()?.is_cluster() {
+            findings.obstacle(format!(
+                "{address} is no cluster node; start it with `cluster-enabled yes`"
+            ));
+            continue;
+        }
+        let own = Layout::of(&mut peer)?;
+        let mut member = own.myself().clone();
+        member.address = address.clone();
+        let id = member.line.id;
+        let is_stranger =
+            |other: &Member| other.line.id != id && layout.find(other.line.id).is_none();
+        let is_in_use = || !member.line.slots.is_empty() || own.members.iter().any(is_stranger);
+        if newcomers.iter().any(|other| other.line.id == id) {
+            findings.obstacle(format!("--to names the node {address} twice"));
+        } else if layout.find(id).is_none() && (is_in_use() || peer.section("keyspace")?.keys() > 0)
+        {
+            findings.obstacle(format!(
+                "{address} has keys, slots or nodes of another cluster; start it with an empty folder. `backup` and \
+                 `restore` copy from one cluster to another"
+            ));
+        }
+        newcomers.push(member);
+    }
+    Ok(newcomers)
+}
+
+/// Assigns the new nodes to shards. A node that is already in a shard stays there; each other node goes to the shard
+/// with the fewest new nodes.
+fn deal_out(layout: &Layout, newcomers: Vec<Member>) -> Result<Vec<Shard>, Failure> {
+    let shard = |primary: &Member| Shard {
+        primary: primary.clone(),
+        newcomers: Vec::new(),
+    };
+    let mut shards: Vec<Shard> = layout.primaries().map(shard).collect();
+    let mut free = Vec::new();
+    for new in newcomers {
+        let leader = new.line.primary.unwrap_or(new.line.id);
+        match shards
+            .iter_mut()
+            .find(|shard| shard.primary.line.id == leader)
+        {
+            Some(shard) if leader == new.line.id => shard.newcomers.insert(0, new),
+            Some(shard) => shard.newcomers.push(new),
+            None => free.push(new),
+        }
+    }
+    for new in free {
+        let fewest = shards.iter_mut().min_by_key(|shard| shard.newcomers.len());
+        fewest
+            .ok_or("the old cluster has no slots".to_owned())?
+            .newcomers
+            .push(new);
+    }
+    let without = shards.iter().filter(|shard| shard.newcomers.is_empty());
+    let without: Vec<String> = without
+        .map(|shard| shard.primary.address.to_string())
+        .collect();
+    match without.is_empty() {
+        true => Ok(shards),
+        false => fail(format!(
+            "--to needs a new node for each of the {} primaries, and has none for {}",
+            shards.len(),
+            without.join(", ")
+        )),
+    }
+}
+
+fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), Failure> {
+    let pairs = || {
+        shards.iter().flat_map(|shard| {
+            shard
+                .followers()
+                .iter()
+                .map(move |new| (&shard.primary, new))
+        })
+    };
+    // Any node may become a replica now, including a primary that never had to authenticate to another node.
+    let strangers = pairs()
+        .map(|(_, new)| new)
+        .filter(|new| layout.find(new.line.id).is_none());
+    let nodes = layout.members.iter().chain(strangers);
+    let mut nodes: Vec<Peer<'_>> = nodes
+        .map(|member| Peer::new(&member.address, access))
+        .collect();
+    let release = |node: &mut Peer<'_>| Ok(Release::of(&node.section("server")?));
+    let releases = nodes
+        .iter_mut()
+        .map(release)
+        .collect::<Result<Vec<_>, Failure>>()?;
+    let mut given_login = Vec::new();
+    for node in &mut nodes {
+        versions::tell(node, &releases, true)?;
+    }
+    let mut sign_in_and_join = || {
+        for (primary, new) in
+            pairs().filter(|(primary, new)| new.line.primary != Some(primary.line.id))
+        {
+            join(primary, new, access, &mut given_login)?;
+        }
+        for node in &mut nodes {
+            if give_login(node)? {
+                given_login.push(node.address.clone());
+            }
+        }
+        Ok::<(), Failure>(())
+    };
+    let joined = sign_in_and_join();
+    follow::warn_of_unsaved_login(&given_login);
+    joined?;
+    for (primary, member) in pairs() {
+        let (mut old, mut new) = (
+            Peer::new(&primary.address, access),
+            Peer::new(&member.address, access),
+        );
+        follow::wait_until_whole(&mut old, &mut new)?;
+        say(&format!("{} is in step with {}", new.address, old.address));
+    }
+    Ok(())
+}
+
+/// Sets `masterauth`, if the node needs it and has none. Returns whether it did.
+fn give_login(node: &mut Peer<'_>) -> Result<bool, Failure> {
+    match (node.setting("masterauth")?, follow::login_at(node)) {
+        (Some(password), login @ Some(_)) if password.is_empty() => {
+            Changed::default().give_login(node, login)?;
+            Ok(true)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Makes `member` a replica of `primary`. If that needs a new `masterauth`, the member's address is added to
+/// `given_login`.
+fn join(
+    primary: &Member,
+    member: &Member,
+    access: &Access,
+    given_login: &mut Vec<Address>,
+) -> Result<(), Failure> {
+    let (mut old, mut new) = (
+        Peer::new(&primary.address, access),
+        Peer::new(&member.address, access),
+    );
+    old.cluster_info()?;
+    let mut changed = Changed::default();
+    changed.give_login(&mut new, follow::login_at(&old))?;
+    if changed.has_password() && old.has_password() {
+        given_login.push(new.address.clone());
+    }
+    let ips = primary.address.ips();
+    let ip = ips.iter().find(|ip| ip.is_ipv4()).or(ips.first());
+    let ip = ip
+        .ok_or_else(|| format!("{} has no IP address", primary.address))?
+        .to_string();
+    let (port, bus_port) = (
+        primary.line.port.to_string(),
+        primary.line.cport.to_string(),
+    );
+    new.call(&["CLUSTER", "MEET", &ip, &port, &bus_port])?;
+    let what = format!(
+        "{} to meet the cluster at {ip}, bus port {bus_port}",
+        new.address
+    );
+    let id = primary.line.id.to_string();
+    wait_for(&what, AGREE_TIMEOUT, || {
+        new.call(&["CLUSTER", "REPLICATE", &id])
+    })?;
+    wait_for(&what, AGREE_TIMEOUT, || {
+        match new.section("replication")?.is_primary() {
+            true => fail("it is no replica yet"),
+            false => Ok(()),
+        }
+    })?;
+    say(&format!(
+        "{} has joined, and follows {}",
+        new.address, old.address
+    ));
+    Ok(())
+}
+
+fn hand_over(shard: &Shard, access: &Access) -> Result<(), Failure> {
+    let (primary, heir) = (&shard.primary, &shard.newcomers[0]);
+    let (mut old, mut new) = (
+        Peer::new(&primary.address, access),
+        Peer::new(&heir.address, access),
+    );
+    let layout = Layout::of(&mut old)?;
+    if layout.myself().line.slots.is_empty() {
+        return fail(format!("{} is no primary any more", old.address));
+    }
+    follow::wait_until_whole(&mut old, &mut new)?;
+    waiting::go_on()?;
+    layout.hand_over(access, primary, heir)?;
+    say(&format!(
+        "{} has taken over from {}",
+        new.address, old.address
+    ));
+    follow::check_nothing_refused(&mut new)
+}
+
+fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
+    let is_new = |member: &Member| {
+        let mut newcomers = shards.iter().flat_map(|shard| &shard.newcomers);
+        newcomers.any(|new| new.line.id == member.line.id)
+    };
+    // In each shard, the node that was its primary comes first.
+    let mut old: Vec<&Member> = layout
+        .members
+        .iter()
+        .filter(|member| !is_new(member))
+        .collect();
+    old.sort_by_key(|member| {
+        shards
+            .iter()
+            .all(|shard| shard.primary.line.id != member.line.id)
+    });
+    say(
+        "All shards are handed over. Give clients the new nodes as the addresses that they start with.",
+    );
+    if old.is_empty() {
+        return;
+    }
+    let (seed, login) = (&options.to[0], options.access.options_to_type());
+    let addresses: Vec<String> = old
+        .iter()
+        .map(|member| member.address.to_string())
+        .collect();
+    say(&format!(
+        "The old nodes are replicas, and may take over if their primary fails.\n\
+         To go back:  {} move --from {seed} --to {}{login}\n\
+         To stay, remove them:",
+        program(),
+        addresses.join(",")
+    ));
+    for member in old {
+        say(&format!(
+            "  redis-cli{login} --cluster del-node {seed} {}",
+            member.line.id
+        ));
+    }
+}

@@ -1,0 +1,286 @@
+//! Moving a standalone server.
+
+use super::checks::{self, Findings, Known, flags_of};
+use super::command::Move;
+use super::follow::{self, Changed};
+use super::handover;
+use super::versions;
+use crate::address::Address;
+use crate::outcome::{Failure, counted, fail, program, say, warn};
+use crate::peer::{Info, Peer, items_of};
+use crate::release::Release;
+use crate::waiting::{self, wait_for};
+use std::time::Duration;
+
+/// The old and the new server.
+struct Single<'a> {
+    options: &'a Move,
+    old: Peer<'a>,
+    new: Peer<'a>,
+    /// Where the new server finds the old one.
+    old_at: &'a Address,
+}
+
+/// How far an earlier run has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Apart,
+    Following,
+    HandedOver,
+}
+
+pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Failure> {
+    let old_at = options.follow.as_ref().unwrap_or(&options.from);
+    let mut single = Single {
+        options,
+        old,
+        new,
+        old_at,
+    };
+    let stage = single
+        .check()
+        .map_err(|failure| failure.and("Nothing was changed."))?;
+    if stage == Stage::HandedOver {
+        say("The move has been made already.");
+        single.tell_the_way_back();
+        return Ok(());
+    }
+    if options.check {
+        let keys = counted(single.read_all_data()?, "key");
+        say(&format!(
+            "It can be moved, with its {keys}. Nothing was changed."
+        ));
+        return Ok(());
+    }
+    if stage == Stage::Apart && single.new.section("keyspace")?.keys() > 0 {
+        // Replication deletes the new server's keys, so first check that the move can succeed.
+        single.read_all_data()?;
+    }
+    single.tell_versions(stage)?;
+    single.follow(stage)?;
+    single
+        .agree()
+        .map_err(|failure| failure.and(single.still_following()))?;
+    waiting::uninterrupted(|| single.hand_over())
+}
+
+impl Single<'_> {
+    fn check(&mut self) -> Result<Stage, Failure> {
+        let (old, new) = (self.old.info()?, self.new.info()?);
+        if old.text("run_id") == new.text("run_id") {
+            return fail("--from and --to are the same server");
+        }
+        checks::introduce("From", &self.old, &old);
+        checks::introduce("To  ", &self.new, &new);
+        let follows = |replica: &Info, primary: &Info, at: &Address| {
+            let has_its_history = replica.text("master_replid") == primary.text("master_replid");
+            primary.is_primary()
+                && !replica.is_primary()
+                && (has_its_history || replica.primary() == *at)
+        };
+        if follows(&old, &new, &self.new.address) {
+            return Ok(Stage::HandedOver);
+        }
+        let stage = match follows(&new, &old, self.old_at) {
+            true => Stage::Following,
+            false => Stage::Apart,
+        };
+        let mut findings = Findings::default();
+        self.check_old(&old, &mut findings)?;
+        if stage == Stage::Apart {
+            self.check_new(&new, &mut findings);
+        }
+        let speaks_tls = self.options.access.tls.tls;
+        if stage == Stage::Apart
+            && self.options.follow.is_none()
+            && self.new.is_on("tls-replication")? != speaks_tls
+        {
+            findings.obstacle(format!(
+                "{} could not follow at {}: set `tls-replication {}` at both servers, or name another port by --follow",
+                self.new.address,
+                self.old_at,
+                if speaks_tls { "yes" } else { "no" }
+            ));
+        }
+        findings.check_pair(&mut self.old, &mut self.new)?;
+        findings.tell().map(|()| stage)
+    }
+
+    fn check_old(&mut self, info: &Info, findings: &mut Findings) -> Result<(), Failure> {
+        let old = &mut self.old;
+        let address = old.address.clone();
+        let is_cut_short = handover::is_cut_short(old, info)?;
+        match info.text("role") {
+            _ if is_cut_short => findings.obstacle(format!(
+                "a handover was cut short, and {address} refuses writes. If ROLE of the new server is `master`, \
+                 the move is made. Otherwise {}",
+                handover::way_out(old)
+            )),
+            "master" => {}
+            "slave" => findings.obstacle(format!("{address} is a replica; move its primary, {}", info.primary())),
+            role => findings.obstacle(format!(
+                "{address} has the role '{role}'. KeyDB's active replicas cannot be followed: make one of them \
+                 the only primary first"
+            )),
+        }
+        let hellos = old.try_call(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?;
+        if hellos.is_ok_and(|channels| !items_of(&channels).is_empty()) {
+            findings.obstacle(format!(
+                "sentinels watch {address}, and would undo the handover. Start the new server as its replica with \
+                 `replica-priority 1`, and let them do it: SENTINEL FAILOVER"
+            ));
+        }
+        let needs_config =
+            self.new.has_password() || !matches!(flags_of(old, "failover")?, Known::Yes(_));
+        if needs_config && old.setting("slave-read-only")?.is_none() {
+            findings.obstacle(format!(
+                "the handover needs CONFIG at {address}, which is renamed or forbidden there"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_new(&self, info: &Info, findings: &mut Findings) {
+        let (address, replaces) = (&self.new.address, self.options.replace);
+        if info.is_cluster() {
+            findings.obstacle(format!(
+                "{address} is a node of a cluster, and the old server is none; `backup` and `restore` bring its \
+                 keys there"
+            ));
+        } else if !info.is_primary() && !replaces {
+            findings.obstacle(format!(
+                "{address} follows {}; --replace takes it from there",
+                info.primary()
+            ));
+        } else if info.keys() > 0 && !replaces {
+            findings.obstacle(format!(
+                "{address} has {}, which following would delete. Are --from and --to the right way round? --replace \
+                 allows it",
+                counted(info.keys(), "key")
+            ));
+        }
+        if self.options.follow.is_none() && self.old_at.is_loopback() && !address.is_loopback() {
+            findings.obstacle(format!(
+                "{address} may be on another machine, where {} is not the old server; --follow says where it finds it",
+                self.old_at
+            ));
+        }
+    }
+
+    fn read_all_data(&mut self) -> Result<u64, Failure> {
+        checks::read_all_data(&mut self.old, &mut self.new)
+            .map_err(|failure| failure.and("Nothing was changed."))
+    }
+
+    /// Sets `repl-oldest-redis` on both servers, because each replicates from the other at some stage. The value is not
+    /// raised on a server with other replicas of unknown version, which may be older.
+    fn tell_versions(&mut self, stage: Stage) -> Result<(), Failure> {
+        let (old, new) = (
+            Release::of(&self.old.info()?),
+            Release::of(&self.new.info()?),
+        );
+        let is_linked = stage == Stage::Following && self.new.section("replication")?.is_linked();
+        let may_raise = versions::count_unknown(&mut self.old)? <= usize::from(is_linked);
+        versions::tell(&mut self.old, &[new], may_raise)?;
+        let may_raise = versions::count_unknown(&mut self.new)? == 0;
+        versions::tell(&mut self.new, &[old], may_raise)
+    }
+
+    fn follow(&mut self, stage: Stage) -> Result<(), Failure> {
+        let mut changed = Changed::default();
+        if stage == Stage::Apart {
+            waiting::go_on()?;
+            waiting::uninterrupted(|| {
+                changed.give_login(&mut self.new, follow::login_at(&self.old))?;
+                handover::replicate(&mut self.new, self.old_at)
+            })?;
+        }
+        say(&format!(
+            "{} follows {}",
+            self.new.address, self.old.address
+        ));
+        let Err(failure) = follow::wait_until_whole(&mut self.old, &mut self.new) else {
+            if changed.has_password() && self.old.has_password() {
+                follow::warn_of_unsaved_login(std::slice::from_ref(&self.new.address));
+            }
+            return Ok(());
+        };
+        if failure.is_interrupted() || stage != Stage::Apart {
+            return Err(failure.and(self.still_following()));
+        }
+        // Stop the replication, or the new server would keep making the old one write snapshots.
+        let stopped = self
+            .new
+            .call(&["SLAVEOF", "NO", "ONE"])
+            .and_then(|_| changed.undo(&mut self.new));
+        Err(failure.and(match stopped {
+            Ok(()) => format!(
+                "{} follows no more, and may have a part of the data. The old server was not changed.",
+                self.new.address
+            ),
+            Err(_) => self.still_following(),
+        }))
+    }
+
+    fn agree(&mut self) -> Result<(), Failure> {
+        let (old, new) = (self.old.address.clone(), self.new.address.clone());
+        let keys = counted(self.new.section("keyspace")?.keys(), "key");
+        say(&format!("{new} is in step, with {keys}."));
+        self.options.agree(&format!(
+            "After the handover {old} refuses writes, and clients must use {new}. Hand over now?"
+        ))?;
+        // Reconnect: the operator may have taken hours to answer.
+        self.old.close();
+        self.new.close();
+        let (primary, replica) = (self.old.info()?, self.new.info()?);
+        if !primary.is_primary() || replica.is_primary() {
+            return fail("the roles of the two servers have changed meanwhile");
+        }
+        follow::wait_until_whole(&mut self.old, &mut self.new)
+    }
+
+    fn hand_over(&mut self) -> Result<(), Failure> {
+        const LINK_TIMEOUT: Duration = Duration::from_secs(15);
+        handover::exchange(&mut self.old, &mut self.new, self.old_at)?;
+        say(&format!(
+            "Handed over: {} is the primary. Give clients this address now.",
+            self.new.address
+        ));
+        let linked = wait_for("the old server to follow", LINK_TIMEOUT, || {
+            match self.old.section("replication")?.is_linked() {
+                true => Ok(()),
+                false => fail("its log says why. Until it does, there is no way back"),
+            }
+        });
+        if let Err(failure) = linked {
+            warn(&failure.to_string());
+        }
+        self.tell_the_way_back();
+        follow::check_nothing_refused(&mut self.new).map_err(|failure| {
+            failure.and("That was in the last moment: the old server still has these writes.")
+        })
+    }
+
+    fn still_following(&self) -> String {
+        format!(
+            "The old server was not changed, and {} goes on following it. The same command goes on from here; `{} \
+             replicaof no one` ends it.",
+            self.new.address,
+            self.new.redis_cli()
+        )
+    }
+
+    fn tell_the_way_back(&self) {
+        let (old, new) = (&self.old.address, &self.new.address);
+        let login = match self.options.to_access() {
+            Some(_) => " (with the two logins exchanged)".to_owned(),
+            None => self.options.access.options_to_type(),
+        };
+        say(&format!(
+            "{old} follows it, and refuses writes until it is restarted: then it is a primary again, with old data.\n\
+             To go back:  {} move --from {new} --to {old}{login}\n\
+             To stay:     stop the old server and keep it from starting again; first let its replicas follow {new}",
+            program()
+        ));
+    }
+}

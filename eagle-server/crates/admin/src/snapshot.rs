@@ -1,0 +1,325 @@
+//! Snapshots: fetching one from a running server as a replica does, and reading one through to learn what it holds.
+
+use super::address::Address;
+use super::client::Client;
+use super::footprint::Footprint;
+use super::outcome::{Failure, fail, percent};
+use super::peer::{Info, Peer};
+use super::release::Release;
+use super::waiting;
+use eagle_cluster::{SLOT_COUNT, SlotSet};
+use eagle_core::store::key_slot;
+use eagle_core::text::human_bytes::human_bytes;
+use eagle_persist::load::LoadError;
+use eagle_persist::member_expiry;
+use eagle_rdb::array::ARRAY;
+use eagle_rdb::read_error::ReadError;
+use eagle_rdb::reader::{Reader, Record};
+use eagle_rdb::{Format, Lack, VERSION_TIMED, Value};
+use eagle_server::repl::follow::{AS_VALKEY, Length};
+use sha2::{Digest, Sha256};
+use std::io::{self, Read, Write};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// What a snapshot holds.
+#[derive(Default)]
+pub struct Contents {
+    /// The number of keys in the requested slots. A node may still have a few keys of slots that it has given away.
+    pub keys: u64,
+    pub last_db: u64,
+    /// The longest encoded value.
+    pub value_bytes_max: u64,
+    /// The code of each function library.
+    pub functions: Vec<Vec<u8>>,
+    pub bytes: u64,
+    /// The SHA-256 of the whole file, in hex.
+    pub sha256: String,
+    /// The first key that is an array, and the first with fields that expire.
+    first_array: Option<Vec<u8>>,
+    first_timed_hash: Option<Vec<u8>>,
+    /// The snapshot has streams in an encoding of Redis 8.6 or later.
+    pub has_later_streams: bool,
+    /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
+    memory: Vec<Footprint>,
+}
+
+impl Contents {
+    /// About how many bytes the keys of these slots take in a server of this release.
+    pub fn memory_of(&self, slots: &SlotSet, release: Release) -> u64 {
+        let footprints = slots
+            .iter()
+            .filter_map(|slot| self.memory.get(usize::from(slot)));
+        footprints
+            .map(|footprint| footprint.bytes_in(release))
+            .sum()
+    }
+
+    /// Fails if the server at `address`, whose INFO is `info`, cannot store some of the data.
+    pub fn check_held_by(&self, address: &Address, info: &Info) -> Result<(), Failure> {
+        /// The most bytes of a key that a message shows.
+        const NAME_BYTES_MAX: usize = 100;
+        let Some(format) = Release::of(info).format() else {
+            return Ok(());
+        };
+        let (lack, key) = match (&self.first_array, &self.first_timed_hash) {
+            (Some(key), _) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
+            (_, Some(key)) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
+            _ => return Ok(()),
+        };
+        let (product, version) = info.product();
+        fail(format!(
+            "{address} is {product} {version}, which does not have {}; the key \"{}\" needs that",
+            lack.name(),
+            key[..key.len().min(NAME_BYTES_MAX)].escape_ascii()
+        ))
+    }
+}
+
+/// The shared progress of reading one or more snapshots.
+#[derive(Default)]
+pub struct Tally {
+    pub keys: AtomicU64,
+    pub bytes: AtomicU64,
+    /// Set this flag to cancel all of the reads.
+    pub is_cancelled: AtomicBool,
+}
+
+impl Tally {
+    /// The progress of fetching.
+    pub fn line(&self, keys_expected: u64) -> String {
+        match (self.keys.load(Relaxed), self.bytes.load(Relaxed)) {
+            (_, 0) => "Waiting for the snapshot to begin (repl-diskless-sync-delay)".to_owned(),
+            (keys, bytes) => format!(
+                "{}: {keys} of about {keys_expected} keys, {}",
+                percent(keys, keys_expected),
+                human_bytes(bytes)
+            ),
+        }
+    }
+}
+
+/// Asks a server for a snapshot, and checks it while it is written to `copy`.
+pub fn fetch(
+    peer: &mut Peer<'_>,
+    slots: &SlotSet,
+    copy: impl Write,
+    tally: &Tally,
+) -> Result<Contents, Failure> {
+    let contents = peer.with(|client| {
+        let download = Download::begin(client, tally)?;
+        let bytes = match download.length {
+            Length::Counted(bytes) => bytes,
+            Length::Marked(_) => u64::MAX,
+        };
+        survey(download, bytes, slots, copy, tally)
+    });
+    // After SYNC the server treats the connection as a replica's, so it cannot be reused.
+    peer.close();
+    contents
+}
+
+/// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.
+pub fn survey(
+    input: impl Read,
+    bytes: u64,
+    slots: &SlotSet,
+    copy: impl Write,
+    tally: &Tally,
+) -> io::Result<Contents> {
+    let mut input = Tee {
+        input,
+        copy,
+        hash: Sha256::new(),
+        bytes: 0,
+        tally,
+    };
+    let mut surveyor = Surveyor::default();
+    let mut reader = Reader::begin(&mut input, bytes, true).map_err(explained)?;
+    while let Some(is_key) = reader
+        .next(|record| surveyor.take(record, slots))
+        .map_err(explained)?
+    {
+        tally.keys.fetch_add(is_key?.into(), Relaxed);
+    }
+    let end = reader.position();
+    if input.read(&mut [0])? > 0 || input.bytes > end {
+        return Err(io::Error::other(format!(
+            "more bytes follow the end of the snapshot at {end}"
+        )));
+    }
+    let digest = input.hash.finalize();
+    Ok(Contents {
+        bytes: input.bytes,
+        sha256: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+        ..surveyor.contents
+    })
+}
+
+/// Rewords errors about a damaged snapshot. The reader uses the texts of Redis, which begin with "Internal error".
+fn explained(error: ReadError) -> io::Error {
+    let damaged = |how: String| io::Error::other(format!("the snapshot is damaged: {how}"));
+    match error {
+        ReadError::Damaged { at, error } => damaged(format!("{error}, in the record at byte {at}")),
+        ReadError::Unknown { at, opcode, writer } => io::Error::other(format!(
+            "the snapshot is damaged, or of a later version: unknown record {opcode} at byte {at}{writer}"
+        )),
+        ReadError::Checksum { .. } => damaged("its checksum does not match its content".to_owned()),
+        other => io::Error::other(other),
+    }
+}
+
+#[derive(Default)]
+struct Surveyor {
+    contents: Contents,
+    /// The last key, if it is in the requested slots, and whether it is a hash.
+    last_key: Option<(Vec<u8>, bool)>,
+}
+
+impl Surveyor {
+    /// Returns whether the record is a key in the requested slots.
+    fn take(&mut self, record: Record<'_>, slots: &SlotSet) -> io::Result<bool> {
+        let contents = &mut self.contents;
+        match record {
+            Record::Key(key) if slots.contains(key_slot(&key.key)) => {
+                contents.keys += 1;
+                contents.last_db = contents.last_db.max(key.db);
+                contents.value_bytes_max = contents.value_bytes_max.max(key.encoded.len() as u64);
+                contents
+                    .memory
+                    .resize(SLOT_COUNT.into(), Footprint::default());
+                let memory = &mut contents.memory[usize::from(key_slot(&key.key))];
+                *memory = *memory + Footprint::of(&key);
+                match &key.value {
+                    Value::Array(_) => {
+                        contents.first_array.get_or_insert_with(|| key.key.to_vec());
+                    }
+                    Value::TimedHash(fields) if fields.iter().any(|(_, _, at)| at.is_some()) => {
+                        contents
+                            .first_timed_hash
+                            .get_or_insert_with(|| key.key.to_vec());
+                    }
+                    Value::Stream(_) => {
+                        contents.has_later_streams |=
+                            !Format::limited(VERSION_TIMED).knows(key.kind);
+                    }
+                    _ => {}
+                }
+                let is_hash = matches!(key.value, Value::Hash(_) | Value::PackedHash(_));
+                self.last_key = Some((key.key.into_owned(), is_hash));
+                return Ok(true);
+            }
+            Record::Key(_) | Record::Empty { .. } => self.last_key = None,
+            Record::Function(code) => contents.functions.push(code.into_owned()),
+            Record::Note(name, member) if *name == *member_expiry::MEMBER => {
+                match self.last_key.take() {
+                    Some((key, true)) => {
+                        contents.first_timed_hash.get_or_insert(key);
+                    }
+                    Some((key, false)) => {
+                        let member = member.into_owned();
+                        return Err(io::Error::other(LoadError::MemberExpiry { key, member }));
+                    }
+                    None => {}
+                }
+            }
+            Record::Note(..) => {}
+        }
+        Ok(false)
+    }
+}
+
+/// Copies, counts and hashes what is read through it.
+struct Tee<'t, R, W> {
+    input: R,
+    copy: W,
+    hash: Sha256,
+    bytes: u64,
+    tally: &'t Tally,
+}
+
+impl<R: Read, W: Write> Read for Tee<'_, R, W> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        go_on(self.tally)?;
+        let count = self.input.read(into)?;
+        self.copy.write_all(&into[..count]).map_err(|error| {
+            io::Error::other(format!("its snapshot can't be written here: {error}"))
+        })?;
+        self.hash.update(&into[..count]);
+        self.bytes += count as u64;
+        self.tally.bytes.fetch_add(count as u64, Relaxed);
+        Ok(count)
+    }
+}
+
+fn go_on(tally: &Tally) -> io::Result<()> {
+    match tally.is_cancelled.load(Relaxed) || waiting::is_interrupted() {
+        true => Err(io::Error::other("interrupted")),
+        false => Ok(()),
+    }
+}
+
+/// The snapshot that a server sends after SYNC.
+struct Download<'c> {
+    client: &'c mut Client,
+    /// The end marker, or the number of bytes left if the server announced a length.
+    length: Length,
+}
+
+impl<'c> Download<'c> {
+    fn begin(client: &'c mut Client, tally: &Tally) -> io::Result<Download<'c>> {
+        const LINE_BYTES_MAX: usize = 64 << 10;
+        // Old servers know none of these. They write a file first, and send their stream after it.
+        client.request(&["REPLCONF", "capa", "eof"])?;
+        client.request(&AS_VALKEY)?;
+        client.request(&["REPLCONF", "rdb-only", "1"])?;
+        client.send(b"*1\r\n$4\r\nSYNC\r\n")?;
+        loop {
+            go_on(tally)?;
+            let Some(end) = memchr::memchr(b'\n', client.received()) else {
+                if client.received().len() > LINE_BYTES_MAX {
+                    return Err(io::Error::other("it sends a line without end"));
+                }
+                client.read_more()?;
+                continue;
+            };
+            let line = client.received()[..end].trim_ascii().to_vec();
+            client.pass(end + 1);
+            if let Some(length) = Length::parse(&line) {
+                return Ok(Download { client, length });
+            }
+            // The server sends empty lines while it prepares the snapshot.
+            if !line.is_empty() {
+                return Err(io::Error::other(format!(
+                    "it gives no snapshot (SYNC): {}",
+                    String::from_utf8_lossy(&line).trim_start_matches('-')
+                )));
+            }
+        }
+    }
+}
+
+impl Read for Download<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let received = self.client.received();
+            let ready = match &self.length {
+                Length::Counted(0) => return Ok(0),
+                Length::Counted(left) => (received.len() as u64).min(*left) as usize,
+                // Nothing follows the end marker, because this client never acknowledges the snapshot.
+                Length::Marked(mark) if received == mark => return Ok(0),
+                Length::Marked(mark) => received.len().saturating_sub(mark.len()),
+            };
+            if ready == 0 {
+                self.client.read_more()?;
+                continue;
+            }
+            let count = ready.min(into.len());
+            into[..count].copy_from_slice(&received[..count]);
+            self.client.pass(count);
+            if let Length::Counted(left) = &mut self.length {
+                *left -= count as u64;
+            }
+            return Ok(count);
+        }
+    }
+}

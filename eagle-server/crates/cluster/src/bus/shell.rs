@@ -1,0 +1,347 @@
+//! The network side of the cluster bus (on tokio): accepts and opens connections, and moves frames between sockets
+//! and the state machine.
+
+use super::FrameSplitter;
+use super::complaints::Complaints;
+use crate::service::Cluster;
+use crate::state::LinkId;
+use bytes::Bytes;
+use eagle_tls::{Acceptor, LiveTls, Stream};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+/// Buffer space to reserve before each read.
+const READ_BYTES: usize = 16 * 1024;
+/// The most links at one time, in both directions: far more than two for each node of the largest cluster.
+const LINKS_MAX: usize = 8192;
+/// The most TLS handshakes at one time, for each address that the bus listens on.
+const HANDSHAKES_MAX: usize = 1024;
+/// The first bytes that a TLS client sends.
+const TLS_HELLO: &[u8] = &[0x16, 0x03];
+/// The time limit for opening a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The output queues of all links, and the settings for new links.
+#[derive(Default)]
+pub(crate) struct Links {
+    queues: Mutex<BTreeMap<LinkId, Queue>>,
+    /// The bus port. It stays when the client port changes.
+    port: AtomicU16,
+    tls: OnceLock<Arc<LiveTls>>,
+    complaints: Complaints,
+}
+
+struct Queue {
+    /// Bounded by `cluster-link-sendbuf-limit`, and by the state machine, which closes a link that does not answer.
+    frames: mpsc::UnboundedSender<Bytes>,
+    bytes: Arc<AtomicU64>,
+    /// Dropping it closes the link.
+    _open: oneshot::Sender<Infallible>,
+}
+
+/// The receiving end of a link's queue.
+pub(crate) struct Frames {
+    queue: mpsc::UnboundedReceiver<Bytes>,
+    bytes: Arc<AtomicU64>,
+    /// Completes when the link is closed.
+    closed: oneshot::Receiver<Infallible>,
+}
+
+impl Links {
+    pub fn listen_at(&self, port: u16) {
+        self.port.store(port, Ordering::Relaxed);
+    }
+
+    pub fn port(&self) -> u16 {
+        self.port.load(Ordering::Relaxed)
+    }
+
+    /// From now on `tls-cluster` applies. Later calls do nothing.
+    pub fn use_tls(&self, tls: Arc<LiveTls>) {
+        let _ = self.tls.set(tls);
+    }
+
+    pub fn tls(&self) -> Option<&Arc<LiveTls>> {
+        self.tls.get()
+    }
+
+    /// Makes the queue of a new link.
+    pub fn open(&self, link: LinkId) -> Frames {
+        let (frames, queue) = mpsc::unbounded_channel();
+        let (open, closed) = oneshot::channel();
+        let bytes = Arc::new(AtomicU64::new(0));
+        self.queues.lock().insert(
+            link,
+            Queue {
+                frames,
+                bytes: bytes.clone(),
+                _open: open,
+            },
+        );
+        Frames {
+            queue,
+            bytes,
+            closed,
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.queues.lock().len()
+    }
+
+    pub fn close(&self, link: LinkId) {
+        self.queues.lock().remove(&link);
+    }
+
+    pub fn send(&self, link: LinkId, frame: Bytes) {
+        if let Some(queue) = self.queues.lock().get(&link) {
+            queue.bytes.fetch_add(frame.len() as u64, Ordering::Relaxed);
+            // If the writing task has ended, the state machine will soon learn of it.
+            let _ = queue.frames.send(frame);
+        }
+    }
+
+    pub fn queued_bytes(&self, link: LinkId) -> u64 {
+        self.queues
+            .lock()
+            .get(&link)
+            .map_or(0, |queue| queue.bytes.load(Ordering::Relaxed))
+    }
+
+    /// Links with more than `bytes_max` bytes in their queue.
+    pub fn longer_than(&self, bytes_max: u64) -> Vec<LinkId> {
+        let queues = self.queues.lock();
+        let long = queues
+            .iter()
+            .filter(|(_, queue)| queue.bytes.load(Ordering::Relaxed) > bytes_max);
+        long.map(|(link, _)| *link).collect()
+    }
+}
+
+/// Accepts links from other nodes, for as long as the task runs.
+pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
+    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    loop {
+        match listener.accept().await {
+            Ok((socket, peer)) => {
+                let _ = socket.set_nodelay(true);
+                let Some(acceptor) = cluster.links().tls().and_then(|tls| tls.bus_acceptor())
+                else {
+                    take_in(&cluster, socket.into(), peer.ip());
+                    continue;
+                };
+                match handshakes.clone().try_acquire_owned() {
+                    Ok(turn) => {
+                        let from = (socket, peer.ip());
+                        tokio::spawn(accept_tls(cluster.clone(), from, acceptor, turn));
+                    }
+                    Err(_) => cluster.links().complaints.warn(
+                        "Too many TLS handshakes on the cluster bus: refusing connections"
+                            .to_owned(),
+                    ),
+                }
+            }
+            Err(error) => {
+                tracing::debug!("Error accepting cluster node: {error}");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+}
+
+/// The link is reported to the state machine only after the peer has presented its certificate.
+async fn accept_tls(
+    cluster: Arc<Cluster>,
+    (socket, peer): (TcpStream, IpAddr),
+    acceptor: Acceptor,
+    _turn: OwnedSemaphorePermit,
+) {
+    use io::ErrorKind::{InvalidData, TimedOut};
+    match Stream::accept(socket, Some(&acceptor)).await {
+        Ok(stream) => take_in(&cluster, stream, peer),
+        Err(error) => {
+            let text = format!("Error accepting cluster node connection from {peer}: {error}");
+            match error.kind() {
+                InvalidData | TimedOut => cluster.links().complaints.warn(text),
+                // Health checks connect and leave.
+                _ => tracing::debug!("{text}"),
+            }
+        }
+    }
+}
+
+/// Makes a connection an inbound link.
+fn take_in(cluster: &Arc<Cluster>, stream: Stream, peer: IpAddr) {
+    if cluster.links().len() >= LINKS_MAX {
+        return tracing::debug!("Too many links of the cluster bus: refusing one from {peer}");
+    }
+    let Ok(local) = stream.socket().local_addr() else {
+        return;
+    };
+    let link = cluster.act(|state, now_ms| state.on_accept(peer, local.ip(), now_ms));
+    let frames = cluster.links().open(link);
+    let (cluster, name) = (cluster.clone(), format!("from {peer}"));
+    tokio::spawn(async move { run_and_report(&cluster, link, stream, frames, &name).await });
+}
+
+/// Calls the state machine's tick, for as long as the task runs.
+pub async fn tick(cluster: Arc<Cluster>) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        cluster.enforce_link_limit();
+        cluster.act(|state, now_ms| state.tick(now_ms));
+        cluster.note_heard();
+    }
+}
+
+/// Opens an outbound link and serves it until it ends.
+pub(crate) async fn connect(
+    cluster: Arc<Cluster>,
+    link: LinkId,
+    ip: String,
+    cport: u16,
+    mut frames: Frames,
+) {
+    let stream = tokio::select! {
+        stream = open(cluster.links(), &ip, cport) => stream,
+        _ = &mut frames.closed => None,
+    };
+    let Some(stream) = stream else {
+        return report_down(&cluster, link);
+    };
+    if let Ok(local) = stream.socket().local_addr() {
+        cluster.act(|state, now_ms| state.on_connected(link, local.ip(), now_ms));
+    }
+    run_and_report(&cluster, link, stream, frames, &format!("to {ip}:{cport}")).await;
+}
+
+/// Connects, and makes the handshake if `tls-cluster` is set.
+async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
+    let socket = match ip.parse::<IpAddr>() {
+        Ok(ip) => tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, cport))).await,
+        Err(_) => Ok(Err(io::ErrorKind::InvalidInput.into())),
+    };
+    let Ok(Ok(socket)) = socket else {
+        tracing::trace!("Unable to connect to cluster node {ip}:{cport}");
+        return None;
+    };
+    socket.set_nodelay(true).ok()?;
+    let connector = links.tls().and_then(|tls| tls.cluster_connector());
+    let stream = Stream::connect(socket, connector.as_ref(), ip).await;
+    let complain = |error| {
+        let text = format!("Unable to connect to cluster node {ip}:{cport} with TLS: {error}");
+        links.complaints.warn(text);
+    };
+    stream.map_err(complain).ok()
+}
+
+/// `name` identifies the link's peer in the log.
+async fn run_and_report(
+    cluster: &Arc<Cluster>,
+    link: LinkId,
+    stream: Stream,
+    frames: Frames,
+    name: &str,
+) {
+    let hear = |frame: &Bytes| cluster.act(|state, now_ms| state.on_frame(link, frame, now_ms));
+    if let Err(error) = run(stream, frames, hear).await {
+        let text = format!("Error on the cluster bus link {name}: {error}");
+        match error.kind() {
+            // A TLS failure does not go away by itself, so it deserves a warning.
+            io::ErrorKind::InvalidData => cluster.links().complaints.warn(text),
+            _ => tracing::trace!("{text}"),
+        }
+    }
+    report_down(cluster, link);
+}
+
+fn report_down(cluster: &Arc<Cluster>, link: LinkId) {
+    cluster.links().close(link);
+    cluster.act(|state, now_ms| state.on_link_down(link, now_ms));
+}
+
+/// Moves frames in both directions until the peer or this node closes the link. The rest of the queue is then
+/// dropped: the link may have been closed because the peer reads nothing.
+async fn run(stream: Stream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Result<()> {
+    let Frames {
+        mut queue,
+        bytes,
+        closed,
+    } = frames;
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let sending = async {
+        while let Some(frame) = queue.recv().await {
+            writer.write_all(&frame).await?;
+            writer.flush().await?;
+            bytes.fetch_sub(frame.len() as u64, Ordering::Relaxed);
+        }
+        Ok(())
+    };
+    let receiving = async {
+        let mut splitter = FrameSplitter::new();
+        loop {
+            let buffer = splitter.buffer_mut();
+            buffer.reserve(READ_BYTES);
+            if reader.read_buf(buffer).await? == 0 {
+                return Ok(());
+            }
+            if buffer.starts_with(TLS_HELLO) {
+                let text = "the peer speaks TLS, but tls-cluster is off here";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
+            while let Some(frame) = splitter.next_frame().map_err(io::Error::other)? {
+                hear(&frame);
+            }
+        }
+    };
+    tokio::select! {
+        ended = sending => ended,
+        ended = receiving => ended,
+        _ = closed => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::{ClusterState, Config};
+
+    /// A link closed because of its long queue must end at once, even if its peer reads nothing. Otherwise it keeps
+    /// the queue and the connection, and so does the next link to the same node.
+    #[test]
+    fn a_closed_link_ends_although_its_peer_takes_nothing() {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        runtime.block_on(async {
+            let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = peer.local_addr().unwrap();
+            let stream = TcpStream::connect(address).await.unwrap();
+            let mut state = ClusterState::new(Config::default(), None, [0; 32], 1);
+            let link = state.on_accept(address.ip(), address.ip(), 1);
+            let links = Links::default();
+            let frames = links.open(link);
+            // More than the socket buffers on both sides hold.
+            links.send(link, vec![0; 64 << 20].into());
+            let close = async {
+                tokio::task::yield_now().await;
+                links.close(link);
+            };
+            let ended = async { tokio::join!(run(stream.into(), frames, |_| ()), close).0 };
+            let ended = tokio::time::timeout(Duration::from_secs(60), ended).await;
+            assert!(ended.is_ok_and(|ended| ended.is_ok()), "it still stands");
+        });
+    }
+}

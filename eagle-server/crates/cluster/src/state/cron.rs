@@ -1,0 +1,113 @@
+//! Periodic work, ten times a second: connections, pings, failure detection, elections.
+
+use super::node::NodeKey;
+use super::open::ClusterState;
+use crate::NodeFlags;
+use rand::seq::IndexedRandom;
+
+/// Send a random ping every this many ticks, so that news spreads even if no other ping is due.
+const RANDOM_PING_TICKS: u64 = 10;
+/// A random ping samples this many nodes, and goes to the one that has been silent longest.
+const RANDOM_PING_CANDIDATES: usize = 5;
+
+impl ClusterState {
+    /// Call it every 100 ms.
+    pub fn tick(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+        self.write_config();
+        if std::mem::take(&mut self.pending.is_broadcast_due) {
+            self.broadcast_pong();
+        }
+        self.blacklist.retain(|_, until_ms| *until_ms > now_ms);
+        self.connect_all();
+        if self.ticks.is_multiple_of(RANDOM_PING_TICKS) {
+            self.ping_at_random();
+        }
+        self.ticks += 1;
+        let others: Vec<NodeKey> = self
+            .nodes
+            .keys()
+            .copied()
+            .filter(|key| *key != self.myself)
+            .collect();
+        for key in others {
+            self.watch(key);
+        }
+        self.tick_manual();
+        self.tick_moves();
+        self.tick_joining();
+        self.tick_election();
+        self.tick_orphans();
+        self.pending.health |= !self.health.ok;
+    }
+
+    fn connect_all(&mut self) {
+        let others: Vec<NodeKey> = self
+            .nodes
+            .keys()
+            .copied()
+            .filter(|key| *key != self.myself)
+            .collect();
+        for key in others {
+            let node = self.node(key);
+            if node.flags.contains(NodeFlags::NOADDR) {
+                continue;
+            }
+            if self.handshake_expired(node) {
+                self.remove_node(key);
+            } else if node.outbound.is_none() {
+                self.connect(key);
+            }
+        }
+    }
+
+    fn ping_at_random(&mut self) {
+        let idle: Vec<NodeKey> = self
+            .nodes
+            .iter()
+            .filter(|(key, node)| {
+                **key != self.myself
+                    && node.outbound.is_some()
+                    && node.ping_sent_ms == 0
+                    && !node.in_handshake()
+            })
+            .map(|(key, _)| *key)
+            .collect();
+        let candidates = idle.sample(&mut self.rng, RANDOM_PING_CANDIDATES).copied();
+        let longest_silent = candidates.min_by_key(|key| self.nodes[key].pong_received_ms);
+        if let Some(link) = longest_silent.and_then(|key| self.node(key).outbound) {
+            self.send_ping(link);
+        }
+    }
+
+    /// Checks one node: replaces a dead link, sends a ping, or marks the node PFAIL.
+    fn watch(&mut self, key: NodeKey) {
+        let now_ms = self.now_ms;
+        let timeout_ms = self.config.node_timeout_ms;
+        let since = |then_ms: u64| now_ms.saturating_sub(then_ms);
+        let node = self.node(key);
+        if node
+            .flags
+            .intersects(NodeFlags::NOADDR | NodeFlags::HANDSHAKE)
+        {
+            return;
+        }
+        let pinged = node.ping_sent_ms != 0;
+        if let Some(link) = node.outbound {
+            // No answer for half the timeout: perhaps only the connection is dead, so try a new one.
+            let link_age_ms = since(self.links[&link].created_ms);
+            let silent = since(node.ping_sent_ms) > timeout_ms / 2
+                && since(node.data_received_ms) > timeout_ms / 2;
+            if pinged && link_age_ms > timeout_ms && silent {
+                self.close_link(link);
+            } else if !pinged && since(node.pong_received_ms) > timeout_ms / 2 {
+                return self.send_ping(link);
+            }
+        }
+        let node = self.node(key);
+        let unanswered_ms = since(node.ping_sent_ms).min(since(node.data_received_ms));
+        if pinged && unanswered_ms > timeout_ms && !node.is_unreachable() {
+            self.suspect(key);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Election: how a replica replaces its failed primary.
+//!
+//! ```text
+//!             primary FAIL, data fresh enough         delay over: new epoch, AUTH_REQUEST to all
+//!  idle ------------------------------------> waiting ------------------------------------> asking
+//!   ^                                                                                          |
+//!   +--- 2 x auth timeout after the attempt began, without enough votes -----------------------+
+//!                                        more than half of the voters: promoted, PONG to all --+
+//! ```
+//! The delay lets the best replica go first. Replicas of the same primary tell each other how much data they have,
+//! and each waits longer the more of them have more. A replica without siblings starts at once. Redis also waits
+//! until the voters know of the failure; here they are told just before they are asked, on the same connection.
+//!
+//! A replica starts an election only if its copy of the data is good enough ([`ReplicationView`]). In a [manual
+//! failover](super::manual) it starts at once, even if the primary fails meanwhile.
+//!
+//! [`ReplicationView`]: super::ReplicationView
+
+use super::effect::{Effect, LogLevel};
+use super::node::{Node, NodeKey};
+use super::open::ClusterState;
+use crate::NodeFlags;
+use crate::bus::{Body, Header, MessageFlags};
+use rand::RngExt;
+use std::collections::BTreeSet;
+
+/// The delay of the best replica, while it waits to hear from its siblings: a fixed part, and a random one in case
+/// two replicas consider themselves the best.
+const DELAY_BEST_MS: (u64, u64) = (200, 200);
+/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica.
+const DELAY_MS: (u64, u64) = (500, 500);
+const DELAY_PER_RANK_MS: u64 = 1000;
+const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
+
+#[derive(Debug, Default)]
+pub(super) struct Election {
+    /// When votes are (or were) requested in this attempt; 0 before the first attempt.
+    due_ms: u64,
+    rank: usize,
+    /// The epoch of the election, once votes were requested.
+    epoch: Option<u64>,
+    voters: BTreeSet<NodeKey>,
+    /// Votes no longer count. The next attempt comes at the usual time.
+    is_void: bool,
+}
+
+impl Election {
+    /// Ends the present attempt.
+    pub fn abandon(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl ClusterState {
+    fn auth_timeout_ms(&self) -> u64 {
+        (self.config.node_timeout_ms * 2).max(AUTH_TIMEOUT_MS_MIN)
+    }
+
+    pub(super) fn tick_election(&mut self) {
+        let Some(primary) = self.me().primary.filter(|_| self.may_stand()) else {
+            return;
+        };
+        let auth_timeout_ms = self.auth_timeout_ms();
+        let now_ms = self.now_ms;
+        if self.election.due_ms == 0
+            || now_ms.saturating_sub(self.election.due_ms) > auth_timeout_ms * 2
+        {
+            let rank = self.rank(primary);
+            let (rank, delay_ms) = if self.takes_over() || self.rivals(primary).next().is_none() {
+                (0, 0)
+            } else {
+                let (least_ms, random_ms) = match rank {
+                    0 => DELAY_BEST_MS,
+                    _ => DELAY_MS,
+                };
+                let random_ms = self.rng.random_range(0..random_ms);
+                let delay_ms = least_ms + random_ms + DELAY_PER_RANK_MS * rank as u64;
+                (rank, delay_ms)
+            };
+            self.election = Election {
+                due_ms: now_ms + delay_ms,
+                rank,
+                ..Election::default()
+            };
+            self.log(
+                LogLevel::Notice,
+                format!("Start of election delayed for {delay_ms} ms (rank #{rank})."),
+            );
+            self.tell_shard(primary);
+            if delay_ms > 0 {
+                return;
+            }
+        }
+        if self.election.epoch.is_some()
+            || now_ms.saturating_sub(self.election.due_ms) > auth_timeout_ms
+        {
+            return;
+        }
+        let rank = self.rank(primary);
+        if rank > self.election.rank && !self.takes_over() {
+            self.election.due_ms += DELAY_PER_RANK_MS * (rank - self.election.rank) as u64;
+            self.election.rank = rank;
+        }
+        if now_ms >= self.election.due_ms {
+            let epoch = self.next_epoch();
+            self.election.epoch = Some(epoch);
+            self.log(
+                LogLevel::Notice,
+                format!("Starting a failover election for epoch {epoch}."),
+            );
+            let flags = match self.takes_over() {
+                true => MessageFlags::FORCE_ACK,
+                false => MessageFlags::default(),
+            };
+            let failed = self.node(primary);
+            if failed.is_failed() {
+                let news = Body::Fail(failed.id);
+                self.broadcast(MessageFlags::default(), &news);
+            }
+            self.broadcast(flags, &Body::AuthRequest);
+        }
+    }
+
+    /// Whether this node is a replica with a good copy of a failed primary that owns slots.
+    fn may_stand(&self) -> bool {
+        let Some(primary) = self.me().primary.map(|primary| self.node(primary)) else {
+            return false;
+        };
+        if self.is_called() {
+            return primary.slot_count > 0;
+        }
+        let Some(data_age_ms) = self.replication.data_age_ms else {
+            return false;
+        };
+        let timeout_ms = self.config.node_timeout_ms;
+        let age_ms_max =
+            self.config.replica_ping_period_ms + timeout_ms * self.config.replica_validity_factor;
+        // It takes one timeout to notice the failure, so that time does not count against the copy.
+        let fresh = self.config.replica_validity_factor == 0
+            || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
+        let is_fit = fresh && !self.config.replica_no_failover;
+        primary.is_failed() && primary.slot_count > 0 && is_fit && !self.may_lack_imports()
+    }
+
+    /// The other replicas of this primary that could start an election.
+    fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
+        let siblings = self.node(primary).replicas.iter();
+        let siblings = siblings.filter(|key| **key != self.myself);
+        siblings
+            .map(|key| self.node(*key))
+            .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())
+    }
+
+    /// How many rivals go first: those that have more data, or the same amount and a smaller ID.
+    fn rank(&self, primary: NodeKey) -> usize {
+        let mine = (self.replication.offset, std::cmp::Reverse(self.my_id()));
+        let place = |node: &Node| (node.offset, std::cmp::Reverse(node.id));
+        let rivals = self.rivals(primary);
+        rivals.filter(|node| place(node) > mine).count()
+    }
+
+    /// Tells the other nodes of the shard how much data this one has.
+    fn tell_shard(&mut self, primary: NodeKey) {
+        let shard = self.node(primary).replicas.iter().copied().chain([primary]);
+        let links: Vec<_> = shard.filter_map(|key| self.node(key).outbound).collect();
+        for link in links {
+            self.send_pong(link);
+        }
+    }
+
+    /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. The primary may be
+    /// about to take that epoch (`raise.rs`), and would then take its slots back from the winner.
+    pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header, is_ping: bool) {
+        let known = header.current_epoch;
+        let is_outdated =
+            (self.election.epoch).is_some_and(|epoch| epoch < known || epoch == known && is_ping);
+        if is_outdated && self.me().primary == Some(sender) && !self.takes_over() {
+            self.election.is_void = true;
+        }
+    }
+
+    /// Counts a vote for this node.
+    pub(super) fn on_auth_ack(&mut self, voter: NodeKey, header: &Header) {
+        let Some(epoch) = self.election.epoch.filter(|_| !self.election.is_void) else {
+            return;
+        };
+        let Some(primary) = self.me().primary.filter(|_| self.may_stand()) else {
+            return;
+        };
+        // A voter replies in the epoch of the request, so a vote with another epoch belongs to another attempt.
+        if !self.node(voter).is_voter() || header.current_epoch != epoch {
+            return;
+        }
+        self.election.voters.insert(voter);
+        if self.election.voters.len() >= self.quorum() {
+            self.become_primary_in_place_of(primary, epoch);
+        }
+    }
+
+    /// Becomes the primary, and takes the slots of the failed one.
+    pub(super) fn become_primary_in_place_of(&mut self, primary: NodeKey, epoch: u64) {
+        self.log(
+            LogLevel::Warning,
+            format!("Failover election won: I'm the new master. The epoch is {epoch}."),
+        );
+        self.election.abandon();
+        self.end_manual();
+        let shard_id = self.shard_of(self.myself);
+        let slots = self.slots.kept_by(self.node(primary));
+        self.become_primary(self.myself);
+        let me = self.me_mut();
+        me.shard_id = Some(shard_id);
+        me.config_epoch = me.config_epoch.max(epoch);
+        for slot in slots.iter() {
+            self.assign_slot(slot, self.myself);
+        }
+        self.effect(Effect::BecomePrimary { flush: false });
+        self.slots_changed();
+        self.save(true);
+        self.broadcast_pong();
+    }
+}

@@ -1,0 +1,171 @@
+//! Failure detection: PFAIL (suspected by one node) and FAIL (confirmed by a quorum).
+//!
+//! ```text
+//!            no answer for T               quorum of voters says so, or a FAIL message
+//!  healthy ------------------> PFAIL ---------------------------------------------------> FAIL
+//!     ^                          |                                                         |
+//!     +------- answer -----------+   answer; a voter also waits until 2T after the FAIL  --+
+//! ```
+//! A failed voter waits because one of its replicas may be in the middle of an election.
+
+use super::effect::LogLevel;
+use super::node::{FailureReport, NodeKey};
+use super::open::ClusterState;
+use crate::bus::{Body, MessageFlags};
+use crate::{NodeFlags, NodeId};
+use rand::seq::IndexedRandom;
+
+/// How many voters are told at once about a node that does not answer. In a large cluster all nodes notice it at the
+/// same time.
+const TOLD_AT_ONCE_MAX: usize = 32;
+
+impl ClusterState {
+    /// The number of voters that makes a quorum: more than half.
+    pub(super) fn quorum(&self) -> usize {
+        self.nodes.values().filter(|node| node.is_voter()).count() / 2 + 1
+    }
+
+    /// How long a failure report is valid, and how long a failed voter stays failed.
+    fn failure_validity_ms(&self) -> u64 {
+        self.config.node_timeout_ms * 2
+    }
+
+    pub(super) fn add_failure_report(&mut self, key: NodeKey, reporter: NodeKey) {
+        let at_ms = self.now_ms;
+        let node = self.node_mut(key);
+        match node
+            .failure_reports
+            .iter_mut()
+            .find(|report| report.reporter == reporter)
+        {
+            Some(report) => report.at_ms = at_ms,
+            None => node.failure_reports.push(FailureReport { reporter, at_ms }),
+        }
+    }
+
+    pub(super) fn withdraw_failure_report(&mut self, key: NodeKey, reporter: NodeKey) {
+        self.node_mut(key)
+            .failure_reports
+            .retain(|report| report.reporter != reporter);
+    }
+
+    /// Counts the valid failure reports about a node.
+    pub(super) fn failure_reports(&mut self, key: NodeKey) -> usize {
+        let oldest_ms = self.now_ms.saturating_sub(self.failure_validity_ms());
+        let reports = &mut self.node_mut(key).failure_reports;
+        reports.retain(|report| report.at_ms >= oldest_ms);
+        reports.len()
+    }
+
+    /// Marks a PFAIL node as FAIL if a quorum of voters suspects it.
+    pub(super) fn consider_failed(&mut self, key: NodeKey) {
+        if !self.node(key).flags.contains(NodeFlags::PFAIL)
+            || self.failure_reports(key) + 1 < self.quorum()
+        {
+            return;
+        }
+        let reports = &self.node(key).failure_reports;
+        let voters = reports
+            .iter()
+            .filter(|report| self.node(report.reporter).is_voter())
+            .count();
+        if voters + usize::from(self.me().is_voter()) < self.quorum() {
+            return;
+        }
+        let id = self.node(key).id;
+        self.log(
+            LogLevel::Notice,
+            format!("Marking node {id} as failing (quorum reached)."),
+        );
+        self.set_failed(key);
+        self.broadcast(MessageFlags::default(), &Body::Fail(id));
+    }
+
+    /// Broadcasts FAIL about this node before it shuts down, so that the other nodes need not wait for the node
+    /// timeout.
+    pub fn announce_own_end(&mut self) {
+        let id = self.me().id;
+        self.broadcast(MessageFlags::default(), &Body::Fail(id));
+    }
+
+    fn set_failed(&mut self, key: NodeKey) {
+        let now_ms = self.now_ms;
+        let node = self.node_mut(key);
+        node.flags = node.flags.with(NodeFlags::FAIL).without(NodeFlags::PFAIL);
+        node.failed_ms = now_ms;
+        self.slots_changed();
+        self.save(false);
+    }
+
+    /// Another node says that a quorum has marked a node as FAIL.
+    pub(super) fn on_fail(&mut self, sender: NodeKey, id: &NodeId) {
+        let Some(key) = self.lookup(id) else { return };
+        if key == self.myself || self.node(key).is_failed() || self.node(key).in_handshake() {
+            return;
+        }
+        let sender = self.node(sender).id;
+        self.log(
+            LogLevel::Notice,
+            format!("FAIL message received from {sender} about {id}"),
+        );
+        self.set_failed(key);
+    }
+
+    /// Marks a node as PFAIL, because it does not answer.
+    pub(super) fn suspect(&mut self, key: NodeKey) {
+        let node = self.node_mut(key);
+        node.flags |= NodeFlags::PFAIL;
+        let id = node.id;
+        self.log(LogLevel::Debug, format!("Node {id} possibly failing."));
+        self.slots_changed();
+        if !self.me().is_voter() {
+            return;
+        }
+        if self.quorum() == 1 {
+            return self.consider_failed(key);
+        }
+        // Heartbeats contain the nodes in PFAIL, but the next ones may be a second away.
+        let voters = self.nodes.values().filter(|node| node.is_voter());
+        let links: Vec<_> = voters.filter_map(|node| node.outbound).collect();
+        let told = links
+            .sample(&mut self.rng, TOLD_AT_ONCE_MAX)
+            .copied()
+            .collect::<Vec<_>>();
+        for link in told {
+            self.send_pong(link);
+        }
+    }
+
+    /// Records the answer to a ping.
+    pub(super) fn note_pong(&mut self, key: NodeKey) {
+        let now_ms = self.now_ms;
+        let undo_ms = self.failure_validity_ms();
+        let link = self
+            .node(key)
+            .outbound
+            .and_then(|link| self.links.get(&link));
+        let connected_ms = link.map_or(0, |link| link.created_ms);
+        let node = self.node_mut(key);
+        node.pong_received_ms = now_ms;
+        if node.ping_sent_ms != 0 {
+            // A ping sent before this connection was opened was sent again on it.
+            node.answered_ms = node.ping_sent_ms.max(connected_ms);
+        }
+        node.ping_sent_ms = 0;
+        let recovered = if node.flags.contains(NodeFlags::PFAIL) {
+            node.flags.set(NodeFlags::PFAIL, false)
+        } else if node.is_failed()
+            && (!node.is_voter() || now_ms.saturating_sub(node.failed_ms) > undo_ms)
+        {
+            node.flags.set(NodeFlags::FAIL, false)
+        } else {
+            false
+        };
+        if recovered {
+            let id = node.id;
+            self.log(LogLevel::Notice, format!("Node {id} is reachable again."));
+            self.slots_changed();
+            self.save(false);
+        }
+    }
+}

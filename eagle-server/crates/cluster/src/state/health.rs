@@ -1,0 +1,103 @@
+//! `cluster_state`: ok or fail, as this node sees it. In state fail, a node serves no slot.
+
+use super::effect::LogLevel;
+use super::open::ClusterState;
+use crate::{NodeFlags, SLOT_COUNT};
+
+/// After its start, a primary stays in state fail for this long, in milliseconds, to learn a new configuration before
+/// it serves an old one. It need not wait if [nobody can have replaced it](ClusterState::is_in_office).
+const WRITABLE_DELAY_MS: u64 = 2000;
+
+/// The shortest and longest time, in milliseconds, that a primary waits for the same reason after being in a minority.
+const REJOIN_DELAY_MS: (u64, u64) = (500, 5000);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct HealthClock {
+    /// Whether the state is ok.
+    pub ok: bool,
+    /// When this node first took part in the cluster; its data was loaded by then.
+    started_ms: Option<u64>,
+    /// When this node last was in a minority.
+    minority_ms: u64,
+    /// The value of [`ClusterState::heard_ms`] at the end of the last run; 0 if unknown.
+    pub(super) heard_ms: u64,
+}
+
+impl ClusterState {
+    pub(super) fn evaluate_health(&mut self) {
+        let now_ms = self.now_ms;
+        let is_primary = self.me().is_primary();
+        if is_primary && self.ticks == 0 {
+            return;
+        }
+        let started_ms = *self.health.started_ms.get_or_insert(now_ms);
+        let is_new = now_ms.saturating_sub(started_ms) < WRITABLE_DELAY_MS;
+        if is_primary && !self.health.ok && is_new && !self.is_in_office(started_ms) {
+            return;
+        }
+        let voters = self.nodes.values().filter(|node| node.is_voter());
+        let (size, reachable) = voters.fold((0, 0), |(size, reachable), node| {
+            (size + 1, reachable + usize::from(!node.is_unreachable()))
+        });
+        let majority = reachable > size / 2;
+        if !majority {
+            self.health.minority_ms = now_ms;
+        }
+        let ok = majority && (!self.config.require_full_coverage || self.is_covered());
+        if ok == self.health.ok {
+            return;
+        }
+        let rejoin_delay_ms = self
+            .config
+            .node_timeout_ms
+            .clamp(REJOIN_DELAY_MS.0, REJOIN_DELAY_MS.1);
+        if ok && is_primary && now_ms.saturating_sub(self.health.minority_ms) < rejoin_delay_ms {
+            return;
+        }
+        self.health.ok = ok;
+        self.pending.topology = true;
+        self.log(
+            LogLevel::Warning,
+            format!("Cluster state changed: {}", if ok { "ok" } else { "fail" }),
+        );
+    }
+
+    /// The latest time at which a majority of the voters is known to have heard from this node. Within a node timeout
+    /// after that, no majority can mark it as failed, so no other node can be elected in its place.
+    pub fn heard_ms(&self) -> u64 {
+        let voters = self.nodes.iter().filter(|(_, node)| node.is_voter());
+        let heard = voters.map(|(key, node)| match *key == self.myself {
+            true => self.now_ms,
+            false => node.answered_ms,
+        });
+        let mut heard: Vec<u64> = heard.collect();
+        heard.sort_unstable_by_key(|ms| std::cmp::Reverse(*ms));
+        heard.get(heard.len() / 2).copied().unwrap_or(0)
+    }
+
+    /// Whether this primary, just started, certainly has not been replaced. It was away for less than a node timeout,
+    /// so there was no election. A majority of the voters has answered since the start, and so have all its replicas,
+    /// because one might have taken over by CLUSTER FAILOVER TAKEOVER.
+    fn is_in_office(&self, started_ms: u64) -> bool {
+        let left_ms = self.health.heard_ms;
+        let was_short =
+            (left_ms..left_ms.saturating_add(self.config.node_timeout_ms)).contains(&self.now_ms);
+        let has_answered = |key| self.node(key).answered_ms >= started_ms;
+        let mut replicas = self.me().replicas.iter().copied();
+        was_short
+            && self.heard_ms() >= started_ms
+            && replicas.all(|key| self.node(key).is_failed() || has_answered(key))
+    }
+
+    /// Whether every slot has an owner that has not failed.
+    fn is_covered(&self) -> bool {
+        let served = self
+            .nodes
+            .values()
+            .filter(|node| !node.flags.contains(NodeFlags::FAIL));
+        served
+            .map(|node| usize::from(node.slot_count))
+            .sum::<usize>()
+            == usize::from(SLOT_COUNT)
+    }
+}

@@ -1,0 +1,175 @@
+//! Manual failover (CLUSTER FAILOVER): a replica replaces its primary although that is up.
+//!
+//! ```text
+//!   replica                                     primary
+//!   CLUSTER FAILOVER ------- MFSTART ---------> pauses writes for a while
+//!            <------ pings with flag PAUSED ---- with its final offset, once no write is in progress
+//!   has everything: starts an election at once; nodes vote although the primary is up
+//! ```
+//!
+//! With FORCE the primary is not asked. With TAKEOVER no other node is asked.
+
+use super::admin::AdminError;
+use super::effect::{Effect, LogLevel};
+use super::node::NodeKey;
+use super::open::ClusterState;
+use crate::bus::{Body, Header, MessageFlags};
+use crate::moves::Stage;
+
+/// How long each side waits for the other.
+const TIMEOUT_MS: u64 = 5000;
+/// How long the primary pauses writes, unless it is replaced earlier.
+const PAUSE_MS: u64 = 2 * TIMEOUT_MS;
+
+/// The variants of CLUSTER FAILOVER.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Takeover {
+    /// The primary pauses writes, and the replica catches up before it starts the election.
+    Agreed,
+    /// FORCE: without asking the primary.
+    Forced,
+    /// TAKEOVER: without asking any node.
+    Alone,
+}
+
+/// The present manual failover, if any.
+#[derive(Debug, Default)]
+pub(super) enum Manual {
+    #[default]
+    None,
+    /// This primary will be replaced by a replica.
+    Yields { replica: NodeKey, until_ms: u64 },
+    /// This replica will take over.
+    Takes { until_ms: u64, is_ready: bool },
+}
+
+impl ClusterState {
+    /// `CLUSTER FAILOVER [FORCE | TAKEOVER]`.
+    pub fn fail_over(&mut self, way: Takeover, now_ms: u64) -> Result<(), AdminError> {
+        self.now_ms = now_ms;
+        if self.me().is_primary() {
+            return Err(AdminError::Refused(
+                "You should send CLUSTER FAILOVER to a replica",
+            ));
+        }
+        let Some(primary) = self.me().primary else {
+            return Err(AdminError::Refused(
+                "I'm a replica but my master is unknown to me",
+            ));
+        };
+        let link = self.node(primary).outbound;
+        self.manual = Manual::Takes {
+            until_ms: now_ms + TIMEOUT_MS,
+            is_ready: way == Takeover::Forced,
+        };
+        match (way, link) {
+            (Takeover::Alone, _) => {
+                self.log(LogLevel::Warning, "Taking over the master (user request).");
+                self.bump_epoch();
+                let epoch = self.me().config_epoch;
+                self.become_primary_in_place_of(primary, epoch);
+            }
+            (Takeover::Forced, _) => {
+                self.log(LogLevel::Warning, "Forced failover user request accepted.");
+                self.election.abandon();
+            }
+            (Takeover::Agreed, Some(link)) if !self.node(primary).is_failed() => {
+                self.log(LogLevel::Warning, "Manual failover user request accepted.");
+                self.election.abandon();
+                // A primary accepts the request only from a node that it knows as its replica.
+                self.send_ping(link);
+                self.send(link, MessageFlags::default(), &Body::ManualFailoverStart);
+            }
+            (Takeover::Agreed, _) => {
+                self.manual = Manual::None;
+                return Err(AdminError::Refused(
+                    "Master is down or failed, please use CLUSTER FAILOVER FORCE",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A replica of this node asks to replace it.
+    pub(super) fn on_manual_start(&mut self, replica: NodeKey) {
+        if self.node(replica).primary != Some(self.myself) {
+            return;
+        }
+        if !self.moves.slots_in(Stage::Granted).is_empty() {
+            // The replica would serve slots that another node may take at any moment.
+            let text = "Manual failover refused: slots of a migration are being handed over.";
+            return self.log(LogLevel::Warning, text);
+        }
+        let id = self.node(replica).id;
+        self.log(
+            LogLevel::Warning,
+            format!("Manual failover requested by replica {id}."),
+        );
+        self.manual = Manual::Yields {
+            replica,
+            until_ms: self.now_ms + TIMEOUT_MS,
+        };
+        self.effect(Effect::PauseWrites(Some(self.now_ms + PAUSE_MS)));
+    }
+
+    /// Whether this node has paused writes for a replica, and its offset is final.
+    pub(super) fn has_paused(&self) -> bool {
+        matches!(self.manual, Manual::Yields { .. }) && self.replication.is_still
+    }
+
+    /// Checks whether the primary has sent its final offset, and whether this replica has reached it.
+    pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
+        let is_final = header.message_flags.contains(MessageFlags::PAUSED);
+        let is_my_primary = self.me().primary == Some(sender);
+        if let Manual::Takes { is_ready, .. } = &mut self.manual
+            && !*is_ready
+            && is_final
+            && is_my_primary
+            && self.replication.offset == header.offset
+        {
+            *is_ready = true;
+            self.log(
+                LogLevel::Notice,
+                "All master replication stream processed, manual failover can start.",
+            );
+        }
+    }
+
+    /// Whether this replica was asked to take over, and its time is not up.
+    pub(super) fn takes_over(&self) -> bool {
+        matches!(self.manual, Manual::Takes { .. })
+    }
+
+    /// Whether this replica must start an election although its primary is up.
+    pub(super) fn is_called(&self) -> bool {
+        matches!(self.manual, Manual::Takes { is_ready: true, .. })
+    }
+
+    pub(super) fn tick_manual(&mut self) {
+        // Pings, and the answers to them, contain the primary's offset.
+        let (until_ms, other) = match self.manual {
+            Manual::None => return,
+            Manual::Yields { replica, until_ms } => (
+                until_ms,
+                Some(replica).filter(|_| self.replication.is_still),
+            ),
+            Manual::Takes { until_ms, is_ready } => {
+                (until_ms, self.me().primary.filter(|_| !is_ready))
+            }
+        };
+        if self.now_ms >= until_ms {
+            self.log(LogLevel::Warning, "Manual failover timed out.");
+            return self.end_manual();
+        }
+        if let Some(link) = other.and_then(|other| self.nodes.get(&other)?.outbound) {
+            self.send_ping(link);
+        }
+    }
+
+    /// Ends the manual failover, successful or not.
+    pub(super) fn end_manual(&mut self) {
+        if let Manual::Yields { .. } = std::mem::take(&mut self.manual) {
+            self.effect(Effect::PauseWrites(None));
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! What this node knows about one node.
+
+use super::effect::LinkId;
+use crate::address::{HostName, HumanName, IpText};
+use crate::endpoint::Announced;
+use crate::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet};
+use std::num::NonZeroU32;
+
+/// The most known nodes. This bounds the memory that gossip can make this node use.
+pub(super) const NODES_MAX: usize = 32_768;
+
+/// Identifies a node in [`super::ClusterState`]. Keys are never reused, so an old key finds nothing instead of
+/// another node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct NodeKey(pub(super) NonZeroU32);
+
+/// A node said that another one does not answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FailureReport {
+    pub reporter: NodeKey,
+    pub at_ms: u64,
+}
+
+/// Times are Unix milliseconds; 0 means never.
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    pub id: NodeId,
+    pub flags: NodeFlags,
+    pub ip: IpText,
+    /// The client port: the TLS port with `tls-cluster`, else the plain port.
+    pub port: u16,
+    /// The other client port (plain or TLS); 0 if there is none.
+    pub pport: u16,
+    pub cport: u16,
+    pub host_name: HostName,
+    pub human_name: HumanName,
+    /// The node's addresses in client networks.
+    pub networks: Vec<NetworkAddress>,
+    /// The ID of its shard, if the node has sent it.
+    pub shard_id: Option<NodeId>,
+    /// Whether the node knows extensions besides the host name.
+    pub extensions: bool,
+    pub config_epoch: u64,
+    pub slots: SlotSet,
+    /// Number of slots in `slots`.
+    pub slot_count: u16,
+    pub primary: Option<NodeKey>,
+    pub replicas: Vec<NodeKey>,
+    /// The primary that the node was seen to replace in a failover. That primary may have been forgotten since.
+    pub succeeds: Option<NodeKey>,
+    pub created_ms: u64,
+    /// When the last handshake with it was completed.
+    pub met_ms: u64,
+    /// When the unanswered ping was sent.
+    pub ping_sent_ms: u64,
+    pub pong_received_ms: u64,
+    /// The send time of the last ping that the node has answered directly (not by gossip) since this process started.
+    pub answered_ms: u64,
+    pub data_received_ms: u64,
+    /// When it was marked FAIL.
+    pub failed_ms: u64,
+    /// When this node last voted for a replica of the described node.
+    pub voted_ms: u64,
+    /// Replication offset in bytes, as announced.
+    pub offset: u64,
+    pub failure_reports: Vec<FailureReport>,
+    pub outbound: Option<LinkId>,
+    pub inbound: Option<LinkId>,
+}
+
+impl Node {
+    pub fn new(id: NodeId, flags: NodeFlags, now_ms: u64) -> Self {
+        Self {
+            id,
+            flags,
+            ip: IpText::EMPTY,
+            port: 0,
+            pport: 0,
+            cport: 0,
+            host_name: HostName::default(),
+            human_name: HumanName::default(),
+            networks: Vec::new(),
+            shard_id: None,
+            extensions: false,
+            config_epoch: 0,
+            slots: SlotSet::new(),
+            slot_count: 0,
+            primary: None,
+            replicas: Vec::new(),
+            succeeds: None,
+            created_ms: now_ms,
+            met_ms: 0,
+            ping_sent_ms: 0,
+            pong_received_ms: 0,
+            answered_ms: 0,
+            data_received_ms: 0,
+            failed_ms: 0,
+            voted_ms: 0,
+            offset: 0,
+            failure_reports: Vec::new(),
+            outbound: None,
+            inbound: None,
+        }
+    }
+
+    pub fn announced(&self, tls_cluster: bool) -> Announced<'_> {
+        Announced {
+            ip: &self.ip,
+            host_name: &self.host_name,
+            ports: Ports::from_bus((self.port, self.pport), tls_cluster),
+            networks: &self.networks,
+        }
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.flags.contains(NodeFlags::PRIMARY)
+    }
+
+    pub fn is_replica(&self) -> bool {
+        self.flags.contains(NodeFlags::REPLICA)
+    }
+
+    /// Whether the node counts in elections and failure reports.
+    pub fn is_voter(&self) -> bool {
+        self.is_primary() && self.slot_count > 0
+    }
+
+    pub fn in_handshake(&self) -> bool {
+        self.flags.contains(NodeFlags::HANDSHAKE)
+    }
+
+    pub fn is_failed(&self) -> bool {
+        self.flags.contains(NodeFlags::FAIL)
+    }
+
+    pub fn is_unreachable(&self) -> bool {
+        self.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL)
+    }
+}

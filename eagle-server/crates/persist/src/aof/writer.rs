@@ -1,0 +1,474 @@
+//! The thread that writes the replication stream to the last incremental file, and syncs it.
+//!
+//! It reads the log ring, which overwrites nothing that this thread has not read. So after a crash the ring still has
+//! what the file lacks, and the next process continues from there. While writing fails, new data is kept in memory
+//! and clients' writes are refused.
+//!
+//! | `appendfsync` | written | synced |
+//! |---|---|---|
+//! | `always` | at once | before replies are sent: [`Durable`](super::durable::Durable) |
+//! | `everysec` | at once if the stream was idle, else within milliseconds | within a second, by another thread |
+//! | `no` | the same | when the kernel decides |
+//!
+//! Without a persistent pool (`pool-path ""`), replies wait until the stream is written, whatever the policy.
+
+use super::files::{AppendError, Files};
+use super::growing::GrowingFile;
+use super::log::{AppendLog, Mode, Terms};
+use super::requests;
+use eagle_base::config::special::os_error_text;
+use eagle_base::config::topic::Fsync;
+use eagle_base::propagation::label;
+use eagle_base::whole_file::disk;
+use eagle_core::store::{Lapped, RingReader};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Wake, Waker};
+use std::thread::{JoinHandle, Thread};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// The most to read from the ring at once. Usually that is everything, so the file ends between two records.
+const CHUNK_BYTES: u64 = 16 << 20;
+/// Buffer capacity to keep.
+const ROOM_BYTES: usize = 2 << 20;
+/// How often to check a busy stream if no reply waits for the disk. Being woken for each change would slow down the
+/// clients that make them.
+const LOOK: Duration = Duration::from_millis(1);
+/// The interval when each check finds at least `MUCH_BYTES`, since a check costs as much as many changes.
+const LOOK_LONG: Duration = Duration::from_millis(10);
+const MUCH_BYTES: u64 = 4 << 10;
+/// The long interval is used only if the ring has room for this many times the bytes just read, because clients must
+/// wait when it is full.
+const ROOM_TIMES: u64 = 40;
+/// After this time without changes the stream counts as idle.
+const FLOWS: Duration = Duration::from_millis(20);
+/// Time between two syncs, and between two attempts to write.
+const SECOND: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1000 });
+/// Log syncs that take longer.
+const SYNC_LONG: Duration = Duration::from_secs(2);
+/// Time between two log lines about failing writes.
+const ERROR_LINES: Duration = Duration::from_secs(30);
+
+/// The last write failed. This and `SYNC_FAILED` are the bits of [`AppendLog::trouble`].
+pub(super) const WRITES_FAIL: u8 = 1;
+/// After a failed sync the content of the file is unknown; only a new base helps.
+pub(super) const SYNC_FAILED: u8 = 2;
+
+/// Writes from the reader's position on, until told to end or until the stream is replaced.
+pub(super) fn run(log: &AppendLog, reader: RingReader) {
+    // Positions may have started again from 0.
+    log.durable.advance(0);
+    let writer = AofWriter {
+        log,
+        reader,
+        pending: Vec::new(),
+        failed_at: None,
+        told_at: None,
+        synced: None,
+        released: 0,
+        syncing: None,
+        synced_at: Instant::now(),
+        stamped_s: 0,
+        moved_at: Instant::now(),
+        waker: Waker::from(Arc::new(Unpark(std::thread::current()))),
+    };
+    writer.run();
+    log.on_disk.forget();
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+struct AofWriter<'l> {
+    log: &'l AppendLog,
+    reader: RingReader,
+    /// Read from the ring, but not written yet.
+    pending: Vec<u8>,
+    failed_at: Option<Instant>,
+    /// When a failed write was last logged.
+    told_at: Option<Instant>,
+    /// Everything before this position is on disk.
+    synced: Option<u64>,
+    /// Replies to changes before this position may be sent.
+    released: u64,
+    syncing: Option<Syncing>,
+    synced_at: Instant,
+    /// The second of the last time stamp.
+    stamped_s: u64,
+    /// When the stream last changed.
+    moved_at: Instant,
+    waker: Waker,
+}
+
+/// A sync on another thread.
+struct Syncing {
+    thread: JoinHandle<io::Result<()>>,
+    file: Arc<GrowingFile>,
+    bytes: u64,
+    position: u64,
+    since: Instant,
+    is_long: bool,
+}
+
+impl AofWriter<'_> {
+    fn run(mut self) {
+        loop {
+            let (mode, terms, ends_at, base_at) = {
+                let state = self.log.state.lock();
+                (state.mode, state.terms, state.ends_at, state.base_at)
+            };
+            let round = self.log.on_disk.round();
+            let Ok((read, ends_between)) = self.read() else {
+                return self.log.break_off();
+            };
+            if !self.write(mode, terms, ends_between, ends_at.is_some()) {
+                return;
+            }
+            if self.failed_at.is_some() {
+                // As in Redis: replies to commands that were executed are sent, but no more writes are accepted.
+                self.release(self.reader.position());
+            }
+            if ends_at.is_some_and(|end| self.reader.position() >= end) {
+                return self.end();
+            }
+            self.sync(mode, terms);
+            let is_whole = mode == Mode::On && self.log.trouble.load(Relaxed) & SYNC_FAILED == 0;
+            let on_disk = self.synced.max(base_at).filter(|_| is_whole);
+            self.log.on_disk.note(round, on_disk);
+            self.rest(read);
+        }
+    }
+
+    /// Reads more of the stream. Returns how much, and whether that ends between two records.
+    fn read(&mut self) -> Result<(u64, bool), Lapped> {
+        let (behind, _) = self.reader.behind();
+        let from = self.pending.len();
+        self.pending
+            .resize(from + behind.min(CHUNK_BYTES) as usize, 0);
+        // Call it even if there is nothing to read: it fails if the stream was replaced.
+        let read = self.reader.read(&mut self.pending[from..])?;
+        self.pending.truncate(from + read);
+        Ok((read as u64, read as u64 == behind))
+    }
+
+    /// Writes what was read, unless a write has just failed. Starts the next incremental file where a rewrite has its
+    /// cut. Returns false if there are no files any more.
+    fn write(&mut self, mode: Mode, terms: Terms, ends_between: bool, is_last: bool) -> bool {
+        let rests = self.failed_at.is_some_and(|at| at.elapsed() < SECOND);
+        if rests && !is_last {
+            // Clients must not wait for a full disk.
+            self.reader.release();
+            return true;
+        }
+        let delay_us = self.log.write_delay_us.load(Relaxed);
+        if delay_us > 0 && !self.pending.is_empty() {
+            std::thread::sleep(Duration::from_micros(delay_us));
+        }
+        let mut held = self.log.files.lock();
+        let Some(files) = held.as_mut() else {
+            return false;
+        };
+        if !self.pending.is_empty() {
+            self.follow_name(files);
+        }
+        let dies = mode == Mode::On && terms.fsync == Fsync::Always;
+        if let Some(cut) = self.log.next_cut() {
+            let ahead = cut.position.saturating_sub(files.position()) as usize;
+            if ahead <= self.pending.len() {
+                // A cut is always between two records.
+                let is_ahead = self.append(files, (ahead, true), terms, dies);
+                let has_switched = is_ahead && {
+                    let is_known_bad = self.log.trouble.load(Relaxed) & SYNC_FAILED != 0;
+                    let switched = files.switch(&cut, is_known_bad);
+                    if let Err(error) = &switched {
+                        tracing::warn!("Can't begin another append-only file: {error}");
+                    }
+                    if !is_known_bad && files.file().0.is_bad() {
+                        self.need_base();
+                    }
+                    switched.is_ok()
+                };
+                self.stamped_s = 0;
+                self.log.note_switched(has_switched);
+            }
+        }
+        let len = self.pending.len();
+        if len == 0 && ends_between {
+            files.note_between();
+        }
+        self.append(files, (len, ends_between), terms, dies);
+        drop(held);
+        self.reader.release();
+        let buffered = self.pending.len() as u64;
+        if buffered == 0 && self.pending.capacity() > ROOM_BYTES {
+            self.pending = Vec::new();
+        }
+        self.log.state.lock().buffered_bytes = buffered;
+        true
+    }
+
+    /// Updates the replication ID of the files if the stream has a new one, as after a promotion.
+    fn follow_name(&mut self, files: &mut Files) {
+        let label = self.log.keyspace.ring_label();
+        if !label.starts_with(files.history().as_bytes()) && self.reader.read(&mut []).is_ok() {
+            // This read came after the label was read and did not fail, so it is still the same stream under a new
+            // ID.
+            files.rename(label::history(&label));
+        }
+    }
+
+    /// Writes the first `len` pending bytes; returns whether they are in the file. `ends_between`: they end with a
+    /// complete record.
+    fn append(
+        &mut self,
+        files: &mut Files,
+        (len, ends_between): (usize, bool),
+        terms: Terms,
+        dies: bool,
+    ) -> bool {
+        if len == 0 {
+            return self.pending.is_empty() || self.failed_at.is_none();
+        }
+        let stamped = self.stamp(files, terms);
+        let written = stamped.and_then(|()| files.append(&self.pending[..len], ends_between));
+        match written {
+            Ok(()) => {
+                self.pending.drain(..len);
+                if self.failed_at.take().is_some() {
+                    tracing::warn!("AOF write error looks solved, Redis can write again.");
+                    self.log.trouble.fetch_and(!WRITES_FAIL, Relaxed);
+                }
+                true
+            }
+            Err(AppendError {
+                error,
+                kept,
+                is_spoiled,
+            }) => {
+                self.pending.drain(..kept);
+                if is_spoiled {
+                    self.need_base();
+                }
+                self.fail(&error, dies);
+                false
+            }
+        }
+    }
+
+    /// Writes a time stamp, if they are enabled and this second has none yet.
+    fn stamp(&mut self, files: &mut Files, terms: Terms) -> Result<(), AppendError> {
+        if !terms.is_stamped || !files.is_between() {
+            return Ok(());
+        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now_s = now.unwrap_or_default().as_secs();
+        if now_s != self.stamped_s {
+            files.annotate(&requests::stamp(now_s))?;
+            self.stamped_s = now_s;
+        }
+        Ok(())
+    }
+
+    fn fail(&mut self, error: &io::Error, dies: bool) {
+        let text = os_error_text(error);
+        let is_quiet = self.told_at.is_some_and(|at| at.elapsed() < ERROR_LINES);
+        if !is_quiet {
+            self.told_at = Some(Instant::now());
+            tracing::warn!("Error writing to the AOF file: {text}");
+        }
+        if dies {
+            tracing::error!(
+                "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting..."
+            );
+            std::process::exit(1);
+        }
+        self.failed_at = Some(Instant::now());
+        self.log.state.lock().error = text;
+        self.log.trouble.fetch_or(WRITES_FAIL, Relaxed);
+    }
+
+    /// Syncs the file, if that is due.
+    fn sync(&mut self, mode: Mode, terms: Terms) {
+        self.look_at_sync();
+        let held = self.log.files.lock();
+        let Some(files) = &*held else {
+            return;
+        };
+        let ((file, bytes), position) = (files.file(), files.position());
+        drop(held);
+        if terms.is_alone && !terms.wait_for_disk() {
+            self.release(position);
+        }
+        if file.is_bad() {
+            // No later sync can repair the file. As after a failed write, replies are sent, but no more writes are
+            // accepted until there is a new base.
+            self.release(position);
+            return;
+        }
+        let is_wanted = self.log.is_sync_wanted.swap(false, Relaxed);
+        if self.synced == Some(position) || terms.rests && !is_wanted {
+            return;
+        }
+        match terms.fsync {
+            Fsync::Always if mode == Mode::On => {
+                if let Err(error) = file.sync() {
+                    tracing::error!(
+                        "Can't persist AOF for fsync error when the AOF fsync policy is 'always': {}. Exiting...",
+                        os_error_text(&error)
+                    );
+                    std::process::exit(1);
+                }
+                self.note_synced(&file, bytes, position);
+            }
+            Fsync::Never if !is_wanted => {}
+            Fsync::Always | Fsync::EverySecond | Fsync::Never => {
+                if self.syncing.is_none() && (is_wanted || self.synced_at.elapsed() >= SECOND) {
+                    self.begin_sync(file, bytes, position);
+                }
+            }
+        }
+    }
+
+    /// Records that `bytes` bytes of the file are on disk, and with them the stream up to `position`.
+    fn note_synced(&mut self, file: &Arc<GrowingFile>, bytes: u64, position: u64) {
+        self.synced = Some(position);
+        self.synced_at = Instant::now();
+        self.release(position);
+        if let Some(files) = &mut *self.log.files.lock() {
+            files.note_synced(file, bytes);
+        }
+    }
+
+    /// Lets replies to changes before `position` be sent.
+    fn release(&mut self, position: u64) {
+        if position > self.released {
+            self.released = position;
+            self.log.durable.advance(position);
+        }
+    }
+
+    fn begin_sync(&mut self, file: Arc<GrowingFile>, bytes: u64, position: u64) {
+        let (waker, synced) = (self.waker.clone(), file.clone());
+        let thread = std::thread::Builder::new().name("append-sync".to_owned());
+        let forgets = self.log.keyspace.is_paging();
+        let spawned = thread.spawn(move || {
+            let outcome = synced.sync();
+            if forgets && outcome.is_ok() {
+                disk::forget(synced.file());
+            }
+            waker.wake();
+            outcome
+        });
+        match spawned {
+            Ok(thread) => {
+                self.log.state.lock().is_syncing = true;
+                self.syncing = Some(Syncing {
+                    thread,
+                    file,
+                    bytes,
+                    position,
+                    since: Instant::now(),
+                    is_long: false,
+                });
+            }
+            Err(error) => tracing::warn!("Can't start a thread for the AOF: {error}"),
+        }
+        self.synced_at = Instant::now();
+    }
+
+    /// Checks whether the sync on the other thread has ended.
+    fn look_at_sync(&mut self) {
+        let Some(syncing) = &mut self.syncing else {
+            return;
+        };
+        if !syncing.thread.is_finished() {
+            if !syncing.is_long && syncing.since.elapsed() >= SYNC_LONG {
+                syncing.is_long = true;
+                self.log.state.lock().delayed += 1;
+                tracing::info!(
+                    "Asynchronous AOF fsync is taking too long (disk is busy?). Writing the AOF buffer without waiting \
+                     for fsync to complete, this may slow down Redis."
+                );
+            }
+            return;
+        }
+        let syncing = self.syncing.take().expect("it is there");
+        self.log.state.lock().is_syncing = false;
+        match syncing.thread.join() {
+            Ok(Ok(())) => {
+                if let Some(files) = &mut *self.log.files.lock() {
+                    files.note_synced(&syncing.file, syncing.bytes);
+                }
+                // This thread may have completed a later sync meanwhile.
+                if self.synced.is_none_or(|synced| synced < syncing.position) {
+                    self.synced = Some(syncing.position);
+                    self.release(syncing.position);
+                }
+            }
+            Ok(Err(error)) => self.note_sync_failed(&error),
+            Err(_) => tracing::warn!("The thread that syncs the AOF has failed"),
+        }
+    }
+
+    fn note_sync_failed(&self, error: &io::Error) {
+        let text = os_error_text(error);
+        tracing::warn!("Fail to fsync the AOF file: {text}");
+        self.log.state.lock().error = text;
+        // The kernel may have dropped the data that it could not write, and will not report that again.
+        self.need_base();
+    }
+
+    /// Requests a new base: the present files may be incomplete.
+    fn need_base(&self) {
+        let mut state = self.log.state.lock();
+        state.is_scheduled = true;
+        state.failed_syncs += 1;
+        self.log.trouble.fetch_or(SYNC_FAILED, Relaxed);
+    }
+
+    /// Syncs a last time. That also fails if an earlier sync has failed, on whatever thread.
+    fn end(mut self) {
+        if let Some(syncing) = self.syncing.take() {
+            let _ = syncing.thread.join();
+            self.log.state.lock().is_syncing = false;
+        }
+        if !self.pending.is_empty() {
+            let bytes = self.pending.len();
+            tracing::error!("{bytes} bytes of changes could not be written to the AOF file");
+        }
+        let held = self.log.files.lock();
+        if let Some(files) = &*held {
+            match files.file().0.sync() {
+                Ok(()) => self.log.durable.advance(files.position()),
+                Err(error) => {
+                    tracing::warn!("Fail to fsync the AOF file: {}", os_error_text(&error));
+                }
+            }
+        }
+    }
+
+    /// Waits for more of the stream.
+    fn rest(&mut self, read: u64) {
+        if read > 0 {
+            self.moved_at = Instant::now();
+        }
+        let is_awaited = self.log.durable.is_awaited();
+        if read == CHUNK_BYTES || (is_awaited && read > 0) {
+            return;
+        }
+        if !is_awaited && self.moved_at.elapsed() < FLOWS {
+            let is_much = read >= MUCH_BYTES && self.reader.behind().1 / ROOM_TIMES > read;
+            std::thread::park_timeout(if is_much { LOOK_LONG } else { LOOK });
+        } else if !self.reader.poll(&self.waker) {
+            let since_sync = self.synced_at.elapsed();
+            let left = SECOND.saturating_sub(since_sync);
+            std::thread::park_timeout(if left.is_zero() { SECOND } else { left });
+        }
+    }
+}

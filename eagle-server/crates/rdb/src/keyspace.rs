@@ -1,0 +1,232 @@
+//! Encoding the keys of the keyspace, and storing decoded values. All other modules here know only bytes and plain
+//! values.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use eagle_core::store::{
+    AddRule, Encoding, End, FieldTtl, HashField, KeyInfo, Kind, StoreError, StringForm, StringRead,
+    Text, Ttl, View,
+};
+use itoa::Buffer;
+
+use super::array;
+use super::list;
+use super::list::NodeLimits;
+use super::string::Compression;
+use super::value::{self, FieldValue, HashForm, Value};
+use super::zset::Scored;
+use super::{Format, Lack, VERSION_ACTIVE, timed_hash};
+
+/// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. Nothing is left out, and the
+/// type byte is the oldest one that allows this.
+pub fn write_value(
+    out: &mut Vec<u8>,
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
+    compression: Compression,
+) -> Result<(), StoreError> {
+    let format = Format::whole(VERSION_ACTIVE);
+    write_value_for(out, view, db, entry, format, compression).map(drop)
+}
+
+/// The same for a reader of `format`. Returns what that reader lacks; after [`Lack::Type`] it must not get the value.
+pub fn write_value_for(
+    out: &mut Vec<u8>,
+    view: &View<'_>,
+    db: u8,
+    entry: &KeyInfo<'_>,
+    format: Format,
+    compression: Compression,
+) -> Result<Option<Lack>, StoreError> {
+    const LOCKED: &str = "the entry was found in this view, whose slot is locked";
+    let packed_or_table = |encoding| match encoding {
+        Encoding::Listpack | Encoding::ListpackEx => HashForm::Listpack,
+        _ => HashForm::Table,
+    };
+    let (key, start, mut lack) = (entry.key(), out.len(), None);
+    match entry.kind() {
+        Kind::String => {
+            let wrote = view.with_string(db, key, |string| match string.text() {
+                Some(text) => {
+                    value::write_string(out, text.as_bytes(&mut Buffer::new()), compression);
+                }
+                None => value::write_string_apart(out, string, compression),
+            })?;
+            wrote.expect(LOCKED);
+        }
+        Kind::Hash => {
+            let hash = view.hash(db, key)?.expect(LOCKED);
+            let form = packed_or_table(hash.encoding());
+            // Fields that have expired are still included.
+            let fields = hash.fields();
+            let lens = fields
+                .clone()
+                .map(|field| field.name.len() + field.value.len());
+            make_room(out, fields.len(), lens);
+            if fields.clone().any(|field| field.ttl_at.is_some()) {
+                lack = timed_hash::write_for(out, fields, form, format, compression);
+            } else {
+                let pairs = fields.map(|field| (field.name, field.value));
+                value::write_hash(out, pairs, form, compression);
+            }
+        }
+        Kind::Set => {
+            let set = view.set(db, key)?.expect(LOCKED);
+            if let Some(blob) = set.intset() {
+                value::write_intset(out, blob, compression);
+            } else {
+                let members = set.iter().map(|member| match member {
+                    Text::Bytes(bytes) => bytes,
+                    Text::Int(_) => unreachable!("only an intset has its members as numbers"),
+                });
+                make_room(out, members.len(), members.clone().map(<[u8]>::len));
+                value::write_set(out, members, compression);
+            }
+        }
+        Kind::Stream => {
+            let stream = view.stream(db, key)?.expect(LOCKED);
+            value::write_stream(out, &stream, format, compression);
+        }
+        Kind::Array => array::write(out, &view.array(db, key)?.expect(LOCKED), compression),
+        Kind::List => {
+            let list = view.list(db, key)?.expect(LOCKED);
+            let limits = NodeLimits::of(view.settings());
+            make_room(out, list.len() as usize, list.iter().map(<[u8]>::len));
+            list::write(out, list.iter(), limits, compression);
+        }
+        Kind::Zset => {
+            let zset = view.zset(db, key)?.expect(LOCKED);
+            let form = packed_or_table(zset.encoding());
+            let members = zset.range(0..u64::MAX, form == HashForm::Table);
+            let lens = zset
+                .iter()
+                .map(|(member, _)| member.len() + size_of::<f64>());
+            make_room(out, members.len(), lens);
+            value::write_zset(out, members, form, compression);
+        }
+    }
+    Ok(lack.or_else(|| format.lack_of(out[start])))
+}
+
+/// Reserves memory for `count` elements, estimated from the first ones. Growing by doubling might copy a long buffer
+/// several times; unused memory costs nothing.
+fn make_room(out: &mut Vec<u8>, count: usize, lens: impl Iterator<Item = usize>) {
+    const FEW: usize = 1024;
+    const SAMPLES: usize = 64;
+    /// Bytes per element besides its data.
+    const OVERHEAD_BYTES: usize = 8;
+    /// An upper limit, as the first elements may be far longer than the others.
+    const BYTES_MAX: usize = 1 << 30;
+    if count >= FEW {
+        let sampled: usize = lens.take(SAMPLES).map(|len| len + OVERHEAD_BYTES).sum();
+        let bytes = (sampled / SAMPLES).saturating_mul(count).min(BYTES_MAX);
+        // If this fails, the buffer grows later.
+        let _ = out.try_reserve(bytes);
+    }
+}
+
+/// Stores a decoded value at `key`, replacing whatever it holds.
+pub fn store_value(
+    view: &mut View<'_>,
+    db: u8,
+    key: &[u8],
+    value: &Value<'_>,
+    ttl: Ttl,
+) -> Result<(), StoreError> {
+    match value {
+        Value::String(bytes) => view.set_string(db, key, bytes, StringForm::Auto, ttl),
+        Value::PackedString(packed) => {
+            let mut unpacking = packed.unpack();
+            let mut part = |_: &[StringRead<'_, '_>], range: Range<u64>, bytes: &mut Vec<u8>| {
+                unpacking.append((range.end - range.start) as usize, bytes);
+            };
+            view.make_string(db, key, &[], packed.len(), ttl, &mut part)
+        }
+        Value::Stream(image) => view.set_stream(db, key, image, ttl),
+        Value::Array(image) => image.store(view, db, key, ttl),
+        Value::Zset(members) => view.set_zset(db, key, &by_ref(members), ttl),
+        Value::PackedZset(members) => view.set_packed_zset(db, key, &by_ref(members), ttl),
+        Value::Hash(pairs) => view.set_hash(db, key, &untimed(pairs), ttl),
+        Value::PackedHash(pairs) => view.set_packed_hash(db, key, &untimed(pairs), ttl),
+        Value::TimedHash(fields) => {
+            let fields = fields.iter().map(|(name, value, ttl_at)| HashField {
+                name,
+                value,
+                ttl_at: *ttl_at,
+            });
+            view.set_hash(db, key, &fields.collect::<Vec<_>>(), ttl)
+        }
+        Value::List(elements) => view.set_list(db, key, &slices(elements), ttl),
+        Value::Set(members) => {
+            let members: Vec<_> = members.iter().map(|member| Text::Bytes(member)).collect();
+            view.set_set(db, key, &members, ttl)
+        }
+    }
+}
+
+/// Adds a further piece of a list, set, hash, sorted set or array to the value at `key`. Returns whether all its
+/// elements were new.
+pub fn extend_value(
+    view: &mut View<'_>,
+    db: u8,
+    key: &[u8],
+    piece: &Value<'_>,
+) -> Result<bool, StoreError> {
+    Ok(match piece {
+        Value::List(elements) => {
+            view.list_push(db, key, &slices(elements), End::Tail)?;
+            true
+        }
+        Value::Set(members) => view.set_add(db, key, &slices(members))? == members.len(),
+        Value::Zset(members) => {
+            let added = view.zset_add(db, key, &by_ref(members), AddRule::default())?;
+            added.added == members.len()
+        }
+        Value::Hash(pairs) => {
+            let pairs: Vec<_> = pairs
+                .iter()
+                .map(|(name, value)| (&name[..], &value[..]))
+                .collect();
+            view.hash_set_many(db, key, &pairs)? == pairs.len()
+        }
+        Value::TimedHash(fields) => {
+            let mut new = 0;
+            for alike in fields.chunk_by(|a, b| a.2 == b.2) {
+                let pairs: Vec<_> = alike
+                    .iter()
+                    .map(|(name, value, _)| (&name[..], &value[..]))
+                    .collect();
+                let ttl = alike[0].2.map_or(FieldTtl::Clear, FieldTtl::At);
+                new += view.hash_set_timed(db, key, &pairs, ttl)?;
+            }
+            new == fields.len()
+        }
+        Value::Array(image) => {
+            image.add_to(view, db, key)?;
+            true
+        }
+        _ => unreachable!("other values have no such pieces"),
+    })
+}
+
+fn slices<'s>(strings: &'s [Cow<'_, [u8]>]) -> Vec<&'s [u8]> {
+    strings.iter().map(|string| &string[..]).collect()
+}
+
+fn by_ref<'m>(members: &'m [Scored<'_>]) -> Vec<(&'m [u8], f64)> {
+    members
+        .iter()
+        .map(|(member, score)| (&member[..], *score))
+        .collect()
+}
+
+fn untimed<'p>(pairs: &'p [FieldValue<'_>]) -> Vec<HashField<'p>> {
+    let fields = pairs.iter().map(|(name, value)| HashField {
+        name,
+        value,
+        ttl_at: None,
+    });
+    fields.collect()
+}

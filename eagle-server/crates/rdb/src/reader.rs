@@ -1,0 +1,634 @@
+//! Reading an RDB file record by record, keeping only the largest record in memory.
+
+use std::borrow::Cow;
+use std::io::Read;
+
+use super::cursor::{Cursor, TOO_LARGE};
+use super::read_error::{self, FileAuthor, ReadError};
+use super::timed_hash::HASH_TIMED_VALKEY;
+use super::value::Value;
+use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
+use super::{
+    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, piece_reader, stream,
+    string,
+};
+
+/// Valkey has its own signature for its own version numbers.
+const MAGIC: &[u8] = b"REDIS";
+const MAGIC_OF_VALKEY: &[u8] = b"VALKEY";
+/// The first version with a checksum.
+const VERSION_CHECKED: u32 = 5;
+/// Information about a hash slot, in later versions.
+const SLOT_INFO: u8 = 244;
+/// In Valkey's versions: slots that the node was importing. Redis has another record with this number.
+const SLOT_IMPORT: u8 = 243;
+
+/// The least to read at once.
+const WINDOW_BYTES: usize = 256 << 10;
+
+/// The records of a file, in order.
+#[derive(Debug, PartialEq)]
+pub enum Record<'a> {
+    /// A note on the whole file (AUX field).
+    Note(Cow<'a, [u8]>, Cow<'a, [u8]>),
+    /// The code of a function library.
+    Function(Cow<'a, [u8]>),
+    Key(Key<'a>),
+    /// A key with an empty collection, as some old versions wrote them.
+    Empty {
+        db: u64,
+        key: Cow<'a, [u8]>,
+    },
+}
+
+/// A key in a file.
+#[derive(Debug, PartialEq)]
+pub struct Key<'a> {
+    pub db: u64,
+    pub key: Cow<'a, [u8]>,
+    /// Unix milliseconds.
+    pub expires_at_ms: Option<u64>,
+    pub last_use: Use,
+    pub value: Value<'a>,
+    /// The type byte of the value.
+    pub kind: u8,
+    /// The value as it is in the file. After its type byte, that is the body of a DUMP payload.
+    pub encoded: &'a [u8],
+}
+
+/// A key whose value is too large to be read at once. The value comes next in the file.
+pub struct LargeKey {
+    pub db: u64,
+    pub key: Vec<u8>,
+    /// Unix milliseconds.
+    pub expires_at_ms: Option<u64>,
+    pub last_use: Use,
+    /// The type byte of the value.
+    pub kind: u8,
+}
+
+/// What comes next in a file.
+pub enum Next<T> {
+    /// A record, as the caller has taken it.
+    Taken(T),
+    Large(LargeKey),
+    End,
+}
+
+/// A file being read.
+pub struct Reader<R> {
+    input: R,
+    /// Bytes of the file after the window, not read yet.
+    behind: u64,
+    window: Vec<u8>,
+    /// How much of the window has been used.
+    passed: usize,
+    /// Where the window begins in the file.
+    window_at: u64,
+    version: u32,
+    checksum: crc64::Running,
+    is_checked: bool,
+    db: u64,
+    writer: FileAuthor,
+}
+
+impl<R: Read> Reader<R> {
+    /// Starts to read a file of `bytes` bytes.
+    pub fn begin(input: R, bytes: u64, is_checked: bool) -> Result<Reader<R>, ReadError> {
+        Reader::begin_of(Versions::Known, input, bytes, is_checked)
+    }
+
+    /// The same for a file of one of these versions.
+    pub fn begin_of(
+        versions: Versions,
+        input: R,
+        bytes: u64,
+        is_checked: bool,
+    ) -> Result<Reader<R>, ReadError> {
+        let mut reader = Reader {
+            input,
+            behind: bytes,
+            window: Vec::new(),
+            passed: 0,
+            window_at: 0,
+            version: 0,
+            checksum: Default::default(),
+            is_checked,
+            db: 0,
+            writer: FileAuthor::default(),
+        };
+        reader.fill()?;
+        let unlike = || ReadError::Signature(read_error::guess(&reader.window));
+        let head: [u8; 9] = *reader.window.first_chunk().ok_or_else(unlike)?;
+        let (digits, family) = if let Some(digits) = head.strip_prefix(MAGIC) {
+            (digits, 1..VERSION_VALKEY)
+        } else if let Some(digits) = head.strip_prefix(MAGIC_OF_VALKEY) {
+            (digits, VERSION_VALKEY..u16::MAX)
+        } else {
+            return Err(unlike());
+        };
+        let version = std::str::from_utf8(digits).ok();
+        let version: u16 = version.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+        reader.version = version.into();
+        reader.pass(head.len());
+        if !family.contains(&version) || !versions.include(version) {
+            // In all versions so far, the first note names the server that wrote the file.
+            let _ = reader.next_small(|_| ());
+            return Err(ReadError::Version {
+                version: version.into(),
+                writer: reader.writer,
+            });
+        }
+        Ok(reader)
+    }
+
+    /// Passes the next record to `take`. `None` after the last one, if the checksum is right.
+    pub fn next<T>(&mut self, take: impl FnOnce(Record<'_>) -> T) -> Result<Option<T>, ReadError> {
+        Ok(match self.next_of(false, take)? {
+            Next::Taken(taken) => Some(taken),
+            Next::End => None,
+            Next::Large(_) => unreachable!("all values are read whole"),
+        })
+    }
+
+    /// Like [`Reader::next`], but stops before a large value. The caller must then read that with [`piece_reader::read`].
+    pub fn next_small<T>(
+        &mut self,
+        take: impl FnOnce(Record<'_>) -> T,
+    ) -> Result<Next<T>, ReadError> {
+        self.next_of(true, take)
+    }
+
+    fn next_of<T>(
+        &mut self,
+        has_pieces: bool,
+        take: impl FnOnce(Record<'_>) -> T,
+    ) -> Result<Next<T>, ReadError> {
+        loop {
+            let bytes = &self.window[self.passed..];
+            let mut cursor = Cursor::partial(bytes, self.behind);
+            let mut db = self.db;
+            let parsed = parse(&mut cursor, &mut db, self.version, has_pieces);
+            let len = bytes.len() - cursor.remaining();
+            let at = self.window_at + self.passed as u64;
+            match parsed {
+                Ok(Parsed::Record(record)) => {
+                    if let Record::Note(note, value) = &record {
+                        self.writer.learn(note, value);
+                    }
+                    let taken = take(record);
+                    self.db = db;
+                    self.pass(len);
+                    return Ok(Next::Taken(taken));
+                }
+                Ok(Parsed::Large(key)) => {
+                    self.pass(len);
+                    return Ok(Next::Large(key));
+                }
+                Ok(Parsed::Hint) => {
+                    self.db = db;
+                    self.pass(len);
+                }
+                Ok(Parsed::End) => {
+                    self.pass(len);
+                    self.check_end()?;
+                    return Ok(Next::End);
+                }
+                Ok(Parsed::Unknown(opcode)) => {
+                    return Err(ReadError::Unknown {
+                        at,
+                        opcode,
+                        writer: std::mem::take(&mut self.writer),
+                    });
+                }
+                Ok(Parsed::Module(id, key)) => {
+                    return Err(ReadError::Module {
+                        name: module::name(id),
+                        key: key.map(Cow::into_owned),
+                    });
+                }
+                Ok(Parsed::Function(error)) => return Err(ReadError::Function(error)),
+                Err(DecodeError::Module(id)) => {
+                    let name = module::name(id);
+                    return Err(ReadError::Module { name, key: None });
+                }
+                Err(DecodeError::Incomplete) => self.fill()?,
+                Err(error) => return Err(ReadError::Damaged { at, error }),
+            }
+        }
+    }
+
+    /// Reads a part of a large value. `parse` is called again from the same place, with more bytes, for as long as it
+    /// finds them incomplete.
+    pub(super) fn part<T>(
+        &mut self,
+        mut parse: impl FnMut(&mut Cursor<'_>) -> Result<T, DecodeError>,
+    ) -> Result<T, ReadError> {
+        loop {
+            let bytes = &self.window[self.passed..];
+            let mut cursor = Cursor::partial(bytes, self.behind);
+            match parse(&mut cursor) {
+                Ok(parsed) => {
+                    self.pass(bytes.len() - cursor.remaining());
+                    return Ok(parsed);
+                }
+                Err(DecodeError::Incomplete) => self.fill()?,
+                Err(error) => return Err(self.damaged(error)),
+            }
+        }
+    }
+
+    /// The error for damage at the present position.
+    pub(super) fn damaged(&self, error: DecodeError) -> ReadError {
+        let at = self.position();
+        ReadError::Damaged { at, error }
+    }
+
+    /// Where the next record begins.
+    pub fn position(&self) -> u64 {
+        self.window_at + self.passed as u64
+    }
+
+    fn check_end(&mut self) -> Result<(), ReadError> {
+        if self.version < VERSION_CHECKED {
+            return Ok(());
+        }
+        while self.window.len() - self.passed < 8 && self.behind > 0 {
+            self.fill()?;
+        }
+        let at = self.position();
+        let trailer: &[u8; 8] =
+            self.window[self.passed..]
+                .first_chunk()
+                .ok_or(ReadError::Damaged {
+                    at,
+                    error: DecodeError::Corrupt("the file ends before its checksum"),
+                })?;
+        let expected = u64::from_le_bytes(*trailer);
+        let found = std::mem::take(&mut self.checksum).end();
+        if self.is_checked && expected != 0 && expected != found {
+            return Err(ReadError::Checksum { expected, found });
+        }
+        self.passed += size_of::<u64>();
+        Ok(())
+    }
+
+    /// Marks `len` more bytes of the window as used.
+    fn pass(&mut self, len: usize) {
+        let passed = &self.window[self.passed..self.passed + len];
+        if self.is_checked {
+            self.checksum.add(passed);
+        }
+        self.passed += len;
+    }
+
+    /// Reads more: as much as the window already holds unused, so that a long record is parsed only a few times.
+    fn fill(&mut self) -> Result<(), ReadError> {
+        self.window.drain(..self.passed);
+        self.window_at += self.passed as u64;
+        self.passed = 0;
+        let wanted = self.window.len().max(WINDOW_BYTES) as u64;
+        let wanted = wanted.min(self.behind);
+        let read = self
+            .input
+            .by_ref()
+            .take(wanted)
+            .read_to_end(&mut self.window)
+            .map_err(ReadError::Io)?;
+        // If the file shrinks meanwhile, it ends where it ends now.
+        self.behind = if read as u64 == wanted {
+            self.behind - wanted
+        } else {
+            0
+        };
+        Ok(())
+    }
+}
+
+enum Parsed<'a> {
+    Record(Record<'a>),
+    Large(LargeKey),
+    /// A record that can be ignored.
+    Hint,
+    End,
+    Unknown(u8),
+    /// The ID of the module's type, and the key.
+    Module(u64, Option<Cow<'a, [u8]>>),
+    Function(&'static str),
+}
+
+fn parse<'a>(
+    cursor: &mut Cursor<'a>,
+    db: &mut u64,
+    version: u32,
+    has_pieces: bool,
+) -> Result<Parsed<'a>, DecodeError> {
+    let (mut expires_at_ms, mut last_use) = (None, Use::Unknown);
+    let is_of_valkey = version >= VERSION_VALKEY.into();
+    loop {
+        let mut behind_opcode = cursor.clone();
+        let opcode = behind_opcode.byte()?;
+        match opcode {
+            EXPIRES_MS => {
+                *cursor = behind_opcode;
+                let at_ms = i64::from_le_bytes(cursor.array()?);
+                expires_at_ms = Some(u64::try_from(at_ms).unwrap_or(0));
+            }
+            EXPIRES_S => {
+                *cursor = behind_opcode;
+                let at_s = i32::from_le_bytes(cursor.array()?);
+                expires_at_ms = Some(u64::try_from(at_s).unwrap_or(0) * 1000);
+            }
+            IDLE => {
+                *cursor = behind_opcode;
+                last_use = Use::Idle(length::read_plain(cursor)?);
+            }
+            FREQUENCY => {
+                *cursor = behind_opcode;
+                last_use = Use::Frequency(cursor.byte()?);
+            }
+            SELECT_DB => {
+                *cursor = behind_opcode;
+                *db = length::read_plain(cursor)?;
+                return Ok(Parsed::Hint);
+            }
+            RESIZE_DB | SLOT_INFO => {
+                *cursor = behind_opcode;
+                let numbers = if opcode == RESIZE_DB { 2 } else { 3 };
+                for _ in 0..numbers {
+                    length::read_plain(cursor)?;
+                }
+                return Ok(Parsed::Hint);
+            }
+            AUX => {
+                *cursor = behind_opcode;
+                let (name, value) = (string::read(cursor)?, string::read(cursor)?);
+                // KeyDB writes a note for each key, after its expiry.
+                if expires_at_ms.is_none() && last_use == Use::Unknown {
+                    return Ok(Parsed::Record(Record::Note(name, value)));
+                }
+            }
+            function::OPCODE => {
+                *cursor = behind_opcode;
+                return Ok(Parsed::Record(Record::Function(string::read(cursor)?)));
+            }
+            function::OPCODE_OLD => {
+                return Ok(Parsed::Function(
+                    "Pre-release function format not supported.",
+                ));
+            }
+            module::AUX => {
+                *cursor = behind_opcode;
+                return module::skip_empty_aux(cursor).map(|()| Parsed::Hint);
+            }
+            SLOT_IMPORT if is_of_valkey => {
+                *cursor = behind_opcode;
+                return parse_import(cursor).map(Parsed::Record);
+            }
+            module::KEY_META => {
+                *cursor = behind_opcode;
+                module::skip_key_meta(cursor)?;
+            }
+            END => {
+                *cursor = behind_opcode;
+                return Ok(Parsed::End);
+            }
+            // Trial versions of Redis 7.4 have used that number for another form.
+            HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode)),
+            kind => {
+                *cursor = behind_opcode;
+                return parse_key(cursor, kind, *db, expires_at_ms, last_use, has_pieces);
+            }
+        }
+    }
+}
+
+/// The name of the note that stands for a slot import in progress. Its value is `name first-last+first-last+`.
+pub(crate) const IMPORT_NOTE: &[u8] = b"slot-import";
+
+/// Reads the name of an import, and its ranges of slots.
+fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<Record<'a>, DecodeError> {
+    let mut value = string::read(cursor)?.into_owned();
+    value.push(b' ');
+    for _ in 0..length::read_count(cursor, 2)? {
+        let (first, last) = (length::read_plain(cursor)?, length::read_plain(cursor)?);
+        value.extend_from_slice(format!("{first}-{last}+").as_bytes());
+    }
+    Ok(Record::Note(IMPORT_NOTE.into(), value.into()))
+}
+
+/// Reads a key and its value, which follow the type byte `kind`. With `has_pieces`, stops before a large value.
+fn parse_key<'a>(
+    cursor: &mut Cursor<'a>,
+    kind: u8,
+    db: u64,
+    expires_at_ms: Option<u64>,
+    last_use: Use,
+    has_pieces: bool,
+) -> Result<Parsed<'a>, DecodeError> {
+    let key = string::read(cursor)?;
+    if module::TYPES.contains(&kind) {
+        return Ok(Parsed::Module(length::read_plain(cursor)?, Some(key)));
+    }
+    let mut at_value = cursor.clone();
+    let whole_bytes_max = piece_reader::whole_bytes_max(kind).filter(|_| has_pieces);
+    if let Some(bytes_max) = whole_bytes_max {
+        cursor.limit_unpacked(bytes_max as u64);
+    }
+    let value = match stream::Form::of(kind) {
+        Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
+        None => Value::read_as(kind, cursor),
+    };
+    match value {
+        Ok(value) => Ok(Parsed::Record(Record::Key(Key {
+            db,
+            key,
+            expires_at_ms,
+            last_use,
+            value,
+            kind,
+            encoded: at_value.take((at_value.remaining() - cursor.remaining()) as u64)?,
+        }))),
+        Err(error)
+            if error == TOO_LARGE
+                || error == DecodeError::Incomplete
+                    && whole_bytes_max
+                        .is_some_and(|bytes_max| at_value.remaining() >= bytes_max) =>
+        {
+            *cursor = at_value;
+            Ok(Parsed::Large(LargeKey {
+                db,
+                key: key.into_owned(),
+                expires_at_ms,
+                last_use,
+                kind,
+            }))
+        }
+        Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(Record::Empty { db, key })),
+        Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind)),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::writer::RdbWriter;
+    use super::super::{Compression, value};
+    use super::*;
+    use proptest::prelude::*;
+    use std::io;
+
+    /// Database, key, expiry, value.
+    type Entry = (u8, Vec<u8>, Option<u64>, Vec<u8>);
+
+    fn file(values: &[Entry]) -> Vec<u8> {
+        let mut writer = RdbWriter::begin(Vec::new(), Compression::Lzf, true).unwrap();
+        writer.note("redis-ver", b"7.0.15").unwrap();
+        writer.sizes(0, values.len() as u64, 0).unwrap();
+        for (db, key, expires_at_ms, bytes) in values {
+            let mut spelled = Vec::new();
+            value::write_string(&mut spelled, bytes, Compression::Lzf);
+            let last_use = if key.len().is_multiple_of(2) {
+                Use::Idle(300)
+            } else {
+                Use::Frequency(7)
+            };
+            writer
+                .key(*db, key, *expires_at_ms, last_use, &spelled)
+                .unwrap();
+        }
+        writer.finish().unwrap()
+    }
+
+    /// Reads all strings of a file that arrives a few bytes at a time.
+    fn read(bytes: &[u8]) -> Result<Vec<Entry>, ReadError> {
+        let mut found = Vec::new();
+        let mut reader = Reader::begin(bytes, bytes.len() as u64, true)?;
+        while reader
+            .next(|record| {
+                if let Record::Key(key) = record {
+                    let Value::String(value) = key.value else {
+                        panic!("only strings were written")
+                    };
+                    let key_bytes = key.key.into_owned();
+                    found.push((
+                        key.db as u8,
+                        key_bytes,
+                        key.expires_at_ms,
+                        value.into_owned(),
+                    ));
+                }
+            })?
+            .is_some()
+        {}
+        Ok(found)
+    }
+
+    proptest! {
+        #[test]
+        fn what_was_written_is_read(
+            values in proptest::collection::vec((
+                0..3u8,
+                proptest::collection::vec(any::<u8>(), 1..30),
+                proptest::option::of(1..u64::MAX / 2),
+                prop_oneof![
+                    proptest::collection::vec(any::<u8>(), 0..200),
+                    (0..700_000usize).prop_map(|len| vec![b'x'; len]),
+                    Just(b"12345".to_vec()),
+                ],
+            ), 0..6),
+            cut: proptest::sample::Index,
+        ) {
+            let bytes = file(&values);
+            prop_assert_eq!(read(&bytes).unwrap(), values);
+            let cut = cut.index(bytes.len());
+            prop_assert!(read(&bytes[..cut]).is_err(), "a file cut at {} is not whole", cut);
+        }
+
+        #[test]
+        fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+            let forged = [b"REDIS0010", &bytes[..]].concat();
+            let _ = read(&bytes);
+            if let Ok(mut reader) = Reader::begin(&forged[..], forged.len() as u64, true) {
+                while let Ok(Some(())) = reader.next(|_| ()) {}
+            }
+        }
+    }
+
+    /// Returns a few bytes at a time, and fails at one of the calls.
+    struct Failing<'b> {
+        bytes: &'b [u8],
+        calls_left: usize,
+    }
+
+    impl Read for Failing<'_> {
+        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+            const EIO: i32 = 5;
+            if self.calls_left == 0 {
+                return Err(io::Error::from_raw_os_error(EIO));
+            }
+            self.calls_left -= 1;
+            let count = into.len().min(7_000);
+            self.bytes.read(&mut into[..count])
+        }
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_not_taken_for_whole() {
+        let value = |number: u64| -> Vec<u8> {
+            let mix = |n: u64| (n * number).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+            (0..90_000).map(|n| mix(n) as u8).collect()
+        };
+        let values = [1, 3, 5].map(|number| (0, b"key".to_vec(), None, value(number)));
+        let bytes = file(&values);
+        let mut failures = 0;
+        for calls_left in 0.. {
+            let failing = Failing {
+                bytes: &bytes,
+                calls_left,
+            };
+            let read = || {
+                let mut reader = Reader::begin(failing, bytes.len() as u64, true)?;
+                let mut count = 0;
+                while reader
+                    .next(|record| count += usize::from(matches!(record, Record::Key(_))))?
+                    .is_some()
+                {}
+                Ok(count)
+            };
+            match read() {
+                Ok(count) => {
+                    assert_eq!(count, 3);
+                    break;
+                }
+                Err(ReadError::Io(error)) => assert_eq!(error.raw_os_error(), Some(5)),
+                Err(error) => panic!("{error}"),
+            }
+            failures += 1;
+        }
+        assert!(failures > 10, "{failures}");
+    }
+
+    #[test]
+    fn heads_and_checksums_are_checked() {
+        let good = file(&[(0, b"key".to_vec(), None, b"value".to_vec())]);
+        assert!(matches!(
+            read(b"RUBIS0010\xff"),
+            Err(ReadError::Signature(None))
+        ));
+        assert!(matches!(read(b"REDIS"), Err(ReadError::Signature(None))));
+        assert!(matches!(
+            read(b"REDIS0099\xff"),
+            Err(ReadError::Version { version: 99, .. })
+        ));
+        // Versions before 5 have no checksum.
+        assert!(read(b"REDIS0004\xff").unwrap().is_empty());
+        let mut wrong = good.clone();
+        let at = wrong.len() - 12;
+        wrong[at] ^= 1;
+        assert!(matches!(read(&wrong), Err(ReadError::Checksum { .. })));
+        let end = wrong.len();
+        wrong[end - 8..].fill(0);
+        assert!(read(&wrong).is_ok(), "a checksum of zero was not computed");
+    }
+}

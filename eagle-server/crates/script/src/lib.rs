@@ -1,0 +1,98 @@
+//! Scripting: Lua 5.1 as in Redis and Valkey, with interpreters for each thread.
+//!
+//! ```text
+//!   shebang    flags in a script's first line          source      SHA1 -> script, shared by all threads
+//!   sandbox    the globals that a script sees          functions   function libraries, also shared
+//!   library/   cjson, cmsgpack, struct, bit, redis     running     slow scripts; killing them
+//!   convert    replies to Lua values and back          host        interface from scripts to the server
+//!   engine     an interpreter: compile, run            compiled    scripts compiled by an interpreter
+//!   state      loading a library; stopping a script    variables   whether a library keeps anything
+//!   engines    which interpreter runs what
+//! ```
+//!
+//! The interpreter is the standard one. `sandbox` restricts it: the tables that scripts share are read-only proxies
+//! of the real ones, only source text can be loaded as code, there are no finalizers, and C library functions that
+//! could run forever or overflow the C stack are called only after a check.
+
+mod compiled;
+mod convert;
+mod engine;
+mod engines;
+mod error;
+mod functions;
+mod host;
+mod library;
+mod raise;
+mod running;
+mod sandbox;
+mod shebang;
+mod source;
+mod state;
+mod variables;
+
+use eagle_base::config::{Config, Manners};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+pub use convert::ReplyErrors;
+pub use engine::{Failure, Finished, Given, Returned};
+pub use engines::{CommonEngine, CommonGuard, Engines, Script};
+pub use error::ScriptError;
+pub use functions::{Function, Libraries, Library, Policy, Registry};
+pub use host::{Host, Refusal};
+pub use running::{Busy, KillError, Present, Running, SlowScript};
+pub use shebang::ScriptFlags;
+pub use source::{Sha, Source, Sources, sha_text, sha1_hex};
+
+/// The scripting state shared by all threads of a node.
+pub struct Shared {
+    /// The node's dialect, which never changes.
+    manners: &'static Manners,
+    pub sources: Sources,
+    pub functions: Registry,
+    pub common: CommonEngine,
+    pub running: Running,
+    /// For test suites: scripts may call commands that are normally forbidden in them.
+    pub unrestricted: AtomicBool,
+    /// The memory used by all interpreters.
+    pub memory: engine::Memory,
+    json_of_scripts: Arc<library::NodeJson>,
+    json_of_functions: Arc<library::NodeJson>,
+}
+
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared::new(Config::default().manners())
+    }
+}
+
+impl Shared {
+    /// No scripts and no libraries yet.
+    pub fn new(manners: &'static Manners) -> Shared {
+        Shared {
+            manners,
+            sources: Sources::default(),
+            functions: Registry::default(),
+            common: CommonEngine::default(),
+            running: Running::default(),
+            unrestricted: AtomicBool::default(),
+            memory: engine::Memory::default(),
+            json_of_scripts: Arc::default(),
+            json_of_functions: Arc::default(),
+        }
+    }
+
+    /// Replaces all libraries, and frees the variables of the removed ones. The caller has all slots locked, or no
+    /// client is served yet.
+    pub fn replace_libraries(&self, libraries: Libraries) {
+        self.functions.replace(libraries);
+        self.common.drop_replaced(&self.functions);
+    }
+}
+
+/// The Redis version of the default dialect.
+pub const REDIS_VERSION: &str = eagle_base::config::command_line::REDIS_VERSION;
+
+// The name of this type in released versions.
+#[doc(hidden)]
+pub use running::SlowScript as Run;

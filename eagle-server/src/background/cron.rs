@@ -1,0 +1,405 @@
+//! Periodic work. Work on clients runs with the control tasks. Work on the keyspace has its own thread, so that it
+//! never delays a heartbeat of the cluster bus.
+
+use crate::background::defrag::{self, Defragmenter};
+use crate::background::give_back;
+use crate::background::memory_bound;
+use crate::background::pool_disk;
+use crate::background::read_ahead;
+use crate::command::append_log;
+use crate::command::blocking::post_ready;
+use crate::command::evict::{Evictor, Room};
+use crate::command::follow::{expire_own, follow_cluster};
+use crate::command::headroom::{self, Headway};
+use crate::command::health;
+use crate::command::moves;
+use crate::command::pool_file;
+use crate::command::publish_expired;
+use crate::command::replication::Rounds;
+use crate::command::saving;
+use crate::memory::eviction::Candidates;
+use crate::node::Node;
+use crate::node::spare_time::SpareTime;
+use crate::session::ClientKind;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::Config;
+use eagle_base::process::affinity::Work;
+use eagle_core::store::{Passing, View, Worker};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// The periodic work for clients, ten times a second until shutdown.
+pub async fn clients(node: Arc<Node>) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut shape, mut rounds) = (Shape::default(), Rounds::default());
+    let mut pool_file = pool_file::Watch::default();
+    loop {
+        tokio::select! {
+            () = node.shutdown.requested() => return,
+            _ = ticks.tick() => {
+                if node.cron_paused.load(Ordering::Relaxed) {
+                    continue;
+                }
+                let now_ms = unix_ms();
+                close_idle(&node, now_ms);
+                look_after_memory(&node, now_ms);
+                shape.follow(&node);
+                let keys_max = node.config.load().clients.tracking_table_max_keys;
+                node.tell_caches(|tracking, to| tracking.limit(keys_max, to));
+                sample(&node, now_ms);
+                saving::follow_save_points(&node);
+                append_log::follow(&node);
+                rounds.follow(&node);
+                pool_file.follow(&node);
+            }
+        }
+    }
+}
+
+/// Checks the TLS certificates for renewal and expiry once a second, until shutdown.
+pub async fn certificates(node: Arc<Node>) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = node.shutdown.requested() => return,
+            _ = ticks.tick() => {}
+        }
+        if node.tls.has_keys() {
+            // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
+            let node = node.clone();
+            let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);
+            let _ = tokio::task::spawn_blocking(look).await;
+        }
+    }
+}
+
+/// Closes clients that have been idle for longer than `timeout`, except those that only listen (pub/sub and the
+/// like).
+fn close_idle(node: &Node, now_ms: u64) {
+    let idle_max_ms = u64::from(node.config.load().clients.timeout) * 1000;
+    if idle_max_ms == 0 {
+        return;
+    }
+    for client in node.clients.all() {
+        let idle_ms = now_ms.saturating_sub(client.last_active_ms());
+        let may_be_silent =
+            client.kind() != ClientKind::Normal || client.monitors.load(Ordering::Relaxed);
+        if idle_ms > idle_max_ms && !may_be_silent && !client.blocked.load(Ordering::Relaxed) {
+            tracing::debug!("Closing idle client: id={} addr={}", client.id, client.addr);
+            client.kill();
+        }
+    }
+}
+
+/// How many times to check blocked clients after a change of the topology. Twice, because a client may block just after
+/// the first check.
+const LOOKS: u32 = 2;
+
+/// The last topology seen.
+#[derive(Default)]
+struct Shape {
+    version: u64,
+    looks_left: u32,
+}
+
+impl Shape {
+    /// Makes a worker check the blocked clients if the topology has changed.
+    fn follow(&mut self, node: &Node) {
+        let Some(cluster) = &node.cluster else {
+            return;
+        };
+        let version = cluster.topology().version();
+        if version != self.version {
+            *self = Shape {
+                version,
+                looks_left: LOOKS,
+            };
+        }
+        if self.looks_left > 0 {
+            self.looks_left -= 1;
+            if !node.blocked.is_empty() {
+                node.blocked.post_recheck();
+            }
+        }
+    }
+}
+
+/// Releases the read buffers of idle clients, and closes clients that use too much memory.
+fn look_after_memory(node: &Node, now_ms: u64) {
+    /// The idle time after which a read buffer is released.
+    const SILENT_MS: u64 = 2000;
+    /// Smaller buffers are kept.
+    const ROOM_BYTES_MIN: usize = 4096;
+    let config = node.config.load();
+    let bytes_max = config.client_bytes_max();
+    for client in node.clients.all() {
+        let silent_ms = now_ms.saturating_sub(client.last_active_ms());
+        let room = client.query_room_bytes.load(Ordering::Relaxed);
+        if silent_ms > SILENT_MS && room > ROOM_BYTES_MIN {
+            client.trim();
+            let released = &node.clients.memory.released;
+            released.fetch_add(room as u64, Ordering::Relaxed);
+        }
+        // A soft limit can be exceeded for too long even if nothing more is written.
+        let limits = &config.clients.client_output_buffer_limit;
+        node.clients.enforce_output_limit(&client, limits);
+    }
+    if let Some(bytes_max) = bytes_max {
+        let limits = &config.clients.client_output_buffer_limit;
+        node.clients.recount_memory(bytes_max, limits);
+    }
+}
+
+/// Updates the rates and peaks for INFO.
+fn sample(node: &Node, now_ms: u64) {
+    let stats = &node.stats;
+    let counters = [
+        stats.sum(|worker| &worker.commands_processed),
+        stats.sum(|worker| &worker.net_input_bytes),
+        stats.sum(|worker| &worker.net_output_bytes),
+    ];
+    node.rates.sample(now_ms, counters);
+    node.used_peak.note(node.keyspace.usage().used);
+}
+
+/// Keys to check in one step of active expiry.
+const EXPIRE_BUDGET: usize = 200;
+/// Blocks to free in one step.
+const REAP_BUDGET: usize = 4096;
+/// Slabs of a reopened pool to index in one step.
+const INDEX_BUDGET: usize = 64;
+/// While other threads need the processor, the keyspace thread works for one part in this many of its time.
+const DUTY: u32 = 4;
+
+/// At startup, the interval at which the keyspace thread checks whether indexing is needed.
+const FIRST_LOOK: Duration = Duration::from_millis(1);
+
+/// How often threads may be asked to release memory that they keep for their next writes.
+const GIVE_BACK_PERIOD: Duration = Duration::from_secs(1);
+/// Threads are asked only if they keep more than this many bytes.
+const HELD_BYTES_MIN: u64 = 1 << 20;
+/// They must also keep more than one part in this many of the data.
+const HELD_SHARE: u64 = 8;
+
+/// The body of a background thread, which runs until the stop flag is set.
+type Job = fn(&Arc<Node>, &AtomicBool);
+
+/// The keyspace's background threads: one for active expiry, eviction and freeing deleted data, [`give_back`],
+/// [`health::watch`], [`moves::watch`] and [`read_ahead`], which soon ends.
+pub struct Background {
+    stop: Arc<AtomicBool>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Background {
+    pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
+        let jobs: [(&str, Job); 5] = [
+            ("keyspace", run),
+            ("space", |node, stop| give_back::run(node, stop)),
+            ("health", |node, stop| health::watch(node, stop)),
+            ("moves", moves::watch),
+            ("read-ahead", |node, stop| read_ahead::run(node, stop)),
+        ];
+        Background::of(node, &jobs)
+    }
+
+    /// Starts the threads of [`memory_bound`] and [`pool_disk`], which must already run while a file is being loaded.
+    pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
+        let jobs: [(&str, Job); 2] = [
+            ("memory", |node, stop| memory_bound::run(node, stop)),
+            ("disk", |node, stop| pool_disk::run(node, stop)),
+        ];
+        Background::of(node, &jobs)
+    }
+
+    fn of(node: &Arc<Node>, jobs: &[(&str, Job)]) -> std::io::Result<Background> {
+        let mut background = Background {
+            stop: Arc::new(AtomicBool::new(false)),
+            threads: Vec::new(),
+        };
+        for &(name, run) in jobs {
+            let (node, stop) = (node.clone(), background.stop.clone());
+            let thread = std::thread::Builder::new().name(name.into());
+            match thread.spawn(Work::Background.pinned(move || run(&node, &stop))) {
+                Ok(thread) => background.threads.push(thread),
+                Err(error) => {
+                    background.join();
+                    return Err(error);
+                }
+            }
+        }
+        Ok(background)
+    }
+
+    pub fn join(self) {
+        self.stop.store(true, Ordering::Release);
+        for thread in self.threads {
+            thread.thread().unpark();
+            let _ = thread.join();
+        }
+    }
+}
+
+/// The time between two rounds of the keyspace thread (directive `hz`).
+fn period(config: &Config) -> Duration {
+    Duration::from_secs(1) / config.process.hz.clamp(1, 500)
+}
+
+/// Delays indexing after the start, because it would slow down the replies to the first clients, the more the larger
+/// the pool. Waits for one period at most, and stops as soon as indexing is needed: by a client that writes, so that
+/// free space in the pool is reused before the pool grows, or by `maxmemory`, because space that is not indexed
+/// counts as used.
+fn stand_back(node: &Node, stop: &AtomicBool) {
+    let started = Instant::now();
+    while !stop.load(Ordering::Acquire) {
+        let config = node.config.load();
+        let is_needed = config.memory.maxmemory != 0 || node.keyspace.usage().held > 0;
+        if is_needed || started.elapsed() >= period(&config) {
+            return;
+        }
+        drop(config);
+        std::thread::sleep(FIRST_LOOK);
+    }
+}
+
+fn run(node: &Arc<Node>, stop: &AtomicBool) {
+    stand_back(node, stop);
+    // Accesses by this thread do not mark keys as hot for paging.
+    let _passing = Passing::begin();
+    let mut worker = node.keyspace.worker();
+    let mut candidates = Candidates::default();
+    let mut indexed = false;
+    let mut defragmenter = Defragmenter::default();
+    let mut asked_at = Instant::now();
+    let mut own_key = None;
+    let mut census = crate::command::key_sizes::Census::default();
+    let mut spare = SpareTime::default();
+    while !stop.load(Ordering::Acquire) {
+        node.halt.sit_out();
+        follow_cluster(node);
+        node.pressure.next_round();
+        node.follow_ring();
+        let period = period(&node.config.load());
+        let started = Instant::now();
+        let budget = period / DUTY;
+        let mut busy = !node.cron_paused.load(Ordering::Relaxed);
+        let mut evicts = false;
+        // Eviction must not wait, and work on an idle processor delays no other thread. In both cases the loop may use
+        // the whole period.
+        while busy
+            && !stop.load(Ordering::Acquire)
+            && (started.elapsed() < budget
+                || started.elapsed() < period && (evicts || spare.is_there()))
+        {
+            busy = node.keyspace.reap_step(&mut worker, REAP_BUDGET);
+            if !indexed {
+                indexed = node.keyspace.index_step(INDEX_BUDGET);
+                busy |= !indexed;
+            }
+            // Cleared before the check, so that a request that arrives meanwhile is handled next time.
+            evicts = false;
+            if node.evicting.swap(false, Ordering::Relaxed) {
+                let used = node.keyspace.usage().used;
+                let mut evictor = Evictor {
+                    node,
+                    worker: &mut worker,
+                    candidates: &mut candidates,
+                    turn: None,
+                };
+                let room = evictor.make_room(&node.config.load(), unix_ms());
+                // Eviction may exceed its share of the time only if it frees memory.
+                evicts = node.keyspace.usage().used < used;
+                if room == Room::Making {
+                    node.evicting.store(true, Ordering::Relaxed);
+                    busy = true;
+                }
+            }
+            if make_headroom(node, &mut worker, &mut candidates) {
+                (busy, evicts) = (true, true);
+            }
+            if node.active_expire.load(Ordering::Relaxed) && !node.keeps_expired(unix_ms()) {
+                let began = Instant::now();
+                let now_ms = unix_ms();
+                // WATCH knows the expiry time of a watched key, so only expired fields must be reported to it.
+                let mut commit = |view: View<'_>| {
+                    // A pause may have begun while this thread waited for the slot lock. Then nothing may be deleted.
+                    if node.keeps_expired(unix_ms()) {
+                        return false;
+                    }
+                    let mut stream = node.stream();
+                    stream.push_expired(&view, node.config.load().memory.lazyfree_lazy_expire);
+                    for lapsed in view.lapsed() {
+                        node.watch.touch(lapsed.db, &lapsed.key);
+                    }
+                    let committed = stream.commit_apart(view);
+                    post_ready(node, &committed);
+                    publish_expired(node, None, &committed);
+                    true
+                };
+                let keyspace = &node.keyspace;
+                let keys = keyspace.expire_step(&mut worker, now_ms, EXPIRE_BUDGET, &mut commit);
+                let fields =
+                    keyspace.expire_fields_step(&mut worker, now_ms, EXPIRE_BUDGET, &mut commit);
+                let expired = keys.max(fields);
+                node.note_changes((keys + fields) as u64);
+                // More than a quarter of the checked keys had expired, so there are probably more.
+                busy |= expired > EXPIRE_BUDGET / 4;
+                let threshold_ms = node.config.load().monitoring.latency_monitor_threshold;
+                let took = began.elapsed();
+                node.expire_cycle_us
+                    .fetch_add(took.as_micros() as u64, Ordering::Relaxed);
+                let took_ms = took.as_millis() as u64;
+                node.latency
+                    .record("expire-cycle", now_ms / 1000, took_ms, threshold_ms);
+            }
+            // Leave the loop if writes are waiting for an urgent defragmentation walk.
+            busy &= !defrag::is_urgent(node);
+        }
+        if node.following.is_replica() && node.active_expire.load(Ordering::Relaxed) {
+            expire_own(node, &mut worker, &mut own_key);
+        }
+        if !node.cron_paused.load(Ordering::Relaxed) {
+            census.step(node, &mut worker);
+            let usage = node.keyspace.usage();
+            if usage.retired > 0 {
+                // If no commands run, memory that was only kept for earlier commands is not released by itself.
+                node.keyspace.release_freed(&mut worker);
+            }
+            let is_much = usage.held > HELD_BYTES_MIN && usage.held > usage.used / HELD_SHARE;
+            if is_much && asked_at.elapsed() >= GIVE_BACK_PERIOD {
+                asked_at = Instant::now();
+                worker.give_back(&node.keyspace.pin());
+                node.surrender.ask();
+            }
+        }
+        if defrag::is_urgent(node) {
+            defragmenter.hurry(node, &mut worker, budget);
+            continue;
+        }
+        if indexed {
+            defragmenter.run(node, &mut worker, period, &mut spare);
+        }
+        node.pressure
+            .sleep(period.saturating_sub(started.elapsed()));
+    }
+}
+
+/// Briefly frees pages if the pool has few free ones. Returns whether more can be freed at once.
+fn make_headroom(node: &Node, worker: &mut Worker, candidates: &mut Candidates) -> bool {
+    const TIME: Duration = Duration::from_millis(1);
+    let target = headroom::target(node);
+    if node.keyspace.headroom().free >= target {
+        return false;
+    }
+    let mut evictor = Evictor {
+        node,
+        worker,
+        candidates,
+        turn: None,
+    };
+    evictor.make_headroom(&node.config.load(), target, TIME) == Headway::Working
+}

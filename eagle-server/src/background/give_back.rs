@@ -1,0 +1,62 @@
+//! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait for
+//! its disk for each piece, and expiry and eviction must not wait for that. The thread also checks the free space on
+//! that disk, keeps the pool's reserve filled, and unshares blocks that the pool's file shares with a copy.
+
+use crate::background::pool_disk::Unsharing;
+use crate::node::Node;
+use crate::node::spare_time::SpareTime;
+use eagle_core::process::give_back_heap;
+use std::sync::atomic::Ordering::Relaxed as RELAXED;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// Time between two checks.
+const PERIOD: Duration = Duration::from_millis(100);
+
+/// While other threads need the processor, use one part in this many of the time.
+const DUTY: u32 = 4;
+
+/// Free heap memory is released when half of at least this many clients have disconnected, and again each time the rest
+/// halves.
+const CROWD_MIN: usize = 1000;
+
+/// Free heap memory is also released once idle clients have freed this many bytes of read buffers.
+const BUFFER_BYTES_MIN: u64 = 16 << 20;
+
+/// Releases free memory until `stop` is set.
+pub fn run(node: &Node, stop: &AtomicBool) {
+    let mut spare = SpareTime::default();
+    let mut unsharing = Unsharing::default();
+    let mut release_below = 0;
+    let (mut released, mut given_back) = (0, 0);
+    while !stop.load(Ordering::Acquire) {
+        std::thread::sleep(PERIOD);
+        node.keyspace.survey();
+        node.keyspace.fill_reserve();
+        unsharing.follow(node);
+        let clients = node.clients.len();
+        if clients >= CROWD_MIN {
+            release_below = release_below.max(clients / 2);
+        }
+        if clients < release_below {
+            release_below = clients / 2;
+            give_back_heap();
+        }
+        // Wait until the total stops growing: clients that were just told to free their buffers may still hold them.
+        let before = std::mem::replace(&mut released, node.clients.memory.released.load(RELAXED));
+        if released == before && released - given_back >= BUFFER_BYTES_MIN {
+            given_back = released;
+            give_back_heap();
+        }
+        while !stop.load(Ordering::Acquire) && !node.cron_paused.load(Ordering::Relaxed) {
+            node.halt.sit_out();
+            let started = Instant::now();
+            if !node.keyspace.trim_step() {
+                break;
+            }
+            if !spare.is_there() {
+                std::thread::sleep(started.elapsed() * (DUTY - 1));
+            }
+        }
+    }
+}

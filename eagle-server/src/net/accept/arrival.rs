@@ -1,0 +1,178 @@
+//! Sets up a new connection: its socket options, the checks that may reject it, and its registration as a client.
+
+use crate::net::accept::admitted::Admitted;
+use crate::net::connection::encrypted::EncryptedStream;
+use crate::net::connection::idle::{Detached, Idle};
+use crate::net::connection::replies::Replies;
+use crate::net::connection::state::Connection;
+use crate::net::connection::task::{self, CREDIT_MAX, Leave};
+use crate::net::workers::reactor::Reactor;
+use crate::net::workers::team::Arrival;
+use crate::net::workers::worker::Incoming;
+use crate::node::{Node, Thread};
+use crate::session::{ClientInfo, Session};
+use eagle_base::clock::unix_ms;
+use socket2::{SockRef, Socket, TcpKeepalive};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+/// Begins to serve the first connection that was handed to this worker, if there still is one.
+pub(in crate::net) async fn serve_next(reactor: Rc<Reactor>) {
+    let arrival = reactor.seat.member.arrivals.lock().pop_front();
+    match arrival {
+        Some(Arrival::New(Incoming::Tcp(stream))) => serve_tcp(reactor, stream),
+        Some(Arrival::New(Incoming::Unix(stream, path))) => serve_unix(reactor, stream, &path),
+        // On the heap, so that the tasks of plain clients stay as small as they are.
+        Some(Arrival::New(Incoming::Tls(stream))) => Box::pin(serve_tls(&reactor, stream)).await,
+        Some(Arrival::Moved(connection)) => {
+            let Detached { idle, socket } = *connection;
+            let connection = attach(&reactor.thread, idle);
+            task::start(reactor, connection, socket, Leave::WhenCalm);
+        }
+        None => {}
+    }
+}
+
+fn serve_unix(reactor: Rc<Reactor>, stream: UnixStream, path: &str) {
+    if stream.set_nonblocking(true).is_ok() {
+        let id = reactor.thread.node.clients.next_id();
+        let addr = format!("{path}:0");
+        let info = ClientInfo::new(id, addr.clone(), addr, None, stream.as_raw_fd(), unix_ms());
+        serve_plain(reactor, stream.into(), info);
+    }
+}
+
+fn serve_tcp(reactor: Rc<Reactor>, stream: std::net::TcpStream) {
+    let thread = &reactor.thread;
+    let Ok((info, peer)) = set_up(&thread.node, &stream) else {
+        return;
+    };
+    if is_protected(&thread.node, peer) {
+        thread.stats.connections_rejected.add(1);
+        return refuse(stream.into(), PROTECTED);
+    }
+    serve_plain(reactor, stream.into(), info);
+}
+
+fn serve_plain(reactor: Rc<Reactor>, socket: Socket, info: ClientInfo) {
+    let Some(mut connection) = admit(&reactor.thread, Arc::new(info)) else {
+        return refuse(socket, "-ERR max number of clients reached\r\n");
+    };
+    welcome(&mut connection);
+    match Leave::at_first(&reactor.seat) {
+        Leave::AtOnce if !connection.session.closing => {
+            let (idle, _) = connection.detach();
+            reactor.seat.parking_group().park(Detached { idle, socket });
+        }
+        leave => task::start(reactor, connection, socket, leave),
+    }
+}
+
+/// Sends the error reply and closes the socket. The send buffer of a new socket has room for the reply.
+fn refuse(socket: Socket, reply: &str) {
+    let _ = socket.send(reply.as_bytes());
+}
+
+/// As in Redis, a TLS connection is a client from before its handshake. So `maxclients` bounds the handshakes in
+/// progress, and a connection over the limit is closed without a reply.
+async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
+    let thread = &reactor.thread;
+    let Ok((mut info, peer)) = set_up(&thread.node, &stream) else {
+        return;
+    };
+    let Ok(mut socket) = TcpStream::from_std(stream) else {
+        return;
+    };
+    info.is_tls = true;
+    let (node, info) = (&thread.node, Arc::new(info));
+    let Some(mut connection) = admit(thread, info.clone()).map(Box::new) else {
+        return node.tls.tally.log(format_args!(
+            "Error accepting a client connection: max number of clients reached (addr={peer} laddr={})",
+            info.laddr
+        ));
+    };
+    // The handshake's future is on the heap, so that its memory is released afterwards.
+    let Some(records) = Box::pin(connection.shake_hands(&mut socket, reactor)).await else {
+        return;
+    };
+    if is_protected(node, peer) {
+        drop(connection);
+        thread.stats.connections_rejected.add(1);
+        let mut stream = EncryptedStream::new(socket, records);
+        let _ = stream.write_all(PROTECTED.as_bytes()).await;
+        return;
+    }
+    welcome(&mut connection);
+    task::run_new(socket, reactor, connection).await;
+}
+
+/// Sets the options of a client's socket. Returns the client's `ClientInfo`, not yet registered, and its address.
+fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, SocketAddr)> {
+    let _ = stream.set_nodelay(true);
+    let peer = stream.peer_addr()?;
+    let keepalive = node.config.load().network.tcp_keepalive;
+    if keepalive > 0 {
+        let every = Duration::from_secs(keepalive as u64);
+        let probes = TcpKeepalive::new()
+            .with_time(every)
+            .with_interval(every / 3)
+            .with_retries(3);
+        let _ = SockRef::from(stream).set_tcp_keepalive(&probes);
+    }
+    stream.set_nonblocking(true)?;
+    let local = stream.local_addr()?;
+    let info = ClientInfo::new(
+        node.clients.next_id(),
+        peer.to_string(),
+        local.to_string(),
+        Some(peer),
+        stream.as_raw_fd(),
+        unix_ms(),
+    );
+    Ok((info, peer))
+}
+
+/// Protected mode: without a password only this machine may connect.
+fn is_protected(node: &Node, peer: SocketAddr) -> bool {
+    let config = node.config.load();
+    config.network.protected_mode
+        && node.acl.default_user().user().is_nopass()
+        && !peer.ip().to_canonical().is_loopback()
+}
+
+const PROTECTED: &str = "-DENIED EagleDB is running in protected mode because protected mode is enabled and no \
+     password is set for the default user. In this mode connections are only accepted from the loopback interface. \
+     To accept connections from other hosts set a password (requirepass), or turn protected mode off with \
+     'CONFIG SET protected-mode no' from this machine and with 'protected-mode no' in the configuration file.\r\n";
+
+/// Adds a client to the registry, unless `maxclients` are connected. It stays there until its connection is dropped.
+fn admit(thread: &Rc<Thread>, info: Arc<ClientInfo>) -> Option<Connection> {
+    let node = &thread.node;
+    let clients_max = node.config.load().clients.maxclients as usize;
+    if !node.clients.insert(info.clone(), clients_max) {
+        thread.stats.connections_rejected.add(1);
+        return None;
+    }
+    let session = Admitted::new(Session::new(info, node.acl.default_user()), node.clone());
+    Some(attach(thread, Idle::new(session, CREDIT_MAX)))
+}
+
+fn attach(thread: &Rc<Thread>, idle: Idle) -> Connection {
+    idle.attach(thread.clone(), Replies::of(&thread.node))
+}
+
+/// Counts an accepted client, and puts it into its user's namespace.
+fn welcome(connection: &mut Connection) {
+    let thread = &connection.thread;
+    thread.stats.connections_received.add(1);
+    connection
+        .session
+        .enter_namespace(&thread.node.config.load());
+}

@@ -1,0 +1,128 @@
+//! What the task of a connection waits for when a request cannot be answered at once.
+
+use crate::command::Hold;
+use crate::command::blocking::Blocked;
+use crate::net::connection::state::{Connection, Event, Progress};
+use crate::net::connection::stream::ClientStream;
+use crate::net::workers::reactor::READ_BYTES;
+use crate::session::Alert;
+use eagle_base::clock::unix_ms;
+use eagle_metrics::SlotUsage;
+use socket2::SockRef;
+use std::net::Shutdown;
+use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
+
+/// What the loop of a connection does after a turn.
+pub(in crate::net) enum Next {
+    /// Another turn, without waiting.
+    Turn,
+    /// Waits for the socket. With `Some(bytes)` it also reads, and the buffer should have room for that many.
+    Wait(Option<usize>),
+    End,
+}
+
+impl Connection {
+    /// Does the work that a turn has left. The socket has taken `written` bytes since the turn.
+    pub(in crate::net) async fn follow_up<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        progress: Progress,
+        written: usize,
+    ) -> Next {
+        match progress {
+            Progress::Drained { room } => Next::Wait(Some(room)),
+            Progress::Yield => {
+                tokio::task::yield_now().await;
+                Next::Turn
+            }
+            Progress::OutputFull if written > 0 => Next::Turn,
+            Progress::OutputFull => {
+                Next::Wait((self.input.len() < self.query_bytes_max()).then_some(READ_BYTES))
+            }
+            Progress::Closing => {
+                self.finish(stream).await;
+                Next::End
+            }
+            Progress::Replica(feed) => {
+                self.feed(stream, feed).await;
+                Next::End
+            }
+            Progress::Paused(hold) | Progress::OnDisk(hold) => self.wait_paused(stream, hold).await,
+            Progress::Later(reply) => self.wait_for_reply(stream, reply).await,
+            Progress::Blocked(blocked) => self.wait_blocked(stream, blocked).await,
+        }
+    }
+
+    /// Waits until a request that was held may be tried again.
+    async fn wait_paused<S: ClientStream>(&mut self, stream: &mut S, hold: Hold) -> Next {
+        let (node, info) = (self.thread.node.clone(), self.session.info.clone());
+        let is_paused = node.pause.current(unix_ms()).is_some();
+        info.blocked.store(is_paused, Ordering::Relaxed);
+        // Earlier replies are sent meanwhile. The request may be waiting for them to be sent, so it is retried after a
+        // write.
+        let mut ended = pin!(node.pause.wait(hold.wait_ms));
+        loop {
+            let reads_on = hold.ends_with_client;
+            match self.wait_on(stream, reads_on, ended.as_mut()).await {
+                Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
+                Event::Read(count) => self.count_read(count),
+                Event::Sent(count) => break self.count_sent(count),
+                Event::Alert(_) | Event::Other(()) => break,
+            }
+        }
+        info.blocked.store(false, Ordering::Relaxed);
+        Next::Turn
+    }
+
+    /// Waits for a reply that comes from another node or from a job in the background.
+    async fn wait_for_reply<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        reply: Pin<Box<dyn Future<Output = Vec<u8>>>>,
+    ) -> Next {
+        if std::mem::take(&mut self.session.awaits_end)
+            && let Ok(second) = SockRef::from(&*stream).try_clone()
+        {
+            self.thread.node.shutdown.keep_open(second);
+            // The client waits for the process to exit, and would mistake TLS's `close_notify` for the exit.
+            self.tls.iter().for_each(|tls| tls.omit_goodbye());
+        }
+        if self.reply_later(stream, reply).await.is_none() {
+            // Closes the connection even if another descriptor of the socket is open.
+            let _ = SockRef::from(&*stream).shutdown(Shutdown::Both);
+            return Next::End;
+        }
+        Next::Turn
+    }
+
+    /// Waits for the answer to a blocking command.
+    async fn wait_blocked<S: ClientStream>(
+        &mut self,
+        stream: &mut S,
+        blocked: Box<Blocked>,
+    ) -> Next {
+        let mut answer = pin!(blocked.answer());
+        let answer = loop {
+            match self.wait_on(stream, true, answer.as_mut()).await {
+                Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
+                Event::Alert(_) => self.collect_mail(),
+                Event::Sent(count) => self.count_sent(count),
+                Event::Read(count) => self.count_read(count),
+                Event::Other(answer) => break answer,
+            }
+        };
+        if let Some(slot) = self.awaited_slot.take() {
+            let usage = SlotUsage {
+                bytes_out: answer.reply.len() as u64,
+                ..SlotUsage::default()
+            };
+            self.thread.node.slot_stats.add(slot, usage);
+        }
+        self.replies.push(&mut self.out);
+        self.replies.push_message(answer.reply.into());
+        self.note_written();
+        self.session.closing |= answer.closing;
+        Next::Turn
+    }
+}

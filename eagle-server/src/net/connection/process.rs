@@ -1,0 +1,216 @@
+//! Runs the requests in a connection's read buffer, until it is empty or something must be waited for.
+
+use crate::command::{self, Batch, Flow};
+use crate::net::connection::requests::{ARGUMENTS_FEW, ARGUMENTS_INLINE, filled};
+use crate::net::connection::state::{Connection, Progress};
+use crate::net::workers::reactor::READ_BYTES;
+use crate::session::Taker;
+use bytes::{Buf, BytesMut};
+use eagle_core::resp::Step;
+use eagle_metrics::SlotUsage;
+use zeroize::Zeroize;
+
+/// With more unsent reply bytes than this, no more requests run until some are written.
+const OUTPUT_BYTES_HIGH: usize = 16 * 1024 * 1024;
+/// The most requests that run before other connections of the thread get their turn.
+const BATCH_MAX: usize = 4096;
+
+impl Connection {
+    /// Runs the requests in the read buffer.
+    pub(in crate::net) fn process(&mut self) -> Progress {
+        let thread = self.thread.clone();
+        let guard = thread.node.keyspace.pin();
+        self.process_in(&mut Batch::new(&thread, &guard))
+    }
+
+    /// Runs the requests in the read buffer, in a batch that is new or was just renewed.
+    pub(in crate::net) fn process_in(&mut self, batch: &mut Batch<'_>) -> Progress {
+        if self.session.closing {
+            return Progress::Closing;
+        }
+        if self.input.is_empty() {
+            return Progress::Drained { room: READ_BYTES };
+        }
+        self.note_sizes();
+        let mut done = 0;
+        let progress = self.process_requests(batch, &mut done);
+        batch.end_section();
+        if !matches!(progress, Progress::Drained { .. }) {
+            batch.end_passed_on();
+        }
+        // The buffer is about to change.
+        self.requests.forget_ahead();
+        batch.known.clear();
+        if done == self.input.len() {
+            // Starts again at the front of the buffer. To advance instead would use up its capacity.
+            self.input.clear();
+        } else {
+            self.input.advance(done);
+        }
+        progress
+    }
+
+    /// Runs the requests in the read buffer. Sets `done` to the number of bytes that need not be kept.
+    fn process_requests(&mut self, batch: &mut Batch<'_>, done: &mut usize) -> Progress {
+        for _ in 0..BATCH_MAX {
+            batch.follow_config();
+            // A client that was reported as killed must not run anything more.
+            if self.session.info.is_killed() {
+                return Progress::Closing;
+            }
+            if self.out.len() + self.replies.len() > OUTPUT_BYTES_HIGH || self.replies.is_full() {
+                return Progress::OutputFull;
+            }
+            let input = &self.input[*done..];
+            let consumed = match self.requests.next(batch, &self.session, input) {
+                Ok(Step::Command { consumed }) => consumed,
+                Ok(Step::Blank { consumed }) => {
+                    *done += consumed;
+                    continue;
+                }
+                Ok(Step::Incomplete { need_hint }) => {
+                    if input.len() > batch.config.clients.client_query_buffer_limit as usize {
+                        return self.refuse_query();
+                    }
+                    return Progress::Drained { room: need_hint };
+                }
+                Err(error) => {
+                    self.out.error(error.line());
+                    self.session.closing = true;
+                    return Progress::Closing;
+                }
+            };
+            let authenticated = self.session.authenticated;
+            let flow = self.run_request(batch, *done);
+            if let Flow::Paused(hold) = flow {
+                batch.counted = None;
+                self.requests.put_back(consumed);
+                return match batch.awaits_disk.take() {
+                    true => Progress::OnDisk(hold),
+                    false => Progress::Paused(hold),
+                };
+            }
+            if batch.counted.is_some() {
+                self.count_for_slot(batch, &flow, consumed);
+            }
+            *done = self.end_request(*done, consumed);
+            if self.session.authenticated != authenticated {
+                // The parser's limits for the next requests depend on whether the client is authenticated.
+                self.requests.forget_ahead();
+            }
+            if let Some(progress) = self.follow(flow) {
+                return progress;
+            }
+            if *done == self.input.len() {
+                return Progress::Drained { room: READ_BYTES };
+            }
+        }
+        Progress::Yield
+    }
+
+    /// Runs the present request, which begins at `start` in the read buffer.
+    #[inline(always)]
+    fn run_request(&mut self, batch: &mut Batch<'_>, start: usize) -> Flow {
+        let words = self.requests.argv(&self.input[start..]);
+        // Initialising unused elements costs time too, so there are arrays of two sizes.
+        let (mut few, mut some, many);
+        let argv = if words.len() <= ARGUMENTS_FEW {
+            few = [&[][..]; ARGUMENTS_FEW];
+            filled(&mut few, words)
+        } else if words.len() <= ARGUMENTS_INLINE {
+            some = [&[][..]; ARGUMENTS_INLINE];
+            filled(&mut some, words)
+        } else {
+            many = words.iter().collect::<Vec<&[u8]>>();
+            &many
+        };
+        self.out.set_bytes_max(self.output_bytes_left(batch));
+        self.session.handover.offer();
+        batch.take_over_section(argv.last().copied().unwrap_or_default());
+        command::run(batch, &mut self.session, &mut self.out, argv)
+    }
+
+    /// After a request has run, wipes its bytes or hands them over, if the command has asked for that. Returns where
+    /// the next request begins.
+    #[inline(always)]
+    fn end_request(&mut self, start: usize, consumed: usize) -> usize {
+        let end = start + consumed;
+        if self.session.forget_redacted() {
+            self.input[start..end].zeroize();
+            self.has_wiped = true;
+        }
+        let Some(taker) = self.session.handover.end() else {
+            return end;
+        };
+        self.hand_over(end, consumed, taker);
+        0
+    }
+
+    /// Acts on the `Flow` that a request has returned. `None` if the next request may run.
+    #[inline(always)]
+    fn follow(&mut self, flow: Flow) -> Option<Progress> {
+        // For a deferred reply, the stream position is noted when the reply arrives, except for WAIT, which need not
+        // wait for its own REPLCONF GETACK.
+        if !matches!(flow, Flow::Later(_)) {
+            self.note_written();
+        }
+        match flow {
+            Flow::Done | Flow::Paused(_) => {}
+            Flow::Later(reply) => return Some(Progress::Later(reply)),
+            Flow::Blocked(blocked) => return Some(Progress::Blocked(blocked)),
+            Flow::Replica(feed) => return Some(Progress::Replica(feed)),
+            Flow::Forwarded(reply) => {
+                self.replies.push(&mut self.out);
+                self.replies.push_pending(reply);
+            }
+        }
+        if self.out.has_overflowed() {
+            self.end_over_output_limit();
+        }
+        if self.session.closing {
+            return Some(Progress::Closing);
+        }
+        None
+    }
+
+    /// Moves a request out of the read buffer and gives it to `taker`: the last `consumed` of the first `end` bytes.
+    /// The bytes before it are dropped.
+    fn hand_over(&mut self, end: usize, consumed: usize, taker: Taker) {
+        self.input.advance(end - consumed);
+        let request = self.input.split_to(consumed).freeze();
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+            self.input_size = 0;
+        }
+        taker.give(self.requests.argv(&request).iter(), &request);
+        self.requests.forget_ahead();
+    }
+
+    /// Adds a request that has run to the statistics of its slot.
+    #[inline(never)]
+    fn count_for_slot(&mut self, batch: &mut Batch<'_>, flow: &Flow, consumed: usize) {
+        let Some(counted) = batch.counted.take() else {
+            return;
+        };
+        let usage = SlotUsage {
+            cpu_ns: batch.clock.nanos_since(counted.since),
+            bytes_in: consumed as u64,
+            bytes_out: self.out.len().saturating_sub(counted.out_bytes) as u64,
+        };
+        self.thread.node.slot_stats.add(counted.slot, usage);
+        if matches!(flow, Flow::Blocked(_)) {
+            self.awaited_slot = Some(counted.slot);
+        }
+    }
+
+    fn refuse_query(&mut self) -> Progress {
+        self.thread.stats.query_limit_disconnections.add(1);
+        tracing::warn!(
+            "Closing client that reached max query buffer length: id={} addr={}",
+            self.session.info.id,
+            self.session.info.addr
+        );
+        self.session.closing = true;
+        Progress::Closing
+    }
+}

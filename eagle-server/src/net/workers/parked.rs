@@ -1,0 +1,311 @@
+//! Serving a connection without its task, while it is parked or a script blocks its thread.
+
+use crate::command::Batch;
+use crate::net::connection::state::{Connection, Progress, UnfinishedWork};
+use crate::net::connection::task::CREDIT_MAX;
+use crate::net::workers::group::{Cause, Place, Visit};
+use crate::net::workers::reactor::{READ_BYTES, Room};
+use crate::session::Alert;
+use eagle_base::config::Config;
+use eagle_tls::{RECORD_BYTES_MAX, Records, Wire};
+use socket2::Socket;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use zeroize::Zeroize;
+
+/// How often one connection is read before others get their turn.
+const READS_MAX: usize = 4;
+
+/// If a request waits for the disk and the read buffer holds more bytes than this, the connection gets a task, which
+/// stops reading.
+const WAITING_BYTES_MAX: usize = 256 * 1024;
+
+/// Replies up to this length are sent directly from `out`, and never exceed an output limit.
+const REPLY_BYTES_MAX: usize = 16 * 1024;
+
+/// How a visit of a parked connection has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::net) enum Served {
+    /// The connection waits for requests again. Short replies may be in `out`.
+    Idle,
+    /// A task must do the rest.
+    Unfinished,
+    /// Nothing more can be read.
+    Ended,
+}
+
+impl Connection {
+    /// Serves the connection according to the cause of the visit.
+    #[inline]
+    pub(in crate::net) fn serve_parked(
+        &mut self,
+        batch: &mut Batch<'_>,
+        socket: &Socket,
+        visit: &Visit,
+        room: &Room,
+    ) -> Served {
+        match visit.cause {
+            Cause::Bytes => self.serve_requests(batch, socket, false, room),
+            Cause::Alert => self.serve_alerts(batch, socket, &visit.place, room),
+            Cause::Unknown => match self.serve_alerts(batch, socket, &visit.place, room) {
+                Served::Idle => self.serve_requests(batch, socket, true, room),
+                other => other,
+            },
+        }
+    }
+
+    /// Whether something may have to be sent or logged before a connection that has ended is closed.
+    pub(in crate::net) fn has_last_words(&self) -> bool {
+        !self.out.is_empty()
+            || self.session.info.outbox.bytes() > 0
+            || self.tls.is_some()
+            || self.has_stepped_aside()
+    }
+
+    /// Whether the first request in the read buffer has waited for the disk, and has not run yet.
+    fn has_stepped_aside(&self) -> bool {
+        self.session.disk_rounds.get() > 0 && !self.input.is_empty()
+    }
+
+    /// Handles the client's alert, and runs its requests if their pages are loaded. Several alerts may cause only one
+    /// visit.
+    fn serve_alerts(
+        &mut self,
+        batch: &mut Batch<'_>,
+        socket: &Socket,
+        place: &Arc<Place>,
+        room: &Room,
+    ) -> Served {
+        match self.serve_alert(socket, place) {
+            Served::Idle if self.has_stepped_aside() && !self.session.info.waits_for_disk() => {
+                self.serve_input(batch, socket, room)
+            }
+            served => served,
+        }
+    }
+
+    /// Handles the client's alert, if there is one. The next alert wakes `place` again.
+    fn serve_alert(&mut self, socket: &Socket, place: &Arc<Place>) -> Served {
+        let waker = Waker::from(place.clone());
+        let cx = &mut Context::from_waker(&waker);
+        let is_idle = match self.session.info.poll_alert(cx) {
+            Poll::Ready(Alert::Killed) => false,
+            Poll::Ready(Alert::Mail) => self.serve_mail(socket),
+            Poll::Ready(Alert::Trim) => {
+                // The read buffer is allocated again when bytes arrive.
+                self.give_back_input();
+                true
+            }
+            Poll::Ready(Alert::Pages) | Poll::Pending => true,
+        };
+        if is_idle {
+            Served::Idle
+        } else {
+            Served::Unfinished
+        }
+    }
+
+    /// Reads, runs what has arrived, and replies. `may_have_ended`: the group will not report the end of the stream.
+    #[inline]
+    fn serve_requests(
+        &mut self,
+        batch: &mut Batch<'_>,
+        socket: &Socket,
+        may_have_ended: bool,
+        room: &Room,
+    ) -> Served {
+        for _ in 0..READS_MAX {
+            let count = match self.read_now(socket, room) {
+                Ok(count) if count > 0 => count,
+                // Nothing to read after all.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Served::Idle,
+                Ok(_) | Err(_) => return Served::Ended,
+            };
+            if self.serve_input(batch, socket, room) != Served::Idle {
+                return Served::Unfinished;
+            }
+            // If the read returned less than it could, the socket is empty: `epoll` will report what comes next.
+            let is_drained = match &self.tls {
+                None => count < READ_BYTES,
+                Some(records) => records.is_drained(),
+            };
+            if is_drained && !may_have_ended {
+                self.credit = CREDIT_MAX.min(self.credit + 1);
+                return Served::Idle;
+            }
+        }
+        Served::Unfinished
+    }
+
+    /// Runs the requests in the read buffer, and replies.
+    #[inline(always)]
+    fn serve_input(&mut self, batch: &mut Batch<'_>, socket: &Socket, room: &Room) -> Served {
+        self.collect_mail();
+        batch.renew();
+        let progress = self.process_in(batch);
+        if std::mem::take(&mut self.has_wiped) {
+            let mut bytes = room.take();
+            bytes.as_mut_slice().zeroize();
+            room.set(bytes);
+        }
+        match progress {
+            Progress::Drained { room } if room <= READ_BYTES => {}
+            Progress::OnDisk(_) if self.input.len() <= WAITING_BYTES_MAX => {}
+            Progress::Drained { .. } => return Served::Unfinished,
+            progress => {
+                // End the turn now, before other connections of the thread end theirs.
+                self.end_turn(&progress);
+                self.unfinished = Some(UnfinishedWork {
+                    progress,
+                    has_ended_turn: true,
+                });
+                return Served::Unfinished;
+            }
+        }
+        self.thread.end_turn();
+        if !self.reply_now(socket) {
+            return Served::Unfinished;
+        }
+        self.shrink_input();
+        if self.input_size == 0 {
+            // The buffer was released for its size, not because the connection is idle.
+            self.make_room(READ_BYTES);
+            self.note_sizes();
+        }
+        Served::Idle
+    }
+
+    /// Reads what has arrived. Returns the number of bytes.
+    #[inline]
+    fn read_now(&mut self, mut socket: &Socket, room: &Room) -> io::Result<usize> {
+        if let Some(records) = self.tls.clone() {
+            return self.decrypt_now(socket, &records);
+        }
+        let mut bytes = room.take();
+        let read = socket.read(&mut bytes);
+        if let Ok(count) = read {
+            self.make_room(READ_BYTES);
+            self.input.extend_from_slice(&bytes[..count]);
+            self.count_read(count);
+        }
+        room.set(bytes);
+        read
+    }
+
+    /// Like `read_now`, for a TLS client. No decrypted bytes stay in `records`.
+    #[inline(never)]
+    fn decrypt_now(&mut self, mut socket: &Socket, records: &Records) -> io::Result<usize> {
+        let append = |plain: &[u8]| {
+            self.make_room(READ_BYTES);
+            self.input.extend_from_slice(plain);
+        };
+        let count = records.read(|bytes| socket.read(bytes), RECORD_BYTES_MAX, append)?;
+        self.count_read(count);
+        Ok(count)
+    }
+
+    /// Leaves short replies in `out`, where they wait for the reactor or the disk, and sends long ones. Returns false
+    /// if the task is needed: long replies remain unsent, or the client must be closed.
+    #[inline]
+    fn reply_now(&mut self, socket: &Socket) -> bool {
+        let info = &self.session.info;
+        let is_short = self.replies.is_empty()
+            && self.out.len() <= REPLY_BYTES_MAX
+            && info.outbox.bytes() == 0
+            && !info.is_killed();
+        if !is_short || self.thread.with_config(Config::client_bytes_max).is_some() {
+            return self.reply_long(socket);
+        }
+        if self.replies.wait_for_disk() && !self.out.is_empty() {
+            self.held_for = self.replies.awaited_position();
+        }
+        self.note_sizes();
+        true
+    }
+
+    /// Leaves short messages for the client in `out`, for the reactor to send them, and sends long ones. Returns false if the task
+    /// is needed.
+    fn serve_mail(&mut self, socket: &Socket) -> bool {
+        if self.held_for != 0 {
+            // Messages must not overtake the held replies.
+            return false;
+        }
+        let info = &self.session.info;
+        let is_short = self.replies.is_empty()
+            && self.out.len() + info.outbox.bytes() <= REPLY_BYTES_MAX
+            && !self.replies.wait_for_disk();
+        if !is_short || self.thread.with_config(Config::client_bytes_max).is_some() {
+            return self.reply_long(socket);
+        }
+        for message in info.outbox.take() {
+            self.out.raw(&message);
+        }
+        self.note_sizes();
+        true
+    }
+
+    /// Does the same as `reply_now` when there are long replies, messages, or a limit on client memory.
+    #[inline(never)]
+    fn reply_long(&mut self, socket: &Socket) -> bool {
+        self.collect_mail();
+        self.replies.push(&mut self.out);
+        self.note_sizes();
+        if self.is_over_output_limit() {
+            return false;
+        }
+        self.count_memory();
+        if self.session.info.is_killed() {
+            return false;
+        }
+        let waiting = self.replies.len();
+        self.thread.send_stream();
+        let records = self.tls.as_deref();
+        self.replies.send_now(&mut Wire { socket, records });
+        let count = waiting - self.replies.len();
+        if count > 0 {
+            self.count_sent(count);
+        }
+        self.note_sizes();
+        self.count_memory();
+        self.replies.is_empty()
+    }
+
+    /// Reads, runs and replies while a script blocks the thread. Returns whether there is more to do for the task.
+    pub(in crate::net) fn serve_beside_script(&mut self, socket: &Socket) -> bool {
+        let tls = self.tls.clone();
+        let records = tls.as_deref();
+        let mut socket = Wire { socket, records };
+        let mut bytes = [0; READ_BYTES];
+        while self.unfinished.is_none() && self.input.len() < self.query_bytes_max() {
+            // The task will see that the connection has ended.
+            let Ok(count @ 1..) = socket.read(&mut bytes) else {
+                break;
+            };
+            self.input.extend_from_slice(&bytes[..count]);
+            self.thread.stats.net_input_bytes.add(count as u64);
+            self.session.info.bytes_in.add(count as u64);
+            let progress = self.process();
+            if std::mem::take(&mut self.has_wiped) {
+                bytes.zeroize();
+            }
+            self.replies.push(&mut self.out);
+            self.thread.send_stream();
+            self.replies.send_now(&mut socket);
+            if !matches!(progress, Progress::Drained { .. }) {
+                self.unfinished = Some(UnfinishedWork {
+                    progress,
+                    has_ended_turn: false,
+                });
+            }
+        }
+        // The connection may have had unsent replies when it was parked.
+        self.replies.push(&mut self.out);
+        self.thread.send_stream();
+        self.replies.send_arrived(&mut socket);
+        self.unfinished.is_some()
+            || !self.input.is_empty()
+            || !self.replies.is_empty()
+            || records.is_some_and(Records::has_unread)
+    }
+}

@@ -1,0 +1,261 @@
+//! Serves parked connections: all of a worker's [`Group`] in one task.
+//!
+//! Each time a task waits, the runtime tracks what the socket is ready for, queues the task, takes it out again, sets
+//! up its context and registers its waker. For a client that sends one request and waits for the reply, all that takes
+//! longer than the command. And a task cannot leave its thread. So a connection that only waits for requests has no
+//! task:
+//!
+//! ```text
+//!                       it only waits for requests
+//!   task, its socket ----------------------------------------------> parked, its socket
+//!   in a runtime     <---------------------------------------------- in a group
+//!                       anything but whole requests, short replies and messages
+//! ```
+//!
+//! It gets a [task](crate::net::connection::task) when the reactor cannot finish something: the client blocks, is paused, or does not read
+//! its replies.
+//!
+//! Rules:
+//!
+//! 1. The group reports arriving bytes once. So the reactor reads until a read does not fill the buffer, or gives the
+//!    connection a task.
+//! 2. The runtime watches the group in the same way. So the reactor does not wait before it has seen all sockets that are
+//!    ready.
+//! 3. Replies are [sent together](crate::net::workers::sending), once all sockets that were ready have been served.
+//! 4. No `RefCell` of the reactor is borrowed while a connection is served: if that runs a slow script, the script's
+//!    hook serves the other connections meanwhile.
+
+use crate::command::Batch;
+use crate::net::connection::idle::Detached;
+use crate::net::connection::replies::Replies;
+use crate::net::connection::state::Connection;
+use crate::net::connection::task::{self, Leave};
+use crate::net::workers::group::{Cause, EVENTS_MAX, Group, Place, Visit};
+use crate::net::workers::parked::Served;
+use crate::net::workers::seat::Seat;
+use crate::net::workers::sending::Sending;
+use crate::node::{Parked, Thread};
+use eagle_core::process::MESSAGES_MAX;
+use rustix::event::epoll;
+use socket2::Socket;
+use std::cell::Cell;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::Semaphore;
+
+/// With this many connections ready at once, the reactor polls again right after serving them: more are likely to be
+/// ready by then.
+const EVENTS_MANY: usize = 3;
+
+/// How many times the reactor polls for ready sockets before the other tasks of the thread get their turn.
+const LOOKS_MAX: usize = 8;
+
+/// The most visits after one poll. Other threads may keep queuing more.
+const VISITS_MAX: usize = 2 * EVENTS_MAX;
+
+/// The most bytes of one read.
+pub(in crate::net) const READ_BYTES: usize = 16 * 1024;
+
+pub(in crate::net) struct Reactor {
+    this: Weak<Reactor>,
+    pub(in crate::net) thread: Rc<Thread>,
+    pub(in crate::net) seat: Rc<Seat>,
+    group: AsyncFd<Arc<Group>>,
+    /// The buffer for reading requests.
+    room: Room,
+    /// An empty queue of replies, which is lent to each connection for its visit.
+    replies: Cell<Option<Replies>>,
+    pub(in crate::net) sending: Sending,
+    /// Has one permit, so the thread's TLS handshakes take turns and do not hold up the reactor.
+    pub(in crate::net) handshakes: Semaphore,
+}
+
+/// The buffer for one read. It is taken out only during the read.
+pub(in crate::net) type Room = Cell<Vec<u8>>;
+
+impl Reactor {
+    /// Registers a group with the caller's tokio runtime.
+    #[expect(
+        deprecated,
+        reason = "what replaces it asks for a descriptor that stays what it is, and that of a group does"
+    )]
+    pub(in crate::net) fn watch(group: Arc<Group>) -> io::Result<AsyncFd<Arc<Group>>> {
+        AsyncFd::with_interest(group, Interest::READABLE)
+    }
+
+    /// Creates the reactor of this thread.
+    pub(in crate::net) fn new(
+        thread: Rc<Thread>,
+        seat: Rc<Seat>,
+        group: AsyncFd<Arc<Group>>,
+    ) -> Rc<Reactor> {
+        Rc::new_cyclic(|this| Reactor {
+            this: this.clone(),
+            thread,
+            seat,
+            group,
+            room: Cell::new(vec![0; READ_BYTES]),
+            replies: Cell::new(None),
+            sending: Sending::new(),
+            handshakes: Semaphore::new(1),
+        })
+    }
+
+    #[inline]
+    pub(in crate::net) fn group(&self) -> &Arc<Group> {
+        self.group.get_ref()
+    }
+
+    /// Serves the connections as requests come.
+    pub(in crate::net) async fn run(self: Rc<Self>) {
+        let mut events = Vec::new();
+        // Fails only when the runtime ends.
+        while let Ok(mut ready) = self.group.readable().await {
+            if self.serve_ready(&mut events) {
+                ready.clear_ready();
+            } else {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Serves the connections that are ready. Returns whether none is left.
+    fn serve_ready(&self, events: &mut Vec<epoll::Event>) -> bool {
+        let mut is_done = true;
+        for _ in 0..LOOKS_MAX {
+            let (found, has_seen_all) = self.group().look(events);
+            is_done = (found == 0 || self.visit_all(found > 1)) && has_seen_all;
+            if found < EVENTS_MANY {
+                break;
+            }
+        }
+        is_done
+    }
+
+    /// Makes the visits that are queued, and sends the replies. Returns whether no visit is left.
+    fn visit_all(&self, are_several: bool) -> bool {
+        let (node, group) = (&self.thread.node, self.group());
+        node.following.catch_up();
+        // Costly setup, such as pinning the epoch, is done once for all visits.
+        let guard = node.keyspace.pin();
+        let mut batch = Batch::new(&self.thread, &guard);
+        batch.has_several = are_several;
+        let mut visits = 0;
+        while visits < VISITS_MAX
+            && let Some(visit) = group.next()
+        {
+            visits += 1;
+            if visit.cause != Cause::Bytes {
+                batch.end_passed_on();
+            }
+            if visit.cause == Cause::Unknown {
+                // The connection's request may have arrived after the poll.
+                node.following.catch_up();
+            }
+            if self.visit(&mut batch, &visit) && group.note_answered(visit.place) >= MESSAGES_MAX {
+                batch.end_passed_on();
+                self.send_replies();
+            }
+        }
+        batch.end_passed_on();
+        self.send_replies();
+        visits < VISITS_MAX
+    }
+
+    /// Serves one connection. Returns whether it is parked again, with replies to send.
+    #[inline]
+    fn visit(&self, batch: &mut Batch<'_>, visit: &Visit) -> bool {
+        let place = &visit.place;
+        let Some(Detached { idle, socket }) = place.take() else {
+            return false;
+        };
+        self.seat.begin_turn(idle.info().id);
+        let mut connection = idle.attach(self.thread.clone(), self.empty_replies());
+        // A panic in a command must end only its own connection, as in a task, and not all of the thread.
+        let served = catch_unwind(AssertUnwindSafe(|| {
+            connection.serve_parked(batch, &socket, visit, &self.room)
+        }));
+        match served {
+            Ok(Served::Idle) if connection.can_detach() => {
+                let (idle, replies) = connection.detach();
+                self.replies.set(Some(replies));
+                let has_reply = idle.has_reply();
+                self.put_back(place, Detached { idle, socket });
+                return has_reply;
+            }
+            Ok(Served::Idle | Served::Unfinished) => {
+                place.leave(&socket);
+                self.give_task(connection, socket);
+            }
+            // The task must read the socket, to see the end of the stream too.
+            Ok(Served::Ended) if connection.has_last_words() => {
+                place.leave(&socket);
+                self.start_task(connection, socket, Leave::WhenCalm);
+            }
+            Ok(Served::Ended) | Err(_) => {
+                batch.end_passed_on();
+                if served.is_err() {
+                    *batch = Batch::new(batch.thread, batch.guard);
+                }
+                place.leave(&socket);
+                drop(connection);
+            }
+        }
+        false
+    }
+
+    #[inline]
+    fn empty_replies(&self) -> Replies {
+        let spare = self.replies.take();
+        spare.unwrap_or_else(|| Replies::of(&self.thread.node))
+    }
+
+    /// Parks a connection again after its visit, in another group if load balancing moves it.
+    #[inline]
+    fn put_back(&self, place: &Arc<Place>, connection: Detached) {
+        match self.seat.other_group_for(place) {
+            None => place.put(connection),
+            Some(group) => {
+                place.leave(&connection.socket);
+                place.join(group, connection);
+            }
+        }
+    }
+
+    /// Takes a connection out of its group, and gives it a task on this thread.
+    pub(in crate::net) fn unpark(&self, place: &Place, Detached { idle, socket }: Detached) {
+        place.leave(&socket);
+        let connection = idle.attach(self.thread.clone(), self.empty_replies());
+        self.give_task(connection, socket);
+    }
+
+    fn give_task(&self, mut connection: Connection, socket: Socket) {
+        let leave = Leave::after_parking(&mut connection, &self.seat);
+        self.start_task(connection, socket, leave);
+    }
+
+    fn start_task(&self, connection: Connection, socket: Socket, leave: Leave) {
+        let this = self.this.upgrade().expect("somebody has called it");
+        task::start(this, connection, socket, leave);
+    }
+}
+
+/// Called while a slow script blocks the thread. If no other worker can serve the parked connections, those with
+/// pending work get a task, because the script's hook serves the connections of tasks.
+impl Parked for Reactor {
+    fn serve(&self) {
+        self.send_replies();
+        if self.seat.has_relief() {
+            return;
+        }
+        for Visit { place, .. } in self.group().take_work(&mut Vec::new()) {
+            if let Some(connection) = place.take() {
+                self.unpark(&place, connection);
+            }
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Worker threads: each runs a single-threaded runtime, with the tasks of connections and a reactor for parked ones.
+//!
+//! A command runs to completion on the worker that has read its bytes. There is no hand-off between
+//! threads on the way of a request, and no lock is held across an `.await`.
+
+use crate::command::{blocking, serve_relay};
+use crate::net::accept::arrival;
+use crate::net::workers::group::Group;
+use crate::net::workers::reactor::Reactor;
+use crate::net::workers::seat::Seat;
+use crate::net::workers::team::{Arrival, Member, Team};
+use crate::net::workers::watchdog::Watchdog;
+use crate::node::{Node, Parked, Thread};
+use eagle_base::config::topic::Assignment;
+use parking_lot::Mutex;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+use tokio::io::unix::AsyncFd;
+use tokio::task::{LocalSet, spawn_local};
+
+/// An accepted connection on its way to a worker.
+pub enum Incoming {
+    Tcp(std::net::TcpStream),
+    /// A TLS connection before its handshake.
+    Tls(std::net::TcpStream),
+    Unix(std::os::unix::net::UnixStream, String),
+}
+
+/// Stack size of a worker. Scripts recurse deeply. Memory is used only for the part that is touched.
+const STACK_BYTES: usize = 16 << 20;
+
+/// The worker threads.
+pub struct Pool {
+    team: Arc<Team>,
+    workers: Vec<Worker>,
+    watchdog: Option<Watchdog>,
+}
+
+impl Pool {
+    /// Starts `count` workers.
+    pub fn start(node: &Arc<Node>, count: usize) -> io::Result<Arc<Pool>> {
+        let assignment = node.config.load().process.worker_assignment;
+        let is_on_demand = assignment == Assignment::OnDemand && count > 1;
+        let spare = Spare {
+            node: Arc::downgrade(node),
+            worker: Mutex::new(None),
+        };
+        let team = Arc::new(Team::new(count, is_on_demand, spare)?);
+        let members = team.members().iter().enumerate();
+        let workers = members.map(|(index, member)| {
+            let seat = Seat::new(member.clone(), Some((team.clone(), index)));
+            Worker::start(node.clone(), seat, format!("worker-{index}"))
+        });
+        let workers = workers.collect::<io::Result<_>>()?;
+        let watchdog = is_on_demand.then(|| Watchdog::start(team.clone()));
+        Ok(Arc::new(Pool {
+            watchdog: watchdog.transpose()?,
+            workers,
+            team,
+        }))
+    }
+
+    /// Hands a connection to the next worker in turn.
+    pub fn assign(&self, incoming: Incoming) {
+        self.team.assign(Arrival::New(incoming));
+    }
+
+    /// Waits for the workers to end, which they do after shutdown was requested, and closes the parked connections.
+    pub fn join(self) {
+        drop(self.watchdog);
+        let mut members: Vec<_> = self.workers.into_iter().map(Worker::join).collect();
+        // Take the spare worker only now: another worker may have started it.
+        let spare = self.team.spare.worker.lock().take();
+        members.extend(spare.map(Worker::join));
+        for member in members {
+            member.group.close();
+            let late = std::mem::take(&mut *member.arrivals.lock());
+            drop(late);
+        }
+    }
+}
+
+/// Serves new connections while slow scripts block all other workers. It is started when it is first needed.
+pub(in crate::net) struct Spare {
+    node: Weak<Node>,
+    worker: Mutex<Option<Worker>>,
+}
+
+impl Spare {
+    /// Starts the spare worker if necessary, and returns its `Member`. `None` if the worker cannot be started.
+    pub(in crate::net) fn member(&self) -> Option<Arc<Member>> {
+        let mut worker = self.worker.lock();
+        if worker.is_none() {
+            let seat = Seat::new(Member::new().ok()?, None);
+            *worker = Worker::start(self.node.upgrade()?, seat, "worker-spare".to_owned()).ok();
+        }
+        worker.as_ref().map(|worker| worker.member.clone())
+    }
+}
+
+/// Dropping a worker tells its thread to end.
+struct Worker {
+    member: Arc<Member>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Worker {
+    fn start(node: Arc<Node>, seat: Seat, name: String) -> io::Result<Worker> {
+        let member = seat.member.clone();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let group = {
+            let _entered = runtime.enter();
+            Reactor::watch(member.group.clone())?
+        };
+        let thread = std::thread::Builder::new()
+            .name(name)
+            .stack_size(STACK_BYTES)
+            .spawn(move || {
+                let (seat, tasks) = (Rc::new(seat), LocalSet::new());
+                let mut serving = pin!(tasks.run_until(serve(node, seat.clone(), group)));
+                runtime.block_on(poll_fn(|cx| seat.while_busy(|| serving.as_mut().poll(cx))));
+            })?;
+        Ok(Worker {
+            member,
+            thread: Some(thread),
+        })
+    }
+
+    fn join(mut self) -> Arc<Member> {
+        let (member, thread) = (self.member.clone(), self.thread.take());
+        drop(self);
+        if let Some(thread) = thread {
+            let _ = thread.join();
+        }
+        member
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.member.is_dismissed.notify_one();
+    }
+}
+
+/// A script blocks the thread: new connections move to another worker. Otherwise their clients could not even kill the
+/// script.
+impl Parked for Seat {
+    fn serve(&self) {
+        if let Some(team) = self.team() {
+            team.reassign_arrivals(&self.member);
+        }
+    }
+}
+
+async fn give_back_when_asked(thread: Rc<Thread>) {
+    thread.node.surrender.obey(|| thread.give_back()).await;
+}
+
+async fn serve(node: Arc<Node>, seat: Rc<Seat>, group: AsyncFd<Arc<Group>>) {
+    let member = &seat.member;
+    let mut thread = Thread::new(node.clone());
+    thread.stuck = member.stuck.clone();
+    let thread = Rc::new(thread);
+    spawn_local(blocking::serve_posted(thread.clone()));
+    spawn_local(serve_relay(thread.clone()));
+    thread.park(Rc::<Seat>::downgrade(&seat));
+    let reactor = Reactor::new(thread.clone(), seat.clone(), group);
+    thread.park(Rc::<Reactor>::downgrade(&reactor));
+    spawn_local(reactor.clone().run());
+    spawn_local(reactor.clone().send_held());
+    spawn_local(give_back_when_asked(thread.clone()));
+    let mut debug_sleep = pin!(node.halt.obey());
+    let mut shutdown = pin!(node.shutdown.requested());
+    let mut dismissal = pin!(member.is_dismissed.notified());
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut shutdown => {
+                // Lets the client that asked for the shutdown run once more.
+                tokio::task::yield_now().await;
+                break;
+            }
+            () = member.has_arrivals.notified() => {}
+            () = &mut dismissal => break,
+            () = &mut debug_sleep => break,
+        }
+        // Each connection stays in the queue until its task runs, so that it can be reassigned if this worker stalls
+        // first.
+        let count = member.arrivals.lock().len();
+        for _ in 0..count {
+            spawn_local(arrival::serve_next(reactor.clone()));
+        }
+    }
+}

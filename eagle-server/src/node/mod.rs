@@ -1,0 +1,617 @@
+//! The state of one node: `Node` is shared by all threads, `Thread` belongs to one worker thread.
+
+use crate::memory::eviction::Candidates;
+use crate::memory::pressure::{self, Pressure};
+use crate::memory::release::MemoryRelease;
+use crate::node::debug_sleep::DebugSleep;
+use crate::node::paging::Paging;
+use crate::pubsub::{Broker, RemoteListeners};
+pub use crate::repl::random_hex_id;
+use crate::repl::{Failover, Following, History, Link, Replicas, Syncs};
+use crate::session::{
+    BlockedTable, CachingFlags, ClientInfo, Monitors, Pause, Registry, WatchTable,
+};
+use crate::tracking::{Addressee, Delivery, Tracking, TurnChanges};
+use bytes::Bytes;
+use eagle_acl::Acl;
+pub use eagle_base::clock::{ExpiryClock, unix_ms};
+use eagle_base::config::kind::Secret;
+use eagle_base::config::topic::PoolLog;
+use eagle_base::config::{Config, Live, Snapshot};
+use eagle_base::propagation::Stream;
+use eagle_base::shared::{Copied, Local};
+use eagle_cluster::migrate::{SlotsInTransfer, SocketCache};
+use eagle_cluster::proxy::{Login, Pool, ProxyShared, Relay};
+use eagle_cluster::{Cluster, Topology};
+use eagle_core::store::{Keyspace, Lack, OpenReport, ReadSet, Worker};
+use eagle_metrics::DefragStats;
+use eagle_metrics::health::Signs;
+use eagle_metrics::tap::Tap;
+use eagle_metrics::{
+    Counter, ErrorStats, KeySizes, LatencyMonitor, Peak, Rates, SlotStats, Slowlog, Stats,
+    WorkerStats,
+};
+use eagle_persist::aof::{AofPlace, AppendLog, Manifest};
+use eagle_persist::{Loading, Saving};
+use eagle_script as script;
+use eagle_tls::LiveTls;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::path::PathBuf;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
+
+/// One EagleDB process.
+pub struct Node {
+    pub config: Live,
+    /// The file that CONFIG REWRITE writes, if the server was started with one.
+    pub config_file: Option<PathBuf>,
+    /// Shared with the cluster, which deletes the keys of slots that move to other nodes.
+    pub keyspace: Arc<Keyspace>,
+    /// Set if `cluster-enabled` is.
+    pub cluster: Option<Arc<Cluster>>,
+    pub acl: Arc<Acl>,
+    /// The certificates and authorities in force.
+    pub tls: Arc<LiveTls>,
+    pub clients: Registry,
+    pub watch: WatchTable,
+    /// Clients blocked on keys.
+    pub blocked: BlockedTable,
+    /// Subscriptions to channels.
+    pub broker: Broker,
+    /// Which clients cache which keys.
+    pub tracking: Tracking,
+    /// What the threads that forward requests share (`cluster-routing proxy`).
+    pub proxy_shared: Arc<ProxyShared>,
+    /// Subscriptions at other nodes, for clients of this one.
+    pub relay: Arc<Relay>,
+    /// Clients that hear the keyspace events of other nodes.
+    pub event_listeners: RemoteListeners,
+    /// Clients that keep copies of keys of other nodes.
+    pub caching_clients: RemoteListeners,
+    pub monitors: Monitors,
+    pub pause: Pause,
+    pub slots_in_transfer: Arc<SlotsInTransfer>,
+    /// Limits how many extra threads work on large values, so that those that serve clients need not.
+    pub bulk_threads: Semaphore,
+    /// The same for MIGRATE.
+    pub transfer_threads: Semaphore,
+    /// Connections that MIGRATE keeps open for reuse.
+    pub migrate_sockets_kept: Arc<AtomicUsize>,
+    pub stats: Stats,
+    pub errors: ErrorStats,
+    /// What the judgement of its health goes by.
+    pub health: Signs,
+    /// Objects freed in the background on request, as by UNLINK (INFO `lazyfreed_objects`).
+    pub lazyfreed: Counter,
+    /// Active defragmentation.
+    pub defrag: DefragStats,
+    pub slowlog: Slowlog,
+    /// The other two logs of COMMANDLOG.
+    pub large_requests: Slowlog,
+    pub large_replies: Slowlog,
+    /// How many keys there are of which size (INFO keysizes).
+    pub key_sizes: KeySizes,
+    /// Counters of each slot, if they are enabled.
+    pub slot_stats: SlotStats,
+    /// Whether requests are looked at, for these counters or for samples of their keys.
+    pub tap: Tap,
+    pub latency: LatencyMonitor,
+    pub scripts: script::Shared,
+    pub rates: Rates,
+    /// The most pool bytes ever in use.
+    pub used_peak: Peak,
+    pub shutdown: crate::node::shutdown::Shutdown,
+    /// DEBUG SLEEP.
+    pub halt: DebugSleep,
+    /// Asks threads to release the memory they keep.
+    pub surrender: MemoryRelease,
+    /// 40 hex digits, new at every start.
+    pub run_id: String,
+    /// The replication ID and what belongs to it (INFO `master_replid`).
+    pub history: History,
+    /// The primary this node follows, if any.
+    pub following: Following,
+    /// The state of FAILOVER.
+    pub failover: Failover,
+    /// The replicas of this node.
+    pub replicas: Arc<Replicas>,
+    /// Snapshots for full synchronisation of replicas.
+    pub syncs: Syncs,
+    pub started_at_ms: u64,
+    pub started: Instant,
+    /// Active expiry is on (DEBUG SET-ACTIVE-EXPIRE). Otherwise expired keys are deleted only when accessed.
+    pub active_expire: AtomicBool,
+    /// RESTORE accepts payloads with a wrong checksum (DEBUG SET-SKIP-CHECKSUM-VALIDATION).
+    pub forged_payloads: AtomicBool,
+    /// Periodic work is paused (DEBUG PAUSE-CRON).
+    pub cron_paused: AtomicBool,
+    /// Snapshot files.
+    pub saving: Saving,
+    /// The append-only file.
+    pub append_log: Arc<AppendLog>,
+    /// The progress of a file being loaded.
+    pub loading: Loading,
+    /// What the last file loaded contained.
+    pub loaded: LoadedCounts,
+    /// Changes to the keyspace that no worker counts, minus those in the last snapshot; see [`Node::changes`].
+    pub dirty: AtomicU64,
+    /// When the last warning was logged that the pool cannot grow.
+    pub pool_full_at_ms: AtomicU64,
+    /// The search for free pages of the pool.
+    pub pressure: Pressure,
+    /// Reads from the disk, while the pool is larger than its memory.
+    pub paging: Paging,
+    /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
+    pub evicting: AtomicBool,
+    /// The time up to which clients were told of expired keys.
+    pub expiry_clock: ExpiryClock,
+    /// Microseconds spent on active expiry.
+    pub expire_cycle_us: AtomicU64,
+    /// What opening the pool found, and how long it took.
+    pub opened: (OpenReport, Duration),
+    pub sources: Sources,
+    /// Clients are served: the listeners are open and the workers run.
+    pub is_serving: AtomicBool,
+}
+
+/// What sends requests to a node besides its clients. Commands start these (REPLICAOF, DEBUG LOADAOF) and these run
+/// commands, so whoever puts the node together connects the two.
+pub struct Sources {
+    /// Follows a primary until the link has ended.
+    pub follow_primary: fn(&Arc<Node>, &Arc<Link>),
+    /// Loads the append-only files of a manifest. The error text is meant as the last line in the log about it.
+    pub replay: fn(&Arc<Node>, &AofPlace, &Manifest) -> Result<(), String>,
+}
+
+/// What a loaded file contained.
+#[derive(Default)]
+pub struct LoadedCounts {
+    pub keys: AtomicU64,
+    pub expired: AtomicU64,
+}
+
+impl Node {
+    /// What `maxmemory` bounds: the used bytes of the pool, and those of clients as far as they are counted.
+    pub fn bounded_bytes(&self) -> u64 {
+        self.keyspace.used_bytes() + self.clients.counted_memory()
+    }
+
+    /// Sends a message to `client`, within its output limit.
+    pub fn send(&self, client: &ClientInfo, message: Bytes) {
+        let config = self.config.load();
+        self.clients
+            .send(client, message, &config.clients.client_output_buffer_limit);
+    }
+
+    /// What a transaction adds to the replication stream. Create it after the slots are locked.
+    #[inline]
+    pub fn stream(&self) -> Stream {
+        Stream::new(self.keeps_stream())
+    }
+
+    /// Whether changes made here are added to the replication stream. A replica has its primary's stream instead.
+    #[inline]
+    pub fn keeps_stream(&self) -> bool {
+        self.keyspace.ring_is_on() && !self.following.is_replica()
+    }
+
+    /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
+    /// a replica, whose primary sends the deletions, and in `import-mode`, where a client does; and while the disk
+    /// has no room for changes.
+    pub fn keeps_expired(&self, now_ms: u64) -> bool {
+        self.following.is_replica()
+            || self.pause.current(now_ms).is_some()
+            || self.config.load().memory.import_mode
+            || self.keyspace.disk().lacks_room()
+    }
+
+    /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.
+    pub fn follow_ring(&self) {
+        self.history.keep(&self.keyspace, || {
+            let config = self.config.load();
+            let pool = &config.pool;
+            let is_logged = config.persistence.appendonly || self.append_log.is_on();
+            let is_wanted = match pool.pool_log {
+                // A replica's offset is stored in the stream.
+                _ if self.following.is_replica() => true,
+                // The append-only files are written from the ring.
+                _ if is_logged => true,
+                // So are the changes of slots that move to another node.
+                _ if self
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|cluster| cluster.jobs.is_exporting()) =>
+                {
+                    true
+                }
+                PoolLog::Yes => true,
+                PoolLog::No => false,
+                PoolLog::Auto => {
+                    // A replica that disconnected, even before the last start, may come back and go on from the
+                    // backlog.
+                    let ttl_s = config.replication.repl_backlog_ttl;
+                    let is_kept = self.keyspace.ring_is_on()
+                        && self.replicas.want_backlog(ttl_s, unix_ms() / 1000);
+                    self.replicas.follow() || is_kept
+                }
+            };
+            let kept_bytes = is_wanted.then(|| config.kept_log_bytes());
+            let room = self.keyspace.headroom();
+            // Room is made for the ring as for a write, but a cache is not emptied for it.
+            let may_ask = |bytes: &u64| self.history.lacks_room() && *bytes <= room.ceiling / 2;
+            if let Some(bytes) = kept_bytes.filter(may_ask) {
+                self.pressure.ask(bytes + bytes / 8 + room.margin());
+            }
+            kept_bytes
+        });
+    }
+
+    /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.
+    pub fn tell_of_full_pool(&self, lack: Lack, now_ms: u64) {
+        const PERIOD_MS: u64 = 30_000;
+        let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
+        if now_ms.saturating_sub(before_ms) >= PERIOD_MS
+            && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms
+        {
+            let usage = self.keyspace.usage();
+            tracing::warn!(
+                "Writes are refused: the pool has {} bytes and cannot grow, as {}. Commands that delete data still work",
+                usage.pages,
+                pressure::reason(lack)
+            );
+        }
+        self.health.pool_refusals.note(now_ms);
+    }
+
+    /// Turns tracking on for `client`, or changes its options. Returns false if the slots are not locked
+    /// (`is_locked`) but must be.
+    ///
+    /// Changes are recorded only while a client tracks. So the first one needs all slots locked: otherwise it might
+    /// read a value that a running command is about to replace, and never hear of that.
+    pub fn start_tracking(
+        &self,
+        client: &Arc<ClientInfo>,
+        flags: CachingFlags,
+        redirect: u64,
+        prefixes: &[&[u8]],
+        is_locked: bool,
+    ) -> bool {
+        let _switching = self.tracking.switching.lock();
+        if !is_locked && self.tracking.clients() == 0 {
+            return false;
+        }
+        let was_off = self.tracking.enable(client, flags, redirect, prefixes);
+        if was_off && !client.caching.stop_lingering() {
+            // Changes are recorded from now on.
+            self.keyspace.watchers().fetch_add(1, Ordering::AcqRel);
+        }
+        true
+    }
+
+    /// Turns tracking off for `client`. The keys it has read stay remembered until they change, since the client may
+    /// turn tracking on again and would then be told of them. So changes are still recorded if any key is remembered.
+    pub fn stop_tracking(&self, client: &ClientInfo) {
+        let _switching = self.tracking.switching.lock();
+        if self.tracking.disable(client) {
+            if self.tracking.items() > 0 {
+                client.caching.linger();
+            } else {
+                self.keyspace.watchers().fetch_sub(1, Ordering::AcqRel);
+            }
+        }
+    }
+
+    /// Ends all tracking of `client`, which is disconnecting.
+    pub fn end_tracking(&self, client: &ClientInfo) {
+        self.stop_tracking(client);
+        if client.caching.stop_lingering() {
+            self.keyspace.watchers().fetch_sub(1, Ordering::AcqRel);
+        }
+    }
+
+    /// Removes `client` from everything that sends it messages.
+    pub fn forget_listener(&self, client: &ClientInfo) {
+        self.broker.leave(client);
+        self.stop_tracking(client);
+        self.monitors.remove(client);
+    }
+
+    /// Sends invalidations to the clients that cache keys. `tell` says what has changed.
+    pub fn tell_caches(&self, tell: impl FnOnce(&Tracking, &Delivery<'_>)) {
+        let own = self.tell_caches_but(None, tell);
+        debug_assert!(
+            own.is_empty(),
+            "it is for a client only if that has changed them"
+        );
+    }
+
+    /// The same if client `own` made the change: its own messages are returned, for the caller to place around its
+    /// reply. If `own` redirects its invalidations to another client, that one gets them after all others.
+    pub fn tell_caches_but(
+        &self,
+        own: Option<u64>,
+        tell: impl FnOnce(&Tracking, &Delivery<'_>),
+    ) -> OwnInvalidations {
+        let returned = RefCell::new(OwnInvalidations::default());
+        let late: RefCell<Vec<(u64, Bytes)>> = RefCell::default();
+        // Held for all messages, so that all clients see the changes of two threads in the same order.
+        let publish_guard = OnceCell::new();
+        // Pairs with a reader, which is remembered before it reads: this makes sure that we see it.
+        std::sync::atomic::fence(Ordering::SeqCst);
+        let delivery = Delivery {
+            clients: &self.clients,
+            send: &|Addressee { tracker, target }, message| {
+                publish_guard.get_or_init(|| self.broker.lock());
+                let is_own = |client: &ClientInfo| own == Some(client.id);
+                match (is_own(tracker), is_own(target)) {
+                    (true, true) => returned.borrow_mut().behind.push(message),
+                    (false, true) => returned.borrow_mut().amid.push(message),
+                    (true, false) => late.borrow_mut().push((target.id, message)),
+                    (false, false) => self.send(target, message),
+                }
+            },
+        };
+        tell(&self.tracking, &delivery);
+        for (id, message) in late.into_inner() {
+            if let Some(target) = self.clients.find(id) {
+                self.send(&target, message);
+            }
+        }
+        returned.into_inner()
+    }
+
+    /// Adds to the count of changes since the last snapshot.
+    pub fn note_changes(&self, changes: u64) {
+        if changes != 0 {
+            self.dirty.fetch_add(changes, Ordering::Relaxed);
+        }
+    }
+
+    /// Changes to the keyspace since the last snapshot (INFO `rdb_changes_since_last_save`).
+    pub fn changes(&self) -> u64 {
+        let counted = self.stats.sum(|worker| &worker.changes);
+        // Changes that are in a snapshot are subtracted from the shared count only, so it may wrap.
+        self.dirty.load(Ordering::Relaxed).wrapping_add(counted)
+    }
+
+    /// Subtracts the changes that a snapshot contains.
+    pub fn forgive_changes(&self, changes: u64) {
+        self.dirty.fetch_sub(changes, Ordering::Relaxed);
+    }
+}
+
+/// The invalidations that are for the client that made the change.
+#[derive(Default)]
+pub struct OwnInvalidations {
+    /// Redirected to it by other clients: sent as soon as the key has changed.
+    pub amid: Vec<Bytes>,
+    /// For keys it tracks itself: sent after the reply.
+    pub behind: Vec<Bytes>,
+}
+
+impl OwnInvalidations {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.amid.is_empty() && self.behind.is_empty()
+    }
+
+    /// All of them, in order.
+    pub fn into_list(mut self) -> Vec<Bytes> {
+        self.amid.append(&mut self.behind);
+        self.amid
+    }
+}
+
+/// The state of one worker thread. The thread's connections share it by `Rc`.
+pub struct Thread {
+    pub node: Arc<Node>,
+    pub worker: RefCell<Worker>,
+    pub stats: Arc<WorkerStats>,
+    pub migrate_sockets: Rc<RefCell<SocketCache>>,
+    /// Used instead of `worker` while a script holds that.
+    spare: OnceCell<RefCell<Worker>>,
+    /// Idle connections. They are served while a slow script keeps this thread busy.
+    pub parked: RefCell<Vec<Weak<dyn Parked>>>,
+    /// What the present request has read, if it reads several keys.
+    pub seen: ReadSet,
+    /// The channel whose subscribers were last checked for disconnects, in the present batch of requests.
+    asked_for: RefCell<Option<Box<[u8]>>>,
+    /// When a request last had to wait for slots that another thread held for too long.
+    pub slots_held_at: Cell<Option<Instant>>,
+    /// The part of this thread's waiting for locks that the statistics have, in nanoseconds.
+    pub waited_ns_counted: Cell<u64>,
+    /// A slow script keeps this thread busy.
+    pub stuck: Arc<AtomicBool>,
+    /// The Lua interpreters of scripts and functions.
+    pub engines: script::Engines,
+    /// Connections to other nodes for forwarded commands.
+    pub proxy: Rc<Pool>,
+    /// What the present turn of a connection has changed, for clients in broadcast mode.
+    pub turn: RefCell<TurnChanges>,
+    /// The keys that this thread will evict next.
+    pub candidates: RefCell<Candidates>,
+    config: Local<Config>,
+    topology: Local<Topology>,
+}
+
+/// An idle connection. Any code that runs on its thread can serve it.
+pub trait Parked {
+    /// Runs the requests that have arrived, if the connection is idle.
+    fn serve(&self);
+}
+
+impl Thread {
+    /// The configuration in force. Cheaper than asking the node, whose copy all threads share.
+    #[inline]
+    pub fn config(&self) -> Snapshot {
+        self.config.get(self.node.config.shared())
+    }
+
+    /// Whether this snapshot, taken by this thread, is still the configuration in force.
+    #[inline]
+    pub fn is_in_force(&self, config: &Snapshot) -> bool {
+        self.config.is_present(self.node.config.shared(), config)
+    }
+
+    /// Reads one thing from the configuration in force. Cheaper than taking a snapshot.
+    #[inline]
+    pub fn with_config<T>(&self, read: impl FnOnce(&Config) -> T) -> T {
+        self.config.with(self.node.config.shared(), read)
+    }
+
+    /// The present topology of the cluster. Cheaper than asking the cluster.
+    #[inline]
+    pub fn topology(&self, cluster: &Cluster) -> Copied<Topology> {
+        self.topology.get(cluster.shared_topology())
+    }
+
+    /// Whether to check which subscribers of `channel` have disconnected: once per batch, as long as the batch
+    /// publishes to no other channel in between.
+    pub fn asks_for(&self, channel: &[u8]) -> bool {
+        let mut asked_for = self.asked_for.borrow_mut();
+        let is_new = asked_for.as_deref() != Some(channel);
+        if is_new {
+            *asked_for = Some(channel.into());
+        }
+        is_new
+    }
+
+    /// Starts a new batch.
+    #[inline]
+    pub fn forget_asked(&self) {
+        let mut asked_for = self.asked_for.borrow_mut();
+        if asked_for.is_some() {
+            *asked_for = None;
+        }
+    }
+
+    /// Sends what is new in the replication stream to the replicas that are in step. To be called before replies leave, so
+    /// that a client is told of no change that these replicas would lack if this process ended now.
+    #[inline]
+    pub fn send_stream(&self) {
+        let (replicas, keyspace) = (&self.node.replicas, &self.node.keyspace);
+        if replicas.follow() && replicas.may_lack(keyspace.ring_head()) {
+            let sent = replicas.send(keyspace.ring_head());
+            self.stats.net_repl_output_bytes.add(sent as u64);
+        }
+    }
+
+    /// Ends a turn: tells the clients in broadcast mode of all its changes at once.
+    #[inline]
+    pub fn end_turn(&self) {
+        if !self.turn.borrow().is_empty() {
+            self.send_broadcasts();
+        }
+    }
+
+    #[inline(never)]
+    fn send_broadcasts(&self) {
+        let changes = self.turn.take();
+        self.node
+            .tell_caches(|tracking, to| tracking.broadcast(&changes, to));
+    }
+
+    /// The worker to use while a script holds the other one.
+    pub fn spare_worker(&self) -> &RefCell<Worker> {
+        self.spare
+            .get_or_init(|| RefCell::new(self.node.keyspace.worker()))
+    }
+
+    /// Releases the memory that this thread keeps for its next writes, except for what a running script uses.
+    pub fn give_back(&self) {
+        let guard = self.node.keyspace.pin();
+        for worker in std::iter::once(&self.worker).chain(self.spare.get()) {
+            if let Ok(mut worker) = worker.try_borrow_mut() {
+                worker.give_back(&guard);
+            }
+        }
+    }
+
+    /// Serves the idle connections.
+    pub fn serve_parked(&self) {
+        let parked: Vec<_> = self.parked.borrow().clone();
+        for connection in parked.iter().filter_map(Weak::upgrade) {
+            connection.serve();
+        }
+    }
+
+    /// Adds a connection to those served while a script keeps the thread busy.
+    pub fn park(&self, connection: Weak<dyn Parked>) {
+        let mut parked = self.parked.borrow_mut();
+        if parked.len() == parked.capacity() {
+            parked.retain(|other| other.strong_count() > 0);
+            // So that the next search comes only after as many more.
+            let kept = parked.len();
+            parked.reserve(kept);
+        }
+        parked.push(connection);
+    }
+
+    pub fn new(node: Arc<Node>) -> Thread {
+        let worker = RefCell::new(node.keyspace.worker());
+        let stats = node.stats.worker();
+        let proxy = Pool::new(
+            {
+                let node = node.clone();
+                move || node.login()
+            },
+            node.proxy_shared.clone(),
+        );
+        let migrate_sockets = SocketCache::new(node.migrate_sockets_kept.clone());
+        Thread {
+            node,
+            worker,
+            stats,
+            migrate_sockets: Rc::new(RefCell::new(migrate_sockets)),
+            engines: Default::default(),
+            spare: OnceCell::new(),
+            parked: RefCell::default(),
+            seen: ReadSet::default(),
+            asked_for: RefCell::default(),
+            slots_held_at: Cell::new(None),
+            waited_ns_counted: Cell::new(eagle_core::sync::waiting::waited_ns()),
+            stuck: Arc::default(),
+            proxy,
+            turn: RefCell::default(),
+            candidates: RefCell::default(),
+            config: Local::default(),
+            topology: Local::default(),
+        }
+    }
+}
+
+impl Node {
+    /// How this node logs in at other nodes, with TLS if `tls-cluster` is set.
+    pub fn login(&self) -> Login {
+        Login {
+            connector: self.tls.cluster_connector(),
+            ..login(&self.config.load())
+        }
+    }
+}
+
+/// How this node logs in at other nodes: with its credentials for the primary, or else with the password that it
+/// requires itself.
+pub fn login(config: &Config) -> Login {
+    let copy = |secret: &Secret| secret.as_bytes().to_vec().into();
+    let replication = &config.replication;
+    if replication.masterauth.is_empty() {
+        return Login {
+            username: Default::default(),
+            password: copy(&config.security.requirepass),
+            connector: None,
+        };
+    }
+    Login {
+        username: copy(&replication.masteruser),
+        password: copy(&replication.masterauth),
+        connector: None,
+    }
+}
+
+// As released versions name it.
+#[doc(hidden)]
+pub use OwnInvalidations as Told;

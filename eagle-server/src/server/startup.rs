@@ -1,0 +1,156 @@
+//! The entry point: runs the server, or whatever else the command line asks for.
+
+use crate::command;
+use crate::server;
+use eagle_acl::{Acl, Declaration};
+use eagle_admin as admin;
+use eagle_base::config::command_line::{
+    Invocation, Sources, help_text, test_memory_usage, version_text_of,
+};
+use eagle_base::config::file::{self, ConfigError, Startup, Surroundings};
+use eagle_base::log;
+use eagle_base::process::proc_title::ProcTitle;
+use eagle_core::process::title::TitleArea;
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+
+/// Set in the environment of a detached child, so that it does not detach again.
+const DETACHED: &str = "EAGLEDB_DETACHED";
+/// The environment variable with an installation's own defaults, as lines of a configuration file.
+const DEFAULTS: &str = "EAGLEDB_DEFAULTS";
+
+/// Entry point of the `eagledb` binary.
+pub fn main() -> ExitCode {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let program = args
+        .first()
+        .map_or("eagledb".into(), |name| name.to_string_lossy().into_owned());
+    let words: Vec<&[u8]> = args.iter().skip(1).map(|word| word.as_bytes()).collect();
+    if words.first().is_some_and(|word| admin::is_subcommand(word)) {
+        return admin::run(&args);
+    }
+    // If a file with this name exists, the word names a configuration file.
+    if let Some(word) = words.first().filter(|_| !Path::new(&args[1]).exists()) {
+        if *word == b"help" {
+            print!("{}", help_text(&program));
+            return ExitCode::SUCCESS;
+        }
+        if let Some(hint) = admin::hint_for_missing_file(&program, word) {
+            eprintln!("{hint}");
+        }
+    }
+    match Invocation::from_args(&words) {
+        Invocation::Version => {
+            let mut sources = Sources::from_args(&words[1..]);
+            sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
+            // Scripts read the first line and close the pipe, which is no error.
+            let text = version_text_of(sources.dialect()) + "\n";
+            let _ = io::Write::write_all(&mut io::stdout(), text.as_bytes());
+        }
+        Invocation::Help => print!("{}", help_text(&program)),
+        Invocation::TestMemory(None) => {
+            eprint!("{}", test_memory_usage(&program));
+            return ExitCode::FAILURE;
+        }
+        Invocation::TestMemory(Some(megabytes)) => return admin::test_memory(megabytes),
+        Invocation::CheckSystem => return admin::check_system(),
+        Invocation::Run(mut sources) => {
+            sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
+            return run(&program, &sources);
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+fn run(program: &str, sources: &Sources) -> ExitCode {
+    let startup = match load(sources) {
+        Ok(startup) => startup,
+        // An unreadable file is reported in the log, which is still standard output.
+        Err(error @ ConfigError::Unreadable { .. }) => {
+            print!("{}", log::early_warning(&error.to_string()));
+            return ExitCode::FAILURE;
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    command::rename(&startup.renames);
+    let process = &startup.config.process;
+    if process.daemonize && std::env::var_os(DETACHED).is_none() {
+        return detach(&process.dir);
+    }
+    if let Err(error) = rustix::process::chdir(process.dir.as_str()) {
+        eprintln!("Can't chdir to '{}': {error}", process.dir);
+        return ExitCode::FAILURE;
+    }
+    leave_terminal();
+    if process.syslog_enabled {
+        log::copy_to_syslog(&process.syslog_ident, process.syslog_facility.code());
+    }
+    // Must be done while there is only one thread.
+    let title = process
+        .set_proc_title
+        .then(|| proc_title(program, startup.file.as_deref()))
+        .flatten();
+    server::run(startup, title)
+}
+
+/// The process title, if it can be changed.
+fn proc_title(program: &str, config_file: Option<&Path>) -> Option<ProcTitle> {
+    let area = TitleArea::claim().ok()?;
+    let config_file = config_file.map_or_else(String::new, |file| file.display().to_string());
+    Some(ProcTitle::new(area, program.to_owned(), config_file))
+}
+
+fn load(sources: &Sources) -> Result<Startup, ConfigError> {
+    let dir = std::env::current_dir()
+        .map_or_else(|_| "/".to_owned(), |dir| dir.to_string_lossy().into_owned());
+    file::load(
+        sources,
+        &mut Surroundings {
+            dir: &dir,
+            stdin: &mut io::stdin(),
+            is_command: &command::is_declared,
+            check_user: &check_user,
+        },
+    )
+}
+
+/// Checks a `user` line. As in Redis, the rule's index in an error counts from the first word of the line.
+fn check_user(words: &[Vec<u8>]) -> Result<(), (usize, String)> {
+    Declaration::read(words)
+        .and_then(|user| Acl::check_declaration(command::acl_catalogue(), &user))
+        .map_err(|(index, error)| (index, error.to_string()))
+}
+
+/// Starts this program again, in its own session, and leaves it running. This does not fork: the child starts like
+/// any other process, without inherited threads or open pools.
+fn detach(dir: &str) -> ExitCode {
+    let spawned = std::env::current_exe().and_then(|program| {
+        Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .env(DETACHED, "1")
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+    });
+    match spawned {
+        Ok(_) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("Can't start the background process for '{dir}': {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// In a detached process: leaves the terminal's session.
+fn leave_terminal() {
+    if std::env::var_os(DETACHED).is_some() {
+        let _ = rustix::process::setsid();
+    }
+}
