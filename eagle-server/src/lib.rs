@@ -1,57 +1,32 @@
 //! EagleDB's server: everything between the sockets and the storage engine.
 //!
-//! Layers; each uses only those to its right:
-//! `main, server, cron -> net -> command -> {cluster, persist, session, acl} -> {config, metrics} -> eagle-core`.
+//! [`main`] is the interface of this crate. The hidden modules are public only because released versions had them.
+//! The lower floors are the crates in `crates/`; `docs/architecture.md` has the map.
 
 #![forbid(unsafe_code)]
 
-pub mod acl;
-mod admin;
-mod affinity;
-mod bus_error;
-mod clock;
-pub mod cluster;
-pub mod command;
-pub mod config;
-mod cron;
-mod debug_sleep;
-mod defrag;
-mod eviction;
+mod background;
 mod exposition;
-mod give_back;
-mod log;
-mod memory_bound;
-mod memory_release;
-pub mod metrics;
-pub mod net;
-pub mod node;
-mod oom_score;
+mod memory;
 mod opening;
-mod ordered;
-mod paging;
-pub mod persist;
-mod pool_disk;
-pub mod pressure;
-mod proc_title;
-mod propagation;
-pub mod pubsub;
-mod read_ahead;
-mod reconfigure;
-#[cfg(test)]
-mod reference;
-pub mod repl;
-pub mod script;
+mod released;
 mod server;
-mod service_manager;
-pub mod session;
-mod shared;
-pub mod shutdown;
-mod signals;
-mod socket;
-mod spare_time;
-mod startup;
-pub mod tls;
-pub mod tracking;
-mod whole_file;
 
-pub use startup::main;
+#[doc(hidden)]
+pub mod command;
+#[doc(hidden)]
+pub mod net;
+#[doc(hidden)]
+pub mod node;
+#[doc(hidden)]
+pub mod pubsub;
+#[doc(hidden)]
+pub mod repl;
+#[doc(hidden)]
+pub mod session;
+#[doc(hidden)]
+pub mod tracking;
+
+#[doc(hidden)]
+pub use released::*;
+pub use server::startup::main;

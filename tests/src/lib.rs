@@ -5,6 +5,7 @@
 //! instead, a test shows that it expects nothing that Redis does not do.
 #![forbid(unsafe_code)]
 
+mod reference;
 pub mod admin;
 pub mod binary;
 pub mod chains;
@@ -41,6 +42,7 @@ pub mod tls;
 pub mod tool;
 pub mod wait;
 
+pub use reference::Reference;
 pub use client::Client;
 pub use cluster::{Cluster, KEYS_OF_ALL};
 pub use folder::FolderCopy;

@@ -4,7 +4,7 @@
 
 use crate::command::saving;
 use crate::node::Node;
-use crate::opening::FailureNote;
+use crate::opening::failure_note;
 use eagle_base::clock::unix_ms;
 use eagle_core::pmem::{DiskState, MediumKind, Rewrite};
 use eagle_core::text::human_bytes::human_bytes;
@@ -78,7 +78,7 @@ impl Watcher<'_> {
         if self.retry_at.is_none() {
             self.retry_at = Some(Instant::now() + FIRST_RETRY);
             node.saving.note_pool(true);
-            FailureNote::of(node).leave();
+            failure_note(node).leave();
             let pages = match disk.is_locked() {
                 true => "are locked in memory",
                 false => {
@@ -111,7 +111,7 @@ impl Watcher<'_> {
                 Rewrite::Unfinished => continue,
                 Rewrite::Done => {
                     self.retry_at = None;
-                    FailureNote::of(self.node).remove();
+                    failure_note(self.node).remove();
                     self.node.saving.note_pool(self.lacks_room);
                     tracing::warn!("The disk has all pages of the pool again, and writes go on");
                 }

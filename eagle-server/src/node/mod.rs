@@ -1,5 +1,10 @@
 //! The state of one node: `Node` is shared by all threads, `Thread` belongs to one worker thread.
 
+pub(crate) mod debug_sleep;
+pub(crate) mod paging;
+pub(crate) mod shutdown;
+pub(crate) mod spare_time;
+
 use crate::memory::eviction::Candidates;
 use crate::memory::pressure::{self, Pressure};
 use crate::memory::release::MemoryRelease;
@@ -43,18 +48,46 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// One EagleDB process.
+/// One EagleDB process. The fields are grouped by their owner, but not nested: released versions have them public.
 pub struct Node {
+    // The process: owned by `server`.
     pub config: Live,
     /// The file that CONFIG REWRITE writes, if the server was started with one.
     pub config_file: Option<PathBuf>,
-    /// Shared with the cluster, which deletes the keys of slots that move to other nodes.
-    pub keyspace: Arc<Keyspace>,
-    /// Set if `cluster-enabled` is.
-    pub cluster: Option<Arc<Cluster>>,
+    /// 40 hex digits, new at every start.
+    pub run_id: String,
+    pub started_at_ms: u64,
+    pub started: Instant,
+    /// Clients are served: the listeners are open and the workers run.
+    pub is_serving: AtomicBool,
+    pub shutdown: crate::node::shutdown::Shutdown,
+    pub sources: Sources,
     pub acl: Arc<Acl>,
     /// The certificates and authorities in force.
     pub tls: Arc<LiveTls>,
+    pub scripts: script::Shared,
+
+    // The pool and its memory: owned by `background`.
+    /// Shared with the cluster, which deletes the keys of slots that move to other nodes.
+    pub keyspace: Arc<Keyspace>,
+    /// The report from opening the pool, and the time that took.
+    pub opened: (OpenReport, Duration),
+    /// The search for free pages of the pool.
+    pub pressure: Pressure,
+    /// Reads from the disk, while the pool is larger than its memory.
+    pub paging: Paging,
+    /// Asks threads to release the memory they keep.
+    pub surrender: MemoryRelease,
+    /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
+    pub evicting: AtomicBool,
+    /// When the last warning was logged that the pool cannot grow.
+    pub pool_full_at_ms: AtomicU64,
+    /// The time up to which clients were told of expired keys.
+    pub expiry_clock: ExpiryClock,
+    /// Limits how many extra threads work on large values in place of the workers.
+    pub bulk_threads: Semaphore,
+
+    // Clients: owned by `session`, `pubsub` and `tracking`.
     pub clients: Registry,
     pub watch: WatchTable,
     /// Clients blocked on keys.
@@ -63,26 +96,54 @@ pub struct Node {
     pub broker: Broker,
     /// Which clients cache which keys.
     pub tracking: Tracking,
-    /// What the threads that forward requests share (`cluster-routing proxy`).
+    pub monitors: Monitors,
+    pub pause: Pause,
+
+    // The cluster, forwarding and MIGRATE: owned by `eagle_cluster`.
+    /// Set if `cluster-enabled` is.
+    pub cluster: Option<Arc<Cluster>>,
+    /// The state that threads share to forward requests (`cluster-routing proxy`).
     pub proxy_shared: Arc<ProxyShared>,
     /// Subscriptions at other nodes, for clients of this one.
     pub relay: Arc<Relay>,
-    /// Clients that hear the keyspace events of other nodes.
+    /// Clients that subscribe to the keyspace events of other nodes.
     pub event_listeners: RemoteListeners,
     /// Clients that keep copies of keys of other nodes.
     pub caching_clients: RemoteListeners,
-    pub monitors: Monitors,
-    pub pause: Pause,
     pub slots_in_transfer: Arc<SlotsInTransfer>,
-    /// Limits how many extra threads work on large values, so that those that serve clients need not.
-    pub bulk_threads: Semaphore,
-    /// The same for MIGRATE.
+    /// Limits how many extra threads run MIGRATE.
     pub transfer_threads: Semaphore,
     /// Connections that MIGRATE keeps open for reuse.
     pub migrate_sockets_kept: Arc<AtomicUsize>,
+
+    // Replication: owned by `repl`.
+    /// The replication IDs and their offsets (INFO `master_replid`).
+    pub history: History,
+    /// The primary this node follows, if any.
+    pub following: Following,
+    /// The state of FAILOVER.
+    pub failover: Failover,
+    /// The replicas of this node.
+    pub replicas: Arc<Replicas>,
+    /// Snapshots for full synchronisation of replicas.
+    pub syncs: Syncs,
+
+    // Files: owned by `eagle_persist`.
+    /// Snapshot files.
+    pub saving: Saving,
+    /// The append-only file.
+    pub append_log: Arc<AppendLog>,
+    /// The progress of a file being loaded.
+    pub loading: Loading,
+    /// The key counts of the last file that was loaded.
+    pub loaded: LoadedCounts,
+    /// Changes to the keyspace that no worker counts, minus those in the last snapshot; see [`Node::changes`].
+    pub dirty: AtomicU64,
+
+    // Statistics: owned by `eagle_metrics`.
     pub stats: Stats,
     pub errors: ErrorStats,
-    /// What the judgement of its health goes by.
+    /// The observations from which the health checks are computed.
     pub health: Signs,
     /// Objects freed in the background on request, as by UNLINK (INFO `lazyfreed_objects`).
     pub lazyfreed: Counter,
@@ -96,69 +157,28 @@ pub struct Node {
     pub key_sizes: KeySizes,
     /// Counters of each slot, if they are enabled.
     pub slot_stats: SlotStats,
-    /// Whether requests are looked at, for these counters or for samples of their keys.
+    /// Whether requests are inspected, for the slot counters or to sample their keys.
     pub tap: Tap,
     pub latency: LatencyMonitor,
-    pub scripts: script::Shared,
     pub rates: Rates,
     /// The most pool bytes ever in use.
     pub used_peak: Peak,
-    pub shutdown: crate::node::shutdown::Shutdown,
+    /// Microseconds spent on active expiry.
+    pub expire_cycle_us: AtomicU64,
+
+    // Switches of the DEBUG command.
     /// DEBUG SLEEP.
     pub halt: DebugSleep,
-    /// Asks threads to release the memory they keep.
-    pub surrender: MemoryRelease,
-    /// 40 hex digits, new at every start.
-    pub run_id: String,
-    /// The replication ID and what belongs to it (INFO `master_replid`).
-    pub history: History,
-    /// The primary this node follows, if any.
-    pub following: Following,
-    /// The state of FAILOVER.
-    pub failover: Failover,
-    /// The replicas of this node.
-    pub replicas: Arc<Replicas>,
-    /// Snapshots for full synchronisation of replicas.
-    pub syncs: Syncs,
-    pub started_at_ms: u64,
-    pub started: Instant,
     /// Active expiry is on (DEBUG SET-ACTIVE-EXPIRE). Otherwise expired keys are deleted only when accessed.
     pub active_expire: AtomicBool,
     /// RESTORE accepts payloads with a wrong checksum (DEBUG SET-SKIP-CHECKSUM-VALIDATION).
     pub forged_payloads: AtomicBool,
     /// Periodic work is paused (DEBUG PAUSE-CRON).
     pub cron_paused: AtomicBool,
-    /// Snapshot files.
-    pub saving: Saving,
-    /// The append-only file.
-    pub append_log: Arc<AppendLog>,
-    /// The progress of a file being loaded.
-    pub loading: Loading,
-    /// What the last file loaded contained.
-    pub loaded: LoadedCounts,
-    /// Changes to the keyspace that no worker counts, minus those in the last snapshot; see [`Node::changes`].
-    pub dirty: AtomicU64,
-    /// When the last warning was logged that the pool cannot grow.
-    pub pool_full_at_ms: AtomicU64,
-    /// The search for free pages of the pool.
-    pub pressure: Pressure,
-    /// Reads from the disk, while the pool is larger than its memory.
-    pub paging: Paging,
-    /// More data than `maxmemory` allows: the keyspace thread goes on evicting.
-    pub evicting: AtomicBool,
-    /// The time up to which clients were told of expired keys.
-    pub expiry_clock: ExpiryClock,
-    /// Microseconds spent on active expiry.
-    pub expire_cycle_us: AtomicU64,
-    /// What opening the pool found, and how long it took.
-    pub opened: (OpenReport, Duration),
-    pub sources: Sources,
-    /// Clients are served: the listeners are open and the workers run.
-    pub is_serving: AtomicBool,
 }
 
-/// What sends requests to a node besides its clients. Commands start these (REPLICAOF, DEBUG LOADAOF) and these run
-/// commands, so whoever puts the node together connects the two.
+/// The sources of requests other than clients. Commands start them (REPLICAOF, DEBUG LOADAOF) and they run commands, so
+/// `server` passes them in to avoid a cycle of imports.
 pub struct Sources {
     /// Follows a primary until the link has ended.
     pub follow_primary: fn(&Arc<Node>, &Arc<Link>),
@@ -166,7 +186,7 @@ pub struct Sources {
     pub replay: fn(&Arc<Node>, &AofPlace, &Manifest) -> Result<(), String>,
 }
 
-/// What a loaded file contained.
+/// The keys in a loaded file.
 #[derive(Default)]
 pub struct LoadedCounts {
     pub keys: AtomicU64,
@@ -174,7 +194,7 @@ pub struct LoadedCounts {
 }
 
 impl Node {
-    /// What `maxmemory` bounds: the used bytes of the pool, and those of clients as far as they are counted.
+    /// The bytes that `maxmemory` limits: the used bytes of the pool, and those of clients as far as they are counted.
     pub fn bounded_bytes(&self) -> u64 {
         self.keyspace.used_bytes() + self.clients.counted_memory()
     }
@@ -186,7 +206,7 @@ impl Node {
             .send(client, message, &config.clients.client_output_buffer_limit);
     }
 
-    /// What a transaction adds to the replication stream. Create it after the slots are locked.
+    /// A buffer for the part of the replication stream that a transaction adds. Create it after the slots are locked.
     #[inline]
     pub fn stream(&self) -> Stream {
         Stream::new(self.keeps_stream())

@@ -11,7 +11,6 @@
 //! renamed, never deleted, and a new one is filled from the file.
 
 mod append_only;
-mod failure_note;
 mod own_pool;
 mod place;
 
@@ -24,7 +23,8 @@ use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions};
 use eagle_persist::aof::found_files::ns;
 use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
-pub use failure_note::FailureNote;
+use eagle_base::process::boot_id;
+use eagle_persist::failure_note::FailureNote;
 pub use place::settle_place;
 use std::fs::File;
 use std::io;
@@ -261,13 +261,10 @@ fn pool_size(settings: &Config) -> u64 {
     addressable(medium.clamp(BYTES_MIN, BYTES_MAX))
 }
 
-/// The ID of this boot of the machine; all zero if unknown, which never counts as the same boot.
-pub(crate) fn boot_id() -> [u8; 16] {
-    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
-    u128::from_str_radix(&digits, 16)
-        .unwrap_or_else(|_| rand::random())
-        .to_be_bytes()
+/// The note that records a failed write of this node's pool.
+pub fn failure_note(node: &Node) -> FailureNote {
+    let pool = node.opened.0.path.as_deref();
+    FailureNote::of(pool, node.keyspace.disk().pool_id())
 }
 
 fn log_opened(report: &OpenReport, took_ms: u128) {

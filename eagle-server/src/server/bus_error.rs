@@ -2,7 +2,7 @@
 //! and the log names the file, the offset and the likely cause.
 
 use crate::exposition::Observed;
-use crate::opening::FailureNote;
+use crate::opening::failure_note;
 use eagle_core::pmem::DiskState;
 use eagle_core::process::report_bus_errors;
 use std::fs::File;
@@ -40,7 +40,7 @@ pub fn report(observed: &Observed, is_file: bool) {
             && let Some(node) = observed.get().and_then(Weak::upgrade)
             && node.keyspace.disk().probe() != DiskState::Sound
         {
-            FailureNote::of(&node).leave();
+            failure_note(&node).leave();
             tracing::error!("The disk has failed to write: the next start sets the pool aside");
         }
     });

@@ -10,6 +10,10 @@
 //!   disk            notices when the pool's disk fails                      (no runtime)
 //! ```
 
+mod bus_error;
+mod service_manager;
+mod signals;
+pub mod startup;
 mod bus_listener;
 mod directives;
 mod new_node;
@@ -28,7 +32,6 @@ use crate::net;
 use crate::node::Node;
 use crate::node::shutdown::SIGNALS;
 use crate::opening;
-use crate::server::bus_error;
 use crate::server::service_manager::ServiceManager;
 use eagle_acl::{Acl, Declaration};
 use eagle_base::clock::unix_ms;
@@ -236,7 +239,7 @@ fn serve(
 fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Result<(), String> {
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
-    let note = opening::FailureNote::of(&node);
+    let note = opening::failure_note(&node);
     let Node {
         keyspace, cluster, ..
     } = Arc::into_inner(node).ok_or(IN_USE)?;

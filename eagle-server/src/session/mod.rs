@@ -83,16 +83,38 @@ pub struct ToldReplicas {
 /// The state of one client connection. Only the worker that serves the connection uses it; [`ClientInfo`] is the part that other
 /// threads may read.
 pub struct Session {
+    // The client and its login.
     pub info: Arc<ClientInfo>,
     pub db: u8,
     /// The user the client is logged in as; the default user at first.
     pub user: Arc<Identity>,
     pub authenticated: bool,
-    /// Where its keys are kept; see [`Session::namespace`].
+    /// The namespace of the client's keys; see [`Session::namespace`].
     pub lives_in: Option<Namespace>,
-    /// It is there because its user lives there (`user-namespaces`), and not because it was put there.
+    /// The namespace is that of the client's user (`user-namespaces`), and was not assigned to the connection.
     pub is_at_home: bool,
+    /// Close the connection once the replies so far are sent.
+    pub closing: bool,
+    /// The client asked for SHUTDOWN; its connection ends with the server.
+    pub awaits_end: bool,
+
+    // Modes that the client has set.
     pub reply: ReplyMode,
+    /// CLIENT CACHING was run: it applies to the next command or transaction.
+    pub caching_said: bool,
+    /// ASKING was run: it applies to the next command.
+    pub asking: bool,
+    /// READONLY was run: a replica may serve this client's reads.
+    pub readonly: bool,
+    /// CLIENT IMPORT-SOURCE ON: in `import-mode`, the client sees expired keys.
+    pub imports: bool,
+    pub routing: Option<Routing>,
+    /// The client has run a CLUSTER command, so it knows that there are other nodes.
+    pub knows_cluster: Cell<bool>,
+    /// The client asked for the Lua debugger, which would roll back what scripts write.
+    pub wants_debugger: bool,
+
+    // Transactions and scripts.
     /// The open transaction, between MULTI and EXEC.
     pub multi: Option<Multi>,
     pub watched: Watched,
@@ -104,31 +126,12 @@ pub struct Session {
     pub exec_slot: Option<u16>,
     /// In EXEC: the transaction may be undone and run again.
     pub exec_may_repeat: bool,
-    /// The room in the pool that the present request waits for.
-    pub demand: Option<Demand>,
-    /// What it has waited for, while it runs again.
-    pub granted: Option<Demand>,
-    /// The present request was sent to the replicas, and waits for them.
-    pub told_replicas: Option<Box<ToldReplicas>>,
-    /// How often the present request has stepped aside for the disk.
-    pub disk_rounds: Cell<u8>,
     /// A script is running commands.
     pub in_script: bool,
-    /// What TIME has told the running script, as the time since the Unix epoch.
+    /// The reply of TIME in the running script, as the time since the Unix epoch.
     pub script_time: Option<std::time::Duration>,
-    /// CLIENT CACHING was run: it applies to the next command or transaction.
-    pub caching_said: bool,
-    /// ASKING was run: it applies to the next command.
-    pub asking: bool,
-    /// READONLY was run: a replica may serve this client's reads.
-    pub readonly: bool,
-    /// CLIENT IMPORT-SOURCE ON: in `import-mode`, the client sees expired keys.
-    pub imports: bool,
-    pub routing: Option<Routing>,
-    /// It runs a part of a client's command: the reply is not the client's.
-    pub is_part: bool,
-    /// The client has run a CLUSTER command, so it knows that there are other nodes.
-    pub knows_cluster: Cell<bool>,
+
+    // Replication, slot migration and forwarding.
     /// The client is the primary that this node follows; its requests are the replication stream.
     pub is_primary: bool,
     /// The client stands for an append-only file being loaded. It is treated as the primary, except that no pause
@@ -136,27 +139,33 @@ pub struct Session {
     pub is_file: bool,
     /// The client is the source of slots that move here. Its requests run like those of a primary.
     pub import: Option<Box<Inbound>>,
-    /// What the client announced with REPLCONF.
+    /// The port and capabilities that the client announced with REPLCONF.
     pub offer: ReplicaOffer,
     /// A position in the replication stream: everything this client wrote, or was told of, lies before it. Kept only
     /// while the stream is.
     pub written: u64,
-    /// Messages to send after the reply that is being written.
-    pub behind_reply: Vec<Bytes>,
     /// The client's requests that were forwarded to other nodes and are not answered yet.
     pub order: Arc<Order>,
-    /// Close the connection once the replies so far are sent.
-    pub closing: bool,
-    /// The client asked for SHUTDOWN; its connection ends with the server.
-    pub awaits_end: bool,
-    /// The client asked for the Lua debugger, which would roll back what scripts write.
-    pub wants_debugger: bool,
+    /// The session runs one part of a client's command, so the reply does not go to the client.
+    pub is_part: bool,
+
+    // The request being run.
+    /// The room in the pool that the present request waits for.
+    pub demand: Option<Demand>,
+    /// The room that the request has waited for, while the request runs again.
+    pub granted: Option<Demand>,
+    /// The present request was sent to the replicas, and waits for them.
+    pub told_replicas: Option<Box<ToldReplicas>>,
+    /// How often the present request was put off to wait for the disk.
+    pub disk_rounds: Cell<u8>,
     /// When the present request came, if it waits for a script that has just begun.
     pub asks_of_script_since: Cell<Option<Instant>>,
     /// How long the present request has waited for locks, if it was put off.
     pub lock_wait: LockWait,
-    /// Who gets the bytes of the request being run, if anybody does.
+    /// The receiver of the bytes of the request being run, if there is one.
     pub handover: Handover,
+    /// Messages to send after the reply that is being written.
+    pub behind_reply: Vec<Bytes>,
     /// Positions of secret arguments in the request being run. Logs show a placeholder for them, and the bytes are
     /// wiped from the read buffer.
     redacted: SmallVec<[usize; 2]>,

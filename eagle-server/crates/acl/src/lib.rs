@@ -14,6 +14,8 @@
 //! This layer knows commands only as rows of a [`Catalogue`]. The caller says which arguments of a request are keys
 //! and channels.
 
+#![forbid(unsafe_code)]
+
 mod catalogue;
 mod databases;
 mod describe;

@@ -3,6 +3,8 @@
 //! The commands that talk to servers build on `layout` (a cluster), `peer` (one server), `access` (authentication, TLS)
 //! and `client` (the connection). `waiting` handles Ctrl-C, and `outcome` messages and exit codes.
 
+#![forbid(unsafe_code)]
+
 mod access;
 mod address;
 mod backup;

@@ -3,7 +3,8 @@
 use clap::Subcommand;
 use eagle_base::propagation;
 use eagle_core::store;
-use eagle_server::opening::boot_id;
+use eagle_base::process::boot_id;
+use eagle_persist::failure_note::FailureNote;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -35,7 +36,7 @@ pub fn run(action: Action) -> ExitCode {
 /// Applies a recorded disk failure to the pool first. These tools close the pool cleanly, which must not hide the
 /// failure.
 fn with_note(file: &Path) -> Result<(), store::OpenError> {
-    Ok(eagle_server::opening::FailureNote::apply(file)?)
+    Ok(FailureNote::apply(file)?)
 }
 
 fn log(file: &Path, raw: bool) -> ExitCode {

@@ -16,7 +16,7 @@ use eagle_rdb::array::ARRAY;
 use eagle_rdb::read_error::ReadError;
 use eagle_rdb::reader::{Reader, Record};
 use eagle_rdb::{Format, Lack, VERSION_TIMED, Value};
-use eagle_server::repl::follow::{AS_VALKEY, Length};
+use eagle_persist::transfer::{AS_VALKEY, Length};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

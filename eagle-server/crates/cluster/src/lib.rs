@@ -1,5 +1,7 @@
 //! The cluster: its nodes, the owners of the hash slots, and the protocol by which nodes agree on them.
 
+#![forbid(unsafe_code)]
+
 pub mod address;
 pub mod bus;
 pub mod config_file;
@@ -30,6 +32,5 @@ pub use service::{Cluster, Listener};
 pub use slot_cleaner::{SlotCleaner, TopologySource};
 pub use slot_set::{SLOT_COUNT, SlotSet};
 pub use state::ReplicationView;
-#[cfg(test)]
 pub use topology::TopologyBuilder;
 pub use topology::{NodeIndex, Topology, TopologyNode};

@@ -51,7 +51,7 @@ impl ErrorStats {
     }
 
     /// The counts for unauthenticated readers: all codes that are not the server's own count as `other`.
-    pub(crate) fn public_counts(&self) -> BTreeMap<&'static str, u64> {
+    pub fn public_counts(&self) -> BTreeMap<&'static str, u64> {
         let mut counts = BTreeMap::new();
         for (code, count) in self.counts() {
             let own = OWN_CODES.split(' ').find(|own| *own.as_bytes() == *code);

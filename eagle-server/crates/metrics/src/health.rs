@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn every_reason_is_in_the_manual() {
-        let manual = include_str!("../../docs/monitoring.md");
+        let manual = include_str!("../../../docs/monitoring.md");
         for reason in Reason::ALL {
             assert!(
                 manual.contains(&format!("`{}`", reason.name())),

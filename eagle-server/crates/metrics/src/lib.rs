@@ -1,5 +1,7 @@
 //! Statistics: totals, per-command counters, the slow log, latency events.
 
+#![forbid(unsafe_code)]
+
 mod bounded;
 mod cgroup;
 mod defrag;

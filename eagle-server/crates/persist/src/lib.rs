@@ -1,5 +1,9 @@
-//! Data in files: the RDB format, snapshots, append-only files, and loading them.
+//! Data in files: snapshots, append-only files, and loading them. `eagle_rdb` has the byte format.
 
+#![forbid(unsafe_code)]
+
+pub mod transfer;
+pub mod failure_note;
 pub mod aof;
 mod backlog;
 pub mod encoder;
@@ -7,10 +11,8 @@ mod large_key;
 pub mod lineage;
 pub mod load;
 pub mod loading;
-pub(crate) mod member_expiry;
-pub(crate) mod pace;
-mod pieces;
-pub mod rdb;
+pub mod member_expiry;
+pub mod pace;
 pub mod saving;
 mod sink;
 pub mod snapshot;

@@ -82,7 +82,7 @@ impl LoadError {
     }
 
     /// The text without the names of keys and members, for reports that need no login.
-    pub(crate) fn without_keys(&self) -> String {
+    pub fn without_keys(&self) -> String {
         match self {
             LoadError::Read(ReadError::Module { name, .. }) => {
                 let name = name.clone();

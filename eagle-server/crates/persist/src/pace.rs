@@ -14,7 +14,7 @@ const WORK_MIN: Duration = Duration::from_micros(100);
 const WORK_MAX: Duration = Duration::from_millis(1);
 
 /// The pace of one thread.
-pub(crate) struct Pace {
+pub struct Pace {
     /// When the last pause ended.
     resumed: Instant,
     /// Processor time that the thread had used by then.

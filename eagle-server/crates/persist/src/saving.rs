@@ -211,7 +211,7 @@ impl Saving {
     }
 
     /// Records whether the pool can be written.
-    pub(crate) fn note_pool(&self, is_failing: bool) {
+    pub fn note_pool(&self, is_failing: bool) {
         self.set_trouble(POOL, is_failing);
     }
 

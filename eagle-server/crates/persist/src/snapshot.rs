@@ -184,7 +184,7 @@ pub fn stream<W: Write + Send + 'static>(
 }
 
 /// Like [`stream`], with the temporary file in `dir`. Also returns the keys that the format could not fully represent.
-pub(crate) fn stream_in<W: Write>(
+pub fn stream_in<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
     form: &Form,

@@ -38,7 +38,7 @@ pub struct ArrayImage<'a> {
 
 impl ArrayImage<'_> {
     /// The length of each element.
-    pub(crate) fn lengths(&self) -> impl Iterator<Item = usize> {
+    pub fn lengths(&self) -> impl Iterator<Item = usize> {
         self.elements.iter().map(|(_, value)| value.len())
     }
 

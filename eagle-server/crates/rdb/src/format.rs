@@ -106,7 +106,7 @@ pub enum Versions {
 }
 
 impl Versions {
-    pub(crate) fn include(self, version: u16) -> bool {
+    pub fn include(self, version: u16) -> bool {
         self == Versions::Any || version <= VERSION_MAX || version == VERSION_VALKEY
     }
 }
@@ -152,11 +152,11 @@ pub struct LeftOut {
 
 impl LeftOut {
     /// How many keys or writes were left out, as a whole or in part.
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.count
     }
 
-    pub(crate) fn lacks(&self) -> &[Lack] {
+    pub fn lacks(&self) -> &[Lack] {
         &self.lacks
     }
 

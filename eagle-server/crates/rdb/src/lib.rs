@@ -8,6 +8,9 @@
 //! decoded values, `writer` and `reader` handle whole files, and `piece_writer`, `piece_reader` and `stream_reader`
 //! the large values in them.
 
+#![forbid(unsafe_code)]
+
+pub mod pieces;
 pub mod array;
 pub mod convert;
 pub mod crc64;
@@ -28,12 +31,12 @@ pub mod lzf;
 mod module;
 mod older_stream;
 pub mod packed_string;
-pub(super) mod piece_reader;
-pub(super) mod piece_writer;
+pub mod piece_reader;
+pub mod piece_writer;
 pub mod read_error;
 pub mod reader;
 pub mod stream;
-pub(super) mod stream_reader;
+pub mod stream_reader;
 pub mod string;
 pub mod timed_hash;
 pub mod value;

@@ -404,7 +404,7 @@ fn parse<'a>(
 }
 
 /// The name of the note that stands for a slot import in progress. Its value is `name first-last+first-last+`.
-pub(crate) const IMPORT_NOTE: &[u8] = b"slot-import";
+pub const IMPORT_NOTE: &[u8] = b"slot-import";
 
 /// Reads the name of an import, and its ranges of slots.
 fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<Record<'a>, DecodeError> {

@@ -14,6 +14,8 @@
 //! of the real ones, only source text can be loaded as code, there are no finalizers, and C library functions that
 //! could run forever or overflow the C stack are called only after a check.
 
+#![forbid(unsafe_code)]
+
 mod compiled;
 mod convert;
 mod engine;

@@ -101,7 +101,7 @@ pub(super) fn date(at_s: i64) -> String {
 }
 
 /// Converts a rustls error to an I/O error whose text names the likely cause.
-pub(crate) fn explained(error: &Error) -> io::Error {
+pub fn explained(error: &Error) -> io::Error {
     let text = match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             Distrust::UnknownAuthority.to_string()

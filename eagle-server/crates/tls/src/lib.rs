@@ -11,6 +11,8 @@
 //! decides that. The names in the certificate are not compared with the peer's address: nodes know each other by IP
 //! addresses that change.
 
+#![forbid(unsafe_code)]
+
 mod authorities;
 mod certificate;
 mod context;
@@ -29,7 +31,7 @@ mod verify;
 
 pub use certificate::Summary;
 pub use context::{ClientFiles, Context};
-pub(crate) use failure::explained;
+pub use failure::explained;
 pub use live::LiveTls;
 pub use port::{Accepted, Handshake, RECORD_BYTES_MAX, Records, Wire};
 pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};

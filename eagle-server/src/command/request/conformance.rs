@@ -7,7 +7,7 @@ use super::table::{Entry, table};
 use eagle_base::config::Dialect;
 use eagle_core::resp::{Protocol, Writer};
 use eagledb_tests::Reply;
-use eagledb_tests::reference::Reference;
+use eagledb_tests::Reference;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Map = BTreeMap<String, Reply>;

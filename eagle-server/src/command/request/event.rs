@@ -237,13 +237,6 @@ impl Events {
     }
 }
 
-impl EventClasses {
-    /// Whether events of `class` are published at all.
-    pub fn publish(self, class: EventClasses) -> bool {
-        self.has(class) && (self.has(Self::KEYSPACE) || self.has(Self::KEYEVENT))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

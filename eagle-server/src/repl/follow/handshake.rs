@@ -3,10 +3,7 @@
 use super::wire::Wire;
 use eagle_core::resp::{Reply, ReplyLimits};
 use std::io::{self, ErrorKind};
-
-/// The request by which a replica says that it reads all that Valkey 9 writes. Valkey sends no other replica a hash with
-/// expiring fields.
-pub const AS_VALKEY: [&str; 3] = ["REPLCONF", "version", "9.1.0"];
+pub use eagle_persist::transfer::AS_VALKEY;
 
 /// What this node tells its primary about itself.
 pub struct Introduction<'a> {

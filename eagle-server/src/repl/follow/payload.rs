@@ -4,32 +4,10 @@
 //! node has confirmed it. So if the received bytes end with the mark, the snapshot is complete.
 
 use super::wire::Wire;
+pub use eagle_persist::transfer::Length;
+use eagle_persist::transfer::MARK_BYTES;
 use std::io::{self, Read};
 use std::sync::atomic::Ordering::Relaxed;
-
-const MARK_BYTES: usize = 40;
-
-/// How the end of a snapshot is found.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Length {
-    Counted(u64),
-    Marked([u8; MARK_BYTES]),
-}
-
-impl Length {
-    /// Reads the line before a snapshot.
-    pub fn parse(line: &[u8]) -> Option<Length> {
-        let text = line.strip_prefix(b"$")?;
-        if let Some(mark) = text.strip_prefix(b"EOF:") {
-            return mark.try_into().ok().map(Length::Marked);
-        }
-        std::str::from_utf8(text)
-            .ok()?
-            .parse()
-            .ok()
-            .map(Length::Counted)
-    }
-}
 
 /// A snapshot to be read to its end.
 pub struct Payload<'w> {

@@ -45,7 +45,7 @@ pub fn is_host(host: &str) -> bool {
 
 /// Whether an address on the cluster bus may contain this byte. The bytes that separate fields or lines in `nodes.conf`
 /// are not allowed.
-pub(crate) fn is_address_byte(byte: &u8) -> bool {
+pub fn is_address_byte(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b".:%-_".contains(byte)
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use eagledb_tests::reference::Reference;
+use eagledb_tests::Reference;
 
 use super::directive::{Directive, Flags, all, find};
 use super::live::{Caller, Live, matching};

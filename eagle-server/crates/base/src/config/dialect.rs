@@ -91,7 +91,7 @@ macro_rules! differences {
 
 impl Manners {
     /// The error of a script that uses a key of another node.
-    pub(crate) fn script_key_is_elsewhere(&self) -> &'static str {
+    pub fn script_key_is_elsewhere(&self) -> &'static str {
         match self.product == VALKEY {
             true => "Attempted to access a non local key in a cluster node",
             false => "Script attempted to access a non local key in a cluster node",

@@ -168,7 +168,7 @@ mod tests {
     use crate::config::command_line::Sources;
     use crate::config::file::{Surroundings, load};
     use crate::whole_file::testing::{every_call_fails, folder};
-    use eagledb_tests::reference::Reference;
+    use eagledb_tests::Reference;
     use std::fs::Permissions;
     use std::path::PathBuf;
 

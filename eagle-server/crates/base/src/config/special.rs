@@ -272,6 +272,12 @@ impl EventClasses {
         }
         letters
     }
+
+    /// Whether events of `class` are published at all.
+    #[inline]
+    pub fn publish(self, class: EventClasses) -> bool {
+        self.has(class) && (self.has(Self::KEYSPACE) || self.has(Self::KEYEVENT))
+    }
 }
 
 /// A string of letters, one for each event class.

@@ -65,19 +65,19 @@ impl Carried {
     }
 
     /// From now on, a write that fails does not roll back the rest of its transaction.
-    pub(crate) fn skip_failures(&mut self) {
+    pub fn skip_failures(&mut self) {
         self.skips_failures = true;
     }
 
     /// Records that a write of the request has replied with an error, so nothing of the request may be stored.
-    pub(crate) fn fail(&mut self) {
+    pub fn fail(&mut self) {
         if self.fate == Fate::Waiting && !self.skips_failures {
             (self.fate, self.has_failed) = (Fate::Refused, true);
         }
     }
 
     /// Whether the request was refused because one of its writes failed.
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.has_failed
     }
 

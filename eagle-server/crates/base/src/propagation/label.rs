@@ -10,10 +10,10 @@ pub const ID_BYTES: usize = 40;
 pub const SELECTED_AT: usize = 88;
 
 /// Offset of the byte that is 1 if the data lack a write of the primary.
-pub(crate) const INCOMPLETE_AT: usize = 116;
+pub const INCOMPLETE_AT: usize = 116;
 
 /// Whether this node has left out a write of its primary since its last full synchronisation.
-pub(crate) fn is_incomplete(label: &[u8; RING_LABEL_BYTES]) -> bool {
+pub fn is_incomplete(label: &[u8; RING_LABEL_BYTES]) -> bool {
     label[INCOMPLETE_AT] != 0
 }
 

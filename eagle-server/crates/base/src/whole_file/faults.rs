@@ -1,4 +1,4 @@
-//! System calls that fail when a test wants it. Outside tests of this crate none fails, and this compiles to nothing.
+//! System calls that fail when a test wants it. Without the feature `testing` none fails, and this compiles to nothing.
 
 use std::io;
 
@@ -13,11 +13,11 @@ pub enum Call {
     SyncFolder,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub use plan::{Failure, calls, fail};
 pub use plan::{is_killed, pass, pass_bytes};
 
-#[cfg(not(test))]
+#[cfg(not(any(test, feature = "testing")))]
 mod plan {
     use super::{Call, io};
 
@@ -41,7 +41,7 @@ mod plan {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 mod plan {
     use super::{Call, io};
     use std::cell::{Cell, RefCell};

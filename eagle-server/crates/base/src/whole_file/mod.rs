@@ -18,10 +18,10 @@
 
 pub mod disk;
 mod faults;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub mod power_cut;
 pub mod record;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use std::fs::{File, OpenOptions, Permissions};

@@ -7,10 +7,6 @@ use std::path::Path;
 
 /// The change that a system call makes.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(
-    not(test),
-    expect(dead_code, reason = "only who keeps a record looks at it")
-)]
 pub enum Change<'a> {
     Folder(&'a Path),
     Create(&'a Path),
@@ -22,20 +18,16 @@ pub enum Change<'a> {
 
 /// What is synced.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(
-    not(test),
-    expect(dead_code, reason = "only who keeps a record looks at it")
-)]
 pub enum SyncTarget<'a> {
     File(&'a File),
     Folder(&'a Path),
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub use kept::{Fault, Record, Site, Step};
 pub use kept::{change, sync};
 
-#[cfg(not(test))]
+#[cfg(not(any(test, feature = "testing")))]
 mod kept {
     use super::{Change, SyncTarget, io};
 
@@ -50,7 +42,7 @@ mod kept {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 mod kept {
     use super::{Change, File, Path, SyncTarget, io};
     use parking_lot::Mutex;
@@ -187,6 +179,8 @@ mod kept {
     fn kept_of(path: Option<&Path>, file: Option<&File>) -> Option<(Arc<Mutex<Kept>>, u64)> {
         let mut records = RECORDS.lock();
         records.retain(|kept| kept.strong_count() > 0);
+        // The server that the integration tests run has this code too, and keeps no record.
+        records.first()?;
         let inode = file.and_then(|file| file.metadata().ok()).map(inode);
         records.iter().filter_map(Weak::upgrade).find_map(|kept| {
             let number = {

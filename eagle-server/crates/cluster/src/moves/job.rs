@@ -78,7 +78,7 @@ pub struct Status {
     /// The import has failed only for a broken or slow connection, so the source may begin it again.
     pub may_resume: bool,
     /// The target claims the slots, and the claim is not settled yet.
-    pub(crate) is_claiming: bool,
+    pub is_claiming: bool,
     /// The phase after [`Phase::CleaningUp`].
     ends_as: Phase,
 }
@@ -96,9 +96,9 @@ pub struct Job {
     /// A thread has been started for this job.
     pub has_thread: AtomicBool,
     /// The peer supports confirmed claims: the target serves the slots only once its claim is confirmed.
-    pub(crate) peer_confirms: AtomicBool,
+    pub peer_confirms: AtomicBool,
     /// The source has said that it has no data on disk.
-    pub(crate) source_is_unsaved: AtomicBool,
+    pub source_is_unsaved: AtomicBool,
     /// Keeps writers of the slots waiting. It is kept here so that it outlasts the thread when the server shuts down.
     pub pause: Mutex<Option<SlotClaim>>,
 }
@@ -165,7 +165,7 @@ impl Job {
     }
 
     /// Calls `claim` unless the job is over. If that succeeds, only [`Job::end_claim`] can end the job.
-    pub(crate) fn begin_claim<E>(
+    pub fn begin_claim<E>(
         &self,
         claim: impl FnOnce() -> Result<(), E>,
     ) -> Option<Result<(), E>> {
@@ -176,7 +176,7 @@ impl Job {
     }
 
     /// Ends an import whose claim is settled.
-    pub(crate) fn end_claim(&self, is_confirmed: bool) {
+    pub fn end_claim(&self, is_confirmed: bool) {
         let mut status = self.status();
         status.is_claiming = false;
         if is_confirmed {

@@ -178,7 +178,7 @@ pub(super) async fn connect(
 }
 
 /// Sends one request and reads its short reply.
-pub(crate) async fn ask(
+pub async fn ask(
     stream: &mut Stream,
     input: &mut BytesMut,
     words: &[&[u8]],

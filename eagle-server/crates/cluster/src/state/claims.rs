@@ -130,6 +130,10 @@ impl ClusterState {
             let is_claimed = one.stage == Stage::Import && self.me().slots.intersects(&one.slots);
             if is_claimed {
                 self.add_claim(&one, Step::Made, 0);
+                if let Some(source) = self.lookup(&one.peer) {
+                    let source = self.node_mut(source);
+                    source.is_retiring = source.is_primary() && source.slot_count == 0;
+                }
             }
             if is_claimed || one.stage != Stage::Import {
                 self.moves.saved.moves.push(one);

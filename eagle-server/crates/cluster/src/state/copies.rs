@@ -54,14 +54,14 @@ impl ClusterState {
     }
 
     /// The marked slots that may have keys.
-    pub(crate) fn copies_in_use(&self) -> SlotSet {
+    pub fn copies_in_use(&self) -> SlotSet {
         let mut copies = self.copies().clone();
         copies.subtract(&self.moves.copies.emptied);
         copies
     }
 
     /// On a replica: the slots that its primary has announced.
-    pub(crate) fn announced_copies(&self) -> &SlotSet {
+    pub fn announced_copies(&self) -> &SlotSet {
         &self.moves.copies.announced
     }
 

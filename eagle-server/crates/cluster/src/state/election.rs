@@ -214,6 +214,8 @@ impl ClusterState {
         for slot in slots.iter() {
             self.assign_slot(slot, self.myself);
         }
+        // Redis 7.0 does not tell its shard, so the assignment may have looked like a move.
+        self.node_mut(primary).is_retiring = false;
         self.effect(Effect::BecomePrimary { flush: false });
         self.slots_changed();
         self.save(true);

@@ -48,6 +48,8 @@ pub(super) struct Node {
     pub replicas: Vec<NodeKey>,
     /// The primary that the node was seen to replace in a failover. That primary may have been forgotten since.
     pub succeeds: Option<NodeKey>,
+    /// Its last slot has gone to another shard, and no message of its own has shown that yet. It may still act as a voter.
+    pub is_retiring: bool,
     pub created_ms: u64,
     /// When the last handshake with it was completed.
     pub met_ms: u64,
@@ -88,6 +90,7 @@ impl Node {
             primary: None,
             replicas: Vec::new(),
             succeeds: None,
+            is_retiring: false,
             created_ms: now_ms,
             met_ms: 0,
             ping_sent_ms: 0,

@@ -149,6 +149,9 @@ impl ClusterState {
         let node = self.node_mut(key);
         node.data_received_ms = now_ms;
         node.offset = header.offset;
+        if node.is_retiring {
+            node.is_retiring = header.primary.is_none() && !header.slots.is_empty();
+        }
         let is_new = header.primary.is_none() && header.config_epoch > node.config_epoch;
         if is_new {
             self.learn_epoch(key, header.config_epoch, &header.slots);

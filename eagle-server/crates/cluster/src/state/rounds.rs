@@ -124,8 +124,11 @@ impl ClusterState {
     }
 
     /// Whether more than half of the voters have answered. This node counts if it is a voter.
+    ///
+    /// A primary whose last slot has moved counts until it has shown that it knows. Otherwise two such moves on the two sides
+    /// of a partition would leave each side with a majority of the voters that it counts.
     pub(super) fn poll_majority(&mut self, round: Round) -> bool {
-        let voters = self.nodes.iter().filter(|(_, node)| node.is_voter());
+        let voters = (self.nodes.iter()).filter(|(_, node)| node.is_voter() || node.is_retiring);
         let voters: Vec<NodeKey> = voters.map(|(key, _)| *key).collect();
         let mut answered = 0;
         for key in &voters {

@@ -67,7 +67,13 @@ impl SlotTable {
 impl ClusterState {
     /// Assigns a slot to a node, whoever had it.
     pub(super) fn assign_slot(&mut self, slot: u16, key: NodeKey) {
-        self.unassign_slot(slot);
+        if let Some(former) = self.unassign_slot(slot)
+            && self.node(former).slot_count == 0
+        {
+            let is_failover = self.node(key).succeeds == Some(former)
+                || self.shard_of(key) == self.shard_of(former);
+            self.node_mut(former).is_retiring = !is_failover && former != self.myself;
+        }
         self.slots.owners[usize::from(slot)] = Some(key);
         let node = self.node_mut(key);
         node.slots.insert(slot);

@@ -183,7 +183,7 @@ impl AppendLog {
     }
 
     /// Makes the writer sync the file, whatever the policy. [`OnDisk`] tells when the sync is done.
-    pub(crate) fn sync_soon(&self) {
+    pub fn sync_soon(&self) {
         self.is_sync_wanted.store(true, Relaxed);
         self.state.lock().writer.iter().for_each(Thread::unpark);
     }

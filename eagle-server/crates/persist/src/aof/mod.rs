@@ -41,7 +41,7 @@ mod log;
 mod on_disk;
 pub mod requests;
 mod rewrite;
-pub(crate) mod sum;
+pub mod sum;
 mod writer;
 
 pub mod form;

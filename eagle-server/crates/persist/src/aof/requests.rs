@@ -48,7 +48,7 @@ pub fn write_key(
 }
 
 /// Writes the requests that create a key, piece by piece.
-pub(crate) struct PieceWriter {
+pub struct PieceWriter {
     position: Position,
     stream: StreamPosition,
     /// The bytes of a string that are written, and the most to put into one request.
@@ -179,7 +179,7 @@ fn write_field_expiry(out: &mut Vec<u8>, key: &[u8], field: HashField<'_>) {
 }
 
 /// Requests that add many elements to one key.
-pub(crate) struct Many<'o> {
+pub struct Many<'o> {
     out: &'o mut Vec<u8>,
     verb: &'static [u8],
     key: &'o [u8],
@@ -190,7 +190,7 @@ pub(crate) struct Many<'o> {
 }
 
 impl<'o> Many<'o> {
-    pub(crate) fn new(out: &'o mut Vec<u8>, verb: &'static [u8], key: &'o [u8]) -> Many<'o> {
+    pub fn new(out: &'o mut Vec<u8>, verb: &'static [u8], key: &'o [u8]) -> Many<'o> {
         Many {
             out,
             verb,
@@ -201,7 +201,7 @@ impl<'o> Many<'o> {
         }
     }
 
-    pub(crate) fn add(&mut self, words: &[&[u8]]) {
+    pub fn add(&mut self, words: &[&[u8]]) {
         for word in words {
             self.bytes.extend_from_slice(word);
             self.ends.push(self.bytes.len());
@@ -213,7 +213,7 @@ impl<'o> Many<'o> {
     }
 
     /// Writes the pending request, if it has any elements.
-    pub(crate) fn end(&mut self) {
+    pub fn end(&mut self) {
         if self.count == 0 {
             return;
         }
@@ -230,12 +230,12 @@ impl<'o> Many<'o> {
     }
 }
 
-pub(crate) fn id_text(id: StreamId) -> Vec<u8> {
+pub fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
 /// Appends the requests for all that a stream has besides its entries.
-pub(crate) fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
+pub fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     StreamPosition::after_nodes().visit(stream, &mut Budget::unlimited(), |part| {
         write_stream_part(out, key, stream, part);
     });

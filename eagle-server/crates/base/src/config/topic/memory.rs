@@ -67,7 +67,7 @@ topic! {
     lazyfree_lazy_user_del: bool = false, "lazyfree-lazy-user-del", YesNo;
     /// FLUSHALL and FLUSHDB free in the background unless told otherwise.
     lazyfree_lazy_user_flush: bool = false, "lazyfree-lazy-user-flush", YesNo;
-    /// Defragment the pool while the server runs, see `eagle_server::background::defrag`.
+    /// Defragment the pool while the server runs.
     activedefrag: bool = false, "activedefrag", YesNo;
     active_defrag_ignore_bytes: u64 = 100 << 20, "active-defrag-ignore-bytes", memory(1, LONG_MAX);
     active_defrag_threshold_lower: u32 = 10, "active-defrag-threshold-lower", int(0, 1000);

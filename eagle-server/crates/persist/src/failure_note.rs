@@ -4,7 +4,6 @@
 //! when it is unmounted. Mounted again, it has a pool that looks as after kill -9. So an empty file in `/dev/shm` says so too.
 //! It lasts until the machine restarts, and after that no pool is trusted that was not closed.
 
-use crate::node::Node;
 use eagle_core::pmem::{self, OpenError, Summary};
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -16,9 +15,8 @@ use xxhash_rust::xxh3::xxh3_128;
 pub struct FailureNote(Option<PathBuf>);
 
 impl FailureNote {
-    /// The note for the pool of a node.
-    pub fn of(node: &Node) -> FailureNote {
-        let (pool, id) = (node.opened.0.path.as_ref(), node.keyspace.disk().pool_id());
+    /// The note of the pool that has this file, if any, and this ID.
+    pub fn of(pool: Option<&Path>, id: [u8; 16]) -> FailureNote {
         FailureNote(pool.map(|pool| path_of(pool, id)))
     }
 

@@ -1,0 +1,8 @@
+//! Work that no client asks for: periodic tasks, defragmentation, and the care of the pool's memory and disk.
+
+pub mod cron;
+mod defrag;
+mod give_back;
+mod memory_bound;
+mod pool_disk;
+mod read_ahead;

@@ -1,0 +1,5 @@
+//! The state that threads share when the pool is short of memory. `background` has the threads that act on it.
+
+pub mod eviction;
+pub mod pressure;
+pub mod release;

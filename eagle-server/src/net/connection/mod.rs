@@ -1,0 +1,15 @@
+//! One client connection: its buffers, the requests that it runs, and the task that serves it while it waits.
+
+pub(super) mod encrypted;
+pub(super) mod feeding;
+pub(super) mod follow_up;
+pub(super) mod idle;
+pub(super) mod parking;
+pub(super) mod process;
+pub(super) mod replies;
+pub(super) mod requests;
+pub(super) mod sizes;
+pub(super) mod state;
+pub(super) mod stream;
+pub(super) mod task;
+pub(super) mod turns;
