@@ -5,7 +5,6 @@
 //! instead, a test shows that it expects nothing that Redis does not do.
 #![forbid(unsafe_code)]
 
-mod reference;
 pub mod admin;
 pub mod binary;
 pub mod chains;
@@ -32,6 +31,7 @@ pub mod one_order;
 pub mod pages;
 pub mod peers;
 pub mod port;
+mod reference;
 pub mod replicas;
 pub mod reply;
 pub mod routed;
@@ -42,13 +42,13 @@ pub mod tls;
 pub mod tool;
 pub mod wait;
 
-pub use reference::Reference;
 pub use client::Client;
 pub use cluster::{Cluster, KEYS_OF_ALL};
 pub use folder::FolderCopy;
 pub use history::{Shape, Writer};
 pub use line::Line;
 pub use peers::Peer;
+pub use reference::Reference;
 pub use reply::Reply;
 pub use routed::RoutedClient;
 pub use server::{Kind, Launch, Server};

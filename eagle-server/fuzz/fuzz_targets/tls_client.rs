@@ -8,7 +8,7 @@ use eagle_server::config::{Config, Live};
 use eagle_server::tls::{Accepted, Acceptor, Handshake, LiveTls, Records};
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../src/tls/port/trial.rs"]
+#[path = "../../crates/tls/src/port/trial.rs"]
 mod trial;
 
 fuzz_target!(|input: &[u8]| trial::misbehave(input));

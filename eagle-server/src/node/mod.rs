@@ -431,17 +431,17 @@ pub struct Thread {
     pub worker: RefCell<Worker>,
     pub stats: Arc<WorkerStats>,
     pub migrate_sockets: Rc<RefCell<SocketCache>>,
-    /// Used instead of `worker` while a script holds that.
+    /// Used while a script holds `worker`.
     spare: OnceCell<RefCell<Worker>>,
     /// Idle connections. They are served while a slow script keeps this thread busy.
     pub parked: RefCell<Vec<Weak<dyn Parked>>>,
-    /// What the present request has read, if it reads several keys.
+    /// The slots that the present request has read, if it reads several keys.
     pub seen: ReadSet,
     /// The channel whose subscribers were last checked for disconnects, in the present batch of requests.
     asked_for: RefCell<Option<Box<[u8]>>>,
     /// When a request last had to wait for slots that another thread held for too long.
     pub slots_held_at: Cell<Option<Instant>>,
-    /// The part of this thread's waiting for locks that the statistics have, in nanoseconds.
+    /// How much of this thread's wait for locks is in the statistics already, in nanoseconds.
     pub waited_ns_counted: Cell<u64>,
     /// A slow script keeps this thread busy.
     pub stuck: Arc<AtomicBool>,
@@ -449,7 +449,7 @@ pub struct Thread {
     pub engines: script::Engines,
     /// Connections to other nodes for forwarded commands.
     pub proxy: Rc<Pool>,
-    /// What the present turn of a connection has changed, for clients in broadcast mode.
+    /// The keys that the present turn of a connection has changed, for clients in broadcast mode.
     pub turn: RefCell<TurnChanges>,
     /// The keys that this thread will evict next.
     pub candidates: RefCell<Candidates>,
@@ -563,7 +563,7 @@ impl Thread {
         let mut parked = self.parked.borrow_mut();
         if parked.len() == parked.capacity() {
             parked.retain(|other| other.strong_count() > 0);
-            // So that the next search comes only after as many more.
+            // Doubling the capacity puts off the next search for closed connections.
             let kept = parked.len();
             parked.reserve(kept);
         }

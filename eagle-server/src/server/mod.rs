@@ -11,14 +11,14 @@
 //! ```
 
 mod bus_error;
-mod service_manager;
-mod signals;
-pub mod startup;
 mod bus_listener;
 mod directives;
 mod new_node;
 mod process;
+mod service_manager;
 mod serving;
+mod signals;
+pub mod startup;
 
 use self::bus_listener::ClientsOf;
 use self::directives::follow_config;

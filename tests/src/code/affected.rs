@@ -15,25 +15,29 @@ const PARTS: &[(&str, &[&str])] = &[
     ("eagle-core/src/bits/", &["commands"]),
     ("eagle-core/src/resp/", &["commands"]),
     ("eagle-core/src/text/", &["commands"]),
-    ("eagle-server/src/acl/", &["commands"]),
-    ("eagle-server/src/admin/backup/", &["durability"]),
-    ("eagle-server/src/admin/cluster", &["cluster"]),
-    ("eagle-server/src/admin/moving/", &["durability"]),
-    ("eagle-server/src/cluster/", &["cluster"]),
+    ("eagle-server/crates/acl/src/", &["commands"]),
+    ("eagle-server/crates/admin/src/backup/", &["durability"]),
+    ("eagle-server/crates/admin/src/cluster", &["cluster"]),
+    ("eagle-server/crates/admin/src/moving/", &["durability"]),
+    ("eagle-server/crates/cluster/src/", &["cluster"]),
     ("eagle-server/src/command/family/cluster", &["cluster"]),
     ("eagle-server/src/command/family/", &["commands"]),
     ("eagle-server/src/command/notify/", &["commands"]),
     ("eagle-server/src/command/route/", &["cluster"]),
     ("eagle-server/src/command/service/", &["durability"]),
     ("eagle-server/src/command/source/", &["durability"]),
-    ("eagle-server/src/metrics/", &["commands", "durability"]),
+    (
+        "eagle-server/crates/metrics/src/",
+        &["commands", "durability"],
+    ),
     ("eagle-server/src/opening/", &["durability"]),
-    ("eagle-server/src/persist/", &["durability"]),
+    ("eagle-server/crates/persist/src/", &["durability"]),
+    ("eagle-server/crates/rdb/src/", &["commands", "durability"]),
     ("eagle-server/src/pubsub/", &["commands"]),
     ("eagle-server/src/repl/", &["durability"]),
-    ("eagle-server/src/script/", &["commands"]),
+    ("eagle-server/crates/script/src/", &["commands"]),
     ("eagle-server/src/tracking/", &["commands"]),
-    ("eagle-server/src/whole_file/", &["durability"]),
+    ("eagle-server/crates/base/src/whole_file/", &["durability"]),
 ];
 
 /// Files of Redis's suite for folders of `command/family` and `store` that are named otherwise.
@@ -125,6 +129,13 @@ fn by_file(file: &str) -> Vec<Call> {
         ["eagle-server", "docs", "clusters.md"] => vec![program("cluster", "local_cluster::")],
         [.., last] if last.ends_with(".md") => Vec::new(),
         ["eagle-core" | "eagle-server", "src", ..] => by_source(file, &parts),
+        ["eagle-server", "crates", _, "src", ..] => {
+            // The unit tests of an inner crate have no common prefix, and the server's use that crate.
+            let programs = programs_for(file).map(|name| program(name, ""));
+            programs
+                .chain([Call::Unit("eagle-server", String::new())])
+                .collect()
+        }
         ["tests", "src", ..] => {
             let everything = PROGRAMS.map(|name| program(name, ""));
             [Call::Unit("eagledb-tests", String::new())]
@@ -158,11 +169,7 @@ fn by_source(file: &str, parts: &[&str]) -> Vec<Call> {
         .chain([module])
         .map(|name| Call::Unit(layers.crate_dir, format!("{name}::")))
         .collect();
-    let programs = PARTS
-        .iter()
-        .find(|(prefix, _)| file.starts_with(prefix))
-        .map_or(&PROGRAMS[..], |(_, programs)| programs);
-    calls.extend(programs.iter().map(|name| program(name, "")));
+    calls.extend(programs_for(file).map(|name| program(name, "")));
     if let ["command", "family", family, ..] | ["store", family, ..] = parts[2..] {
         let family = family.trim_end_matches(".rs");
         let files = SUITE_FILES.iter().find(|(name, _)| *name == family);
@@ -171,6 +178,12 @@ fn by_source(file: &str, parts: &[&str]) -> Vec<Call> {
         calls.push(Call::Linked("scripts::".to_owned()));
     }
     calls
+}
+
+fn programs_for(file: &str) -> impl Iterator<Item = &'static str> {
+    let part = PARTS.iter().find(|(prefix, _)| file.starts_with(prefix));
+    let programs = part.map_or(&PROGRAMS[..], |(_, programs)| programs);
+    programs.iter().copied()
 }
 
 #[cfg(test)]
@@ -210,7 +223,7 @@ mod tests {
     fn parts_of_a_program_that_runs_whole_are_left_out() {
         let files = [
             "tests/tests/cluster/proxy.rs",
-            "eagle-server/src/cluster/route.rs",
+            "eagle-server/crates/cluster/src/route.rs",
         ];
         let both = lines(&files);
         assert!(both.contains(&"program cluster".to_owned()));

@@ -12,8 +12,8 @@ pub struct Layers {
     pub leaves: &'static [&'static str],
 }
 
-/// The layers of both crates.
-pub const CRATES: [Layers; 2] = [
+/// The layers inside the crates that have several. Cargo keeps the order of the crates themselves.
+pub const CRATES: [Layers; 3] = [
     Layers {
         crate_dir: "eagle-core",
         layers: &[
@@ -27,62 +27,38 @@ pub const CRATES: [Layers; 2] = [
     Layers {
         crate_dir: "eagle-server",
         layers: &[
-            &["startup"],
-            &["server", "admin"],
-            &[
-                "bus_error",
-                "cron",
-                "defrag",
-                "give_back",
-                "memory_bound",
-                "opening",
-                "pool_disk",
-                "read_ahead",
-                "reconfigure",
-                "exposition",
-                "service_manager",
-                "signals",
-            ],
+            &["released", "server"],
+            &["background", "exposition"],
+            &["opening"],
             &["net"],
             &["command"],
             &["node"],
-            &[
-                "cluster", "paging", "persist", "pubsub", "repl", "script", "session", "socket",
-                "tracking",
-            ],
-            &["acl"],
-            &["affinity", "oom_score", "proc_title"],
-            &["metrics"],
-            &["tls"],
+            &["pubsub", "repl", "tracking"],
+            &["session"],
+            &["memory"],
+        ],
+        leaves: &["memory"],
+    },
+    Layers {
+        crate_dir: "eagle-server/crates/base",
+        layers: &[
+            &["process"],
             &["config"],
             &[
                 "clock",
-                "debug_sleep",
-                "eviction",
                 "log",
-                "memory_release",
                 "ordered",
-                "pressure",
                 "propagation",
                 "shared",
-                "shutdown",
-                "reference",
-                "spare_time",
                 "whole_file",
             ],
         ],
         leaves: &[
             "clock",
-            "debug_sleep",
-            "eviction",
             "log",
-            "memory_release",
             "ordered",
-            "pressure",
             "propagation",
             "shared",
-            "shutdown",
-            "spare_time",
             "whole_file",
         ],
     },

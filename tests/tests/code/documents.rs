@@ -8,12 +8,17 @@ use eagledb_tests::code::sources::{files_with_ending, sources};
 use eagledb_tests::pages::{CHECKED_PAGES, Mark};
 
 /// Folders in which a path of a document may begin: crates and their sources are left out where the context names them.
-const BASES: [&str; 8] = [
+const BASES: [&str; 13] = [
     "",
     "eagle-core",
     "eagle-core/src",
     "eagle-core/src/store",
     "eagle-server",
+    "eagle-server/crates",
+    "eagle-server/crates/base/src",
+    "eagle-server/crates/cluster",
+    "eagle-server/crates/cluster/src",
+    "eagle-server/crates/persist/src",
     "eagle-server/src",
     "eagle-server/src/command",
     "tests",

@@ -1,9 +1,9 @@
 //! `eagledb pool check FILE`, `eagledb pool log FILE`.
 
 use clap::Subcommand;
+use eagle_base::process::boot_id;
 use eagle_base::propagation;
 use eagle_core::store;
-use eagle_base::process::boot_id;
 use eagle_persist::failure_note::FailureNote;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

@@ -2,11 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-pub mod transfer;
-pub mod failure_note;
 pub mod aof;
 mod backlog;
 pub mod encoder;
+pub mod failure_note;
 mod large_key;
 pub mod lineage;
 pub mod load;
@@ -18,6 +17,7 @@ mod sink;
 pub mod snapshot;
 mod spool;
 mod staged;
+pub mod transfer;
 
 pub use loading::Loading;
 pub use saving::Saving;

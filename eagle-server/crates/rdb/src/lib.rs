@@ -10,7 +10,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod pieces;
 pub mod array;
 pub mod convert;
 pub mod crc64;
@@ -33,6 +32,7 @@ mod older_stream;
 pub mod packed_string;
 pub mod piece_reader;
 pub mod piece_writer;
+pub mod pieces;
 pub mod read_error;
 pub mod reader;
 pub mod stream;

@@ -6,8 +6,8 @@ use super::syntax::{self, Argument, ArgumentKind};
 use super::table::{Entry, table};
 use eagle_base::config::Dialect;
 use eagle_core::resp::{Protocol, Writer};
-use eagledb_tests::Reply;
 use eagledb_tests::Reference;
+use eagledb_tests::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Map = BTreeMap<String, Reply>;

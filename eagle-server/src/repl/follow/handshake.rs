@@ -2,8 +2,8 @@
 
 use super::wire::Wire;
 use eagle_core::resp::{Reply, ReplyLimits};
-use std::io::{self, ErrorKind};
 pub use eagle_persist::transfer::AS_VALKEY;
+use std::io::{self, ErrorKind};
 
 /// What this node tells its primary about itself.
 pub struct Introduction<'a> {

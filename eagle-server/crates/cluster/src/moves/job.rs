@@ -165,10 +165,7 @@ impl Job {
     }
 
     /// Calls `claim` unless the job is over. If that succeeds, only [`Job::end_claim`] can end the job.
-    pub fn begin_claim<E>(
-        &self,
-        claim: impl FnOnce() -> Result<(), E>,
-    ) -> Option<Result<(), E>> {
+    pub fn begin_claim<E>(&self, claim: impl FnOnce() -> Result<(), E>) -> Option<Result<(), E>> {
         let mut status = self.status();
         let claimed = (!self.is_over()).then(claim)?;
         status.is_claiming = claimed.is_ok();

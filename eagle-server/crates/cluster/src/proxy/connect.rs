@@ -178,11 +178,7 @@ pub(super) async fn connect(
 }
 
 /// Sends one request and reads its short reply.
-pub async fn ask(
-    stream: &mut Stream,
-    input: &mut BytesMut,
-    words: &[&[u8]],
-) -> io::Result<Bytes> {
+pub async fn ask(stream: &mut Stream, input: &mut BytesMut, words: &[&[u8]]) -> io::Result<Bytes> {
     say(stream, &encode(words)).await?;
     hear(stream, input).await
 }

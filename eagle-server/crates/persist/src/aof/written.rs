@@ -205,9 +205,8 @@ pub(super) fn written_from(mut file: &[u8], mut stream: &[u8]) -> Option<(usize,
     let len = stream.len();
     let mut is_whole = true;
     let is = |words: &[&[u8]], names: &[&str]| {
-        names
-            .iter()
-            .any(|name| words[0].eq_ignore_ascii_case(name.as_bytes()))
+        let first = words.first().copied().unwrap_or_default();
+        (names.iter()).any(|name| first.eq_ignore_ascii_case(name.as_bytes()))
     };
     while !file.is_empty() {
         if file[0] == b'#' {
@@ -360,6 +359,11 @@ mod tests {
     use eagle_core::store::PoolOptions;
     use std::fs::{self, OpenOptions};
     use std::io::Write;
+
+    #[test]
+    fn an_empty_request_in_the_file_is_not_from_the_writer() {
+        assert_eq!(written_from(b"*0\r\n", b"*1\r\n$4\r\nEXEC\r\n"), None);
+    }
 
     /// A pool with a log ring, and a folder with a base and an incremental file.
     struct Bench {

@@ -54,7 +54,7 @@ topic! {
     /// Minutes after which the access counter is decremented; 0 never.
     lfu_decay_time: u32 = 1, "lfu-decay-time", int(0, INT_MAX);
     /// In Redis, the effort of the periodic search for expired keys, 1 to 10. Stored but not used.
-    active_expire_effort: u32 = 1, "active-expire-effort", int(1, 10);
+    active_expire_effort: u32 = 1, "active-expire-effort", int(1, 10), INERT;
     /// Neither expire nor evict keys, because a tool copies another server's data and changes to this one.
     import_mode: bool = false, "import-mode", YesNo, LATER;
     /// Free evicted values in the background.

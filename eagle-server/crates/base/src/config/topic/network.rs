@@ -25,7 +25,7 @@ topic! {
     /// Source address of outgoing connections; empty leaves it to the kernel.
     bind_source_addr: String = String::new(), "bind-source-addr", TEXT;
     /// In Redis, the `SO_MARK` of listening sockets; 0 sets none. Stored but not used.
-    socket_mark_id: u32 = 0, "socket-mark-id", int(0, u32::MAX as i128), IMMUTABLE;
+    socket_mark_id: u32 = 0, "socket-mark-id", int(0, u32::MAX as i128), IMMUTABLE, INERT;
     /// Refuse clients from other hosts as long as the default user has no password.
     protected_mode: bool = true, "protected-mode", YesNo;
     /// Port of the metrics and health pages; 0 serves none.

@@ -157,17 +157,17 @@ topic! {
     proc_title_template: String = "{title} {listen-addr} {server-mode}".to_owned(),
         "proc-title-template", Text { check: check_title_template };
     /// In Redis, logs a report when the process is ended by a fault. Stored but not used.
-    crash_log_enabled: bool = true, "crash-log-enabled", YesNo;
+    crash_log_enabled: bool = true, "crash-log-enabled", YesNo, INERT;
     /// Adjust the kernel's out-of-memory score.
     oom_score_adj: OomScoreAdjust = OomScoreAdjust::Off, "oom-score-adj", OneOf;
     /// Scores as primary, as replica and of background children.
     oom_score_adj_values: [i32; 3] = [0, 200, 800], "oom-score-adj-values", OomScores;
     /// In Redis, keeps transparent huge pages off the process's private memory. Stored but not used.
-    disable_thp: bool = true, "disable-thp", YesNo, IMMUTABLE;
+    disable_thp: bool = true, "disable-thp", YesNo, IMMUTABLE, INERT;
     /// Runs of the periodic work per second, 1 to 500; other values are clamped to this range.
     hz: u32 = 10, "hz", int(0, INT_MAX);
     /// In Redis, runs the periodic work more often when there are many clients. Stored but not used.
-    dynamic_hz: bool = true, "dynamic-hz", YesNo;
+    dynamic_hz: bool = true, "dynamic-hz", YesNo, INERT;
     /// Milliseconds after which a script may be killed and other clients are answered BUSY; 0 never.
     busy_reply_threshold: u64 = 5000, "busy-reply-threshold" | "lua-time-limit", int(0, LONG_MAX);
     /// Seconds SHUTDOWN waits for replicas to catch up.
