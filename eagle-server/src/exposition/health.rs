@@ -5,7 +5,7 @@ use crate::metrics::export::{Exposition, MetricKind};
 use crate::metrics::health::{DiskSpace, Judgement, Level, Reason};
 use crate::node::Node;
 
-/// The judgement, also while there is no node yet.
+/// The health verdict; "starting" while there is no node yet.
 pub(super) fn judge(node: Option<&Node>) -> Judgement {
     let starting = || Judgement {
         findings: vec![health::starting(None)],

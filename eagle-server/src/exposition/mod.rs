@@ -30,7 +30,7 @@ pub struct Exposed {
 }
 
 impl Exposed {
-    /// Ends them. Then they hold the node no more.
+    /// Ends the threads, which releases their references to the node.
     pub fn join(self) {
         self.monitoring.join();
         self.recorder.join();

@@ -1,8 +1,9 @@
-//! A note outside of the pool's disk that this disk has failed to write.
+//! A marker file, outside the pool's disk, which records that this disk has failed a write.
 //!
-//! The pool notes that in its superblock. But a file system that has shut down stores nothing, and discards all changed pages
-//! when it is unmounted. Mounted again, it has a pool that looks as after kill -9. So an empty file in `/dev/shm` says so too.
-//! It lasts until the machine restarts, and after that no pool is trusted that was not closed.
+//! The pool records the failure in its superblock. But a file system that has shut down stores nothing, and discards
+//! all dirty pages when it is unmounted. After a remount, the pool looks as it would after kill -9. So an empty file in
+//! `/dev/shm` records the failure too. That file lasts until a reboot, after which only cleanly closed pools are
+//! trusted.
 
 use crate::node::Node;
 use eagle_core::pmem::{self, OpenError, Summary};
@@ -32,7 +33,7 @@ impl FailureNote {
         }
     }
 
-    /// Takes that back.
+    /// Removes the note.
     pub fn remove(&self) {
         if let Some(path) = &self.0 {
             let _ = fs::remove_file(path);
@@ -45,7 +46,7 @@ impl FailureNote {
             return Ok(());
         };
         let path = path_of(pool, summary.id);
-        // Every user may create files there.
+        // Any user may create files in `/dev/shm`, so accept only a note of the server's own user.
         let user = rustix::process::geteuid().as_raw();
         if (path.symlink_metadata()).is_ok_and(|note| note.uid() == user) {
             pmem::distrust(pool)?;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The pool holds every acknowledged write, so it wins over files that it wrote itself or was loaded from. Any other
-//! file, even an earlier snapshot of the same pool, was put there by somebody who wants that data. Then the pool is
+//! file, even an earlier snapshot of the same pool, was put there by an operator who wants its data. Then the pool is
 //! renamed, never deleted, and a new one is filled from the file.
 
 mod append_only;
@@ -77,7 +77,7 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
     if keyspace.origin() == LOADING {
         let ((empty, made), aside) = reopen(keyspace, "partial")?;
         (keyspace, report) = (empty, made);
-        // It holds part of a file that still exists.
+        // The old pool holds only part of a file that still exists, so it can be deleted.
         std::fs::remove_file(&aside)
             .map_err(|error| format!("Can't remove {}: {error}", aside.display()))?;
         tracing::warn!("A file was being loaded when the server ended; it is loaded anew");
@@ -112,8 +112,8 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
     if let Some(files) = files {
         if !is_new && files.are_held(&keyspace, &report, used_at_ns)? {
             if is_own == Some(false) {
-                // Do not mark the file as known: whoever put it there can still have it loaded, by turning
-                // `appendonly` off.
+                // Do not mark the snapshot as known: the operator can still have it loaded, by turning `appendonly`
+                // off.
                 is_followed = false;
                 tracing::warn!(
                     "{} is not the last snapshot of this pool, and is not loaded: appendonly is on, and there are \
@@ -261,7 +261,7 @@ fn pool_size(settings: &Config) -> u64 {
     addressable(medium.clamp(BYTES_MIN, BYTES_MAX))
 }
 
-/// The ID of this boot of the machine; all zero if unknown, which never counts as the same boot.
+/// The ID of this boot of the machine; random if unknown, so that it never counts as the same boot.
 pub(crate) fn boot_id() -> [u8; 16] {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
@@ -297,7 +297,7 @@ fn log_opened(report: &OpenReport, took_ms: u128) {
     }
 }
 
-/// Says what the pool lies on, and what it survives there.
+/// Logs the pool's medium, and which failures the pool survives on it.
 fn log_medium(medium: MediumKind) {
     let (place, survives) = match medium {
         MediumKind::File => ("a disk", "a crash of the server and an orderly reboot"),

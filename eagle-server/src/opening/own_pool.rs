@@ -1,14 +1,15 @@
-//! Which pool is a server's own, where several servers share a folder.
+//! Finds a server's own pool when several servers share a directory.
 //!
-//! Redis lets them, if their files have different names. So a pool is named after the snapshot file beside it
-//! ([`pool_beside`]), and only `dump.rdb` goes with `eagle.pool`. Versions up to commit 8ddd1da call each pool `eagle.pool`.
-//! Such a pool has noted which snapshot file is its own, so at the first start it gets the name that goes with that file:
+//! Redis allows that if their files have different names. So a pool is named after the snapshot file beside it
+//! ([`pool_beside`]), and only `dump.rdb` goes with `eagle.pool`. Versions up to commit 8ddd1da call each pool
+//! `eagle.pool`. Such a pool has recorded which snapshot file is its own, so the first start renames it to match that
+//! file:
 //!
 //! | `eagle.pool` has noted | the server with another file | the server with `dump.rdb` |
 //! |---|---|---|
 //! | this server's file | takes it over | opens it |
-//! | the file of another server, which is there | leaves it | renames it for that server |
-//! | an unknown file, as the folder was moved | takes it over if it is of such a version | opens it |
+//! | the existing file of another server | leaves it | renames it for that server |
+//! | an unknown file, as the directory was moved | takes it over if an old version wrote it | opens it |
 
 use crate::command::saving;
 use crate::config::Config;
@@ -30,7 +31,7 @@ pub fn take_over(settings: &Config) -> Result<(), String> {
     if own != common && own.exists() {
         return Ok(());
     }
-    // If it cannot be read, opening it gives the reason, or it is not this server's.
+    // If the pool is unreadable, opening it reports why, unless it belongs to another server.
     let Ok(Some(found)) = Summary::read(&common) else {
         return Ok(());
     };
@@ -59,7 +60,7 @@ fn is_mine(found: &Summary, folder: &Path, snapshot: &Path) -> bool {
     is_place(place, snapshot) || (!found.knows_file && !is_others())
 }
 
-/// The new name of the pool `found` if it is of an older version, and of another server than that of `snapshot`.
+/// The new name for the pool `found`, if an older version wrote it and its snapshot file is not `snapshot`.
 fn owner_of(found: &Summary, folder: &Path, snapshot: &Path) -> Option<PathBuf> {
     let [place, ..] = found.left;
     if found.knows_file || is_place(place, snapshot) {
@@ -69,7 +70,7 @@ fn owner_of(found: &Summary, folder: &Path, snapshot: &Path) -> Option<PathBuf> 
     Some(folder.join(pool_beside(&owner)))
 }
 
-/// The name of the file in this folder that a pool has noted as its own snapshot.
+/// The name of the file in `folder` that a pool has recorded as its own snapshot.
 fn file_at(place: u64, folder: &Path) -> Option<String> {
     let entries = folder.read_dir().ok()?.flatten();
     let mut names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -85,7 +86,7 @@ fn rename(common: &Path, to: &Path) -> Result<(), String> {
             );
             Ok(())
         }
-        // Another server has been faster.
+        // Another server has renamed the pool first.
         Err(OpenError::Io { error, .. })
             if matches!(
                 error.kind(),

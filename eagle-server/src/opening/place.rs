@@ -1,10 +1,10 @@
-//! Whether the keyspace can have a pool file where it should be.
+//! Checks whether the server may create or open its pool file.
 //!
-//! | the server may not write there, and | |
+//! | the server may not write the pool file, and | result |
 //! |---|---|
 //! | there is a pool | it does not start: the pool may have data, and an empty server would hide that |
 //! | `save`, `appendonly` or a `pool-path` of its own ask for data on the disk | it does not start |
-//! | nothing does: it is a pure cache | the keyspace is in memory alone, as that of redis-server, and the log says so |
+//! | no directive does: it is a pure cache | the keyspace is only in memory, as in redis-server, and the log says so |
 
 use crate::config::topic::pool_beside;
 use crate::config::{Config, Live};
@@ -34,7 +34,7 @@ pub fn settle_place(config: &Live) -> Result<(), String> {
     }
     let error = match access(folder, Access::WRITE_OK | Access::EXEC_OK) {
         Err(error @ (Errno::ACCESS | Errno::PERM | Errno::ROFS)) => error,
-        // Whatever else is wrong is found when the pool is made.
+        // Other errors are reported when the pool is created.
         _ => return Ok(()),
     };
     let cause = cause(folder, error);
@@ -74,11 +74,11 @@ fn wants_disk(settings: &Config) -> Option<&'static str> {
 }
 
 fn access(path: &Path, access: Access) -> Result<(), Errno> {
-    // The user that counts for opening files may be another one than the one who started the server.
+    // Check for the effective user, who may differ from the user who started the server.
     accessat(CWD, path, access, AtFlags::EACCESS)
 }
 
-/// The error and, if it is about rights, whose file it is.
+/// The error text; for a permission error, with the file's owner and the server's user.
 fn cause(path: &Path, error: Errno) -> String {
     let text = crate::config::special::os_error_text(&error.into());
     match path.metadata() {

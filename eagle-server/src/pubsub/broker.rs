@@ -1,7 +1,7 @@
 //! Pub/sub: which clients subscribe to which channels, and delivering messages to them.
 //!
-//! Channels are sharded by a hash of their name, shard channels by their slot. Patterns are in one list, as every
-//! message is compared with all of them.
+//! Channels and shard channels are sharded by a hash of their name. Patterns are in one list, as every message is
+//! compared with all of them.
 //!
 //! One thread at a time may publish, subscribe or unsubscribe: it holds the publish lock. So on this node
 //!
@@ -69,7 +69,7 @@ impl Broker {
         self.channels.len() == 0 && self.pattern_count() == 0
     }
 
-    /// As released versions name `lock`.
+    /// The name of `lock` in released versions.
     #[doc(hidden)]
     pub fn turn(&self) -> PublishGuard<'_> {
         self.lock()
@@ -109,7 +109,7 @@ impl Broker {
     pub fn subscribe(&self, client: &Arc<ClientInfo>, topic: Topic, name: &[u8]) -> usize {
         let _guard = self.lock();
         let mut topics = client.subscriptions.lock();
-        // A client that is being closed has left the lists, or will once this lock is free. Nobody would remove it
+        // Do not add a killed client: it has left the lists, or will once this lock is free, and would never be removed
         // again.
         if !client.is_killed() && topics.add(topic, name) {
             match topic {
@@ -282,7 +282,7 @@ impl PublishGuard<'_> {
         self.publish_among(channel, payload, |_| true, to)
     }
 
-    /// The same, but only clients that `are_meant` get it.
+    /// Like `publish`, but only clients for which `are_meant` is true get the message.
     pub fn publish_among(
         &self,
         channel: &[u8],

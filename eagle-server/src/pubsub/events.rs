@@ -1,8 +1,8 @@
-//! Keyspace events as messages, and who hears them.
+//! Keyspace events as pub/sub messages, and which clients get them.
 //!
-//! Only the node that has a key sends its events. A client to which the cluster is one server hears those of all nodes: this node
-//! listens there for it, by its [relay](crate::cluster::proxy::Relay). One that lives in a [namespace](crate::cluster::Namespace)
-//! hears of the keys in there alone, by the names that it knows.
+//! Only the node that has a key sends its events. A client that sees the cluster as one server gets the events of all
+//! nodes: this node subscribes at the others for it, through its [relay](crate::cluster::proxy::Relay). A client in a
+//! [namespace](crate::cluster::Namespace) gets only the events of that namespace's keys, without the prefix.
 
 use super::message::Topic;
 use super::{PublishGuard, Receipt};
@@ -60,7 +60,7 @@ pub fn events_meant(topic: Topic, names: &[&[u8]]) -> Vec<EventChannel> {
     EventChannel::ALL.into_iter().filter(is_meant).collect()
 }
 
-/// What has happened to a key.
+/// A keyspace event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyEvent<'e> {
     pub kind: EventChannel,
@@ -71,7 +71,7 @@ pub struct KeyEvent<'e> {
 }
 
 impl<'e> KeyEvent<'e> {
-    /// The event that such a message tells of.
+    /// Parses the channel and payload of an event message.
     pub fn parse(channel: &'e [u8], payload: &'e [u8]) -> Option<KeyEvent<'e>> {
         let (kind, rest) = EventChannel::ALL.into_iter().find_map(|kind| {
             let rest = channel.strip_prefix(kind.prefix().as_bytes())?;
@@ -121,7 +121,7 @@ impl PublishGuard<'_> {
     }
 }
 
-/// Clients that are told of something that happens at other nodes, by their ids.
+/// The clients that get events or invalidations from other nodes, by their ids.
 #[derive(Default)]
 pub struct RemoteListeners(Mutex<HashMap<u64, Weak<ClientInfo>>>);
 
@@ -133,7 +133,7 @@ impl RemoteListeners {
             .or_insert_with(|| Arc::downgrade(client));
     }
 
-    /// Forgets those that have left, or do not hear any more. Returns whether any are left.
+    /// Forgets the clients that have disconnected, or for which `hears` is false. Returns whether any are left.
     pub fn keep(&self, mut hears: impl FnMut(&ClientInfo) -> bool) -> bool {
         let mut clients = self.0.lock();
         clients.retain(|_, client| client.upgrade().is_some_and(|client| hears(&client)));
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(KeyEvent::parse(b"news", b""), None);
     }
 
-    /// Nobody may learn of keys outside of his namespace, and only who asked for it hears of other nodes.
+    /// No client may learn of keys outside its namespace, and only clients that asked for them get other nodes' events.
     #[test]
     fn each_client_hears_what_concerns_it() {
         let broker = Broker::default();

@@ -43,10 +43,10 @@ impl Confirmation {
     }
 }
 
-/// A message for many clients, encoded once for each way to write it. Those who live in the namespace of its channel get the names
-/// that they know.
+/// A message for many clients, encoded once for each protocol and form of names. Clients in the channel's namespace get
+/// the names without its prefix.
 pub(super) struct NamedMessage<'c, F> {
-    /// What the names of the channel's namespace begin with, if it has one.
+    /// The prefix of the channel's namespace, if it has one.
     prefix: Option<&'c [u8]>,
     write: F,
     encoded: [Option<Bytes>; 4],
@@ -78,7 +78,7 @@ impl<'c, F: Fn(&mut Writer, Said<'_>)> NamedMessage<'c, F> {
     }
 }
 
-/// Leaves out of names what those of the client's namespace begin with.
+/// Strips the prefix of the client's namespace from names.
 pub(super) struct Said<'c>(&'c [u8]);
 
 impl Said<'_> {

@@ -8,6 +8,6 @@ pub use broker::{Broker, PublishGuard, Receipt};
 pub use events::{EventChannel, KeyEvent, RemoteListeners, events_meant};
 pub use message::{Confirmation, Topic};
 
-// As released versions name it.
+// The name in released versions.
 #[doc(hidden)]
 pub use broker::PublishGuard as Turn;

@@ -7,20 +7,20 @@ use std::time::Instant;
 /// The arguments of FAILOVER.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Handover {
-    /// The replica that must take over; otherwise the first one that has everything.
+    /// The replica that must take over; otherwise the first one that has caught up.
     pub target: Option<PrimaryAddress>,
     /// When to give up, or to force the failover.
     pub until: Option<Instant>,
-    /// At the end of the time, the target takes over even if it lacks some data.
+    /// At the timeout, the target takes over even if it has not caught up.
     pub is_forced: bool,
 }
 
-/// How far it is.
+/// The phase of a failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum HandoverPhase {
     #[default]
     None,
-    /// Writes are paused until the replica has everything.
+    /// Writes are paused until the replica has caught up.
     Waiting,
     /// This node now follows the replica, which becomes the primary.
     InProgress,
@@ -51,7 +51,7 @@ impl Failover {
             .map_or(HandoverPhase::None, |(_, phase)| *phase)
     }
 
-    /// The failover that still waits for a replica to have everything, if any.
+    /// The failover that still waits for a replica to catch up, if any.
     pub fn waiting(&self) -> Option<Handover> {
         let present = self.present.lock();
         let (handover, phase) = present.as_ref()?;

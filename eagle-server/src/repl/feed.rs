@@ -49,9 +49,9 @@ pub struct Feed {
     out: BytesMut,
     /// The stream waits until the replica confirms that it has the snapshot.
     awaits_ack: bool,
-    /// The stream position when the replica started to fall behind. What waits up to there does not count against its
-    /// output limit, even one record that is longer than the limit. Otherwise the replica would be disconnected, come
-    /// back, and be disconnected again.
+    /// The stream position when the replica started to fall behind. Unsent bytes up to that position do not count
+    /// against its output limit, even one record that is longer than the limit. Otherwise the replica would be
+    /// disconnected, reconnect, and be disconnected again.
     spared_to: Option<u64>,
 }
 
@@ -86,7 +86,7 @@ impl Feed {
         self.socket = Some(Arc::new(socket));
     }
 
-    /// What is sent by the socket that was [lent](Self::lend) goes through these records, if there are any.
+    /// Sets the TLS session, if any, that encrypts the bytes for the [lent](Self::lend) socket.
     pub fn encrypt_by(&mut self, tls: Option<Arc<Records>>) {
         self.tls = tls;
     }
@@ -103,8 +103,8 @@ impl Feed {
         self.replica().note_taken(unix_ms() / 1000, more_wait);
     }
 
-    /// Prepares more bytes, if there are any; otherwise the task will be woken when there are. Returns the number of bytes
-    /// that it has sent already. After an error, close the connection.
+    /// Prepares more bytes, if there are any; otherwise the task will be woken when there are. Returns the number of
+    /// bytes sent directly to the socket. After an error, close the connection.
     pub fn fill(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
         if self.out.len() < OUT_BYTES {
             self.fill_from_transfer()?;
@@ -127,8 +127,8 @@ impl Feed {
         Ok(sent)
     }
 
-    /// Sends the stream if the replica is in step or can be now. If not, prepares the next part of it. Returns the number
-    /// of bytes sent.
+    /// Sends the stream directly if the replica is in step, or close enough to get in step. Otherwise buffers the next
+    /// part. Returns the number of bytes sent.
     fn fill_from_stream(&mut self, cx: &mut Context<'_>) -> io::Result<usize> {
         let mut unsent = self.membership.replica.unsent.lock();
         let mut sent = 0;
@@ -194,8 +194,8 @@ impl Feed {
         Ok(())
     }
 
-    /// Bytes of the stream that the replica has not taken yet. Those of the snapshot do not count against its output limit:
-    /// one value alone may be longer, and whoever writes the snapshot waits for the replica anyway.
+    /// Bytes of the stream that the replica has not taken yet. Those of the snapshot do not count against its output
+    /// limit: one value alone may be longer, and the snapshot thread waits for the replica anyway.
     fn waiting_bytes(&self) -> u64 {
         let prepared = match self.is_streaming() {
             true => self.out.len() as u64,

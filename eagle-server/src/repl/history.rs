@@ -22,9 +22,9 @@
 //! A replica has its primary's history: same ID, same bytes, same positions. When it is promoted, it continues under
 //! a new ID and remembers up to where both are the same.
 //!
-//! A primary takes a new ID at each start, in the same way. Its folder may be an old copy that was put back, or a clone of
-//! one that is in use elsewhere. Then other bytes follow under the old ID than replicas already have. With a new ID, a
-//! replica continues only if this very pool has all that the replica has. So one ID never names two streams.
+//! A primary takes a new ID at each start, in the same way. Its directory may be a restored old copy, or a clone of one
+//! that is in use elsewhere. Under the old ID it would then write different bytes than replicas already have. With a
+//! new ID, a replica continues only if this pool has all of the replica's stream. So one ID never names two streams.
 
 use crate::persist::load::StreamPosition;
 use crate::propagation::LabelWord;
@@ -102,8 +102,8 @@ impl Identity {
     /// The same history under a new ID, after `head` bytes.
     fn renamed(&self, id: String, head: u64) -> Identity {
         let end = |name: &Option<(String, u64)>| name.as_ref().map(|(_, end)| *end);
-        // If nothing was written under the previous ID, the one before it is of more use: after several starts in a
-        // row, that is the one that replicas know.
+        // If nothing was written under the previous ID, keep the one before it: after several restarts in a row, that
+        // is the ID that replicas know.
         let is_unused = end(&self.before) == end(&self.earlier);
         let earlier = if is_unused {
             &self.earlier
@@ -190,8 +190,8 @@ impl History {
         self.identity()
     }
 
-    /// The ID by which a primary may know the stream up to `head`, its present end. It is the previous one if this node
-    /// was started as a primary and nobody has followed it or written to it: so it was replaced while it was down.
+    /// The ID to send in PSYNC for the stream up to `head`, its present end. This is the previous ID if this node
+    /// started as a primary and has had no replica and no write since, as when it was failed over while it was down.
     pub fn known_as(&self, head: u64) -> String {
         let identity = self.identity();
         let is_untold = self.is_untold.load(Relaxed);
@@ -241,7 +241,7 @@ impl History {
         keyspace.set_ring_label(guard, &label)
     }
 
-    /// As released versions name `become_primary`.
+    /// The name of `become_primary` in released versions.
     #[doc(hidden)]
     pub fn take_over(&self, keyspace: &Keyspace, guard: &Guard) {
         self.become_primary(keyspace, guard);
@@ -261,7 +261,7 @@ impl History {
         keyspace.forget_ring_state();
     }
 
-    /// A start as a primary: what this pool has so far goes on under a new ID. Without a ring, nothing can go on.
+    /// For a start as a primary: the pool's stream continues under a new ID. Without a ring, no replica can continue.
     pub fn begin(&self, keyspace: &Keyspace) {
         let guard = keyspace.pin();
         if keyspace.ring_is_on() {
@@ -318,8 +318,8 @@ impl History {
         let _ = keyspace.set_ring_label(guard, &identity.encode());
     }
 
-    /// Keeps as many bytes of the stream as `wanted` returns, or none. Call it without any slot locked. `wanted` is
-    /// called under the lock: an older answer, from before a replica came, might remove the ring that the replica
+    /// Sizes the ring to as many bytes as `wanted` returns, or removes it. Call it without any slot locked. `wanted` is
+    /// called under the lock: a stale result, from before a replica connected, might remove the ring that the replica
     /// reads.
     pub fn keep(&self, keyspace: &Keyspace, wanted: impl FnOnce() -> Option<u64>) {
         let _turn = self.keeping.lock();

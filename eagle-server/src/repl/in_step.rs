@@ -1,16 +1,16 @@
 //! Replicas that are *in step*: their sockets have taken all of the stream so far.
 //!
-//! Before a thread sends replies, it sends these replicas what is new in the stream ([`Replicas::send`]). So when a
+//! Before a thread sends replies, it sends these replicas the new bytes of the stream ([`Replicas::send`]). So when a
 //! client has its reply, the write is with the kernel, which delivers it even if this process is killed at that moment.
-//! Nobody waits for a replica to answer, or for one whose socket is full.
+//! No thread waits for a replica's acknowledgement, or for a replica whose socket is full.
 //!
 //! ```text
 //!   behind: its task sends  ------- little is left to send -------------->  in step: whoever replies sends
 //!                           <--- its socket is full, or much comes at once ---
 //! ```
 //!
-//! Some changes are followed by no reply, such as those of active expiry. The [thread](super::replicas) that looks after
-//! slow replicas notices them, and has the task send them.
+//! Some changes are followed by no reply, such as those of active expiry. The [thread](super::replicas) that looks
+//! after slow replicas notices them, and wakes the replica's task to send them.
 
 use super::replicas::Replicas;
 use super::unsent::Unsent;
@@ -27,16 +27,16 @@ const BYTES_MAX: usize = 1 << 20;
 /// Bytes to read from the log ring, and to send, at once.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// What it takes to send to a replica that is in step.
+/// The handles for sending directly to a replica that is in step.
 pub(super) struct Direct {
     pub socket: Arc<Socket>,
     pub tls: Option<Arc<Records>>,
-    /// Goes on when the replica falls behind.
+    /// The replica's task, which is woken when the replica falls behind.
     pub task: Waker,
 }
 
 impl Unsent {
-    /// Whether the replica could fall in: little is left to send, and all of that is in the log ring.
+    /// Whether the replica could get in step: little is left to send, and all of that is in the log ring.
     pub(super) fn is_near(&self) -> bool {
         self.is_open() && self.held_bytes() == 0 && self.bytes() <= BYTES_MAX as u64
     }
@@ -62,7 +62,7 @@ impl Unsent {
                 return (sent, false);
             };
             let piece = &piece[..len];
-            // An error of the socket ends the task, too.
+            // After a socket error the task takes over, meets the same error and ends.
             let count = match len {
                 0 => 0,
                 _ => socket.write(piece).unwrap_or(0),
@@ -110,8 +110,8 @@ impl Replicas {
         self.sent_to.load(Ordering::Acquire) != head
     }
 
-    /// Sends the replicas that are in step all of the stream so far. `head` is a position that it has reached. Returns the
-    /// number of bytes sent.
+    /// Sends all of the stream so far to the replicas that are in step. `head` is a position that the stream has
+    /// reached. Returns the number of bytes sent.
     #[inline(never)]
     pub fn send(&self, head: u64) -> usize {
         let list = self.list.read();

@@ -1,8 +1,8 @@
-//! What a replica of another version lacks, because it has no form for it.
+//! The keys and writes that a replica of another version lacks, because its version cannot represent them.
 //!
 //! The primary leaves such keys out of the snapshot, and such writes out of the [stream](super::recode). The replica
-//! notices nothing and acknowledges the same offsets as any other. So the primary keeps the account, and does not count
-//! that replica as a copy of its data until a later snapshot has brought it everything.
+//! notices nothing and acknowledges the same offsets as any other. So the primary records the omissions in an account,
+//! and does not count that replica as a copy of its data until a later snapshot has brought it everything.
 //!
 //! The account outlives the connection, as a partial synchronisation continues the old data. If the primary has no
 //! account of a replica that continues, as after a restart or a failover, it searches its keyspace for such keys.
@@ -25,7 +25,7 @@ pub(crate) struct Omissions {
     lacks: Vec<Lack>,
     /// The search of the keyspace has not ended.
     pub is_searching: bool,
-    /// It lacks something, but a new snapshot would give it everything.
+    /// The replica lacks data, but a new snapshot would make it complete.
     pub needs_snapshot: bool,
 }
 
@@ -48,7 +48,7 @@ impl Omissions {
         }
     }
 
-    /// The names of what it lacks. There is no comma in it, so that it fits into a field of INFO.
+    /// The names of the features that the replica lacks, without commas, so that they fit into a field of INFO.
     pub fn names(&self) -> String {
         let names: Vec<&str> = self.lacks.iter().map(|lack| lack.name()).collect();
         names.join(" and ")
@@ -60,7 +60,7 @@ impl Omissions {
 pub(crate) struct Account {
     /// The replica's address.
     name: String,
-    /// The RDB version that the replica was taken to read.
+    /// The RDB version that the replica is assumed to read.
     pub version: u16,
     omissions: Mutex<Omissions>,
 }
@@ -124,14 +124,14 @@ impl Account {
             own.keys = own.keys.max(found.keys);
             own.add_lacks(&found.lacks);
             own.needs_snapshot = needs_snapshot;
-            // Until it is disconnected, the outcome is still open.
+            // The outcome stays open until the replica is disconnected.
             own.is_searching = needs_snapshot;
         });
         needs_snapshot
     }
 
-    /// Whether the replica may continue by a partial synchronisation, now that it is taken to read `version`. It may
-    /// not if a snapshot can give it what it lacks.
+    /// Whether the replica may continue by a partial synchronisation, now that it is assumed to read `version`. It may
+    /// not if a snapshot could give it the missing data.
     pub fn may_continue(&self, version: Option<u16>) -> bool {
         let own = self.omissions.lock();
         let may_lack = !own.is_empty() || own.is_searching;
@@ -164,7 +164,7 @@ impl Accounts {
         accounts.iter().find(|known| known.name == name).cloned()
     }
 
-    /// Replaces the account of the replica `name`. One that takes everything has none.
+    /// Replaces the account of the replica `name`. A replica that supports all data has none.
     pub(super) fn replace(&self, name: &str, account: Option<&Arc<Account>>) {
         let mut accounts = self.0.lock();
         accounts.retain(|known| known.name != name);

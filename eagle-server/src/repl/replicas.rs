@@ -61,7 +61,7 @@ pub struct Replica {
     phase: AtomicU8,
     /// The last stream position that it acknowledged.
     acked: AtomicU64,
-    /// One more than the last position that it has in its synced append-only files; 0 if it has not told of any.
+    /// One more than the last position in its synced append-only files; 0 if it has reported none.
     synced_end: AtomicU64,
     /// When it last sent something (Unix seconds).
     heard_at_s: AtomicU64,
@@ -71,7 +71,7 @@ pub struct Replica {
     took_at_s: AtomicU64,
     /// The part of the stream that has not been sent yet.
     pub(super) unsent: Mutex<Unsent>,
-    /// What was left out for it; `None` if it takes everything.
+    /// The record of data left out for the replica; `None` if it supports all data.
     pub(crate) account: Option<Arc<Account>>,
 }
 
@@ -103,7 +103,7 @@ impl Replica {
         }
     }
 
-    /// Whether nothing was left out for it. Otherwise its offset does not say that it has the primary's data.
+    /// Whether no data were left out for the replica. Otherwise its offset does not prove that it is a full copy.
     pub(crate) fn is_whole(&self) -> bool {
         self.account.as_deref().is_none_or(Account::is_whole)
     }
@@ -192,9 +192,9 @@ impl Replica {
 /// All replicas, in the order they came.
 pub struct Replicas {
     pub(super) list: RwLock<Vec<Arc<Replica>>>,
-    /// The position up to which those [in step](super::in_step) were last sent the stream.
+    /// The stream position that was last sent to the replicas that are [in step](super::in_step).
     pub(super) sent_to: AtomicU64,
-    /// How many receive the stream, or will.
+    /// How many replicas receive the stream, or will.
     followers: AtomicUsize,
     /// The thread that empties the ring for slow replicas is running.
     is_kept_up: Mutex<bool>,
@@ -206,7 +206,7 @@ pub struct Replicas {
     left_at_s: AtomicU64,
     /// For replicas whose stream is recoded.
     pub barrier: Barrier,
-    /// What was left out for such replicas, also for those that are not connected now.
+    /// The omissions of recoded replicas, also of those that are not connected now.
     pub(crate) accounts: Accounts,
     /// Number of full, partial, and refused partial synchronisations.
     pub full: AtomicU64,
@@ -266,7 +266,7 @@ impl Replicas {
 
     /// Starts the thread that empties the ring for slow replicas. It runs while there are any.
     fn keep_up(self: &Arc<Self>) {
-        /// Writers may have to wait this long for it.
+        /// Writers may have to wait this long for room in the ring.
         const PERIOD: Duration = Duration::from_millis(5);
         let mut runs = self.is_kept_up.lock();
         if *runs {
@@ -276,7 +276,7 @@ impl Replicas {
         let thread = std::thread::Builder::new().name("replicas".to_owned());
         let spawned = thread.spawn(move || {
             loop {
-                // Also those that were ended: until their threads notice, they keep the ring.
+                // Include killed replicas: they hold the ring until their threads notice.
                 let listed = replicas.list.read().clone();
                 for replica in listed {
                     replica.unsent.lock().keep_up();
@@ -367,7 +367,7 @@ impl Replicas {
     }
 }
 
-/// One whose connection was ended is gone at once, though its own thread takes it off the list later.
+/// Skips killed replicas, which their own threads take off the list only later.
 fn connected(list: &[Arc<Replica>]) -> impl Iterator<Item = &Arc<Replica>> {
     list.iter().filter(|replica| !replica.client.is_killed())
 }

@@ -16,10 +16,11 @@ use std::task::Waker;
 /// Bytes to recode at once.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The RDB version that a replica reads at most, by what it has said; `None` if it takes everything.
+/// The highest RDB version that a replica reads, judging by its REPLCONF; `None` if it supports all data.
 ///
-/// Valkey says its version since 8.0. Redis says none, but since 8.0 it offers a second connection for the snapshot,
-/// unless that is switched off. All others are taken for the oldest that the operator has.
+/// Valkey announces its version since 8.0. Redis does not, but since 8.0 it offers a second connection for the
+/// snapshot, unless that is switched off. Any other replica is assumed to be the `oldest` Redis that the operator has
+/// configured.
 pub fn limit_of(offer: &ReplicaOffer, oldest: OldestRedis) -> Option<u16> {
     match (offer.valkey_major, oldest) {
         _ if offer.is_eagledb => None,
@@ -31,7 +32,7 @@ pub fn limit_of(offer: &ReplicaOffer, oldest: OldestRedis) -> Option<u16> {
     }
 }
 
-/// The position before which a recoded stream cannot be continued, as a request there did not fit.
+/// The position before which a recoded stream cannot be continued: a request there was too short for its recoded form.
 #[derive(Clone, Default)]
 pub struct Barrier(Arc<AtomicU64>);
 
@@ -43,7 +44,7 @@ impl Barrier {
     }
 }
 
-/// What it takes to recode the stream for one replica.
+/// The state for recoding the stream for one replica.
 pub(super) struct Recoding {
     recoder: Recoder,
     barrier: Barrier,
@@ -92,7 +93,7 @@ impl Recoding {
         let len = ring.read(&mut self.piece)?;
         let before = self.recoder.left_out().count();
         let outcome = self.recoder.recode(&self.piece[..len], &mut self.ready);
-        // Before the bytes are sent, so that the replica cannot acknowledge them while it still counts.
+        // Record omissions before the bytes are sent, or the replica's ACK for them would still count for WAIT.
         let left_out = self.recoder.left_out();
         if left_out.count() > before {
             self.account
@@ -110,20 +111,20 @@ impl Recoding {
     }
 }
 
-/// A reader of the stream, with the methods of the ring's own.
+/// A reader of the stream, recoded or not, with the same methods as the ring's reader.
 pub(super) struct Source {
     pub ring: RingReader,
     pub recoding: Option<Box<Recoding>>,
 }
 
 impl Source {
-    /// Bytes that have left the ring, and were not read from here.
+    /// Bytes read from the ring that this reader has not returned yet.
     fn kept_bytes(&self) -> u64 {
         let kept = |own: &Recoding| own.ready.len() - own.taken + own.recoder.held_bytes();
         self.recoding.as_deref().map_or(0, kept) as u64
     }
 
-    /// Whether a read has a result without the ring.
+    /// Whether `read` has bytes or an error to return without reading the ring.
     fn is_ready(&self) -> bool {
         let recoding = self.recoding.as_deref();
         recoding.is_some_and(|own| own.has_failed || own.taken < own.ready.len())

@@ -40,12 +40,12 @@ pub struct Member {
 }
 
 impl Member {
-    /// It takes no more data, or is about to be disconnected.
+    /// Whether the replica takes no more data, or is about to be disconnected.
     fn is_gone(&self) -> bool {
         self.transfer.is_abandoned() || self.replica.client.is_killed()
     }
 
-    /// The format of its snapshot; `None` for a tool, which gets that of this server's files.
+    /// The format of its snapshot; `None` for a tool, which gets the format of this server's snapshot files.
     fn format(&self) -> Option<Format> {
         let offer = &self.replica.offer;
         match offer.limit {
@@ -73,7 +73,7 @@ impl Member {
 pub struct Batch {
     pub members: Vec<Member>,
     pub parts: Parts,
-    /// `None`: that of this server's files.
+    /// `None`: the format of this server's snapshot files.
     pub format: Option<Format>,
     /// The snapshot is sent while it is written, and ends with a mark.
     pub is_diskless: bool,
@@ -146,14 +146,14 @@ impl Syncs {
         Ok(())
     }
 
-    /// Whether one is in progress.
+    /// Whether a full synchronisation is in progress.
     pub fn is_running(&self) -> bool {
         let running = self.running.lock();
         let thread = running.as_ref().map(|running| &running.thread);
         thread.is_some_and(|thread| !thread.is_finished())
     }
 
-    /// Cancels the present one and waits until it has ended. No other will start.
+    /// Cancels the running synchronisation and waits until it has ended. No other will start.
     pub fn cancel(&self) {
         let mut running = self.running.lock();
         self.is_closed.store(true, Relaxed);
@@ -205,7 +205,7 @@ pub struct Job<'a> {
     pub keyspace: &'a Keyspace,
     pub history: &'a History,
     pub form: Form,
-    /// The folder for files.
+    /// The directory for temporary files.
     pub dir: PathBuf,
     pub batch: &'a Batch,
     pub progress: &'a Arc<Progress>,

@@ -22,7 +22,7 @@ const HELD_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub struct Unsent {
     reader: Option<Source>,
-    /// For a replica that cannot take everything, until the stream is opened.
+    /// Set for a replica that needs a recoded stream. Moves to `reader` when the stream is opened.
     pub(super) recoding: Option<Box<Recoding>>,
     /// Moved out of the ring; comes before what `reader` reads next.
     held: VecDeque<Bytes>,
@@ -32,7 +32,7 @@ pub struct Unsent {
     is_closed: bool,
     /// Set while the replica is [in step](super::in_step).
     pub(super) direct: Option<Direct>,
-    /// The buffer for sending to it.
+    /// The buffer for direct sends.
     pub(super) piece: Vec<u8>,
 }
 
@@ -122,8 +122,8 @@ impl Unsent {
         Ok(())
     }
 
-    /// Moves the unread part of the ring to memory if the ring is half full with it, or a writer waits for room. If the
-    /// replica is in step, it is the task that sends what no reply has taken along.
+    /// Moves the unread part of the ring to memory if it fills half of the ring, or a writer waits for room. For a
+    /// replica that is in step, wakes its task to send the changes that no reply has flushed.
     pub fn keep_up(&mut self) {
         let Some(reader) = &mut self.reader else {
             return;

@@ -1,4 +1,4 @@
-//! What the cluster tells this node and its clients, and asks of them.
+//! The cluster bus's callbacks into this node: messages, role changes, pauses and topology changes.
 
 use crate::clock::unix_ms;
 use crate::cluster;

@@ -163,7 +163,7 @@ fn serve(
         let _inside = runtime.enter();
         net::bind_configured(&settings)?
     };
-    // Log the port, so that whoever started the server can see it.
+    // Log the port, so that the operator or a start script can see it.
     tracing::warn!(
         "Listening on port {}, PID: {}",
         settings.main_port(),

@@ -1,4 +1,4 @@
-//! What the process has from the system: its limit of open files, and its PID file.
+//! The process's limit of open files, and its PID file.
 
 use crate::config::{Config, Live};
 use crate::reconfigure::own_descriptors;

@@ -83,10 +83,10 @@ pub(super) async fn serve_until_shutdown(
     node.syncs.cancel();
     service_manager.tell_ending();
     listening.ended().await;
-    // It was kept until here to handle a second SIGINT.
+    // The signal task was kept until here to handle a second SIGINT.
     signals.abort();
     while tasks.join_next().await.is_some() {}
-    // A script that is ending, or a change of the listeners, may still hold it for a moment.
+    // A script that is ending, or a change of the listeners, may still hold the worker pool for a moment.
     while Arc::strong_count(&pool) > 1 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

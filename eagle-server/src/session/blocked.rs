@@ -124,7 +124,7 @@ impl Claim<'_> {
         }
     }
 
-    /// Removes the client from all queues without a reply: its connection ends.
+    /// Removes the client from all queues without a reply. Returns the channel by which the caller may still reply.
     pub fn leave(
         mut self,
         table: &BlockedTable,
@@ -150,7 +150,7 @@ pub struct Arrival {
 #[derive(Default)]
 struct Queue {
     waiters: BTreeMap<u64, Arc<Waiter>>,
-    /// How many of them must hear when the key is deleted.
+    /// How many of these clients must be woken when the key is deleted.
     losses: usize,
 }
 
@@ -271,7 +271,7 @@ impl BlockedTable {
         self.of_kind(kind).load(Ordering::Relaxed) > 0
     }
 
-    /// Makes lists that become longer ready, for as long as the result is kept.
+    /// While the result is kept, a list that grows counts as a ready key.
     pub fn await_growth(&self) -> Arc<()> {
         self.growth.clone()
     }
@@ -282,7 +282,7 @@ impl BlockedTable {
         Arc::strong_count(&self.growth) > 1
     }
 
-    /// Whether a client blocked on `key` must hear when it is deleted.
+    /// Whether a client blocked on `key` must be woken when the key is deleted.
     pub fn is_loss_awaited(&self, db: u8, key: &[u8]) -> bool {
         let shard = self.shard(key_slot(key)).lock();
         shard

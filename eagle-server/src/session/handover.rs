@@ -14,7 +14,7 @@
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-/// Who gets the bytes of the request being run, if anybody does.
+/// The receiver of the running request's bytes, if there is one.
 #[derive(Debug, Default)]
 pub struct Handover {
     is_offered: bool,
@@ -56,7 +56,7 @@ impl Handover {
         Words::Promised(words)
     }
 
-    /// Says that the request has been run. Returns who gets its bytes, if anybody does.
+    /// Ends the request. Returns the receiver of its bytes, if there is one.
     #[inline]
     pub fn end(&mut self) -> Option<Taker> {
         self.is_offered = false;
@@ -69,7 +69,7 @@ impl Taker {
     pub fn give<'w>(self, words: impl Iterator<Item = &'w [u8]>, request: &Bytes) {
         let range = request.as_ptr_range();
         let words = words.map(|word| {
-            // Quoted arguments of an inline request are not.
+            // Quoted arguments of an inline request lie outside the buffer, and are copied.
             if range.contains(&word.as_ptr()) {
                 request.slice_ref(word)
             } else {

@@ -2,7 +2,7 @@
 //!
 //! Redis has one thread, which sees events of all connections in order: if A disconnects and then B sends a command,
 //! A is gone when that command runs. Here each thread sees only its own connections, so another thread's client may
-//! have disconnected unnoticed. Ask the kernel before giving such a client something, or counting it.
+//! have disconnected unnoticed. Ask the kernel before serving or counting such a client.
 
 use super::ClientInfo;
 use eagle_core::process;

@@ -7,7 +7,7 @@ use std::time::Instant;
 pub struct LockWait {
     /// When the request was last put off.
     put_off_at: Option<Instant>,
-    /// The waiting up to then, in nanoseconds.
+    /// The time waited until then, in nanoseconds.
     before_ns: u64,
 }
 

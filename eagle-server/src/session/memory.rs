@@ -18,7 +18,7 @@ const RELAXED: Ordering = Ordering::Relaxed;
 /// Estimated bytes for a watched key or a subscription, besides its name.
 const ENTRY_BYTES: usize = 96;
 
-/// Before closing any client, check whether these many of the largest ones have disconnected already.
+/// Before closing any client, check whether this many of the largest ones have disconnected already.
 const LOOKED_AT_MAX: usize = 128;
 
 /// What one client adds to the sum.
@@ -34,7 +34,7 @@ pub(super) struct Share {
 pub struct ClientMemory {
     /// Signed: it may be negative for a moment, when one thread subtracts before another has added.
     bytes: AtomicI64,
-    /// Clients ended because all together held too much (INFO `evicted_clients`).
+    /// Clients closed because all clients together used too much memory (INFO `evicted_clients`).
     pub evicted: AtomicU64,
     /// Bytes of read buffers that idle clients have been told to release, ever.
     pub released: AtomicU64,
@@ -135,7 +135,7 @@ impl Registry {
         for client in hung_up(largest) {
             self.forget_memory(client);
         }
-        // Not the shared sum: it may still have the bytes of a client that another thread is taking out.
+        // Do not use the shared sum: it may still include a client that another thread is removing.
         let share = |client: &ClientInfo| client.share.bytes.load(RELAXED) as u64;
         let clients: Vec<_> = clients
             .iter()
@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    /// Nor may it be counted as evicted, if that happens while clients to evict are chosen.
+    /// A client closed for its own output limit must not also count as evicted, even while victims are being chosen.
     #[test]
     fn a_client_over_its_own_limit_is_not_evicted() {
         let registry = Registry::default();
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(registry.counted_memory(), small.memory_bytes() as u64);
     }
 
-    /// Nor because of one that is no longer known, and whose memory is about to be subtracted.
+    /// A new client must not be closed because of a removed client whose memory is about to be subtracted.
     #[test]
     fn what_a_client_holds_that_is_leaving_is_free() {
         let registry = Registry::default();

@@ -16,11 +16,11 @@ pub struct ReplicaOffer {
     pub takes_marks: bool,
     /// Capability `psync2`: it accepts a new replication ID for the same history.
     pub takes_new_ids: bool,
-    /// Capability `eagledb`: it takes all that this server can write.
+    /// Capability `eagledb`: it accepts all data that this server can write.
     pub is_eagledb: bool,
     /// Capability `rdb-channel-repl`, which came with Redis 8.0.
     pub is_redis_8: bool,
-    /// The first number of the version that it has said, as Valkey does.
+    /// The major version that it has announced, as Valkey does.
     pub valkey_major: Option<u32>,
     /// The RDB version that it reads at most; `None` if nothing must be left out. Set when it asks for the stream.
     pub limit: Option<u16>,

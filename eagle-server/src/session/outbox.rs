@@ -72,7 +72,7 @@ impl Outbox {
         self.append(&message, &mut self.queue.lock())
     }
 
-    /// Appends a message. The caller must use the waker, if the connection's task sleeps.
+    /// Appends a message. Returns the waker of the connection's task if that sleeps; the caller must wake it.
     #[must_use]
     pub(super) fn push_for_waker(&self, message: &Bytes) -> Option<Waker> {
         let mut queue = self.queue.lock();
@@ -120,7 +120,7 @@ impl Outbox {
         }
     }
 
-    /// Registers the waker for the next [`Outbox::wake`]. Check for messages afterwards: a thread that came before
+    /// Registers the waker for the next [`Outbox::wake`]. Check for messages afterwards: a sender that came earlier
     /// found no waker.
     pub fn register(&self, waker: &Waker) {
         let mut queue = self.queue.lock();

@@ -16,7 +16,7 @@ pub enum PauseMode {
     All,
 }
 
-/// Who asked for a pause. Each ends only its own.
+/// The source of a pause. Each source can end only its own pause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PausedBy {
     /// CLIENT PAUSE.
@@ -39,7 +39,7 @@ pub struct Pause {
     ended: Notify,
 }
 
-/// Without a pause, a client waits for slot locks at most; check again after this time.
+/// The longest wait if no pause is in force: the client then waits only for slot locks.
 const OTHER_WAIT_MS_MAX: u64 = 10;
 
 impl Pause {
@@ -85,7 +85,7 @@ impl Pause {
         self.in_force(now_ms)
     }
 
-    /// If there are several, the one that holds more commands.
+    /// The pause in force; of several, the one that holds more commands.
     #[cold]
     fn in_force(&self, now_ms: u64) -> Option<(u64, PauseMode)> {
         let pauses = *self.pauses.lock();

@@ -82,7 +82,7 @@ pub struct ClientInfo {
     /// Bytes read from the client and written to it.
     pub bytes_in: Counter,
     pub bytes_out: Counter,
-    /// Commands that have ended; only counted in a dialect that shows it.
+    /// Completed commands; counted only if the emulated version shows this figure.
     pub commands: Counter,
     pub blocked: AtomicBool,
     /// The client's shard channels stay subscribed when their slots move to other nodes (`cluster-routing proxy`).
@@ -107,7 +107,7 @@ pub struct ClientInfo {
     over_soft_limit_since_s: AtomicU64,
     /// Release the read buffer: the client has been idle.
     trim: AtomicBool,
-    /// Its present request waits for pages of the pool; and they have come, but it has not been alerted yet.
+    /// The present request waits for pages of the pool; the pages have been read, but the client is not alerted yet.
     waits_for_disk: AtomicBool,
     has_pages: AtomicBool,
     /// The disk could not read some of these pages.
@@ -391,7 +391,8 @@ impl ClientInfo {
         self.killed.load(Ordering::Acquire)
     }
 
-    /// Completes when the connection has something to do besides its socket. Only who serves the connection may call it.
+    /// Completes when the connection has work besides its socket. Only the thread that serves the connection may call
+    /// it.
     pub fn poll_alert(&self, cx: &mut Context<'_>) -> Poll<Alert> {
         self.outbox.register(cx.waker());
         match self.alert() {
@@ -422,7 +423,7 @@ impl ClientInfo {
         self.outbox.wake();
     }
 
-    /// Its present request waits for pages of the pool from now on.
+    /// Marks the present request as waiting for pages of the pool.
     pub fn begin_disk_wait(&self) {
         self.waits_for_disk.store(true, RELAXED);
     }
@@ -549,8 +550,8 @@ impl Registry {
     /// Closes a client and removes it from the registry. Returns true for one caller only, if several threads close
     /// the same client for whatever reason.
     pub fn end(&self, client: &ClientInfo) -> bool {
-        // Both steps under one lock. Otherwise one thread could find the client removed, another find it killed, and
-        // neither count it. Its own thread removes it too, when it notices.
+        // Do both steps under one lock. Otherwise one thread could find the client removed, another find it killed, and
+        // neither count it. The client's own thread also removes it, when it notices the kill.
         let mut clients = self.clients.write();
         let was_seen = clients.remove(&client.id).is_some();
         let was_alive = client.kill();
@@ -595,7 +596,7 @@ impl Registry {
         self.send_lent(client, &message, limits);
     }
 
-    /// The same for a message that others get too.
+    /// Like `send`, for a message that is shared with other clients.
     pub fn send_lent(&self, client: &ClientInfo, message: &Bytes, limits: &OutputLimits) {
         if client.is_killed() {
             return;

@@ -21,14 +21,14 @@ pub struct Topics {
 /// Which keyspace events a client hears, among those it has subscribed to.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct EventScope {
-    /// Only those about keys in there. The client calls these and its channels by the names that it knows.
+    /// Only events of keys in this namespace. The client sees keys and channels without the namespace prefix.
     pub namespace: Option<Namespace>,
-    /// Those of other nodes, too.
+    /// Events of other nodes, too.
     pub of_all_nodes: bool,
 }
 
 impl EventScope {
-    /// What the client calls the channel or pattern that is kept as `kept`.
+    /// The client's name for the stored channel or pattern `kept`: without the namespace prefix.
     pub fn said<'k>(&self, kept: &'k [u8]) -> &'k [u8] {
         let said = self.namespace.and_then(|own| own.said(kept));
         said.unwrap_or(kept)

@@ -303,7 +303,7 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     let redirected;
     let mut target = client;
     if redirect != 0 {
-        // Whoever has the reply to QUIT may ask before that client has left the registry.
+        // A client that has seen the target's reply to QUIT may get here before the target has left the registry.
         let found = to.clients.find(redirect);
         match found.filter(|found| !found.ends_after_reply()) {
             Some(found) => {
@@ -358,7 +358,7 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     (to.send)(addressee, out.take());
 }
 
-// As released versions name it.
+// The name in released versions.
 #[doc(hidden)]
 pub use turn_changes::TurnChanges as Turn;
 

@@ -54,8 +54,8 @@ impl Eq for Prefix {}
 /// All prefixes in use at one time, sorted by text.
 pub type PrefixList = Arc<[Arc<Prefix>]>;
 
-/// The `prefixes` that `key` begins with, longest first. Every write calls this, so it looks at few of the others,
-/// however many there are.
+/// The `prefixes` that `key` begins with, longest first. Every write calls this, so a binary search skips most of the
+/// prefixes that do not match.
 pub fn covering<'p>(
     prefixes: &'p [Arc<Prefix>],
     key: &[u8],

@@ -15,7 +15,7 @@ pub(super) type ChangedKeys = BTreeMap<Box<[u8]>, Option<u64>>;
 #[derive(Default)]
 pub struct TurnChanges {
     by_prefix: BTreeMap<Arc<Prefix>, ChangedKeys>,
-    /// All clients were told to drop everything after the last change here, so they need not be told of it.
+    /// All clients were told to drop everything after the last recorded change, so they need no invalidation for it.
     is_stale: bool,
 }
 

@@ -131,7 +131,7 @@ fn refuse_unless_elsewhere(
     error: CommandError,
 ) -> Result<(), Stop> {
     let following = &batch.thread.node.following;
-    // The cluster sends writes here already, but slots that are held keep this node from becoming their primary.
+    // The cluster routes writes here already, but locked slots delay this node's promotion to primary.
     if error == errors::READ_ONLY && (following.is_recast() || !following.is_replica()) {
         return Err(Stop::Wait(routing::WAIT));
     }

@@ -147,7 +147,7 @@ pub(super) fn on_failing_disk(batch: &Batch<'_>, request: &Request<'_>) -> Check
             "MISCONF Errors writing to the AOF file: {error}"
         )));
     }
-    // Not PING: a supervisor that kills the server for it would cost the pool.
+    // PING still succeeds: if a supervisor killed the server for a failed PING, the pool would be lost.
     if request.has(Flags::WRITE) {
         return pool_file::refusal(node).map_or(Ok(()), Err);
     }
@@ -173,7 +173,7 @@ pub(super) fn served_by_replica(
 ) -> Checked {
     let node = &batch.thread.node;
     if request.is(Traits::RUNS_QUEUE) || request.entry.runs_script() {
-        // It may write without saying so. If the cluster has made this node a primary, that must hold before it does.
+        // EXEC and scripts may write without the flag. If the cluster has promoted this node, apply that first.
         follow::follow_cluster(node);
     }
     let (needs_data, writes) = (!request.has(Flags::STALE), request.has(Flags::WRITE));

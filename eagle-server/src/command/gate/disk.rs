@@ -1,6 +1,6 @@
-//! While the pool is [paged](crate::paging), a request whose data are on the disk steps aside until they are in memory.
-//! Nothing of it has run by then, and it is looked at anew. So this changes when a request runs, never what it does.
-//! It is refused if the disk cannot read its data.
+//! While the pool is [paged](crate::paging), a request whose data are on the disk is paused until they are in memory.
+//! No part of it has run by then, and it passes the gates again. So this changes when a request runs, never what it
+//! does. The request is refused if the disk cannot read its data.
 
 use super::ahead::{changes_keys, named_at};
 use crate::command::request::Request;
@@ -15,18 +15,18 @@ use eagle_core::store::{Lacking, Need};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// How often one request steps aside: once for each link of the longest chain. After that its thread waits for the disk.
-/// There may be too little memory for all that it needs.
+/// How often one request is paused: once for each link of the longest pointer chain. After that its thread blocks on
+/// the disk, as its pages may not all fit into memory.
 const ROUNDS_MAX: u8 = 8;
 
-/// A thread that reads more pages than this for a request does not look whether they lead to others. The memory may be too small
-/// for all of them.
+/// A thread that reads more pages than this for a request does not follow them to further pages. They may not all fit
+/// into memory.
 const FOLLOWED_PAGES_MAX: u64 = 256;
 
-/// How many requests of a primary's stream are read for together.
+/// How many requests of a primary's stream have their pages read together.
 pub(in crate::command) const STREAM_AHEAD: usize = 128;
 
-/// The client is alerted before this is over.
+/// The client is woken when its pages have been read, normally long before this timeout.
 const WAIT_FOR_PAGES: Flow = Flow::Paused(Hold {
     wait_ms: 1000,
     ends_with_client: false,
@@ -57,11 +57,11 @@ pub(super) fn wait(
     if session.in_multi() && !request.is(Traits::RUNS_QUEUE) {
         return Ok(None);
     }
-    // Nobody may come between the requests of a section.
+    // No other client may run between the requests of a section.
     let may_wait = batch.section.is_none() && rounds.get() < ROUNDS_MAX;
     if may_wait && session.info.waits_for_disk() {
-        // The read may be for an earlier request, which has not waited for it. A connection goes on only with one that
-        // has stepped aside.
+        // The pending read may be for an earlier request, which did not wait for it. Count a round anyway: after the
+        // read, the connection resumes only a request with a round counted.
         rounds.set(rounds.get().max(1));
         batch.awaits_disk.set(true);
         return Ok(Some(WAIT_FOR_PAGES));
@@ -96,8 +96,8 @@ pub(super) fn wait(
     Ok(None)
 }
 
-/// Reads pages on this thread, and then those that they lead to. Fails if a page of the request itself cannot be read. Unless
-/// `lacking` `is_own`, it also has pages of later requests.
+/// Reads pages on this thread, and then the pages that they point to. Fails if a page of the request itself cannot be
+/// read. Unless `is_own`, `lacking` may also have pages of later requests.
 #[cold]
 fn read_now(
     batch: &Batch<'_>,
@@ -119,7 +119,7 @@ fn read_now(
     Ok(())
 }
 
-/// Returns a pause for a write of this server's primary while the disk has no room for changes. It cannot be refused.
+/// Returns a pause for a write of this server's primary while the disk is full. Such a write cannot be refused.
 #[cold]
 pub(super) fn wait_for_room(
     batch: &Batch<'_>,
@@ -159,15 +159,15 @@ fn lacking(batch: &Batch<'_>, db: u8, request: &Request<'_>, looks_ahead: bool) 
         && (request.only_slot().zip(request.argv.last()))
             .is_some_and(|(slot, end)| batch.known.goes_on(slot, end));
     if begins_run || !lacking.is_empty() {
-        // They are taken for requests of the same kind.
+        // Assume that the next requests are of the same kind.
         need.member = None;
         keyspace.find_lacking_ahead(guard, db, &batch.known, &need, &mut lacking);
     }
     lacking
 }
 
-/// Reads what the requests at the start of `input` lack, all at once. It is for a primary's stream, which has a thread
-/// of its own that may wait.
+/// Reads the missing pages of the requests at the start of `input`, all at once. For a primary's stream, which has its
+/// own thread and may block.
 pub(in crate::command) fn read_for_stream(batch: &Batch<'_>, db: u8, input: &[u8]) {
     let (keyspace, paging) = (&batch.thread.node.keyspace, &batch.thread.node.paging);
     if paging.is_behind.load(Relaxed) {

@@ -14,7 +14,7 @@ use crate::session::Session;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// How long one request works, and all requests of a batch.
+/// The time limit for freeing pages in one request, and in all requests of a batch.
 const REQUEST_TIME: Duration = Duration::from_micros(250);
 const BATCH_TIME: Duration = Duration::from_millis(2);
 
@@ -26,7 +26,7 @@ pub(super) fn has_room(node: &Node, config: &Config) -> bool {
     bytes_max == 0 || node.bounded_bytes() <= bytes_max && !node.keyspace.headroom().is_short()
 }
 
-/// Works for free pages if there are few. Returns a pause if there are very few, and more are to come.
+/// Frees pages if few are free. Returns a pause if very few are free and more can be freed.
 #[inline(never)]
 pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Option<Flow> {
     let (thread, node) = (batch.thread, &batch.thread.node);
@@ -34,7 +34,7 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
     if node.keyspace.headroom().free >= target || !may_allocate(session, request.entry) {
         return None;
     }
-    // A section has its slot locked. A request that has failed already works for itself.
+    // A section holds its slot's lock. A request that has already found the pool full makes room itself.
     if batch.section.is_some() || session.demand.is_some() || node.loading.is_shown() {
         return None;
     }

@@ -1,7 +1,7 @@
 //! The entrance for requests of a node whose slots move here ([`moves`](crate::cluster::moves)).
 //!
-//! They run like those of a primary, but only on keys of these slots. They get no replies: an error ends the import. What goes
-//! back are the messages of CLUSTER SYNCSLOTS.
+//! These requests run like those of a primary, but only on keys of the imported slots. They get no replies: an error
+//! ends the import. Only CLUSTER SYNCSLOTS messages go back to the source.
 
 use crate::cluster::moves::Inbound;
 use crate::command::request::Request;
@@ -71,7 +71,7 @@ fn admit(
     }
     if batch.now_ms.abs_diff(inbound.acked_ms) >= ACK_PERIOD_MS {
         inbound.acked_ms = batch.now_ms;
-        // It may come before the answer to CAPA, so it says the same. Valkey ignores the last word.
+        // This ACK may precede the answer to CAPA, so it names the capability too. Valkey ignores the last word.
         out.array(4);
         ["CLUSTER", "SYNCSLOTS", "ACK", moves::CAPABILITY]
             .iter()

@@ -31,7 +31,7 @@ pub(super) fn queue(
         refuse(batch, session, out, Some(entry), &error);
         return Flow::Done;
     }
-    // What EXEC will not run is not kept, and has no part in where EXEC belongs.
+    // If EXEC will fail anyway, the command is not kept, and does not affect the routing of EXEC.
     let is_lost = session.watched.is_touched();
     let multi = session.multi.as_mut();
     if let Some(multi) = multi.filter(|multi| !multi.aborted && !is_lost) {
@@ -51,7 +51,7 @@ pub(super) fn queue(
     Flow::Done
 }
 
-/// Closes a client whose queue is longer than the requests that may wait to be read.
+/// Closes a client whose MULTI queue exceeds `client-query-buffer-limit`.
 #[cold]
 fn end_over_limit(batch: &Batch<'_>, session: &mut Session) -> Flow {
     batch.thread.stats.query_limit_disconnections.add(1);

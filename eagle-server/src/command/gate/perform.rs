@@ -75,9 +75,9 @@ fn run_unknown(
     stopped(batch, session, out, entry, Stop::Refuse(error))
 }
 
-/// What a request of a primary or a file means that has no meaning by the present names. Files must be read whatever
-/// `rename-command` says, and so must those requests of a primary that say where others belong. As in Redis, all others
-/// are refused.
+/// Looks up an unknown command of a primary or a file by its original name. Files must load whatever `rename-command`
+/// says, and so must the requests that frame a primary's stream. As in Redis, a primary's other renamed commands are
+/// refused.
 fn renamed(session: &Session, argv: &[&[u8]]) -> Lookup {
     match table().lookup_written(argv) {
         found if session.is_file => found,
@@ -101,7 +101,7 @@ fn run_in(
     entry: &'static Entry,
     argv: &[&[u8]],
 ) -> Flow {
-    // What runs is not what was read: neither its bytes can be given away, nor is anything known of its keys.
+    // The keys are rewritten, so the read buffer cannot be handed over, and the prefetched hashes do not apply.
     session.handover.end();
     batch.known.clear();
     let words = names::kept(namespace, entry, argv);
@@ -116,7 +116,7 @@ fn run_in(
     forward::hung_up_if_lost(&batch.thread.node, &session.info, flow)
 }
 
-/// Runs a request that names its keys as they are kept, inside a transaction or outside.
+/// Runs a request whose keys have their stored names (with any namespace prefix), inside a transaction or outside.
 #[inline(never)]
 fn run_kept(
     batch: &mut Batch<'_>,
@@ -156,7 +156,7 @@ fn perform(
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
     if batch.section.is_some() && !has_room(node, &batch.config) {
-        // Keys of any slot may have to go.
+        // Eviction may need to lock any slot.
         batch.end_section();
     }
     if let Err(stop) = admit(batch, session, request) {
@@ -169,7 +169,7 @@ fn perform(
     }
 }
 
-/// What the client was told until now, also by making room for its command, comes before the reply.
+/// Pending pushes, including invalidations from evicting for this command, go out before the reply.
 #[inline(always)]
 fn send_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
     if batch.thread.node.tracking.any() || session.info.outbox.bytes() > 0 {
@@ -201,7 +201,7 @@ fn passed(
     request: &Request<'_>,
 ) -> Flow {
     let (entry, mark) = (request.entry, out.mark());
-    // Which arguments are passwords only the command itself knows, and it may fail before it looks.
+    // Only the handler knows which arguments are passwords, and it may fail before it marks them.
     if request.has(Flags::SECRETIVE) {
         session.hold_secrets();
     }
@@ -233,7 +233,7 @@ fn passed_silently(
     aside.set_bytes_max(REPLY_BYTES_MAX);
     let flow = passed(batch, session, &mut aside, request);
     out.set_protocol(aside.protocol());
-    // Something is left if it was CLIENT REPLY ON.
+    // The buffer has a reply only after CLIENT REPLY ON.
     out.raw(aside.as_bytes());
     flow
 }
@@ -264,8 +264,8 @@ fn stopped(
     use_up_modes(session, out, entry, mark, Flow::Done)
 }
 
-/// Ends what the client has asked for one command only: ASKING, CLIENT CACHING, CLIENT REPLY SKIP. Drops the reply, which
-/// begins at `mark`, if the client wants none.
+/// Resets the modes that last for one command: ASKING, CLIENT CACHING, CLIENT REPLY SKIP. Drops the reply, which begins
+/// at `mark`, if the client wants none.
 #[inline(never)]
 fn use_up_modes(
     session: &mut Session,
@@ -277,7 +277,7 @@ fn use_up_modes(
     if let Flow::Paused(_) = flow {
         return flow;
     }
-    // Said before MULTI, both hold for the whole transaction.
+    // ASKING and CLIENT CACHING before MULTI hold for the whole transaction.
     if !session.in_multi() {
         let keeps_caching =
             |entry: &Entry| entry.parent.is_some() && entry.is(Traits::KEEPS_CACHING);

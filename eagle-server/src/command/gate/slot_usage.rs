@@ -3,7 +3,7 @@
 //! Counted are the bytes of the request, the time of its command, and the bytes of its reply, even if the client was
 //! blocked before. Not counted are messages to subscribers of shard channels, and data for other nodes.
 //!
-//! The page's samples of hot keys are taken here too, so that a request has one check for both: the node's tap.
+//! The status page's hot keys are sampled here too, so that a request pays one check for both: the node's tap.
 
 use crate::command::request::Request;
 use crate::command::run::batch::{Batch, Counted};
@@ -58,7 +58,7 @@ pub(super) fn counted(
     })
 }
 
-/// Leaves one key of the request at the tap.
+/// Records a random key of the request as a hot-key sample.
 #[cold]
 fn sample(node: &Node, session: &Session, request: &Request<'_>) {
     let is_known = session.authenticated || node.acl.default_user().is_open();

@@ -24,7 +24,7 @@ pub(in crate::command) fn account_served(
     let counters = &cx.thread.stats.commands[entry.id];
     counters.nanos.add(nanos);
     counters.failed.add(u64::from(failed));
-    // The reply is all that its writer holds.
+    // The writer holds only this reply.
     account_slow(cx, entry, argv, nanos, Some(Mark::default()));
     cx.node.latency.record(
         "command-unblocking",

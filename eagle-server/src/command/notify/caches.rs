@@ -16,7 +16,7 @@ use eagle_core::store::Committed;
 use std::cell::RefCell;
 
 impl Context<'_> {
-    /// Has the clients that cache keys told, once this request is committed, that all keys are gone.
+    /// Records a flush: once this request is committed, caching clients are told that all keys are gone.
     pub fn flushed(&mut self) {
         if let Some(cluster) = &self.node.cluster {
             cluster.jobs.note_flush();
@@ -27,7 +27,7 @@ impl Context<'_> {
         }
     }
 
-    /// Call it before the client changes its tracking options: earlier changes are reported by the old ones.
+    /// Call it before the client changes its tracking options: earlier changes are reported under the old options.
     pub fn asks_anew(&mut self) {
         let before = self.view.touched().len();
         if before > 0 || !self.events.caches.is_empty() {
@@ -48,7 +48,7 @@ impl Context<'_> {
         }
     }
 
-    /// Remembers keys for a command that reads in a script: the script's or the command's, as the dialect has it.
+    /// Remembers keys for a script's read: the script's declared keys or the call's, depending on the emulated version.
     pub(in crate::command) fn remember_script_read(
         &mut self,
         script: &Request<'_>,

@@ -70,8 +70,8 @@ impl Context<'_> {
             true => broker.shard_listeners(channel),
             false => broker.receivers(channel),
         };
-        // Subscribers that have disconnected must not count. Those that had when this batch of requests was read are
-        // found by one check per batch.
+        // Subscribers that have disconnected must not count. One check per batch finds those that had disconnected when
+        // the batch was read.
         if receivers() > 0 && self.thread.asks_for(channel) {
             for client in broker.gone(channel, sharded) {
                 self.node.forget_listener(&client);
@@ -87,7 +87,7 @@ impl Context<'_> {
             && is_alone
             && !self.session.info.subscriptions.any()
         {
-            // There is nothing to commit first, and no place among the client's own replies to find.
+            // Send at once: nothing must be committed first, and the publisher itself gets no message.
             let limits = &self.config.clients.client_output_buffer_limit;
             return send_message(
                 self.node,
@@ -174,8 +174,7 @@ impl Context<'_> {
         }
     }
 
-    /// Completes the events of what was done for a blocked client, begun at `mark`. Only the slot of one of its keys
-    /// is locked.
+    /// Completes the events, begun at `mark`, of serving a blocked client. Only the slot of one of its keys is locked.
     pub(in crate::command) fn end_served_events(&mut self, mark: &EventsMark) {
         if !self.config.monitoring.notify_keyspace_events.is_empty() {
             self.raise_noted();
@@ -285,7 +284,7 @@ impl Context<'_> {
             .map(notice)
             .collect();
         if notices.is_empty() {
-            // The command has created them since.
+            // No key is missing now, so the command has created the keys that it missed.
             notices = words.map(notice).collect();
         }
         self.events.push_front(mark, notices);
@@ -345,7 +344,7 @@ pub fn publish_event(node: &Node, class: EventClasses, db: u8, name: &'static st
     }
 }
 
-/// Sends a keyspace event of another node to the clients that hear it.
+/// Sends a keyspace event of another node to the clients that subscribe to the events of all nodes.
 pub(in crate::command) fn deliver_event(node: &Node, event: &KeyEvent<'_>) {
     let guard = node.broker.lock();
     guard.publish_event(event, true, &mut |client, message| {
@@ -366,8 +365,8 @@ pub(in crate::command) fn send_all(node: &Node, notices: &[Notice]) {
     }
 }
 
-/// Sends a message (channel, payload, whether it is a shard's) to the subscribers here, of which it returns the number, and to the
-/// other nodes.
+/// Sends a message (channel, payload, whether it is sharded) to the local subscribers and to the other nodes. Returns
+/// the number of local subscribers.
 fn send_message(
     node: &Node,
     guard: &PublishGuard<'_>,

@@ -33,7 +33,7 @@ pub(in crate::command) fn end(cx: &mut Context<'_>, reply_at: Mark) -> Option<Bo
     let is_write = cx.view.dirty() != 0;
     cx.thread.stats.changes.add(cx.view.dirty());
     if !cx.events.is_empty() {
-        // A client that sees a change may publish something. That must not arrive before the events of this request.
+        // A client that sees the change may publish a message, which must not overtake the events of this request.
         cx.view.stay_closed();
     }
     let committed = commit(cx.node, &mut cx.view, cx.stream);
@@ -109,8 +109,8 @@ fn tell_itself(cx: &mut Context<'_>, reply_at: Mark, own: OwnInvalidations) {
 }
 
 /// Makes the changes of the view durable and visible, adds `stream` to the log ring, and marks the changed keys for
-/// WATCH. The slots stay locked until the result is dropped, for whatever else must be told. The caller has counted
-/// the changes.
+/// WATCH. The slots stay locked until the result is dropped, so that the caller can send notifications. The caller has
+/// counted the changes.
 #[inline]
 pub(in crate::command) fn commit<'a>(
     node: &Node,

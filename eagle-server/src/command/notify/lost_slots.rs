@@ -1,11 +1,11 @@
-//! Telling clients that watch or cache keys that slots have left this shard. This node sees no further change of their
-//! keys, so all of them count as changed, also those that do not exist.
+//! Tells clients that watch or cache keys when slots leave this shard. This node sees no further change of keys in
+//! those slots, so all such keys count as changed, also those that do not exist.
 
 use crate::cluster::{SlotSet, Topology};
 use crate::node::Node;
 use parking_lot::Mutex;
 
-/// The slots of this node's shard, as its clients last heard.
+/// The slots of this node's shard at the last notification.
 pub(crate) struct ServedSlots(Mutex<SlotSet>);
 
 impl ServedSlots {
@@ -13,7 +13,7 @@ impl ServedSlots {
         ServedSlots(Mutex::new(served(topology)))
     }
 
-    /// Tells the clients of the slots that have left since the last call. Call it for each new topology, in order: a
+    /// Notifies clients of the slots that have left since the last call. Call it for each new topology, in order: a
     /// slot may leave and return.
     pub(crate) fn follow(&self, node: &Node, topology: &Topology) {
         let now = served(topology);

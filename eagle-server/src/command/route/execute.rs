@@ -9,8 +9,8 @@
 //!           put off
 //! ```
 //!
-//! A slot changes its owner only under its lock, so the decision holds as long as the command runs. Nobody sees anything
-//! of an attempt that is made again.
+//! A slot changes its owner only under its lock, so the decision holds as long as the command runs. An attempt that is
+//! retried has no visible effect.
 
 use super::in_cluster::{self, Place, UnlockedRead};
 use super::proxy;
@@ -86,7 +86,7 @@ pub(super) fn run_or_send(
     flow
 }
 
-/// One round of the loop. `is_again`: the handler has run before, and was counted and shown then.
+/// One round of the loop. `is_again`: the handler has run before, and was counted and shown to MONITOR then.
 #[inline(always)]
 fn attempt(
     batch: &mut Batch<'_>,

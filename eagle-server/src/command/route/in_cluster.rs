@@ -47,8 +47,8 @@ fn is_moving(topology: &Topology, request: &Request<'_>) -> bool {
     }
 }
 
-/// A request without locks, under which slots may move. If they have, its reply may be wrong about a key that has
-/// left, and it runs again with locks.
+/// A request without locks, during which slots may move. If the topology has changed, the reply may be wrong about a
+/// migrated key, and the request runs again with locks.
 pub(super) struct UnlockedRead<'c> {
     cluster: &'c Cluster,
     /// The version of the topology before the request.
@@ -134,7 +134,7 @@ pub(super) fn place<'b>(
             let flow = sent_transaction(batch.thread, session, out, outcome);
             return Ok(flow.map_or(Place::Here(locked), Place::Elsewhere));
         }
-        // WATCH is told here that it cannot be part of a transaction.
+        // WATCH inside MULTI runs here, where its handler rejects it.
         Forwarding::Transaction if session.in_multi() => true,
         Forwarding::Unlisten => true,
         _ => decision == Route::Here,
@@ -165,7 +165,7 @@ fn sent_transaction(
     Some(Flow::Done)
 }
 
-/// Sends a script that declares no keys to the node that has `slot`, for which it has called.
+/// Sends a script that declares no keys to the owner of `slot`, which one of its calls needs.
 #[cold]
 pub(super) fn send_to_owner(
     batch: &Batch<'_>,
@@ -179,7 +179,7 @@ pub(super) fn send_to_owner(
     };
     let topology = batch.thread.topology(cluster);
     match route::towards(&topology, slot) {
-        // It has come here meanwhile.
+        // The slot has moved here meanwhile.
         Route::Here => WAIT,
         there => send_away(&topology, there, batch, session, out, request),
     }

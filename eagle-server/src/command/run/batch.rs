@@ -37,19 +37,19 @@ pub struct Batch<'a> {
     pub(in crate::command) ready: Vec<ReadyKey>,
     /// The section of the last request. It is kept as the next request uses the same slot.
     pub(in crate::command) section: Option<Box<Section<'a>>>,
-    /// Whether the requests of several connections run one after the other.
+    /// Whether the batch runs the requests of several connections, one connection after the other.
     pub has_several: bool,
     /// The section of the last connection, for the next one if it begins with the same slot.
     passed_on: Option<Box<Section<'a>>>,
-    /// When a section was first passed on, of those that are still the same one.
+    /// When the current section was first passed on to another connection.
     passed_since: Option<Moment>,
     /// Set if the request that has just run counts for a slot. Its connection takes it.
     pub counted: Option<Counted>,
     /// Set if the request that was just put off waits for pages of the pool. Its connection takes it.
     pub awaits_disk: Cell<bool>,
-    /// How long the requests have worked for free pages of the pool.
+    /// How long the requests have spent freeing pages of the pool.
     pub(in crate::command) made_room_for: Cell<Duration>,
-    /// What a request has to tell others. Emptied for each request, and kept here to reuse the memory.
+    /// The effects, stream and events of a request. Emptied for each request, and kept here to reuse the memory.
     pub(super) effects: Effects,
     pub(in crate::command) stream: Stream,
     pub(super) events: Events,
@@ -90,8 +90,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Takes over a changed configuration: once a client was told that it is set, it must hold for the rest of other
-    /// pipelines too.
+    /// Takes over a changed configuration: once CONFIG SET has replied, the change must also apply to the rest of other
+    /// clients' pipelines.
     #[inline]
     pub fn follow_config(&mut self) {
         let version = self.thread.node.config.shared().version();
@@ -113,8 +113,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Ends the section, or passes it on to the next connection: if many clients write to one key, a thread takes the lock for all
-    /// of its clients at once. To wait for each other between any two packets would cost more than the requests do.
+    /// Ends the section, or passes it on to the next connection: if many clients write to one key, a thread takes the
+    /// lock once for all its clients. Contending for the lock after every packet would cost more than the requests do.
     pub(in crate::command) fn pass_section_on(&mut self) {
         let section = self.section.take();
         let since = *self.passed_since.get_or_insert(self.clock);
@@ -125,8 +125,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Before a request of another connection: goes on with the section that was passed on if the request, which ends with `word`,
-    /// is about its slot, and else ends it.
+    /// Call before the first request of another connection; `word` is its last word. Continues the passed-on section if
+    /// the request uses its slot, and ends the section otherwise.
     #[inline]
     pub fn take_over_section(&mut self, word: &[u8]) {
         if self.passed_on.is_some() {
@@ -156,8 +156,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Reads the clock again if keys of `db` may expire: the batch may have begun long before a request got its locks.
-    /// To read a single key this is not needed: if the client still gets it, it might as well have been read before it
-    /// expired.
+    /// A read of a single key does not need this: it can be ordered before the key's expiry.
     #[inline]
     pub(in crate::command) fn look_at_clock(&mut self, db: u8) {
         if self.thread.node.keyspace.may_expire(db) {

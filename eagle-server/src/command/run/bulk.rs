@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Threads of each kind. More would slow down each other, and the threads that serve clients.
+/// The most threads of each kind (bulk, transfer). More would slow down each other, and the threads that serve clients.
 pub const THREADS_MAX: usize = 2;
 
 /// Payloads of at least this size are worth another thread.
@@ -40,8 +40,8 @@ pub(in crate::command) async fn run<T: Send + 'static>(
     run_as_one_of(&node.bulk_threads, node, work).await
 }
 
-/// The same for work that keeps slots in transfer. It must not wait for such slots. A [change] does, and blocks its
-/// thread meanwhile, which is why this work has threads of its own.
+/// Like `run`, for work that marks slots as in transfer. A [change] blocks its thread while it waits for such slots, so
+/// this work has threads of its own and never queues behind a change.
 pub(in crate::command) async fn run_in_transfer<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Arc<Node>, &mut Worker) -> T + Send + 'static,
@@ -69,7 +69,7 @@ async fn run_as_one_of<T: Send + 'static>(
     }
 }
 
-/// It is not known any more what has become of a key or its slot: the client must try again.
+/// The key or its slot may have changed meanwhile: the client must try again.
 pub(in crate::command) const SLOT_MOVED: CommandError =
     CommandError::new("TRYAGAIN The slot was changed while the value was being processed");
 
@@ -124,7 +124,7 @@ impl From<CommandError> for Changed {
     }
 }
 
-/// The client that asked for the change is gone by then.
+/// The client that asked for the change is gone before it could read this error.
 const SHUTTING_DOWN: CommandError = CommandError::new("ERR The server shuts down");
 
 /// Runs `work` with `slots` (ascending, distinct) locked, then commits it like a command. Waits until none of the

@@ -1,7 +1,7 @@
 //! Running one command whose slots are locked: run its handler, commit, tell others.
 //!
 //! A command may find that it must run again: with more slots locked, or alone in a slot that it shared with other
-//! writers. Then nobody has seen anything of it, and the caller is told what it needs.
+//! writers. Then the attempt has no visible effect, and the caller is told which locks the command needs.
 
 use super::batch::Batch;
 use super::invoke::{Unwound, invoke_first};
@@ -89,7 +89,7 @@ pub(in crate::command) fn execute_locked<'b>(
     Ok(flow)
 }
 
-/// What has happened while the request waited for its locks, and keeps it from running now.
+/// Returns a flow if a slot transfer, a pause or CLIENT KILL came while the request waited for its locks.
 #[inline(always)]
 fn stopped_meanwhile(
     batch: &Batch<'_>,
@@ -118,7 +118,7 @@ fn stopped_meanwhile(
     None
 }
 
-/// What becomes of a command that was interrupted, and has been undone.
+/// Decides how to retry a command that has unwound and been undone.
 #[cold]
 fn after_unwinding(
     thread: &Thread,
@@ -177,7 +177,7 @@ pub(super) fn in_context<'a, T>(
         cx.view.set_now_ms(0);
         cx.may_block = false;
     } else if cx.session.imports && cx.config.memory.import_mode {
-        // The server whose data it copies says when a key has expired.
+        // In import mode, the source server decides when a key has expired.
         cx.view.set_now_ms(0);
     }
     let reply_at = cx.out.mark();
@@ -193,7 +193,7 @@ pub(super) fn in_context<'a, T>(
         return (result, deferred);
     }
     if !cx.view.may_write() {
-        // It has no lock, no transaction and no notes, so skip the checks of its destructor.
+        // The view has no lock, no transaction and no notes, so skip the checks of its destructor.
         std::mem::forget(cx.view);
     }
     (result, None)

@@ -1,6 +1,6 @@
-//! Commands that find the pool full. Nothing of such a command is kept, and nobody has seen any of it. So:
+//! Commands that find the pool full. Such a command is undone before any of its changes is visible. Then:
 //!
-//! - one that frees room runs again at once, with the pool's reserve;
+//! - a command that frees room runs again at once, with the pool's reserve;
 //! - any other waits while [room is made](crate::command::service::headroom), and then runs again. So does the whole
 //!   script or transaction that it is a part of;
 //! - it is refused only when no more room can be made, or if it is part of a transaction that cannot run twice.
@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::pressure::{self, Demand};
 use crate::session::{Multi, Session};
 
-/// The request is run again soon. Meanwhile its thread must leave the epoch, or nothing that is freed can be used.
+/// The request is run again soon. Meanwhile its thread must leave the epoch, or freed memory cannot be reused.
 pub(in crate::command) const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
     wait_ms: 1,
     ends_with_client: false,
@@ -48,7 +48,8 @@ pub(in crate::command) fn wait(node: &Node, session: &mut Session, argv: &[&[u8]
     WAIT_FOR_ROOM
 }
 
-/// Before a request that has waited for room: whether there is some by now. If so, call [`end_resumed`] after it.
+/// Call before a request that has waited for room. Returns whether there is room now; if so, call [`end_resumed`] after
+/// the request.
 #[cold]
 pub(in crate::command) fn resume(
     batch: &mut Batch<'_>,
@@ -67,7 +68,7 @@ pub(in crate::command) fn resume(
     true
 }
 
-/// After such a request: if it has been put off, it keeps its claim to the room.
+/// Call after a resumed request. If the request was put off again, it keeps its claim to the room.
 #[cold]
 pub(in crate::command) fn end_resumed(session: &mut Session, flow: &Flow) {
     let granted = session.granted.take();
@@ -99,7 +100,7 @@ pub(in crate::command) fn refusal(
     now_ms: u64,
 ) -> CommandError {
     let (keyspace, lack) = (&node.keyspace, node.keyspace.lack());
-    // That a large request does not fit says nothing about small ones.
+    // A large request that does not fit does not prove the pool full for small ones.
     if demand.is_some() && keyspace.headroom().is_short() {
         node.pressure.note_exhausted(keyspace.used_bytes());
     }

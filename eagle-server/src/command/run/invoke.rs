@@ -25,14 +25,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// Why the store has unwound out of a command.
 pub(super) enum Unwound {
-    /// It has nothing locked, and met a slot that another thread holds for long.
+    /// The command has no locks, and met a slot that another thread holds for long.
     SlotHeld,
-    /// It shares its slot with other writers, but needs it alone.
+    /// The command shares its slot with other writers, but needs it exclusively.
     SlotShared,
 }
 
-/// Runs the first command of a view. If it has no slot for itself alone, it `may_unwind`: then all its changes, events
-/// and effects are undone.
+/// Runs the first command of a view. A command without exclusive locks `may_unwind`: then all its changes, events and
+/// effects are undone.
 #[inline(always)]
 pub(super) fn invoke_first(
     cx: &mut Context<'_>,
@@ -193,7 +193,7 @@ fn count(cx: &Context<'_>, entry: &Entry, nanos: u64) {
 ///
 /// - It read several keys, but not all at the same instant.
 /// - It came across an expired key or field. A thread that has the lock may still see it alive, such as a script that
-///   began earlier. And what one client was told is gone must be gone for all, so it must be deleted first.
+///   began earlier. And a key reported as gone to one client must be gone for all, so it must be deleted first.
 #[inline]
 fn must_lock(cx: &Context<'_>, entry: &Entry) -> bool {
     let has_keys = || entry.command.find_keys.is_some() || !entry.command.keys.is_empty();

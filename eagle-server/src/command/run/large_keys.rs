@@ -1,7 +1,7 @@
 //! Writes to large keys while a snapshot is in progress.
 //!
-//! A snapshot must have the old value before a key changes. To encode a large value at once would keep the slot and the
-//! thread from all other clients. So the request hands over one piece and is put off, until the snapshot has the whole
+//! A snapshot must have the old value before a key changes. Encoding a large value at once would block the slot and the
+//! thread for all other clients. So the request hands over one piece and is put off, until the snapshot has the whole
 //! value. The snapshot's own thread works on such keys first.
 
 use super::batch::Batch;

@@ -5,8 +5,8 @@
 //!
 //! - One inside a transaction, since a transaction does not begin again.
 //! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
-//!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and whoever
-//!   holds the slot that one of them needs does not wait for it in turn.
+//!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and the
+//!   holder of a slot that the function needs never waits for the function in turn.
 
 use super::batch::Batch;
 use crate::command::request::context::Context;
@@ -34,7 +34,7 @@ pub(super) fn take_right_of_way<'a>(
         if let Some(right) = keyspace.try_right_of_way(Duration::ZERO) {
             return Some(right);
         }
-        // The thread that has it may need this slot.
+        // The thread that has the right of way may need the section's slot.
         batch.end_section();
     }
     keyspace.try_right_of_way(wait_max)

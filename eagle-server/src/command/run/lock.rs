@@ -39,7 +39,7 @@ impl Plan {
         if let Some(queue) = request.queue() {
             return Plan::of_transaction(node, session, queue);
         }
-        // What is about all keys of a namespace sees them at one instant, as on a server of its own.
+        // A command about all keys of a namespace sees them at one instant, as on a standalone server.
         if let Some(slot) = namespace::locked(session.namespace(), request.entry) {
             return Plan::Slot([slot]);
         }
@@ -116,7 +116,7 @@ pub(in crate::command) struct Locked<'b> {
     pub(super) worker: RefMut<'b, Worker>,
     /// How long a read without a lock waits for a writer.
     pub(super) wait_max: Duration,
-    /// Its slot, if it may be part of a [run](section).
+    /// The request's slot, if the request may be part of a [run](section).
     pub(super) slot_in_run: Option<u16>,
 }
 
@@ -247,8 +247,8 @@ fn may_share(node: &Node, request: &Request<'_>) -> bool {
     entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
 }
 
-/// Whether the thread has waited in vain only a moment ago, `at`. If not, that is forgotten, so that later requests
-/// read no clock.
+/// Whether the thread's last lock timeout, `at`, was only a moment ago. If not, clears the timestamp, so that later
+/// requests read no clock.
 #[cold]
 fn is_resting(thread: &Thread, at: Instant) -> bool {
     let is_recent = at.elapsed() < SLOTS_REST;

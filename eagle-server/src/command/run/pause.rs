@@ -36,8 +36,8 @@ fn held_by(
         || session.is_file
         || request.is(Traits::ENDS_PAUSE);
     let held = !exempt && (mode == PauseMode::All || writes);
-    // A pause for all commands without an end means that a dataset is being loaded. If that takes long, they are
-    // refused instead.
+    // An endless pause of all commands means that a dataset is being loaded. If loading takes long, requests are
+    // refused instead of paused.
     let wait_ms_max = match (mode, until_ms) {
         (PauseMode::All, u64::MAX) => LOADING_LOOK_MS,
         _ => u64::MAX,

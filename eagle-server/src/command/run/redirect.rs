@@ -1,4 +1,4 @@
-//! The cluster's say in whether a command runs here.
+//! Cluster routing: whether a command runs at this node.
 
 use super::routing::joins_slots;
 use crate::cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
@@ -34,10 +34,10 @@ pub(in crate::command) fn decide(
         if needs_all && home.is_some_and(|slot| topology.is_open(slot)) {
             return Route::Refused(TRY_AGAIN);
         }
-        // Whoever sets up a cluster asks each node what it is, before any has slots.
+        // Cluster setup tools query each node before any node has slots, so those commands run here.
         home = home.filter(|_| needs_all || topology.is_ok());
     }
-    // A word that is no key cannot be missing.
+    // A routed word that is not a key, such as a shard channel, cannot be missing.
     let names_keys = request.routed().all(|word| word.is_key);
     // With several databases only EXEC looks for the keys, as in Valkey. An ASK for one queued command would send the
     // whole transaction to the target, while the same key of another database may still be here.
@@ -175,7 +175,7 @@ pub(in crate::command) fn refusal(
     CommandError::owned(redirection.unwrap_or_default())
 }
 
-/// How a client came in, which decides the addresses that it is told.
+/// The client's connection (TLS or not, local address), which decides the addresses in its redirections.
 pub(in crate::command) fn entrance(client: &ClientInfo) -> Entrance {
     Entrance {
         has_tls: client.is_tls,

@@ -1,5 +1,5 @@
 //! `cluster-routing`: whether a client's commands for other nodes are forwarded, and which of its commands concern all nodes.
-//! How they are forwarded is on the floor above.
+//! The forwarding itself is in `route`.
 
 use crate::cluster::Topology;
 use crate::cluster::proxy::Dialect;
@@ -28,9 +28,9 @@ pub(in crate::command) const WAIT_MILLIS: u64 = 1;
 pub(in crate::command) fn is_on(config: &Config, session: &Session) -> bool {
     match session.routing {
         Some(Routing::Redirect) => false,
-        // Asked each time: it may have become another user since, and the configuration may have changed.
+        // Checked each time: the client's user and the configuration may have changed since.
         Some(Routing::Proxy) => may_choose(config, session),
-        // Who lives in a namespace knows nothing of the cluster.
+        // A client in a namespace is never cluster-aware.
         None => {
             session.namespace().is_some()
                 || config.cluster.cluster_routing == ConfiguredRouting::Proxy
@@ -78,8 +78,8 @@ pub(in crate::command) fn covers_all(
         && sees_one_server(config, session, topology)
 }
 
-/// Whether there are other nodes, and all of them are one server to this client. They are not for one that has shown that it
-/// knows the cluster, unless it asks for `CLIENT ROUTING PROXY`.
+/// Whether other nodes serve slots, and this client sees the whole cluster as one server. A client that has shown
+/// itself cluster-aware does not, unless it has sent `CLIENT ROUTING PROXY`.
 pub(in crate::command) fn sees_one_server(
     config: &Config,
     session: &Session,
@@ -100,8 +100,8 @@ pub(in crate::command) fn sees_one_server(
             .any(|node| *node != topology.myself())
 }
 
-/// Notes in which namespace the client is and which keyspace events it hears from now on, before it subscribes to these names.
-/// Returns the kinds of events that it wants of other nodes as well: see [`listen_elsewhere`].
+/// Records the client's namespace and the scope of its keyspace events, before it subscribes to `names`. Returns the
+/// kinds of events that it also wants from other nodes: see [`listen_elsewhere`].
 pub(in crate::command) fn scope_events(
     node: &Node,
     config: &Config,
@@ -131,13 +131,13 @@ pub(in crate::command) fn scope_events(
     }
 }
 
-/// Has this node listen at others for a client that has subscribed to such events.
+/// Makes the relay subscribe at other nodes, for a client that wants their keyspace events.
 pub(in crate::command) fn listen_elsewhere(node: &Node, client: &Arc<ClientInfo>) {
     node.event_listeners.add(client);
     node.relay.look();
 }
 
-/// Why a transaction or a script cannot have such a command.
+/// The error for a command about the keys of all nodes inside a transaction or a script.
 pub(in crate::command) fn not_in_part(entry: &Entry) -> CommandError {
     CommandError::owned(format!(
         "ERR cluster-routing proxy: '{}' is about the keys of all nodes, and not allowed in a transaction or a script, which \

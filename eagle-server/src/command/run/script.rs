@@ -71,7 +71,7 @@ pub(in crate::command) fn given<'a>(
     Ok(Given { keys, args })
 }
 
-/// The keys of a script as its client has said them.
+/// The keys of a script as its client named them, without the namespace prefix.
 pub(in crate::command) fn keys_said<'k>(cx: &Context<'_>, keys: &[&'k [u8]]) -> Vec<&'k [u8]> {
     keys.iter().map(|key| cx.said(key)).collect()
 }
@@ -151,7 +151,7 @@ pub(in crate::command) fn execute(
     Ok(Flow::Done)
 }
 
-/// Replies what a script has returned or raised, which speaks `protocol`, and counts its errors.
+/// Replies the result or error of a script that uses `protocol`, and counts its errors.
 fn reply(cx: &mut Context<'_>, finished: Finished, protocol: Protocol) {
     let errors = match finished {
         Finished::Returned(returned) => returned.write(cx.out, protocol),
@@ -217,7 +217,7 @@ fn prepare(
     Ok(())
 }
 
-/// The append-only file and replicas read one stream: what goes to replicas goes to it.
+/// The `redis.set_repl` flag for replicas. It also decides for the append-only file, as both read one stream.
 pub(super) const REPLICATION_REPLICA: u8 = 2;
 const REPLICATION_ALL: u8 = 3;
 
@@ -239,14 +239,14 @@ pub(super) struct ScriptHost<'h, 'x> {
     pub(super) scratch: Writer,
     /// It has called a command that writes.
     pub(super) wrote: bool,
-    /// Where effects go.
+    /// The flags of `redis.set_repl`.
     pub(super) replication: u8,
     pub(super) started: Instant,
     /// When others were last served on this thread.
     pub(super) served: Instant,
-    /// Once it is slow.
+    /// Set once the script is slow.
     pub(super) run: Option<Arc<SlowScript>>,
-    /// It ends because the server does: nothing it did is kept.
+    /// The server is shutting down: the script's changes are rolled back.
     pub(super) rollback: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a running script asks of the server: its calls, and a look at the clock from time to time.
+//! The host side of a running script: its calls, and the periodic check of its running time.
 
 use super::invoke::invoke_within;
 use super::script::{REPLICATION_REPLICA, ScriptHost, note_error, told, told_error};
@@ -73,7 +73,7 @@ impl ScriptHost<'_, '_> {
         self.scratch.move_to(reply);
     }
 
-    /// What a killed script is told, at the next interruption or when it is about to write.
+    /// The error that a killed script gets, at the next interruption or when it is about to write.
     fn killed(&self) -> &'static [u8] {
         let manners = self.cx.config.manners();
         match self.script.is_eval {
@@ -102,7 +102,7 @@ impl ScriptHost<'_, '_> {
         self.cx.thread.stuck.store(true, Ordering::Release);
     }
 
-    /// Runs a call that names its keys as they are kept.
+    /// Runs a call whose keys have their stored names (with any namespace prefix).
     fn call_kept(&mut self, argv: &[&[u8]], reply: &mut Vec<u8>) -> Result<(), Refusal> {
         if self.cx.again.is_some() {
             return Err(Refusal::Stop);
@@ -120,7 +120,7 @@ impl ScriptHost<'_, '_> {
             }
             self.wrote = true;
         }
-        // Mostly its only key is that of the script, which is hashed already.
+        // Usually the call's only key is the script's key, which is hashed already.
         let known = entry.only_key.zip(self.cx.view.known());
         let mut words: SmallVec<[&[u8]; 6]>;
         let call = match known.filter(|(place, key)| argv.get(*place) == Some(&key.key())) {

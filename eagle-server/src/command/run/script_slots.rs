@@ -33,7 +33,7 @@ impl ScriptHost<'_, '_> {
         self.stay(call)
     }
 
-    /// Whether the slot is locked, and keys in it are here whatever is done with them.
+    /// Whether the slot is locked, owned by this node and not migrating, so that a call needs no routing.
     fn is_served(&self, slot: u16) -> bool {
         let is_settled = |cluster: &Arc<Cluster>| self.cx.thread.topology(cluster).is_settled(slot);
         self.cx.view.covers(slot) && self.cx.node.cluster.as_ref().is_none_or(is_settled)
@@ -67,15 +67,15 @@ impl ScriptHost<'_, '_> {
         Ok(())
     }
 
-    /// Whether the script may begin anew at another node: it does not say which keys it needs, and its client has commands
-    /// forwarded. So it does the same whichever node is asked.
+    /// Whether the script may restart at another node: it declares no keys, and its client is in proxy mode. The script
+    /// then behaves the same whichever node receives it.
     fn may_leave(&self) -> bool {
         !self.cx.session.in_exec
             && routing::is_on(&self.cx.config, self.cx.session)
             && !self.request.has_keys()
     }
 
-    /// In a cluster: whether the keys, all of one slot, are in the one that the script is at.
+    /// In a cluster: fails if the call's slot is not the script's, unless the script may use several slots.
     fn stay(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
         if self.cx.node.cluster.is_none() || self.cross_slot {
             return Ok(());
@@ -88,7 +88,7 @@ impl ScriptHost<'_, '_> {
         }
     }
 
-    /// Whether a routing that needs to know which keys are here could look at all of them.
+    /// Whether all slots of the call are locked, so that routing could check which of its keys are here.
     fn covers_routed(&self, call: &Request<'_>) -> bool {
         self.cx.node.cluster.is_none() || call.routed().all(|word| self.cx.view.covers(word.slot))
     }

@@ -1,4 +1,4 @@
-//! Serving blocked clients from keys that have become ready. The protocol stands at the head of
+//! Serving blocked clients from keys that have become ready. The protocol is described at the head of
 //! [`blocking`](crate::command::request::blocking).
 
 use super::batch::Batch;
@@ -28,19 +28,19 @@ const TRANSFER_WAIT: Duration = Duration::from_millis(1);
 
 /// How far the clients blocked on one key were served.
 enum ServeOutcome {
-    /// All who could be served were.
+    /// All clients that could be served were.
     Done,
     /// Writes of this slot must wait.
     Later,
 }
 
-/// Serves whoever waits for the keys that the batch has made ready, and for those that this makes ready in turn, in the
-/// section of the command that has made them ready: for everybody else all of it is one step. What must not be served now
-/// is posted.
+/// Serves the clients blocked on the batch's ready keys, and on keys that this makes ready in turn. It runs in the
+/// section of the command that made the keys ready, so other clients see one atomic step. Keys that cannot be served
+/// now are posted to a worker.
 pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
     let mut queue: VecDeque<ReadyKey> = std::mem::take(&mut batch.ready).into();
     let mut later = Vec::new();
-    // Whoever has his answer may look at slots that are yet to be locked, for those who are served after him.
+    // Hold the answers back: an answered client could read slots that are yet to be locked for later waiters.
     let mut answers = Answers::default();
     while let Some((db, key)) = queue.pop_front() {
         match serve_key(batch, section, db, &key, &mut answers) {
@@ -54,7 +54,7 @@ pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
     }
 }
 
-/// What clients get that were served, and where. Sent when it is dropped.
+/// The replies for served clients, with their channels. They are sent on drop.
 #[derive(Default)]
 struct Answers(Vec<(oneshot::Sender<Answer>, Answer)>);
 
@@ -76,7 +76,7 @@ fn serve_key(
 ) -> ServeOutcome {
     let thread = batch.thread;
     let node = &*thread.node;
-    // What the key held when last looked at, and the place of the last waiter that was dealt with.
+    // The key's type when last looked up, and the turn of the last waiter that was handled.
     let mut found: Option<Option<Kind>> = None;
     let mut after = 0;
     while let Some(waiter) = node.blocked.next(db, key, after, found) {
@@ -112,8 +112,8 @@ fn serve_key(
         let Some(claim) = waiter.claim() else {
             continue;
         };
-        // Its own thread may not have come to see that it has closed the connection, and would drop what it is given. As long
-        // as the claim is held the socket stays what it is.
+        // The client may have hung up before its thread noticed, and the popped element would be lost. The socket is
+        // not closed or reused while the claim is held.
         if has_hung_up(&waiter.client) {
             claim.leave(&node.blocked, keyspace.awaited());
             continue;
@@ -157,12 +157,12 @@ fn serve_key(
 
 /// Runs one client's `serve`; an error is its reply.
 fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Served {
-    // It takes something out of a key, and cannot wait for room.
+    // Serving takes elements out of a key, and cannot wait for room.
     cx.view.use_reserve(true);
     let savepoint = cx.view.savepoint();
     let mark = cx.out.mark();
     let events = cx.events.begin(mark);
-    // The user may have lost the right while the client waited.
+    // The user may have lost the permission while the client waited.
     let outcome = permission::require(cx, task.entry, argv).and_then(|()| (task.serve)(cx, key));
     let failed = outcome.is_err();
     let served = outcome.unwrap_or_else(|error| {
@@ -176,7 +176,7 @@ fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Se
     cx.end_served_events(&events);
     match served {
         Served::Done => account_served(cx, task.entry, argv, failed),
-        // What replicas must not hear of; a verbatim BLPOP would be.
+        // The client still waits, so replicate nothing: replicas must never get a verbatim BLPOP.
         Served::Waits => cx.effects.none(),
     }
     served
@@ -239,7 +239,7 @@ fn send_away(thread: &Thread) {
     }
 }
 
-/// Why a client must not go on waiting here.
+/// The error for a blocked client that must stop waiting at this node.
 fn refusal(topology: &Topology, waiter: &Waiter) -> Option<CommandError> {
     waiter.keys().first()?;
     if !topology.is_ok() {

@@ -49,7 +49,7 @@ fn run_queue<'a>(cx: &mut Context<'a>, queue: &[Request<'a>]) {
             reply_error(cx.thread, cx.out, &permission::refusal_in_exec(denial));
             continue;
         }
-        // The secrets of one are at other positions than those of the next.
+        // Each command has its secrets at other argument positions.
         cx.session.take_redacted();
         if let Some(key) = request.only_key() {
             cx.view.know(*key);

@@ -1,6 +1,7 @@
 //! Requests of a primary or an append-only file that reply an error here.
 //!
-//! A server propagates only writes that have succeeded. So if one fails here, these data are no longer that server's.
+//! A server propagates only writes that have succeeded. So if a write fails here, the data have diverged from that
+//! server's.
 
 use crate::command::request::table::{Lookup, table};
 use crate::repl::tells_of_slots;
@@ -26,7 +27,7 @@ pub(super) fn error_in(argv: &[&[u8]], reply: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// Whether the data lack something if this request is not run.
+/// Whether skipping this request loses data.
 pub(super) fn loses_data(argv: &[&[u8]]) -> bool {
     let is = |name: &&str| argv[0].eq_ignore_ascii_case(name.as_bytes());
     // An unknown command without arguments names no data. Redis's own tests send one, and expect the link to last.

@@ -38,14 +38,14 @@ use std::time::{Duration, Instant};
 /// Requests that run under one pin of the epoch.
 const BATCH_MAX: usize = 256;
 
-/// The longest pause before a request is tried again, when others hold what it needs.
+/// The longest pause before a paused request is tried again, e.g. when other threads hold its slots.
 const HOLD_MAX: Duration = Duration::from_millis(10);
 
 /// The first bytes of snapshots, of Redis and of Valkey.
 const SIGNATURES: [&[u8]; 2] = [b"REDIS", b"VALKE"];
 
-/// Loads the files of `manifest` into the keyspace, which must be empty. The error text is meant as the last line in
-/// the log about it; a part of the files may be loaded then. Never call it while holding a slot lock.
+/// Loads the files of `manifest` into the keyspace, which must be empty. The error text is meant as the last log line
+/// of the load; some files may be loaded by then. Never call it while holding a slot lock.
 pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(), String> {
     let config = node.config.snapshot();
     let (total_bytes, now_s) = (total_bytes(place, manifest)?, unix_ms() / 1000);
@@ -78,8 +78,8 @@ pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(
     Ok(())
 }
 
-/// Records in the pool the files from which its data was just loaded, as they have all of it. A new history begins,
-/// since the replication stream does not show how the data came here.
+/// Records in the pool that these files, which were just loaded, hold all of its data. A new history begins, since the
+/// replication stream does not contain the load.
 pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
     let keyspace = &node.keyspace;
     if !node.following.is_replica() {
@@ -154,7 +154,8 @@ impl Replay<'_> {
         }
         let mut requests = Requests::new(file, position, bytes - position);
         let (whole, fault) = self.requests(&mut requests, position, &name)?;
-        // Damage can make a write fail, so it is named first. But nothing is cut off a file that is refused.
+        // Report damage first, as it can make a write fail. But check before truncating: a refused file stays
+        // unchanged.
         if let Some(write) = &self.failed
             && !matches!(fault, Some(Fault::Io(_) | Fault::Format(..)))
         {
@@ -250,7 +251,7 @@ impl Replay<'_> {
                 }
                 self.run(&mut batch, &mut session, &requests.words(), name)?;
                 if session.demand.is_some() {
-                    // It waits for room, which comes only while this thread is not pinned.
+                    // The request waits for room, which comes only while this thread is not pinned.
                     break;
                 }
                 if !session.in_multi() {
@@ -266,7 +267,7 @@ impl Replay<'_> {
         }
     }
 
-    /// Runs a request like a client's, however long others hold what it needs.
+    /// Runs a request like a client's, and retries it for as long as it is paused.
     fn run(
         &mut self,
         batch: &mut Batch<'_>,
@@ -282,7 +283,7 @@ impl Replay<'_> {
                 argv[0].escape_ascii()
             ));
         }
-        // What follows would go into another database.
+        // If this SELECT failed, the following writes would go into the wrong database.
         let beyond_pool = DATABASES_MAX as i64..self.config.process.databases.into();
         if let [command, db] = argv
             && command.eq_ignore_ascii_case(b"select")
@@ -308,7 +309,7 @@ impl Replay<'_> {
             let errors = &batch.thread.node.errors;
             errors.note_unexpected(ends, &error, &command.to_string());
             let may_skip = self.config.replication.replica_skip_unknown_commands;
-            // Without MULTI, the commands before it have run one by one.
+            // The MULTI is missing, so the commands before this EXEC have already run one by one.
             let is_stray_exec = error.starts_with(b"-ERR EXEC without MULTI");
             if !may_skip && !is_stray_exec && failure::loses_data(argv) {
                 self.failed.get_or_insert_with(|| failure::name_of(argv));

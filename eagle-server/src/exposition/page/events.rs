@@ -1,4 +1,4 @@
-//! Finds what has happened, by comparing the node with how it was a second ago. So no other part of the server needs to
+//! Finds timeline events by comparing the node with its state a second ago. So no other part of the server needs to
 //! know of the timeline.
 
 use crate::cluster::{NodeFlags, NodeId, Topology};
@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 type Event = (Tone, String);
 
-/// Other events say these better.
+/// Health reasons that get no event of their own, as other events report them better.
 const UNMARKED: [Reason; 3] = [Reason::Starting, Reason::ShuttingDown, Reason::NodeFailed];
 
-/// The first reason of a pair may end because the second has taken its place. That is no good news.
+/// The first reason of a pair may end because the second has replaced it. That is not reported as a recovery.
 const WORSE: [(Reason, Reason); 7] = [
     (Reason::NodeSilent, Reason::NodeFailed),
     (Reason::PoolNearlyFull, Reason::PoolFull),
@@ -124,7 +124,7 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
     ended.chain(begun).collect()
 }
 
-/// Anybody may read the page, so of the values it has only numbers, `yes` and `no`, and none of a secret.
+/// The event for changed directives. The page is public, so it shows only numbers, `yes` and `no`, and never a secret.
 fn settings(before: &Arc<Config>, now: &Arc<Config>) -> Option<Event> {
     if Arc::ptr_eq(before, now) {
         return None;

@@ -18,7 +18,7 @@ const READINGS_MAX: usize = 60 / timeline::SAMPLE_S as usize;
 #[derive(Clone)]
 pub(super) struct Latest {
     pub figures: Figures,
-    /// Those that ran in the last minute.
+    /// The commands that ran in the last minute.
     pub commands: Vec<CommandUse>,
     /// Set while the pool is larger than its memory.
     pub disk: Option<DiskUse>,
@@ -43,7 +43,7 @@ pub(super) struct CommandUse {
     p99: f32,
 }
 
-/// Bytes that are only on the disk; how many requests wait for it, and for how many seconds each.
+/// Bytes that are only on the disk; how many requests per second wait for the disk, and their mean wait in seconds.
 #[derive(Clone, Serialize)]
 pub(super) struct DiskUse {
     cold: u64,
@@ -57,7 +57,7 @@ struct Reading {
     errors: u64,
     evictions: u64,
     paging: paging::Figures,
-    /// Only those that were ever called.
+    /// Only commands that were ever called.
     commands: BTreeMap<&'static str, CommandTotals>,
 }
 
@@ -79,7 +79,7 @@ impl Reading {
     fn commands_since(&self, before: &Reading) -> Vec<(&'static str, CommandTotals)> {
         let none = CommandTotals::default();
         let added = self.commands.iter().map(|(name, now)| {
-            // After CONFIG RESETSTAT all that is there is new.
+            // After CONFIG RESETSTAT the counters start from zero, so all their counts are new.
             let then = before
                 .commands
                 .get(name)
@@ -181,7 +181,7 @@ pub(super) fn memory_limit(node: &Node, measured: &Measured) -> (u64, &'static s
 fn lag_bytes(node: &Node) -> Option<u64> {
     let written = node.keyspace.ring_head();
     let replicas = node.replicas.all();
-    // One that has just come online has confirmed nothing yet.
+    // A replica that has just come online has acknowledged nothing yet.
     let online = replicas
         .iter()
         .filter(|replica| replica.phase() == Phase::Online);

@@ -1,8 +1,8 @@
-//! Hot keys and large keys, by sampling. This runs only while somebody looks at the page.
+//! Hot keys and large keys, by sampling. This runs only while the status page is being viewed.
 //!
-//! Hot keys: in each tick the [tap](crate::metrics::tap) is opened for a few requests, and some of these leave a key.
-//! Large keys: in each tick a cursor goes on through the keyspace for a millisecond, so a small keyspace is seen whole
-//! and a large one in part. Keys lie in the order of their hashes, so the part is a fair sample.
+//! Hot keys: in each tick the [tap](crate::metrics::tap) is opened for a few requests, and some of these record a key.
+//! Large keys: in each tick a cursor scans the keyspace for a millisecond, so a small keyspace is seen whole and a
+//! large one in part. Keys are stored in the order of their hashes, so the part is a fair sample.
 
 use crate::clock::unix_ms;
 use crate::command::family::key_bytes;
@@ -18,14 +18,14 @@ use std::time::{Duration, Instant};
 const RANKED_MAX: usize = 8;
 /// Requests that pass the tap in one tick.
 const WINDOW_REQUESTS: u16 = 256;
-/// Samples count for so long, unless there are more.
+/// How long samples are kept, and how many at most.
 const SAMPLES_KEPT: Duration = Duration::from_secs(60);
 const SAMPLES_MAX: usize = 8192;
 /// The time for the cursor in one tick, and the longest wait for a slot.
 const STEP: Duration = Duration::from_millis(1);
 /// Keys between two looks at the clock.
 const KEYS_AT_ONCE: usize = 32;
-/// Clients wait while a large key is measured. So its slot is locked for one part in this many of the time, at most.
+/// Clients wait while a large key is measured. So its slot is locked for at most 1/`LOCKED_SHARE` of the time.
 const LOCKED_SHARE: u32 = 1000;
 /// The time between two passes through the keyspace.
 const REST: Duration = Duration::from_secs(10);
@@ -58,7 +58,7 @@ pub(super) struct Ranking {
     pub largest: Vec<LargeKey>,
     /// How many keys the cursor has seen in its first pass; `None` once it has seen all.
     pub seen: Option<u64>,
-    /// There was a survey.
+    /// A survey has run, so the ranking is valid.
     pub is_known: bool,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Survey {
 
 impl Survey {
     pub(super) fn new(node: &Node) -> Survey {
-        // What is left of an earlier survey is old.
+        // Discard the stale samples of an earlier survey.
         node.tap.open_window(0);
         Survey {
             samples: VecDeque::new(),
@@ -112,7 +112,7 @@ impl Survey {
         for (_, key) in &self.samples {
             *counts.entry(key).or_default() += 1;
         }
-        // Any key may be drawn once.
+        // A key with a single sample may have been drawn by chance, so it is not hot.
         let mut hot: Vec<(&KeyName, usize)> =
             counts.into_iter().filter(|(_, count)| *count > 1).collect();
         hot.sort_unstable_by_key(|(key, count)| (Reverse(*count), *key));
@@ -140,7 +140,7 @@ impl Survey {
     fn scan(&mut self, node: &Node) -> Option<()> {
         let db = self.db;
         if (db, self.cursor) == (0, 0) {
-            // Only the cursor can tell whether these are still there.
+            // Keys with truncated names cannot be looked up; the new pass finds them again if they still exist.
             self.largest.retain(|key| !key.name.is_cut);
         }
         let mut tables: Vec<Box<[u8]>> = Vec::new();
@@ -213,13 +213,13 @@ fn needs_lock(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
     use Encoding::{Embstr, Int, Intset, Listpack, ListpackEx, Raw};
     match entry.encoding() {
         Int | Embstr | Listpack | ListpackEx | Intset => false,
-        // A string in chunks calls itself raw too.
+        // A chunked string also has the encoding `raw`.
         Raw => matches!(view.string_len(db, entry.key()), Ok(Some(len)) if len > entry.bytes()),
         _ => true,
     }
 }
 
-/// Reads the keyspace. `None` if that would mean to wait.
+/// Reads the keyspace. `None` if a slot stays locked for longer than `STEP`.
 fn look<T>(node: &Node, access: Access<'_>, read: impl FnOnce(&View<'_>) -> T) -> Option<T> {
     let keyspace = &node.keyspace;
     let guard = keyspace.pin();

@@ -1,4 +1,4 @@
-//! What the page for people shows. A thread records it ([`Recorder`]); a request only reads what is there.
+//! The content of the status page. A thread records it ([`Recorder`]); a request only reads those records.
 
 mod events;
 mod figures;

@@ -1,4 +1,4 @@
-//! The thread that keeps the timeline, and ranks keys while somebody looks at the page.
+//! The thread that keeps the timeline, and ranks keys while the page is being viewed.
 
 use super::events::Events;
 use super::figures::Meter;
@@ -46,7 +46,7 @@ impl Recorder {
 
 fn run(records: &Records, ended: &Receiver<()>) {
     let goes_on = || ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout);
-    // Once there is a node, it has the lock of its pool, and so no other server uses the file beside that.
+    // Wait for the node: it holds the lock of its pool, so no other server uses the timeline file beside the pool.
     let node = loop {
         match node_of(&records.observed) {
             Some(node) => break node,
@@ -107,7 +107,7 @@ struct Keeper<'a> {
 }
 
 impl<'a> Keeper<'a> {
-    /// The file lies beside the pool. A server without a pool file leaves no other behind either.
+    /// The file lies beside the pool. A server without a pool file writes no timeline file either.
     fn open(records: &'a Records, node: &Node) -> Keeper<'a> {
         let mut keeper = Keeper {
             records,

@@ -1,4 +1,4 @@
-//! `/status.json`: how the server is now.
+//! `/status.json`: the server's present state.
 
 use super::Records;
 use super::figures::memory_limit;
@@ -42,8 +42,8 @@ pub(super) fn status(records: &Records, node: Option<&Node>, is_local: bool) -> 
     })
 }
 
-/// Whether the reader gets names of keys and arguments of commands. The port has no sign-in. So by default that is only
-/// somebody who could as well connect and ask for them.
+/// Whether the page shows key names and command arguments. The port has no authentication. So by default they are shown
+/// only to a local viewer who could read them through the Redis port anyway.
 fn shows_keys(node: &Node, is_local: bool) -> bool {
     let config = node.config.load();
     let (network, user) = (&config.network, node.acl.default_user());
@@ -127,7 +127,7 @@ fn ranking(records: &Records, shows_keys: bool) -> Option<Value> {
 
 fn slow_entry(entry: &SlowEntry, shows_keys: bool) -> Value {
     let argv: Vec<&[u8]> = entry.argv.iter().map(Vec::as_slice).collect();
-    // Not the word that the client sent: `rename-command` may have made it a secret.
+    // Show the original name, not the word that the client sent: `rename-command` may have made that a secret.
     let (name, words) = match argv.first().map(|_| command::table().lookup(&argv)) {
         Some(Lookup::Found(found)) => (found.full_name.as_str(), found.name_words()),
         _ => ("?", 1),
@@ -146,7 +146,7 @@ fn slow_entry(entry: &SlowEntry, shows_keys: bool) -> Value {
     })
 }
 
-/// Bytes of a client as text in one line. What is no UTF-8, cannot be seen, or turns the direction of writing is escaped.
+/// A client's bytes as one line of text. Invalid UTF-8, invisible characters and bidi controls are escaped.
 fn printable(bytes: &[u8]) -> String {
     let chunks = bytes.utf8_chunks().map(|chunk| {
         let valid = chunk.valid().escape_debug().to_string();

@@ -85,7 +85,7 @@ fn a_rewrite_that_fails_leaves_the_files() {
     again.append_log.stop();
 }
 
-/// The base that is to mend a failed sync may fail too. Nobody has to ask for another.
+/// The rewrite that repairs a failed sync may fail too. The server retries it without being asked.
 #[test]
 fn bases_are_tried_until_the_disk_works_again() {
     let dir = folder();

@@ -24,7 +24,7 @@ const CLIENTS: usize = 3;
 /// Commands of each client between two events.
 const COMMANDS: usize = 6;
 const KEYS: u64 = 5;
-/// Whether a sync is needed depends on chance. Usually one round shows for each sync what it protects.
+/// Whether a missing sync loses data depends on chance. Usually one round shows a loss for each sync.
 const ROUNDS_MAX: usize = 10;
 /// Marks in the record: command `n` was sent, or confirmed.
 const CONFIRMED: u64 = 1 << 32;
@@ -135,7 +135,7 @@ impl Traffic<'_> {
     }
 }
 
-/// Records what is done to a node's files while everything that can happen to them happens.
+/// Records the system calls on a node's files during writes, rewrites, a snapshot and changes of `appendonly`.
 fn record(fsync: Fsync) -> Vec<Step> {
     let (dir, pool) = (folder(), folder());
     let record = Record::begin(dir.path());
@@ -186,7 +186,7 @@ fn record(fsync: Fsync) -> Vec<Step> {
     steps
 }
 
-/// Starts from what the cuts have left. Each distinct folder is started from once.
+/// Starts nodes from the disk images that the cuts leave. Each distinct image is tried once.
 struct Starts {
     fsync: Fsync,
     outcomes: HashMap<Image, Result<u64, String>>,
@@ -252,7 +252,7 @@ impl Starts {
 
 fn sites(steps: &[Step]) -> BTreeMap<String, Site> {
     let site = |step: &Step| match step {
-        // The first syncs concern the folder as it was found.
+        // The first syncs, from `record.rs`, concern the initial directory and are dropped below.
         Step::SyncFile(_, _, site) | Step::SyncFolder(_, _, site) => {
             Some((site.to_string(), *site))
         }

@@ -1,15 +1,15 @@
-//! Makes a replica's clients see what the primary had sent before they asked.
+//! Lets a replica's clients see every write that the primary had sent before their request.
 //!
-//! A client that has the primary's reply may ask this node next. The change has reached this machine before the request, but
-//! the two are read by different threads. So before a thread runs requests it waits until the link's thread has applied
-//! what had arrived by then ([`Arrivals::catch_up`]).
+//! A client that has the primary's reply may read from this replica next. The write reaches this machine before the
+//! read, but different threads receive the two. So before a thread runs requests, it waits until the link's thread has
+//! applied all bytes that had arrived by then ([`Arrivals::catch_up`]).
 //!
 //! ```text
 //!   Waiting --> Reading --> Applying --> Waiting        of the link's thread
 //! ```
 //!
-//! Bytes leave the socket only in the second stage. So if the socket is empty, and after that the stage is the first, all
-//! is applied. Usually that is so, and costs one short system call for all requests that are ready.
+//! Bytes leave the socket only in the Reading stage. So if the socket is empty, and the stage is then Waiting,
+//! everything is applied. That is the usual case, and costs one short system call for all requests that are ready.
 
 use arc_swap::ArcSwapOption;
 use parking_lot::{Condvar, Mutex};
@@ -20,14 +20,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-/// With more than this to apply, the replica lags, and nobody waits for it. Redis reads a quarter of that before it serves
-/// other clients.
+/// With more than this to apply, the replica lags, and clients do not wait for it. Redis reads a quarter of this before
+/// it serves other clients.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// How long to look for the end again and again, as it is near. To sleep and be woken takes longer.
+/// How long to spin before sleeping. The wait is usually shorter than a sleep and a wake-up.
 const LOOK: Duration = Duration::from_micros(5);
 
-/// The longest wait. The primary's request may take long, or need what others hold.
+/// The longest wait. The primary's request may be slow, or wait for locks.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// There is no stream.
@@ -37,7 +37,7 @@ const WAITING: u8 = 1;
 const READING: u8 = 2;
 const APPLYING: u8 = 3;
 
-/// How far the link's thread is with what arrives. Positions count the bytes of all connections.
+/// The progress of the link's thread through the received bytes. Positions count the bytes of all connections.
 #[derive(Default)]
 pub struct Arrivals {
     socket: ArcSwapOption<TcpStream>,
@@ -46,7 +46,7 @@ pub struct Arrivals {
     taken: AtomicU64,
     /// The position up to which all complete requests are applied.
     applied: AtomicU64,
-    /// Where `applied` stood when a wait was given up. Nobody waits again before it has moved.
+    /// The value of `applied` when a wait timed out. No thread waits again until `applied` has advanced.
     stuck_at: AtomicU64,
     /// Threads that sleep until `applied` moves.
     sleeping: AtomicUsize,
@@ -63,7 +63,7 @@ impl Arrivals {
         self.stage.store(APPLYING, SeqCst);
     }
 
-    /// No more will come.
+    /// The stream has ended; wakes all waiting threads.
     pub(super) fn close(&self) {
         self.stage.store(CLOSED, SeqCst);
         self.socket.store(None);
@@ -85,7 +85,7 @@ impl Arrivals {
         read
     }
 
-    /// Everything taken was applied, but for the last `unused` bytes.
+    /// All bytes taken from the socket are applied, except the last `unused`.
     pub(super) fn note_applied(&self, unused: usize) {
         let applied = self.taken.load(SeqCst) - unused as u64;
         self.applied.store(applied, SeqCst);

@@ -39,7 +39,7 @@ impl LinkPhase {
     }
 }
 
-/// When a copy was last up to date that a restarted node finds: as long ago as can be.
+/// `copy_until_s` for a copy found after a restart: its age is unknown, so it counts as the oldest possible.
 const UNKNOWN_S: u64 = 1;
 
 /// The link to one primary, over all its connections.
@@ -55,11 +55,11 @@ pub struct Link {
     /// While the stream is interrupted: until when this node's copy was up to date, in Unix seconds; 0 if the copy is
     /// incomplete, [`UNKNOWN_S`] if nobody knows.
     copy_until_s: AtomicU64,
-    /// The primary has gone on from the data that this node had, perhaps as the primary before it.
+    /// The primary continues this node's data, e.g. after a failover in which this node was the old primary.
     keeps_copy: bool,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
-    /// What the primary has that this server cannot take, while that keeps the link down.
+    /// The unsupported command or data of the primary that keeps the link down, if any.
     obstacle: Mutex<Option<String>>,
     pub(super) arrivals: Arc<Arrivals>,
     /// Bytes of the stream received, applied or not.
@@ -117,7 +117,7 @@ impl Link {
         }
     }
 
-    /// What the primary has that this server cannot take, while that keeps the link down.
+    /// The unsupported command or data of the primary that keeps the link down, if any.
     pub fn obstacle(&self) -> Option<String> {
         self.obstacle.lock().clone()
     }
@@ -222,7 +222,7 @@ pub struct Following {
     /// Checked for each command. Changes only while all slots are locked.
     is_replica: AtomicBool,
     link: Mutex<Option<Arc<Link>>>,
-    /// Of the present link.
+    /// The progress of the present link through its received bytes.
     arrivals: Arc<Arrivals>,
     /// A role from the cluster that this node has not taken on yet.
     recast: Mutex<Option<Recast>>,
@@ -237,8 +237,8 @@ impl Following {
         self.is_replica.load(Relaxed)
     }
 
-    /// On a replica, lets clients see what the primary had sent before they asked. To be called when their requests were
-    /// read, before they run.
+    /// On a replica, waits until the stream received so far is applied. Call it after reading clients' requests, before
+    /// running them.
     #[inline]
     pub fn catch_up(&self) {
         if self.is_replica() {
@@ -295,7 +295,7 @@ impl Following {
         log::set_role(false);
     }
 
-    /// Sets the role that this node must take on. [`crate::command::follow`] does that, where it may block.
+    /// Queues a role change. [`crate::command::follow`] applies it on a thread that may block.
     pub fn recast(&self, to: Recast) {
         let mut recast = self.recast.lock();
         let before = recast.as_ref();
@@ -309,30 +309,30 @@ impl Following {
         self.is_recast.store(true, Relaxed);
     }
 
-    /// Whether there is such a role.
+    /// Whether a role change is pending.
     #[inline]
     pub fn is_recast(&self) -> bool {
         self.is_recast.load(Relaxed)
     }
 
-    /// Whether that role is to follow a primary that has other data than this node.
+    /// Whether the pending role is to follow a primary that has different data from this node.
     pub fn awaits_other_data(&self) -> bool {
         let recast = self.recast.lock();
         (recast.as_ref()).is_some_and(|to| to.primary.is_some() && !to.keeps_copy)
     }
 
-    /// Takes the role out. The caller takes it on, with all slots locked, and then calls [`Self::end_recast`].
+    /// Takes the pending role. The caller applies it, with all slots locked, and then calls [`Self::end_recast`].
     pub fn take_recast(&self) -> Option<Recast> {
         self.recast.lock().take()
     }
 
-    /// Says that the role is in force. Until then, writers must not judge by the old one.
+    /// Marks the role change as applied. Until then, writes must not be refused because of the old role.
     pub fn end_recast(&self) {
         let next = self.recast.lock();
         self.is_recast.store(next.is_some(), Relaxed);
     }
 
-    /// Stores the thread that `begin` starts. `begin` gets the thread before, whose end the new one must wait for.
+    /// Stores the thread that `begin` starts. `begin` gets the previous thread, whose end the new one must wait for.
     pub fn keep_thread(
         &self,
         begin: impl FnOnce(Option<JoinHandle<()>>) -> Option<JoinHandle<()>>,
@@ -395,7 +395,7 @@ mod tests {
                 port: 1,
             };
             let link = Following::default().follow_again(primary, has_copy);
-            // It tries in vain to reach its primary.
+            // The replica fails to reach its primary.
             link.set_phase(LinkPhase::Connecting);
             link.set_phase(LinkPhase::Connect);
             link.data_age_ms(unix_ms())

@@ -1,7 +1,7 @@
 //! The socket of the connection to the primary, with or without TLS.
 //!
-//! TLS is driven by hand here. Every byte must leave the socket through [`Arrivals`], and nothing may stay behind in
-//! the TLS session: clients of this node look at the socket to see whether there is something to wait for.
+//! TLS is driven by hand here. Every byte must be read through [`Arrivals`], and no plaintext may stay in the TLS
+//! session: this node's client threads check the socket to see whether the stream has unapplied bytes.
 
 use super::arrivals::Arrivals;
 use crate::config::special::PrimaryAddress;
@@ -37,7 +37,7 @@ struct Tls {
     session: ClientConnection,
     /// Room for encrypted bytes.
     records: Vec<u8>,
-    /// The primary has said goodbye.
+    /// The primary has sent close_notify.
     is_closed: bool,
 }
 
@@ -71,7 +71,7 @@ impl Socket {
         self.tls.is_some()
     }
 
-    /// Waits for bytes and appends what they hold, which is nothing for a part of a TLS record. The end of the
+    /// Waits for bytes and appends their plaintext, which is empty for an incomplete TLS record. The end of the
     /// connection is an error.
     pub fn read(&mut self, arrivals: &Arrivals, buffer: &mut BytesMut) -> io::Result<()> {
         let count = match &mut self.tls {
@@ -99,7 +99,7 @@ impl Socket {
         let Some(tls) = &mut self.tls else {
             return self.tcp.write_all(bytes);
         };
-        // The session buffers far more than a replica ever says at once.
+        // The session can buffer far more than a replica ever sends at once.
         tls.session.writer().write_all(bytes)?;
         while tls.session.wants_write() {
             match tls.session.write_tls(&mut self.tcp) {
@@ -113,7 +113,7 @@ impl Socket {
 }
 
 impl Tls {
-    /// Appends all that the first `count` bytes of `records` complete.
+    /// Decrypts the first `count` bytes of `records`, and appends the plaintext of all complete records.
     fn decrypt(&mut self, count: usize, buffer: &mut BytesMut) -> io::Result<()> {
         let mut records = &self.records[..count];
         while !records.is_empty() && !self.is_closed {
@@ -129,7 +129,7 @@ impl Tls {
     }
 }
 
-/// A failure of TLS loses its kind: `InvalidData` would mean that this node is out of step with its primary.
+/// Drops the kind of a TLS error: `InvalidData` would mean that this node is out of step with its primary.
 fn of_tls(error: io::Error) -> io::Error {
     io::Error::other(format!("{error} (tls-replication is on)"))
 }

@@ -98,7 +98,7 @@ impl Wire {
         Ok(())
     }
 
-    /// What was used of the stream is applied. `is_drained`: all complete requests are.
+    /// Records that the consumed bytes of the stream are applied. `is_drained`: no complete request is left.
     pub fn note_applied(&self, is_drained: bool) {
         // Positions count the bytes on the socket. With TLS those are not the bytes in the buffer.
         if self.is_tls() && !is_drained {
@@ -167,7 +167,8 @@ impl Wire {
         self.acknowledge_with(offset, None)
     }
 
-    /// The same, and how much is `synced` in the append-only files. A primary without WAITAOF ignores that.
+    /// Like `acknowledge`, with the offset `synced` to the append-only files. A primary without WAITAOF ignores that
+    /// offset.
     pub fn acknowledge_with(&mut self, offset: u64, synced: Option<u64>) -> io::Result<()> {
         if self.is_mute {
             return self.keep_alive();

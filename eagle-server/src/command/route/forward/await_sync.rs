@@ -1,7 +1,7 @@
 //! WAITAOF at another node, on a connection of its own.
 //!
-//! A node answers for all that it had written when the connection last sent a command. On a connection that many clients
-//! share, that point moves on with every question, and under steady writes no sync ever catches up with it.
+//! WAITAOF covers all that a node had written when the connection last sent a command. On a connection that many
+//! clients share, that offset advances with every command, and under steady writes no sync ever catches up with it.
 
 use crate::cluster::proxy::{Dialect, Peer, encode};
 use crate::command::service::confirmation::{Reached, Wanted};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 /// The longest single wait, so that a node that has silently gone is noticed.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Waits at `peer` for what it has written until now, at most for `left`. `None` if it cannot say.
+/// Waits at most for `left` until `peer` has synced its writes so far. `None` if the peer gives no usable answer.
 pub(super) async fn await_sync(
     thread: &Thread,
     peer: Peer<'_>,

@@ -38,7 +38,7 @@ pub(in crate::command) fn confirm(
         return Some(WAIT);
     }
     let written = session.order.wrote_here().then_some(session.written);
-    // Nothing of it counts for the client's own order, which waits for the reply.
+    // A separate session: these queries must not count in the client's own request order, which waits for the reply.
     let mut own = Session::new(session.info.clone(), &session.user);
     (own.db, own.authenticated, own.routing) = (session.db, true, Some(Routing::Proxy));
     let asker = Asker {
@@ -82,7 +82,7 @@ struct Asker {
 }
 
 impl Asker {
-    /// The reply once enough replicas have it all, or the time is up.
+    /// Returns the reply once enough replicas have all of the client's writes, or the timeout has passed.
     async fn wait(&self, timeout: Option<Duration>) -> Vec<u8> {
         let (begun, mut rest) = (Instant::now(), REST_MIN);
         let left = || timeout.map(|timeout| timeout.saturating_sub(begun.elapsed()));
@@ -106,7 +106,8 @@ impl Asker {
         }
     }
 
-    /// Where all of it is; or the error of a node that cannot say. `left` tells how long a sync may still be waited for.
+    /// The lowest counts of all nodes that the client wrote to, or a node's error. `left` gives the time left to wait
+    /// for a sync.
     async fn count(&self, left: impl Fn() -> Option<Duration>) -> Result<Reached, Bytes> {
         let (node, wanted) = (&self.thread.node, self.wanted);
         if let Some(written) = self.written.filter(|_| wanted.replicas() > 0) {
@@ -120,7 +121,7 @@ impl Asker {
             self.ask(place, &[b"PING"]).await;
             let reply = self.ask(place, &words).await;
             let Some(mut reached) = wanted.read_reply(&reply) else {
-                // It has failed, or been replaced. The client hears of that once, and not for as long as it is connected.
+                // The node has failed or been replaced. The client gets that error once, not on every later WAIT.
                 if !wanted.is_beyond(&reply) {
                     self.order.forget_writes_at(place);
                 }

@@ -1,4 +1,4 @@
-//! Changing what becomes of a reply that comes later.
+//! Wrappers for flows whose reply comes later.
 
 use crate::cluster::proxy::is_outage;
 use crate::command::request::blocking::Blocked;
@@ -8,8 +8,8 @@ use crate::session::ClientInfo;
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Has the client's later commands wait for the reply of this one, which writes several keys. Those may be half moved, so
-/// that it has to be sent again, and must not change then what a later one has written.
+/// Makes the client's later commands wait for the reply of this multi-key write. If its keys are half migrated, the
+/// write is sent again, and must not overwrite a later command's changes.
 pub(super) fn alone(flow: Flow) -> Flow {
     match flow {
         Flow::Forwarded(reply) => Flow::Later(Box::pin(async { reply.await.to_vec() })),
@@ -17,8 +17,8 @@ pub(super) fn alone(flow: Flow) -> Flow {
     }
 }
 
-/// The flow of a command of a client that knows one Redis. If the node that has its keys is lost its connection ends, as with a
-/// server that is restarted: libraries know what to do then, and know no errors of clusters.
+/// Closes the connection of a client that sees a standalone Redis if the node with its keys is lost. Client libraries
+/// handle that like a server restart, but do not understand cluster errors.
 pub(in crate::command) fn hung_up_if_lost(
     node: &Arc<Node>,
     client: &Arc<ClientInfo>,

@@ -1,4 +1,4 @@
-//! One reply made of those of several nodes, for what is about all keys or all clients.
+//! Merges the replies of several nodes, for commands about all keys or all clients.
 
 use bytes::Bytes;
 use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep, Writer};
@@ -6,11 +6,11 @@ use eagle_core::text::integer;
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a client gets if a node replies something else than the command does.
+/// The error for a client if a node's reply does not have the shape that the command replies.
 pub(super) const NONSENSE: Bytes =
     Bytes::from_static(b"-ERR a node's reply to a part of the command makes no sense\r\n");
 
-/// One list of the lists of all.
+/// Concatenates the array replies of all nodes.
 pub(super) fn join(replies: &[Bytes]) -> Bytes {
     let lists: Option<Vec<(usize, &[u8])>> = replies.iter().map(|reply| list(reply)).collect();
     let Some(lists) = lists else {
@@ -31,13 +31,13 @@ fn list(reply: &[u8]) -> Option<(usize, &[u8])> {
     Some((usize::try_from(count).ok()?, elements))
 }
 
-/// The number that a line says, and what follows it.
+/// The integer on the first line, and the bytes after that line.
 pub(super) fn line(bytes: &[u8]) -> Option<(i64, &[u8])> {
     let end = memchr::memchr(b'\r', bytes)?;
     Some((integer::parse_i64(&bytes[..end])?, bytes.get(end + 2..)?))
 }
 
-/// One of the keys that the nodes have drawn, each after saying how many it has: all keys are as likely.
+/// Picks one of the nodes' RANDOMKEY replies, weighted by the DBSIZE reply before each, so all keys are equally likely.
 pub(super) fn draw(replies: &[Bytes]) -> Bytes {
     let (pairs, _) = replies.as_chunks::<2>();
     let mut keys = Vec::new();
@@ -47,7 +47,7 @@ pub(super) fn draw(replies: &[Bytes]) -> Bytes {
         };
         let is_key = key.starts_with(b"$") && !key.starts_with(b"$-");
         if is_key {
-            // Between the two it may have got its first one.
+            // The node may have got its first key between DBSIZE and RANDOMKEY.
             keys.push((size.max(1) as u64, key));
         }
     }

@@ -1,7 +1,7 @@
 //! SCRIPT KILL and FUNCTION KILL, for a client to which the cluster is one server: the slow script may run at any node.
 //!
-//! All are asked at once, on connections of their own: the pooled ones may be those on which the script was sent. One that has
-//! ended a script is enough.
+//! All nodes are asked at once, on dedicated connections: a pooled connection may be the one that waits for the script.
+//! The command succeeds if any node has killed a script.
 
 use super::lane::{ForwardTarget, SHUTTING_DOWN};
 use crate::cluster::proxy::{Dialect, Fate, encode, failure};
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-/// Ends a slow script at another node; `None` if one is slow here, or there is no other node to ask.
+/// Kills a slow script at another node; `None` if a script is slow here, or there is no other node to ask.
 pub(in crate::command) fn kill(
     batch: &Batch<'_>,
     session: &Session,
@@ -27,12 +27,12 @@ pub(in crate::command) fn kill(
 ) -> Option<Flow> {
     let node = &batch.thread.node;
     let topology = node.cluster.as_ref()?.topology();
-    // This thread may be the one that the script holds up: it must not have to wait for others then.
+    // The local script may be blocking this very thread, which then must not wait for other nodes.
     if node.scripts.running.is_busy() || !sees_one_server(&batch.config, session, &topology) {
         return None;
     }
     let nodes = match session.namespace() {
-        // Its scripts run where its keys are.
+        // The scripts of a namespace run at the owner of its slot.
         Some(own) => topology.owner(own.slot()).into_iter().collect(),
         None => topology.serving(),
     };
@@ -53,7 +53,7 @@ pub(in crate::command) fn kill(
     for target in targets {
         let (thread, request, told) = (batch.thread.clone(), request.clone(), told.clone());
         tokio::task::spawn_local(async move {
-            // Nobody waits for it any more if another node was faster.
+            // The receiver is gone if another node was faster.
             let _ = told.send(ask(&thread, &target, dialect, &request).await);
         });
     }
@@ -64,7 +64,7 @@ pub(in crate::command) fn kill(
             if !reply.starts_with(b"-") {
                 return reply.into();
             }
-            // That a node runs none says nothing of the others.
+            // Prefer any other error to NOTBUSY, which says nothing about the other nodes.
             if best.is_none() || !reply.starts_with(NOT_BUSY) {
                 best = Some(reply);
             }
@@ -83,7 +83,7 @@ async fn ask(
     request: &[u8],
 ) -> Bytes {
     let config = thread.node.config.snapshot();
-    // A node whose script has just begun answers when that is slow. Its threshold is taken to be ours.
+    // A node whose script has just begun answers only once the script is slow. Assume it has our threshold.
     let threshold = Duration::from_millis(config.process.busy_reply_threshold.min(u32::MAX.into()));
     let config = &config.cluster;
     let until = Instant::now() + Duration::from_millis(config.cluster_proxy_timeout);
@@ -106,7 +106,7 @@ async fn ask(
             thread.proxy.give_back(link);
             reply
         }
-        // Later, it might end another script.
+        // If the request ran later, it might kill another script.
         Ok(Err(error)) => {
             thread.proxy.abandon(link);
             failed(Fate::Unknown, &error.to_string())

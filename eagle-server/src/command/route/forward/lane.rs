@@ -19,13 +19,13 @@ pub(super) const SHUTTING_DOWN: &[u8] = b"-CLUSTERDOWN the node is shutting down
 pub(super) struct ForwardTarget {
     pub(super) host: String,
     pub(super) port: u16,
-    /// The slot is on its way there.
+    /// The slot is migrating to that node: send ASKING first.
     pub(super) asking: bool,
 }
 
 impl ForwardTarget {
-    /// Where a decision leads; nothing if it leads nowhere, or to a node whose address is not known. Nodes know each
-    /// other by IP address whatever clients are told.
+    /// The target of a routing decision; `None` if it is no redirection, or the node's address is not known. Nodes
+    /// reach each other by IP address, whatever address clients are told.
     pub(super) fn of(topology: &Topology, decision: Route) -> Option<ForwardTarget> {
         let (Route::Moved(_, index) | Route::Ask(_, index)) = decision else {
             return None;
@@ -49,7 +49,7 @@ impl ForwardTarget {
         format!("{}:{}", self.host, self.port)
     }
 
-    /// The request as it is to be sent there, and how many answers come before its own.
+    /// The request, after ASKING if that is needed, and the number of replies that precede the request's own.
     pub(super) fn prefixed(&self, request: &[u8]) -> (Bytes, usize) {
         let asking = if self.asking {
             encode(&[b"ASKING"])
@@ -74,10 +74,10 @@ pub(super) const NO_ADDRESS: CommandError = CommandError::new(
 /// The pooled connection a request takes.
 pub(super) struct Lane<'p> {
     pub(super) peer: Peer<'p>,
-    /// The slot is on its way there.
+    /// The slot is migrating to the peer: send ASKING first.
     pub(super) asking: bool,
     pub(super) dialect: Dialect,
-    /// [`Topology::routes`] of the topology that leads there.
+    /// [`Topology::routes`] of the topology by which the peer was chosen.
     pub(super) routes: u64,
 }
 
@@ -88,7 +88,7 @@ impl Lane<'_> {
         (session.info.id % u64::from(count)) as u32
     }
 
-    /// Whether it takes another request now.
+    /// Whether the connection accepts another request now.
     pub(super) fn has_room(&self, batch: &Batch<'_>, session: &Session) -> bool {
         let number = Lane::number(batch, session);
         let proxy = &batch.thread.proxy;

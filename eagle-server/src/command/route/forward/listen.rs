@@ -1,9 +1,9 @@
-//! Subscriptions to what only other nodes publish: their shard channels, and events of their keys. This node listens there for
-//! its clients, by its [relay](crate::cluster::proxy::Relay).
+//! Subscriptions to messages that only other nodes publish: their shard channels and keyspace events. This node
+//! subscribes at those nodes for its clients, through its [relay](crate::cluster::proxy::Relay).
 //!
-//! To the client nothing differs: it stands in this node's broker like any other, and a message of the relay takes the way
-//! of a message published here. A client that subscribed in proxy mode keeps its subscription if the slot moves, from this
-//! node or between others; the relay follows the slot.
+//! The client sees no difference: it is registered in this node's broker like any subscriber, and relayed messages are
+//! delivered like local ones. A client that subscribed in proxy mode keeps its subscription if the slot moves, from
+//! this node or between others; the relay follows the slot.
 
 use super::track::{changes_elsewhere, has_caches};
 use crate::acl::Identity;
@@ -135,7 +135,7 @@ fn address(topology: &Topology, index: NodeIndex) -> Owner {
     Owner::At(ip.to_owned(), port)
 }
 
-/// A client that subscribes once this node listens at others for it.
+/// A client that is subscribed once the relay has subscribed at the other nodes for it.
 struct Listener {
     thread: Rc<Thread>,
     info: Arc<ClientInfo>,
@@ -190,7 +190,7 @@ impl Listener {
         if topic != Topic::ShardChannel {
             listen_elsewhere(node, info);
         }
-        // The user may have lost a channel while others were asked.
+        // The user may have lost permission for a channel while the relay subscribed.
         let is_pattern = topic == Topic::Pattern;
         let is_allowed = |name: &Channel| may_access_channel(&self.user, name, is_pattern);
         if !self.names.iter().all(is_allowed) {
@@ -281,7 +281,7 @@ impl Host for RelayHost {
     }
 }
 
-/// Runs the relay of the thread's node, if no other thread does; never ends then.
+/// Runs the node's relay forever. Returns at once if another thread runs it already.
 pub async fn serve_relay(thread: Rc<Thread>) {
     let node: Arc<Node> = thread.node.clone();
     if node.cluster.is_some() && node.relay.begin() {

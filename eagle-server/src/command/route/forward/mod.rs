@@ -1,4 +1,4 @@
-//! `cluster-routing proxy`: what becomes of a command whose keys other nodes serve.
+//! `cluster-routing proxy`: forwarding commands whose keys other nodes serve.
 //!
 //! [`Forwarding`] says what is done with each command; it stands in the command's row. How requests get to other nodes, and
 //! why a client still sees its commands in order, stands at the head of [`crate::cluster::proxy`].
@@ -14,8 +14,8 @@
 //!                        |-------Kill-----------> the node with a script [kill]
 //! ```
 //!
-//! Who may do what is decided here, before anything is sent: the other node knows only that this node asks. What that node
-//! alone could decide, the calls of a script, is refused for users who may not do everything.
+//! ACL rules are checked here, before anything is sent: the other node sees only this node as its client. A script's
+//! calls can be checked only where it runs, so a restricted user's script runs there as that user.
 
 mod await_sync;
 mod confirm;

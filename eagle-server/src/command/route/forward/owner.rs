@@ -20,12 +20,12 @@ use crate::session::Session;
 use eagle_core::resp::Protocol;
 use std::time::Duration;
 
-/// Before a command whose keys are half moved is tried again.
+/// The delay before a command whose keys are half migrated is tried again.
 const TRY_AGAIN_MILLIS: u64 = 10;
 pub(super) const TRY_AGAIN_DELAY: Duration = Duration::from_millis(TRY_AGAIN_MILLIS);
 
-/// How a request that runs a script is to be answered, or a transaction with one. The other node cannot see what the script
-/// will call, so it runs it for the client's user, whom it holds to the user's rules there.
+/// The dialect for a request or transaction that may run a script. A script's calls are not known in advance, so the
+/// other node runs it as the client's user, and applies its own ACL rules for that user.
 pub(super) fn dialect_of_script(
     session: &Session,
     protocol: Protocol,
@@ -64,8 +64,8 @@ pub(in crate::command) fn tries_again(
     order.may_retry(time_max).then_some(Flow::Paused(hold))
 }
 
-/// Forwards a command with one key, as nearly all are, straight to the node that has its slot; `None` if anything about it takes a
-/// closer look.
+/// The fast path: forwards a command with one key straight to the owner of its slot. `None` if the request needs the
+/// full routing decision.
 #[inline]
 pub(in crate::command) fn pass_on(
     cluster: &Cluster,

@@ -4,9 +4,9 @@
 //! not atomic: if a part fails its error is the reply and the other parts have taken effect. If this node has all keys, the
 //! command is not split.
 //!
-//! The keys of one slot stay together, or others would see half of what is done to them. While the slot is on its way to
-//! another node, or from there, they may be in no one place: the command waits for that to end, but not for ever, as
-//! whoever moves the slot may have stopped. Then its keys are looked at one by one.
+//! The keys of one slot stay together, or other clients would see half of the change. While a slot migrates, its keys
+//! may be spread over two nodes. The command waits for the migration, but only for a limited time, as the migrating
+//! tool may have stopped. Then the command runs key by key.
 
 use super::flows::alone;
 use super::merge::merge_all;
@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// How long a command waits for the keys of a slot to be in one place, if they can be looked at one by one instead.
+/// How long a command waits for the keys of a slot to be on one node, before it runs key by key.
 const MOVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 type Pending = Pin<Box<dyn Future<Output = Bytes>>>;
@@ -46,8 +46,8 @@ struct Part {
     keys: Vec<usize>,
 }
 
-/// Splits by what `place` says of a key. `None` if there is but one part. A command that cannot be taken apart evenly is left to
-/// its handler, which refuses it.
+/// Groups the keys by the result of `place`. `None` if there is only one part. A command whose arguments do not divide
+/// evenly is left to its handler, which rejects it.
 fn parts_of<'k, P: Ord>(
     argv: &[&'k [u8]],
     words: usize,
@@ -90,7 +90,7 @@ pub(in crate::command) fn split(
     {
         return Some(run_parts(batch, session, out, request.entry, parts, merge));
     }
-    // Who is hurried has been here.
+    // A hurried session is that of `run_in_motion`, so it must not go there again.
     if !topology.is_open(request.first_slot()?) || session.order.is_hurried() {
         return None;
     }
@@ -169,7 +169,7 @@ fn run_parts(
     }
 }
 
-/// Sends a part on the way of any request that has passed the gates.
+/// Runs a part like any request that has passed the gates.
 fn run_part(
     batch: &mut Batch<'_>,
     session: &mut Session,
@@ -195,7 +195,7 @@ pub(super) fn ready(reply: Pending) -> Option<Bytes> {
     }
 }
 
-/// Runs a command with keys of a slot that is on its way; `None` if it has only one key.
+/// Runs a command with keys of a migrating slot; `None` if it has only one key.
 fn run_in_motion(
     batch: &Batch<'_>,
     session: &Session,
@@ -255,7 +255,7 @@ fn run_late(
     Box::pin(async { replies.await.unwrap_or_else(|_| vec![BROKEN_OFF]) })
 }
 
-/// Does `work` after everything the client sent before, and before everything that it sends now.
+/// Runs `work` after the client's earlier requests, and before its later ones.
 fn run_aside<T: 'static>(
     batch: &Batch<'_>,
     session: &Session,
@@ -266,7 +266,7 @@ fn run_aside<T: 'static>(
     let order: Arc<Order> = session.order.clone();
     let ticket = order.ticket(0, dialect(session, protocol));
     ticket.disturb();
-    // A session of its own: the client's goes on, and waits for the ticket.
+    // A separate session: the client's own stays in use, and its requests wait for the ticket.
     let db = session.db;
     let mut session = Session::new(session.info.clone(), &session.user);
     session.db = db;
@@ -283,7 +283,7 @@ fn run_aside<T: 'static>(
     })
 }
 
-/// Runs a command in a session of its own, as often as it takes.
+/// Runs a command in a separate session, and retries it while it is paused.
 pub(super) async fn run_alone(
     thread: &Rc<Thread>,
     session: &mut Session,

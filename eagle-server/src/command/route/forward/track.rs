@@ -1,11 +1,12 @@
 //! CLIENT TRACKING of keys that other nodes have.
 //!
-//! A client that keeps copies of keys is told when they change. Only the node that has a key knows that. So this one listens there
-//! for all changes, by its [relay](crate::cluster::proxy::Relay), and tells its clients as it does of its own keys.
+//! A caching client is told when its keys change, which only the owner of a key knows. So this node listens to all
+//! changes at the other nodes, through its [relay](crate::cluster::proxy::Relay), and sends invalidations as for its
+//! own keys.
 //!
-//! A reply may be older than a change that this node has heard of already, and the client would keep what is out of date. So the
-//! keys are remembered before the request is sent. Those that are not any more when the reply comes have changed meanwhile: the
-//! client is told so again, behind the reply.
+//! A reply may arrive after the invalidation for a later change, and the client would cache a stale value. So the keys
+//! are tracked before the request is sent. A key that is no longer tracked when the reply arrives has changed
+//! meanwhile: its invalidation is sent again, after the reply.
 
 use super::listen::others_with_keys;
 use crate::cluster::proxy::Subject;
@@ -26,7 +27,7 @@ use std::time::Duration;
 const UNHEARD: &[u8] =
     b"-CLUSTERDOWN forwarding failed: this node cannot hear which keys change at all others\r\n";
 
-/// The keys of other nodes of which a client may keep what it reads now.
+/// The keys of other nodes that a request reads, and that its client may cache.
 pub(in crate::command) struct TrackedKeys {
     node: Arc<Node>,
     client: Arc<ClientInfo>,
@@ -39,13 +40,13 @@ pub(super) fn has_caches(node: &Node) -> bool {
     node.caching_clients.keep(caches)
 }
 
-/// What is to be heard for such clients.
+/// The relay subscriptions that such clients need.
 pub(super) fn changes_elsewhere(node: &Node) -> impl Iterator<Item = Subject> + use<> {
     others_with_keys(node).into_iter().map(Subject::Changes)
 }
 
-/// Remembers the keys of other nodes that a command is about to read, for a client that keeps copies. An error is what becomes of
-/// the command instead.
+/// Tracks the keys of other nodes that a command is about to read, for a caching client. `Err` has the flow to return
+/// instead of running the command.
 pub(in crate::command) fn track(
     batch: &Batch<'_>,
     session: &Session,
@@ -98,7 +99,7 @@ pub(in crate::command) fn track(
 }
 
 impl TrackedKeys {
-    /// The flow of the command that reads them.
+    /// Wraps the flow of the command, so that invalidations for changed keys follow its reply.
     pub(in crate::command) fn behind(self, flow: Flow) -> Flow {
         match flow {
             Flow::Forwarded(reply) => Flow::Forwarded(Box::pin(async move {
@@ -122,7 +123,7 @@ impl TrackedKeys {
         }
     }
 
-    /// The message that some of the keys have changed since they were remembered; empty if none has.
+    /// The invalidation for those keys that have changed since they were tracked; empty if none has.
     fn changed_since(&self) -> Vec<u8> {
         let is_stale = |key: &&[u8]| !self.node.tracking.is_remembered(&self.client, key);
         let names = self.keys.iter().map(|key| &**key);

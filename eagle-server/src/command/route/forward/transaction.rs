@@ -1,11 +1,11 @@
 //! Transactions on keys of another node.
 //!
-//! Commands are queued here, with the checks of any queued command. All keys of a transaction must be at one node; the command
-//! that breaks this is refused, not only EXEC. What has no key may be part of a transaction
-//! elsewhere only if it concerns neither the connection nor the node.
+//! Commands are queued here, with the checks of any queued command. All keys of a transaction must be at one node; the
+//! command that breaks this is refused, not only EXEC. A keyless command may be part of a forwarded transaction only if
+//! it concerns neither the connection nor the node.
 //!
-//! EXEC sends the whole as one request, MULTI to EXEC, over the pooled connection. If the node refuses a command because the
-//! slot has moved, it has run nothing, and the whole goes on to where it says.
+//! EXEC sends the transaction as one request, MULTI to EXEC, over the pooled connection. If the node refuses a command
+//! because the slot has moved, it has run nothing, and the whole transaction follows the redirection.
 //!
 //! WATCH is remembered by a node for one connection. So the first WATCH of a key elsewhere takes a [link](crate::cluster::proxy::Link), which EXEC
 //! then uses as well; DISCARD, UNWATCH and the end of the client close it. All watched keys are at the node where the
@@ -32,7 +32,7 @@ use crate::session::Session;
 use bytes::Bytes;
 use eagle_core::resp::Protocol;
 
-/// The connection that watches was opened before there was a script.
+/// The connection of the WATCH was opened before the script was queued, so not as the client's user.
 const SCRIPT_BEHIND_WATCH: CommandError = CommandError::new(
     "ERR cluster-routing proxy: a script of a user with restricted permissions is not forwarded in a transaction that watches \
      keys",
@@ -49,7 +49,7 @@ pub(in crate::command) fn queue(
     let home = namespace::home(session.namespace(), entry);
     let slot = request.first_slot().or(home);
     match decision {
-        // EXEC looks again.
+        // EXEC routes the transaction again.
         Route::Refused(TRY_AGAIN) => {}
         Route::Refused(error) => return Err(CommandError::new(error)),
         _ => {}
@@ -85,7 +85,7 @@ pub(in crate::command) fn queue(
     }
     if let Some(target) = &target {
         travels(session, request, target)?;
-        // Those before it were checked already if it is not the first that goes elsewhere. EXEC checks all again.
+        // The first command for another node also checks those queued before it. EXEC checks all again.
         let unchecked = multi.queue().iter().filter(|_| multi.elsewhere.is_none());
         for queued in unchecked {
             let words = queued.words();
@@ -153,13 +153,13 @@ fn not_forwarded(entry: &Entry, when: &str) -> CommandError {
     ))
 }
 
-/// What EXEC comes to.
+/// The result of routing an EXEC.
 pub(in crate::command) enum ExecOutcome {
     /// It runs here.
     Here,
     /// It runs elsewhere.
     Elsewhere(Flow),
-    /// The client is told so later; try again.
+    /// EXEC cannot be sent yet; try it again later.
     Wait,
     /// A watched key has changed.
     Changed,
@@ -278,8 +278,8 @@ fn send(
     })))
 }
 
-/// A queued command as it is sent. A script that this node knows goes as a whole: in the middle of a transaction it could
-/// not be loaded any more.
+/// Encodes a queued command. EVALSHA of a script that this node knows becomes EVAL: the other node could not load the
+/// script in the middle of a transaction.
 fn command(node: &Node, lives_in: Option<Namespace>, queued: &Request<'_>) -> Bytes {
     let (entry, mut words) = (queued.entry, queued.argv.to_vec());
     let is_by_sha = queued.is(Traits::SCRIPT_BY_SHA);

@@ -1,7 +1,7 @@
 //! Clients that wait at another node: BLPOP and its kin, and MIGRATE, which takes its time.
 //!
-//! Each has a [link](crate::cluster::proxy::Link) while it waits. It also stands among the blocked clients of this node, with no
-//! key, so that CLIENT UNBLOCK finds it and so that changes of the cluster reach it ([`blocking::Abroad`]).
+//! Each client has a [link](crate::cluster::proxy::Link) while it waits. It is also registered as a blocked client of
+//! this node, with no key, so that CLIENT UNBLOCK and topology changes reach it ([`blocking::Abroad`]).
 //!
 //! The wait ends by
 //!
@@ -10,7 +10,7 @@
 //!   Nothing is taken off a list and lost;
 //! - the end of the client's connection: the link is closed, which ends the wait at the owner;
 //! - the loss of the link, or the failure of the owner, or of the cluster: an error;
-//! - another owner of the slot: the old one says so within a moment, or is left;
+//! - a new owner of the slot: the old owner replies MOVED within a moment, or its link is dropped;
 //! - silence of the owner beyond the timeout.
 //!
 //! A client that waits for a key of this node goes on at the new owner in the same way if the slot leaves.
@@ -40,19 +40,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long the former owner of a slot may take to say that it is, or to hand over what it has given away before.
+/// How long the former owner of a slot may take to reply MOVED, or to deliver an element that it has already popped.
 pub(super) const MOVE_GRACE: Duration = Duration::from_secs(1);
 /// How many redirections are followed without a delay; later ones are followed after a short pause.
 const HOPS_AT_ONCE: u32 = 2;
 
-/// Where a command's timeout stands.
+/// The position and unit of a command's timeout argument.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TimeoutAt {
     position: usize,
     is_ms: bool,
 }
 
-/// Where the timeout of `argv` stands; nothing if it does not wait.
+/// Finds the timeout argument in `argv`; `None` if the command does not block.
 pub(super) fn timeout_at_word(timeout: Timeout, argv: &[&[u8]]) -> Option<TimeoutAt> {
     let seconds = |position| TimeoutAt {
         position,
@@ -94,7 +94,7 @@ pub(super) struct Waiting {
     pub(super) entry: &'static Entry,
     argv: Vec<Bytes>,
     pub(super) slot: u16,
-    /// `None` for an errand, which CLIENT UNBLOCK does not end.
+    /// `None` for an errand (MIGRATE), which CLIENT UNBLOCK does not end.
     pub(super) timeout: Option<TimeoutAt>,
     /// When the wait ends by itself, if it does.
     pub(super) deadline_ms: Option<u64>,
@@ -103,7 +103,7 @@ pub(super) struct Waiting {
 /// How one stay at a node ended.
 pub(super) enum StayOutcome {
     Reply(Bytes),
-    /// To be continued there; what the node said.
+    /// The wait continues at this target. The bytes are the node's redirection.
     Sent(ForwardTarget, Bytes),
 }
 
@@ -123,7 +123,7 @@ impl Waiting {
         };
         Waiting {
             timeout: Some(timeout),
-            // What is no timeout is refused at once.
+            // The owner rejects an invalid timeout at once.
             deadline_ms: deadline.unwrap_or(Some(batch.now_ms)),
             ..Waiting::errand(batch, session, protocol, request)
         }
@@ -155,9 +155,9 @@ impl Waiting {
         }
     }
 
-    /// The reply in the end.
+    /// Follows redirections until a node gives the final reply.
     async fn reply(self, mut target: ForwardTarget) -> Bytes {
-        // Since when it has been sent about without waiting anywhere, and how often.
+        // When the current series of redirections began, and how many it has had.
         let (mut since, mut hops) = (Instant::now(), 0);
         loop {
             let began = Instant::now();
@@ -199,9 +199,9 @@ impl Waiting {
         topology.is_mine(self.slot) && myself.is_some_and(|at| at.peer() == target.peer())
     }
 
-    /// Waits here, like a client that is redirected: where it is sent, this goes on by itself.
+    /// Blocks at this node as a client in redirect mode. The caller follows a redirection.
     async fn stay_here(&self, target: &ForwardTarget) -> StayOutcome {
-        // A session of its own: the client's waits for the reply.
+        // A separate session: the client's own waits for the reply.
         let mut session = Session::new(self.client.clone(), &self.user);
         session.authenticated = true;
         session.routing = Some(Routing::Redirect);
@@ -216,7 +216,7 @@ impl Waiting {
         }
     }
 
-    /// Where this node sends who wants the slot.
+    /// The node to which this node redirects requests for the slot.
     fn next(&self) -> Option<ForwardTarget> {
         let topology = self.thread.node.cluster.as_ref()?.topology();
         let target = topology.migrating_to(self.slot);
@@ -258,7 +258,7 @@ impl Waiting {
         ))
     }
 
-    /// Who serves the slot now, as far as this node knows.
+    /// The slot's current owner, as far as this node knows.
     pub(super) fn owner(&self) -> Option<ForwardTarget> {
         let topology = self.thread.node.cluster.as_ref()?.topology();
         let owner = topology.owner(self.slot)?;
@@ -266,7 +266,7 @@ impl Waiting {
     }
 }
 
-/// Whether a word is a timeout that waits.
+/// Whether a word is a valid timeout other than 0.
 fn is_timeout(word: &[u8], is_ms: bool) -> bool {
     if is_ms {
         matches!(blocking::milliseconds(word, 0), Ok(Some(_)))

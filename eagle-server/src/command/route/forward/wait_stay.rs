@@ -43,7 +43,7 @@ impl Waiting {
             return failed(Fate::NotRun, &why);
         }
         self.thread.stats.forwards.add(1);
-        // Registered first: what is said from now on is not missed.
+        // Register before sending, so that no CLIENT UNBLOCK or topology change is missed.
         let mut blocked = self.timeout.map(|_| self.register());
         let (bytes, mut skipped) = target.prefixed(&self.request());
         match timeout_at(until, link.send(&bytes)).await {
@@ -54,7 +54,7 @@ impl Waiting {
             }
             Err(_) => return failed(Fate::NotRun, "the node did not take it in time"),
         }
-        // A wait without end still has one at an owner that does not even say that it has begun.
+        // The owner has until the deadline, plus the proxy timeout. A wait without a deadline has no limit yet.
         let mut limit = self
             .deadline_ms
             .map(|deadline_ms| Instant::now() + until_after(deadline_ms) + time_max);
@@ -85,7 +85,8 @@ impl Waiting {
                             _ => limit = Some(Instant::now() + MOVE_GRACE),
                         }
                     } else {
-                        // The owner may have served the client in the same moment. It may also be why the cluster is down.
+                        // The owner may have served the client just now. If the cluster is down, the owner may be the
+                        // failed node.
                         let patience = match answer.starts_with(b"-CLUSTERDOWN") {
                             true => MOVE_GRACE,
                             false => time_max,
@@ -110,14 +111,14 @@ impl Waiting {
         }
     }
 
-    /// Drops a link on which the owner has not answered. What changes keys may still run there.
+    /// Drops a link on which the owner has not answered. A write may still run at the owner.
     fn abandon(&self, link: Link) {
         if !self.entry.has(Flags::READONLY) {
             self.thread.proxy.abandon(link);
         }
     }
 
-    /// What becomes of the owner's answer. `told` is what ended the wait from here.
+    /// Handles the owner's reply. `told` is the local reply, if this node has ended the wait.
     async fn arrived(
         &self,
         target: &ForwardTarget,
@@ -128,7 +129,7 @@ impl Waiting {
         if told.is_none() {
             self.thread.proxy.give_back(link);
         } else {
-            // What was sent to end the wait may arrive only now, and would end that of the link's next client.
+            // Our CLIENT UNBLOCK may arrive only now, and would unblock the link's next client.
             drop(link);
         }
         let is_nothing = matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n");
@@ -155,7 +156,7 @@ impl Waiting {
         StayOutcome::Sent(ForwardTarget { host, port, asking }, reply)
     }
 
-    /// Has the owner end the wait of the client that `link` is there.
+    /// Sends CLIENT UNBLOCK for `link` to the owner.
     fn unblock(&self, target: &ForwardTarget, link: &Link, until: Instant) {
         let ticket = Arc::new(Order::default()).ticket(0, Dialect::default());
         let bytes = encode_unblock(link.id());
@@ -192,7 +193,7 @@ impl Waiting {
     }
 }
 
-/// A place among the blocked clients.
+/// An entry in this node's table of blocked clients.
 struct Registered {
     node: Arc<Node>,
     waiter: Arc<Waiter>,
@@ -207,7 +208,7 @@ impl Drop for Registered {
     }
 }
 
-/// What ends the wait from here. May be dropped before it completes and called again.
+/// Completes when this node ends the wait. May be dropped before it completes and called again.
 async fn notice(registered: &mut Option<Registered>) -> Answer {
     let Some(registered) = registered else {
         return std::future::pending().await;

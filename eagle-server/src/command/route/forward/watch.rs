@@ -93,7 +93,7 @@ impl Watched {
         }
     }
 
-    /// Sends WATCH, to where the key is in the end.
+    /// Sends WATCH, and follows redirections.
     async fn watch(
         &self,
         request: Bytes,
@@ -121,7 +121,7 @@ impl Watched {
             };
             let reply = match reply {
                 Ok(mut replies) => replies.pop().unwrap_or_default(),
-                // What was watched on the link before is lost with it.
+                // Earlier watches on the link are lost with it.
                 Err(error) => {
                     if self.watched.is_active() {
                         self.watched.set_moved();
@@ -150,7 +150,7 @@ impl Watched {
                 }
             };
             if self.watched.is_active() {
-                // The keys watched before are where this one is not.
+                // This key is no longer at the node that has the keys watched before.
                 self.watched.put(link);
                 self.watched.set_moved();
                 return Bytes::from_static(b"+OK\r\n");
@@ -168,7 +168,7 @@ impl Watched {
         }
     }
 
-    /// Sends the transaction; `answers` come, the last of which is EXEC's.
+    /// Sends the transaction and reads `answers` replies, the last of which is EXEC's.
     pub(super) async fn exec(&self, bytes: Bytes, answers: usize, asking: bool) -> Bytes {
         let Some(mut link) = self.watched.take() else {
             return Bytes::from_static(SHUTTING_DOWN);
@@ -215,8 +215,8 @@ impl Watched {
         }
     }
 
-    /// The requests, after the one that selects the client's database, if that is another now; and how many answers come
-    /// before those that count.
+    /// Prepends SELECT to the requests if the client's database has changed. Also returns the number of replies to
+    /// skip.
     fn selecting(&self, link: &mut Link, bytes: &[u8], skipped: usize) -> (Vec<u8>, usize) {
         match link.select(self.dialect.db) {
             Some(select) => ([&select, bytes].concat(), skipped + 1),

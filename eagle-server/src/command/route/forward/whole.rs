@@ -1,9 +1,9 @@
-//! Commands about all keys: DBSIZE, KEYS, RANDOMKEY, SCAN, FLUSHDB and FLUSHALL; and those that count what is at all nodes:
-//! `INFO keyspace` and PUBSUB.
+//! Commands about all keys: DBSIZE, KEYS, RANDOMKEY, SCAN, FLUSHDB and FLUSHALL; and those that add up counts of all
+//! nodes: `INFO keyspace` and PUBSUB.
 //!
-//! To a client that knows nothing of the cluster it is one server. So all nodes that serve slots are asked, and their
-//! replies are merged; if one of them fails, its error is the reply, and never a part of the keys. Whoever knows the cluster
-//! asks node by node, and is told of this one: see [`sees_one_server`].
+//! A client that is not cluster-aware sees one server. So all nodes that serve slots are asked, and their replies are
+//! merged; if a node fails, the reply is its error, never a partial result. A cluster-aware client asks node by node,
+//! and gets only this node's result: see [`sees_one_server`].
 //!
 //! SCAN goes through one shard after another, in the order of their names. All nodes know these soon after they have met, and
 //! neither a failover nor slots that move change them, so a cursor is good at every node:
@@ -54,7 +54,7 @@ pub(in crate::command) fn whole(
     let (entry, argv) = (request.entry, request.argv);
     let topology = Arc::clone(&cluster.topology());
     let is_asked = match gather {
-        // In a namespace INFO is forwarded like a command with a key. All else of it is about one node.
+        // In a namespace, INFO is forwarded like a command with a key. Other sections are about one node.
         Gather::Keyspace => {
             let names_it =
                 matches!(argv, [_, section] if section.eq_ignore_ascii_case(b"keyspace"));
@@ -93,7 +93,7 @@ fn with_clients(topology: &Topology) -> Vec<NodeIndex> {
 
 type Pending = Pin<Box<dyn Future<Output = Bytes>>>;
 
-/// Who asks, and what the nodes are.
+/// The client that asks, and the topology that names the nodes.
 struct Asker<'s, 'b> {
     batch: &'s mut Batch<'b>,
     session: &'s mut Session,
@@ -112,7 +112,7 @@ enum NodeReplies {
     Paused(Flow),
 }
 
-/// The reply made of those of all nodes, if it is there.
+/// The merged reply of all nodes, or the flow that yields it later.
 enum MergedReply {
     Ready(Bytes),
     Flow(Flow),
@@ -153,7 +153,7 @@ impl Asker<'_, '_> {
         let (topology, protocol) = (self.topology, self.protocol);
         Some(match gather {
             Gather::Scan => {
-                // What is wrong with the arguments the command itself says best.
+                // With an invalid cursor the command runs here, and its handler replies the error.
                 let cursor = argv.get(1).and_then(|word| parse_cursor(word).ok())?;
                 let Some(step) = Step::at(&topology.shards(), cursor) else {
                     let end = Bytes::from_static(b"*2\r\n$1\r\n0\r\n*0\r\n");
@@ -207,7 +207,8 @@ impl Asker<'_, '_> {
         })
     }
 
-    /// Sends some requests to each of these nodes, this one first: what has to wait here has been sent nowhere.
+    /// Sends the requests to each of `nodes`. This node goes first: if a request must wait here, nothing has been sent
+    /// yet.
     fn ask(
         &mut self,
         nodes: &[NodeIndex],
@@ -252,7 +253,7 @@ impl Asker<'_, '_> {
                 let bytes = encode(&namespace::said(self.session.namespace(), entry, argv));
                 match lane.send(self.batch, self.session, bytes, is_read, |sent| sent) {
                     Flow::Forwarded(reply) => replies.push(reply),
-                    // There was room just now. Whatever was sent may be done again.
+                    // The lanes had room just now. The requests already sent are safe to repeat.
                     flow => {
                         self.session.order.split(false);
                         return Ok(NodeReplies::Paused(flow));
@@ -269,16 +270,15 @@ impl Asker<'_, '_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Step {
     node: NodeIndex,
-    /// The cursor there.
+    /// The cursor at that node.
     at: u64,
-    /// What the cursors of the shard, and that of the beginning of the next one, have besides.
+    /// The shard bits of the cursor, for this shard and for the next one (0 after the last).
     this: u64,
     next: u64,
 }
 
 impl Step {
-    /// What a cursor means. Where its shard has no slots any more it is the beginning of the one that follows; nothing if
-    /// there is none.
+    /// Decodes a cursor. If its shard has no slots any more, the step starts the next shard; `None` if there is none.
     fn at(shards: &[(u64, NodeIndex)], cursor: u64) -> Option<Step> {
         let wanted = cursor >> AT_BITS;
         let place = shards.partition_point(|(number, _)| *number < wanted);
@@ -296,7 +296,7 @@ impl Step {
         })
     }
 
-    /// The node's reply with a cursor that holds at every node.
+    /// Rewrites the node's reply with a cursor that is valid at every node.
     fn finish(self, reply: &Bytes) -> Bytes {
         let split = || {
             let (_, cursor) = line(reply.strip_prefix(b"*2\r\n$")?)?;

@@ -2,11 +2,11 @@
 //!
 //! Each request runs like a client's. Its bytes are added to the log ring in the same transaction as its changes
 //! ([`Carried`]). A transaction of the primary is held back until its EXEC, and then added as a whole. So if the link
-//! or this process breaks down, the stream continues between two of them.
+//! or this process fails, the stream resumes between two transactions, never inside one.
 //!
-//! If something else than a request arrives, this node is [out of step](super::framing). Nothing after that can be
-//! trusted, so the connection ends with [`ErrorKind::InvalidData`], and the history with it. A write that replies an error
-//! ends it with [`FailedWrite`].
+//! If anything but a request arrives, this node is [out of step](super::framing). Nothing after that can be trusted, so
+//! the connection ends with [`ErrorKind::InvalidData`], and the replication ID is discarded. A write that replies an
+//! error ends the connection with [`FailedWrite`].
 
 use crate::command::gate::{disk, run};
 use crate::command::request::args::parse_integer;
@@ -35,7 +35,7 @@ use std::time::Duration;
 /// Requests that run under one pin of the epoch.
 const BATCH_MAX: usize = 256;
 
-/// The longest pause before a request is tried again, when others hold what it needs.
+/// The longest pause before a paused request is tried again, e.g. when other threads hold its slots.
 const HOLD_MAX: Duration = Duration::from_millis(10);
 
 /// A log line shows at most this many bytes of each word of a request.
@@ -73,13 +73,13 @@ pub(in crate::command) struct Applier<'t> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ran {
     Done,
-    /// It has replied an error, or is one that no primary sends.
+    /// The request has replied an error, or is one that no primary sends.
     Refused,
     /// It is a transaction, and one of its commands has replied an error.
     Partly,
 }
 
-/// Ends a wait for the primary when the client that stands for it here is killed.
+/// Interrupts the read from the primary when the primary's client entry on this node is killed.
 struct HangUp {
     info: Weak<ClientInfo>,
     link: Arc<Link>,
@@ -152,11 +152,11 @@ impl<'t> Applier<'t> {
             node.errors.count_unexpected();
             self.go_on_incomplete();
         }
-        // Where the primary has asked, until that is on disk: a WAITAOF may wait for it.
+        // The offset at the primary's GETACK, until that offset is synced to disk: a WAITAOF may wait for it.
         let mut asked_at = None;
         loop {
             node.halt.sit_out();
-            // Registered each time, as an alert wakes it only once.
+            // Register the waker each time, as an alert wakes it only once.
             let _ = info.poll_alert(&mut Context::from_waker(&waker));
             if info.is_killed() {
                 return Err(killed());
@@ -185,7 +185,7 @@ impl<'t> Applier<'t> {
                 .take_if(|at| on_disk.position() >= Some(*at))
                 .is_some();
             if std::mem::take(&mut self.is_asked) || has_synced || wire.is_due() {
-                // If the primary is gone, what it had sent is still read. The end of that ends the link.
+                // Ignore send errors: the data that the primary had sent are still read, and EOF then ends the link.
                 let _ = match self.is_incomplete {
                     // The primary keeps the link, but counts this replica for no further write.
                     true => wire.acknowledge(0),
@@ -218,7 +218,7 @@ impl<'t> Applier<'t> {
         }
     }
 
-    /// Runs some of the requests that have arrived. Returns whether these were all.
+    /// Runs a batch of the requests that have arrived. Returns whether no complete request is left.
     fn run_batch(&mut self, wire: &mut Wire) -> io::Result<bool> {
         let node = self.thread.node.clone();
         let guard = node.keyspace.pin();
@@ -303,7 +303,7 @@ impl<'t> Applier<'t> {
         }
     }
 
-    /// `input` does not begin with a request.
+    /// The error for `input` that does not begin with a request.
     fn out_of_step(&self, input: &[u8]) -> io::Error {
         let offset = self.thread.node.keyspace.ring_head() + self.group.len() as u64;
         let shown = input[..input.len().min(SHOWN_BYTES_MAX)].escape_ascii();
@@ -388,17 +388,17 @@ impl<'t> Applier<'t> {
         Ok(())
     }
 
-    /// What the ring keeps of a part of the stream that has changed nothing.
+    /// The ring's bytes for a part of the stream that has changed nothing: a filler if the part was refused.
     fn kept<'b>(&self, bytes: &'b [u8], is_refused: bool) -> io::Result<Cow<'b, [u8]>> {
         if !is_refused {
             return Ok(Cow::Borrowed(bytes));
         }
-        // No command has a name so short, and no arguments.
+        // A request too short for a filler names no real command.
         let none = || self.out_of_step(bytes);
         stand_in(bytes.len()).map(Cow::Owned).ok_or_else(none)
     }
 
-    /// Runs a request like a client's, however long others hold what it needs.
+    /// Runs a request like a client's, and retries it for as long as it is paused.
     /// Fails with [`ErrorKind::WouldBlock`] if it waits for room: then it must be run again in another batch.
     fn run(&mut self, batch: &mut Batch<'_>, argv: &[&[u8]]) -> io::Result<Ran> {
         let mut ran = Ran::Done;
@@ -432,7 +432,7 @@ impl<'t> Applier<'t> {
             } else {
                 Ran::Partly
             };
-            // The write is taken back, and fails once more after the copy is marked. It is reported then.
+            // The write is undone, and fails once more after the copy is marked. It is reported then.
             let is_repeated = !self.is_incomplete
                 && incomplete::skips(&self.thread.node)
                 && failure::loses_data(argv)

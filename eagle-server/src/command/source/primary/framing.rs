@@ -1,22 +1,22 @@
 //! Finding the requests in a primary's stream.
 //!
-//! Clients may send commands in plain text, and the parser does not look at every line end. A stream has neither. So
-//! if anything else than a request arrives, this node is out of step: it takes the inside of a value for requests.
+//! The parser accepts inline commands and does not check every line end, but a primary sends only well-formed arrays.
+//! So if anything else arrives, this node is out of step: it is reading the inside of a value as requests.
 
 use eagle_core::resp::{Argv, Limits, Parser, Step};
 
-/// What the stream goes on with.
+/// The next item in the stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Piece {
     /// A request of this length.
     Request(usize),
-    /// A line end by which the primary shows that it is alive. It has no offset.
+    /// A newline that the primary sends as a keepalive. It does not count towards the offset.
     SignOfLife,
     /// More has to arrive first.
     Part,
 }
 
-/// The stream goes on with something that is no request.
+/// The next bytes of the stream are not a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct OutOfStep;
 

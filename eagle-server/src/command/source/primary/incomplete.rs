@@ -57,7 +57,7 @@ pub(super) fn skips(node: &Node) -> bool {
     skips_unknown(node) || !node.config.load().replication.replica_read_only
 }
 
-/// The same for commands that this server does not have.
+/// Whether the operator wants the replica to skip commands that this server does not have.
 pub(super) fn skips_unknown(node: &Node) -> bool {
     node.config.load().replication.replica_skip_unknown_commands
 }

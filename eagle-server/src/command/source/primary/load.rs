@@ -1,7 +1,7 @@
 //! Full synchronisation: taking over the dataset of the primary.
 //!
-//! The new dataset is built beside the present one. It replaces that in the same transaction that changes the
-//! replication ID and the offset. A crash, a lost link or a damaged snapshot leaves what was there before:
+//! The new dataset is built beside the present one, and replaces it in the same transaction that changes the
+//! replication ID and the offset. A crash, a lost link or a damaged snapshot never leaves a partial dataset:
 //!
 //! | `repl-diskless-load` | the snapshot | what is served meanwhile | what is left if it fails |
 //! |---|---|---|---|
@@ -11,8 +11,8 @@
 //!
 //! A short snapshot is loaded while clients still see the old data, before any of them would be refused.
 //!
-//! A replica that [starts over](super::shortage) has no room for any of that: its data goes first, and the snapshot is
-//! read from the link.
+//! A replica that [starts over](super::shortage) has no room for two datasets: it drops its data first, and reads the
+//! snapshot from the link.
 
 use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
@@ -101,8 +101,8 @@ pub(in crate::command) fn take_over(
     Ok(selected(&loaded))
 }
 
-/// Drops the present data; from now on clients are refused. Unless the pool has room for as much again, waits until it
-/// is freed.
+/// Drops the present data; from now on clients are refused. Waits until the memory is freed, unless the pool has more
+/// than twice as much free.
 fn drop_data(
     node: &Node,
     link: &Link,
@@ -160,7 +160,7 @@ fn stage(
         is_staged: true,
         ..saving::load_options(&node.config.load())
     };
-    // Left by an earlier attempt.
+    // An earlier attempt may have left a staged dataset.
     node.keyspace.drop_staged().map_err(io::Error::other)?;
     let loaded = load_from(&node.keyspace, input, bytes, &options, load_guard, beat);
     match loaded {

@@ -7,9 +7,9 @@
 //! ```
 //!
 //! The log ring holds the primary's stream byte for byte. So its head is the offset that this node has applied, even
-//! after a crash of either process. Only where this node has refused a request, [something else](crate::propagation::filler) of the
-//! same length stands there. What this server does not have at all [ends the link](obstacle). A write that fails
-//! here makes the copy [incomplete].
+//! after a crash of either process. Only a request that this node has refused is replaced, by a
+//! [filler](crate::propagation::filler) of the same length. An unsupported command or value [ends the link](obstacle).
+//! A write that fails here makes the copy [incomplete].
 
 mod apply;
 mod framing;

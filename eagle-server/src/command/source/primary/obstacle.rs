@@ -1,10 +1,11 @@
-//! What a primary may send that this server does not have: data of modules, commands of later versions, databases with
-//! high numbers.
+//! Obstacles: parts of a primary's snapshot or stream that this server does not support. These are data of modules,
+//! commands of later versions, and databases with high numbers.
 //!
-//! To leave it out and go on would give a replica that looks well and has other data. To ask again every second would
-//! make the primary write one snapshot after the other. So the link stays down, and the log and the health report say why:
+//! Skipping an obstacle would give a replica that looks healthy but has different data. Reconnecting every second would
+//! make the primary write one snapshot after the other. So the link stays down, and the log and the health report say
+//! why:
 //!
-//! | where it is | what the replica has | when it asks again |
+//! | where the obstacle is | what the replica has | when it reconnects |
 //! |---|---|---|
 //! | in the stream | all before it, and nothing of its transaction | when the operator says so |
 //! | in a snapshot | what a failed synchronisation leaves | after a pause that doubles each time |
@@ -21,13 +22,13 @@ use std::time::Duration;
 /// The longest pause between two snapshots that cannot be loaded.
 const REST_MAX: Duration = Duration::from_secs(3600);
 
-/// The commands that say where others belong. A primary may send them whatever `rename-command` says here.
+/// The commands that frame the stream. A primary may send them whatever `rename-command` says here.
 const FRAME: [&str; 5] = ["multi", "exec", "select", "ping", "replconf"];
 
 /// At most this many bytes of a name are shown.
 const NAME_BYTES_MAX: usize = 40;
 
-/// The name of what this server lacks for a request of its primary, if it lacks something.
+/// Names the command, database or module type in a primary's request that this server does not support, if any.
 pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
     let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let shown = |word: &[u8]| {

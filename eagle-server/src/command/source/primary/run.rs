@@ -35,7 +35,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         let ended = connection(&thread, link, &mut shortage);
         let (phase, was_up) = (link.phase(), link.is_up());
         shortage.note(node, &ended, phase == LinkPhase::Sync);
-        // Nobody can ask this thread for the pages that it keeps.
+        // Give back this thread's cached pages: other threads cannot ask for them while it sleeps.
         thread.give_back();
         link.set_phase(LinkPhase::Connect);
         if is_over() {
@@ -72,8 +72,8 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
             Err(error) if was_up => tracing::info!("Connection with master lost: {error}"),
             Err(error) => tracing::warn!("Error condition on socket for SYNC: {error}"),
         }
-        // At once if the link had lasted: the longer it is down, the more likely the primary's backlog loses our
-        // offset.
+        // Reconnect at once if the link had lasted: the longer it is down, the more likely the primary's backlog loses
+        // our offset.
         let until = if was_up { began } else { Instant::now() } + rest;
         while !is_over() && Instant::now() < until {
             std::thread::sleep(LOOK);
@@ -140,7 +140,7 @@ fn silence(phase: LinkPhase) -> &'static str {
 /// Connects to the primary, and follows it as long as the connection lasts.
 fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) -> io::Result<()> {
     let node = &thread.node;
-    // PSYNC asks for the stream after this node's offset, so there must be one.
+    // PSYNC asks for the stream after this node's offset, so the log ring must exist.
     node.follow_ring();
     let config = node.config.snapshot();
     let dialing = Dialing {
@@ -182,7 +182,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         Answer::Continue(id) => {
             tracing::info!("Successful partial resynchronization with master.");
             tracing::info!("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
-            // Without an ID it is the one that was asked for.
+            // `+CONTINUE` without an ID confirms the ID that was asked for.
             let id = id.or_else(|| position.map(|(id, _)| id.to_owned()));
             let is_other = id
                 .as_ref()
@@ -194,7 +194,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
                     "Master replication ID changed to {}",
                     node.history.identity().id
                 );
-                // They learn the new replication ID when they reconnect.
+                // This node's replicas learn the new replication ID when they reconnect.
                 for replica in node.replicas.all() {
                     replica.client.kill();
                 }
@@ -275,7 +275,7 @@ fn synchronize(
     let mut payload = Payload::begin(wire)?;
     let selected = load::take_over(node, &link, &mut payload, id, offset, starts_over)?;
     tracing::info!("MASTER <-> REPLICA sync: Finished with success");
-    // A primary that has sent the snapshot with an end mark waits for this.
+    // A primary that has sent the snapshot with an end mark waits for this ACK.
     wire.forgive_silence();
     wire.acknowledge(offset)?;
     Ok(selected)

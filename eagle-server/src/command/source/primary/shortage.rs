@@ -1,8 +1,9 @@
 //! A replica whose pool has no room for what its primary sends.
 //!
-//! It stops at the request that does not fit, keeps its data, and tries again every second. That helps if room appears
-//! here. It does not if the primary shrinks: the deletions come behind that request. So the replica asks the primary for
-//! its size, and once that fits, it starts over: it drops its own data first, and loads a snapshot straight from the link.
+//! The replica stops at the request that does not fit, keeps its data, and tries again every second. That helps if room
+//! appears here, but not if the primary shrinks: the deletions come after that request. So the replica asks the primary
+//! for its size, and once that fits, it starts over: it drops its own data first, and loads a snapshot straight from
+//! the link.
 
 use crate::node::Node;
 use crate::repl::follow::{Wire, keyspace_bytes};
@@ -20,21 +21,21 @@ pub(super) enum Course {
     GoOn,
     /// A snapshot, for which the present data must go.
     StartOver,
-    /// Nothing yet: its snapshot has not fitted.
+    /// Nothing yet: the last snapshot did not fit.
     Wait,
 }
 
-/// The attempts in a row that have failed for room.
+/// The consecutive connections that have failed for lack of room.
 #[derive(Default)]
 pub(super) struct Shortage(Option<Failures>);
 
 struct Failures {
-    /// The offset at which the last one ended, and since when they have ended there.
+    /// The offset at which the last connection ended, and since when connections have ended at that offset.
     offset: u64,
     since: Instant,
-    /// More than one has.
+    /// More than one connection has ended at that offset.
     is_stuck: bool,
-    /// How many snapshots have not fitted, and when the last one.
+    /// How many snapshots have not fitted, and when the last one failed.
     snapshots: Option<(u32, Instant)>,
 }
 
@@ -91,7 +92,7 @@ impl Shortage {
             (None, _) => Course::GoOn,
             (Some((count, at)), Some(true)) if at.elapsed() >= rest(count) => Course::StartOver,
             (Some((_, at)), _) if at.elapsed() < REST_MAX => Course::Wait,
-            // Another kind of server may need more room than this one. But what is left here is not dropped for a guess.
+            // The primary may be another kind of server that needs more room, so try anyway, but keep the local data.
             (Some(_), Some(false)) => Course::GoOn,
             (Some(_), _) => Course::StartOver,
         })
