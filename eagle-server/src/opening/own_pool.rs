@@ -12,10 +12,10 @@
 //! | an unknown file, as the directory was moved | takes it over if an old version wrote it | opens it |
 
 use crate::command::saving;
-use crate::config::Config;
-use crate::config::topic::{POOL_NAME, SNAPSHOT_NAME, pool_beside};
-use crate::persist::lineage::is_place;
+use eagle_base::config::Config;
+use eagle_base::config::topic::{POOL_NAME, SNAPSHOT_NAME, pool_beside};
 use eagle_core::pmem::{self, OpenError, Summary};
+use eagle_persist::lineage::is_place;
 use std::io;
 use std::path::{Path, PathBuf};
 

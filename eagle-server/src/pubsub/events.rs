@@ -1,13 +1,13 @@
 //! Keyspace events as pub/sub messages, and which clients get them.
 //!
 //! Only the node that has a key sends its events. A client that sees the cluster as one server gets the events of all
-//! nodes: this node subscribes at the others for it, through its [relay](crate::cluster::proxy::Relay). A client in a
-//! [namespace](crate::cluster::Namespace) gets only the events of that namespace's keys, without the prefix.
+//! nodes: this node subscribes at the others for it, through its [relay](eagle_cluster::proxy::Relay). A client in a
+//! [namespace](eagle_cluster::Namespace) gets only the events of that namespace's keys, without the prefix.
 
 use super::message::Topic;
 use super::{PublishGuard, Receipt};
-use crate::cluster::parted;
 use crate::session::ClientInfo;
+use eagle_cluster::parted;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
@@ -163,9 +163,9 @@ impl RemoteListeners {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::Namespace;
     use crate::pubsub::Broker;
     use crate::session::EventScope;
+    use eagle_cluster::Namespace;
 
     #[test]
     fn subscriptions_that_may_bring_events_are_known() {

@@ -26,10 +26,10 @@
 //! that is in use elsewhere. Under the old ID it would then write different bytes than replicas already have. With a
 //! new ID, a replica continues only if this pool has all of the replica's stream. So one ID never names two streams.
 
-use crate::persist::load::StreamPosition;
-use crate::propagation::LabelWord;
-use crate::propagation::label::{self, ID_BYTES, INCOMPLETE_AT, SELECTED_AT};
+use eagle_base::propagation::LabelWord;
+use eagle_base::propagation::label::{self, ID_BYTES, INCOMPLETE_AT, SELECTED_AT};
 use eagle_core::store::{Guard, Keyspace, OutOfSpace, RING_LABEL_BYTES};
+use eagle_persist::load::StreamPosition;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

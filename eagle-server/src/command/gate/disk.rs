@@ -1,4 +1,4 @@
-//! While the pool is [paged](crate::paging), a request whose data are on the disk is paused until they are in memory.
+//! While the pool is [paged](crate::node::paging), a request whose data are on the disk is paused until they are in memory.
 //! No part of it has run by then, and it passes the gates again. So this changes when a request runs, never what it
 //! does. The request is refused if the disk cannot read its data.
 

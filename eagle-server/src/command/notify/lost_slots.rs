@@ -1,8 +1,8 @@
 //! Tells clients that watch or cache keys when slots leave this shard. This node sees no further change of keys in
 //! those slots, so all such keys count as changed, also those that do not exist.
 
-use crate::cluster::{SlotSet, Topology};
 use crate::node::Node;
+use eagle_cluster::{SlotSet, Topology};
 use parking_lot::Mutex;
 
 /// The slots of this node's shard at the last notification.

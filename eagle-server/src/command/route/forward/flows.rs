@@ -1,11 +1,11 @@
 //! Wrappers for flows whose reply comes later.
 
-use crate::cluster::proxy::is_outage;
 use crate::command::request::blocking::Blocked;
 use crate::command::request::context::Flow;
 use crate::node::Node;
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_cluster::proxy::is_outage;
 use std::sync::Arc;
 
 /// Makes the client's later commands wait for the reply of this multi-key write. If its keys are half migrated, the

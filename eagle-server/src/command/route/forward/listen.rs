@@ -1,15 +1,11 @@
 //! Subscriptions to messages that only other nodes publish: their shard channels and keyspace events. This node
-//! subscribes at those nodes for its clients, through its [relay](crate::cluster::proxy::Relay).
+//! subscribes at those nodes for its clients, through its [relay](eagle_cluster::proxy::Relay).
 //!
 //! The client sees no difference: it is registered in this node's broker like any subscriber, and relayed messages are
 //! delivered like local ones. A client that subscribed in proxy mode keeps its subscription if the slot moves, from
 //! this node or between others; the relay follows the slot.
 
 use super::track::{changes_elsewhere, has_caches};
-use crate::acl::Identity;
-use crate::cluster::proxy::{Address, Channel, Host, Login, Owner, Subject};
-use crate::cluster::route::{DOWN, UNBOUND};
-use crate::cluster::{NodeFlags, NodeIndex, Topology};
 use crate::command::notify::caches::tell_of_elsewhere;
 use crate::command::notify::deliver::{deliver_event, deliver_published};
 use crate::command::request::Request;
@@ -21,6 +17,10 @@ use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
 use crate::node::{Node, Thread};
 use crate::pubsub::{Confirmation, EventChannel, KeyEvent, Topic};
 use crate::session::{ClientInfo, ReplyMode, Session};
+use eagle_acl::Identity;
+use eagle_cluster::proxy::{Address, Channel, Host, Login, Owner, Subject};
+use eagle_cluster::route::{DOWN, UNBOUND};
+use eagle_cluster::{NodeFlags, NodeIndex, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
 use std::rc::Rc;

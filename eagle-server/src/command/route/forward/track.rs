@@ -1,7 +1,7 @@
 //! CLIENT TRACKING of keys that other nodes have.
 //!
 //! A caching client is told when its keys change, which only the owner of a key knows. So this node listens to all
-//! changes at the other nodes, through its [relay](crate::cluster::proxy::Relay), and sends invalidations as for its
+//! changes at the other nodes, through its [relay](eagle_cluster::proxy::Relay), and sends invalidations as for its
 //! own keys.
 //!
 //! A reply may arrive after the invalidation for a later change, and the client would cache a stale value. So the keys
@@ -9,7 +9,6 @@
 //! meanwhile: its invalidation is sent again, after the reply.
 
 use super::listen::others_with_keys;
-use crate::cluster::proxy::Subject;
 use crate::command::request::Request;
 use crate::command::request::blocking::Blocked;
 use crate::command::request::context::Flow;
@@ -20,6 +19,7 @@ use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo, Session};
 use crate::tracking::Delivery;
 use bytes::Bytes;
+use eagle_cluster::proxy::Subject;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
