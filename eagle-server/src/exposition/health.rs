@@ -5,7 +5,7 @@ use crate::node::Node;
 use eagle_metrics::export::{Exposition, MetricKind};
 use eagle_metrics::health::{DiskSpace, Judgement, Level, Reason};
 
-/// The judgement, also while there is no node yet.
+/// The health verdict; "starting" while there is no node yet.
 pub(super) fn judge(node: Option<&Node>) -> Judgement {
     let starting = || Judgement {
         findings: vec![health::starting(None)],
