@@ -117,7 +117,7 @@ impl Run {
         slots
     }
 
-    /// As `cluster/slot_cleaner.rs`.
+    /// As `src/slot_cleaner.rs`.
     fn delete(&mut self, host: HostIndex, slots: &SlotSet) {
         for unit in 0..UNITS {
             let state = self.world.hosts[host].state.as_ref();
