@@ -1,6 +1,6 @@
 //! The end of an atomic slot migration beside a second event: a kill, a power cut, a failover, an older snapshot.
 //!
-//! `eagle-server/tests/cluster_sim/moves` tries the same at every step, and `moves_amid_kills.rs` at random moments.
+//! `eagle-server/crates/cluster/tests/cluster_sim/moves` tries the same at every step, and `moves_amid_kills.rs` at random moments.
 
 use eagledb_tests::disk::Disk;
 use eagledb_tests::moves::{self, wait_state};

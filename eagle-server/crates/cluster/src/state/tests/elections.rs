@@ -391,3 +391,23 @@ fn a_primary_that_is_replaced_while_it_deletes_a_slot_hides_the_rest() {
     assert!(!bench.state.my_claim().0);
     assert_eq!(bench.state.hidden_slots(), taken);
 }
+
+#[test]
+fn a_primary_whose_last_slot_has_moved_counts_as_a_voter_until_it_knows() {
+    let mut bench = Bench::new(&[
+        header(b'a', 2, 100..200),
+        header(b'b', 3, 200..300),
+        header(b'c', 4, 300..400),
+    ]);
+    bench.peers[0].header = header(b'a', 9, 100..300);
+    bench.say(0, &ping());
+    assert_eq!(bench.owner(299), Some(id(b'a')));
+    let round = bench.state.rounds.begin();
+    assert!(!bench.state.poll_majority(round));
+    // The bench may have left earlier pings unanswered.
+    (0..5).for_each(|_| bench.answer(0));
+    assert!(!bench.state.poll_majority(round), "two voters of four");
+    bench.peers[1].header = header(b'b', 3, 0..0);
+    bench.say(1, &ping());
+    assert!(bench.state.poll_majority(round), "two voters of three");
+}
