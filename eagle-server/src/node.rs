@@ -173,6 +173,16 @@ pub struct LoadedCounts {
     pub expired: AtomicU64,
 }
 
+/// Keeps `node.proxy_links` of earlier releases. A field of `Node` itself would break the latest release's patterns.
+#[doc(hidden)]
+impl std::ops::Deref for Node {
+    type Target = ProxyShared;
+
+    fn deref(&self) -> &ProxyShared {
+        &self.proxy_shared
+    }
+}
+
 impl Node {
     /// What `maxmemory` bounds: the used bytes of the pool, and those of clients as far as they are counted.
     pub fn bounded_bytes(&self) -> u64 {

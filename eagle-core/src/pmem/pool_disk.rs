@@ -87,7 +87,7 @@ pub struct PoolDisk<'p> {
 
 impl Pool {
     /// The pool's disk.
-    pub fn disk(&self) -> PoolDisk<'_> {
+    pub(crate) fn disk(&self) -> PoolDisk<'_> {
         PoolDisk { pool: self }
     }
 }

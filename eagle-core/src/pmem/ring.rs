@@ -26,7 +26,7 @@
 //! whether they were overwritten meanwhile ([`Lapped`]). Two fences keep that order on every processor, as in a
 //! seqlock. For a reader that *holds*, commits wait until it has moved on. One of these, the *archiver*, misses
 //! nothing at all ([`Pool::ring_archiver`]). For a *rescued* reader, commits copy its unread bytes to memory instead of
-//! waiting ([`Pool::ring_rescued_reader`]). The floor rises in steps, and is persistent before the first byte below it
+//! waiting (`Pool::ring_rescued_reader`). The floor rises in steps, and is persistent before the first byte below it
 //! is overwritten.
 //!
 //! # Checksums

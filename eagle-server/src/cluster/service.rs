@@ -78,6 +78,18 @@ pub trait Listener: Send + Sync {
     fn pause_writes(&self, until_ms: Option<u64>);
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
     fn reshaped(&self, topology: &Topology);
+
+    /// An earlier release's name for `become_primary`. The cluster does not call it.
+    #[doc(hidden)]
+    fn lead(&self, flush: bool) {
+        self.become_primary(flush);
+    }
+
+    /// The replication offset, as the first release asks for it. The cluster does not call it.
+    #[doc(hidden)]
+    fn offset(&self) -> u64 {
+        self.replication().offset
+    }
 }
 
 struct Inner {

@@ -26,6 +26,7 @@ mod run;
 mod service;
 mod source;
 
+pub use gate::released::{counted, run_queued};
 pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
 pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
 pub(crate) use notify::lost_slots::ServedSlots;
@@ -45,7 +46,7 @@ pub use run::bulk;
 pub use service::moves;
 pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
-    replication, saving,
+    replication,
 };
 pub use source::{SOURCES, replay};
 
@@ -53,4 +54,12 @@ pub use source::{SOURCES, replay};
 pub mod blocking {
     pub use super::request::blocking::*;
     pub use super::run::serve::serve_posted;
+}
+
+/// Snapshot files.
+pub mod saving {
+    pub use super::service::saving::*;
+    // Where earlier releases have them.
+    #[doc(hidden)]
+    pub use super::{gate::released::is_wanted_at_shutdown, service::ending::shut_down};
 }

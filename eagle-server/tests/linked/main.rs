@@ -5,6 +5,6 @@ mod cluster_interop;
 mod dump_redis;
 mod fuzz_seeds;
 mod redis_rs;
-mod released_names;
+mod released_items;
 mod restore;
 mod scripts;

@@ -122,7 +122,7 @@ impl Pool {
     /// Creates a reader that starts at the head. Appending threads do not wait for it: they copy its unread bytes to
     /// memory before they overwrite them. It is lapped only if it is more than `bytes_max` behind then. The first record
     /// that it reads brings it into its state.
-    pub fn ring_rescued_reader(&self, bytes_max: u64) -> Option<RingReader> {
+    pub(crate) fn ring_rescued_reader(&self, bytes_max: u64) -> Option<RingReader> {
         let mut producer = self.ring().producer.lock();
         let from = producer.head;
         let mut reader = self.make_reader(&mut producer, from, false, false)?;

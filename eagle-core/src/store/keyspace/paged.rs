@@ -88,7 +88,7 @@ impl Keyspace {
         self.pool.pager()
     }
 
-    /// See [`Pool::disk`].
+    /// The pool's disk.
     #[inline]
     pub fn disk(&self) -> PoolDisk<'_> {
         self.pool.disk()

@@ -54,8 +54,8 @@ impl Keyspace {
         self.pool().ring_archiver(from)
     }
 
-    /// A reader from the head on, whose unread bytes are kept in memory if the ring overwrites them, up to `bytes_max`;
-    /// see [`Pool::ring_rescued_reader`](crate::pmem::Pool::ring_rescued_reader).
+    /// A reader from the head on, whose unread bytes are kept in memory if the ring overwrites them, up to `bytes_max`.
+    /// No writer waits for it.
     pub fn ring_rescued_reader(&self, bytes_max: u64) -> Option<RingReader> {
         self.pool().ring_rescued_reader(bytes_max)
     }

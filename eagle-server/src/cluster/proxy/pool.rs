@@ -88,7 +88,9 @@ impl Equivalent<LaneKey> for LaneRef<'_> {
 /// What the pools of all threads share.
 #[derive(Debug, Default)]
 pub struct ProxyShared {
-    pub(super) links_in_use: AtomicUsize,
+    /// How many links are in use. Earlier releases have this field in `Node`.
+    #[doc(hidden)]
+    pub proxy_links: Arc<AtomicUsize>,
     pub(super) fences: Fences,
 }
 

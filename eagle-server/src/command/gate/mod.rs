@@ -8,6 +8,7 @@ mod headroom;
 mod importing;
 mod multi;
 mod perform;
+pub(super) mod released;
 mod slot_usage;
 mod young_script;
 

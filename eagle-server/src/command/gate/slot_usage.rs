@@ -46,10 +46,20 @@ pub(super) fn counted(
     if node.tap.pass() && rand::random_ratio(1, ONE_IN) {
         sample(node, session, request);
     }
+    counted_for_slot(batch, request, out_bytes)
+}
+
+/// The same without a sample for the page.
+#[inline]
+pub(super) fn counted_for_slot(
+    batch: &Batch<'_>,
+    request: &Request<'_>,
+    out_bytes: usize,
+) -> Option<Counted> {
     if !batch.config.cluster.cluster_slot_stats_enabled {
         return None;
     }
-    let (cluster, slot) = (node.cluster.as_ref()?, request.first_slot()?);
+    let (cluster, slot) = (batch.thread.node.cluster.as_ref()?, request.first_slot()?);
     let is_mine = batch.thread.topology(cluster).is_mine(slot);
     is_mine.then_some(Counted {
         slot,

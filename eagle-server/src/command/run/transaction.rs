@@ -9,6 +9,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::session::Multi;
+use eagle_core::store::{HashedKey, View};
 
 /// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
 /// EXEC.
@@ -17,10 +18,10 @@ pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
     let queue = std::mem::take(&mut cx.queue);
     if !full_pool::may_repeat(queue) {
         cx.session.discard(&node.watch, node.keyspace.watchers());
-        return run_queue(cx, queue);
+        return run_queue(cx, queue, View::know);
     }
     cx.session.exec_may_repeat = true;
-    run_queue(cx, queue);
+    run_queue(cx, queue, View::know);
     cx.session.exec_may_repeat = false;
     if cx.again == Some(Again::WithRoom) {
         cx.stream.rewind(&stream);
@@ -31,8 +32,12 @@ pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
     }
 }
 
-/// A command that fails undoes only itself, as in Redis.
-fn run_queue<'a>(cx: &mut Context<'a>, queue: &[Request<'a>]) {
+/// A command that fails undoes only itself, as in Redis. `know` gives the view a key that is hashed already.
+pub(in crate::command) fn run_queue<'a, 'r>(
+    cx: &mut Context<'a>,
+    queue: &[Request<'r>],
+    know: impl Fn(&mut View<'a>, HashedKey<'r>),
+) {
     cx.out.array(queue.len());
     let exec = cx.entry;
     cx.session.in_exec = true;
@@ -52,7 +57,7 @@ fn run_queue<'a>(cx: &mut Context<'a>, queue: &[Request<'a>]) {
         // The secrets of one are at other positions than those of the next.
         cx.session.take_redacted();
         if let Some(key) = request.only_key() {
-            cx.view.know(*key);
+            know(&mut cx.view, *key);
         }
         // A command that replies later cannot do so from inside a transaction.
         if let Flow::Later(_) | Flow::Forwarded(_) = invoke_within(cx, request) {

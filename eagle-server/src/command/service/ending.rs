@@ -40,7 +40,7 @@ fn has_data(node: &Node) -> bool {
 }
 
 /// Whether a snapshot is asked for.
-fn wants_snapshot(node: &Node, request: ShutdownRequest) -> bool {
+pub(in crate::command) fn wants_snapshot(node: &Node, request: ShutdownRequest) -> bool {
     let is_default = !node.config.load().persistence.save.is_empty();
     has_data(node) && request.save.unwrap_or(is_default)
 }

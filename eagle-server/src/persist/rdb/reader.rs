@@ -4,7 +4,10 @@ use std::borrow::Cow;
 use std::io::Read;
 
 use super::cursor::{Cursor, TOO_LARGE};
-use super::read_error::{self, FileAuthor, ReadError};
+// The first release defines it here.
+#[doc(hidden)]
+pub use super::read_error::ReadError;
+use super::read_error::{self, FileAuthor};
 use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
 use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
