@@ -5,6 +5,7 @@
 #   tests/run.sh changed [BASE]   what can break by the changes since BASE (by default the branch main)
 #   tests/run.sh [PHASE...]       everything that a change has to pass, or some phases of it:
 #     code         rules for the source files
+#     api          the public Rust interface against its committed list (eagle-server/api)
 #     build        the server, in the dev profile
 #     redis        the pinned parts of the suites of Redis and Valkey (redis-tests/run.sh)
 #     integration  real processes and clients (tests/tests) against the binary
@@ -48,6 +49,11 @@ build() {
 
 code() {
   tests --test code
+}
+
+api() {
+  eagle-server/api/test_api.py
+  eagle-server/api/api.py check
 }
 
 unit() {
@@ -206,7 +212,7 @@ case ${1:-} in
     ;;
 esac
 phases=("$@")
-((${#phases[@]})) || phases=(code redis integration unit simulation loom)
+((${#phases[@]})) || phases=(code api redis integration unit simulation loom)
 tests/setup.sh "${phases[@]}"
 mkdir -p target
 times=() done_phases=()

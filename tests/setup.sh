@@ -3,7 +3,7 @@
 # Only what is missing is installed, through apt, which needs root. Where nothing is missing it needs no rights.
 set -euo pipefail
 cd "$(dirname "$0")"
-phases=" ${*:-unit integration redis} "
+phases=" ${*:-api unit integration redis} "
 
 missing=()
 # needs TOOL=PACKAGE...
@@ -25,6 +25,7 @@ case $phases in
 esac
 # openssl is for certificates, and for Redis's suite with TLS.
 [[ -z $compares ]] || needs "${reference[@]}" openssl=openssl
+[[ $phases != *" api "* ]] || needs python3=python3
 [[ $phases != *" redis "* ]] || needs tclsh=tcl
 [[ $phases != *" redis "* ]] || tclsh <<<'exit [catch {package require tls}]' 2>/dev/null || missing+=(tcl-tls)
 if [[ $phases == *" integration "* ]]; then
