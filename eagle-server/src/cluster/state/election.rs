@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 /// The delay of the best replica, while it waits to hear from its siblings: a fixed part, and a random one in case
 /// two replicas consider themselves the best.
 const DELAY_BEST_MS: (u64, u64) = (200, 200);
-/// The delay of the others, plus [`DELAY_PER_RANK_MS`] for each better replica.
+/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica.
 const DELAY_MS: (u64, u64) = (500, 500);
 const DELAY_PER_RANK_MS: u64 = 1000;
 const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
@@ -138,7 +138,8 @@ impl ClusterState {
         // It takes one timeout to notice the failure, so that time does not count against the copy.
         let fresh = self.config.replica_validity_factor == 0
             || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
-        primary.is_failed() && primary.slot_count > 0 && !self.config.replica_no_failover && fresh
+        let is_fit = fresh && !self.config.replica_no_failover;
+        primary.is_failed() && primary.slot_count > 0 && is_fit && !self.may_lack_imports()
     }
 
     /// The other replicas of this primary that could start an election.
@@ -150,7 +151,7 @@ impl ClusterState {
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())
     }
 
-    /// How many of them go first: those that have more data, or the same amount and a smaller ID.
+    /// How many rivals go first: those that have more data, or the same amount and a smaller ID.
     fn rank(&self, primary: NodeKey) -> usize {
         let mine = (self.replication.offset, std::cmp::Reverse(self.my_id()));
         let place = |node: &Node| (node.offset, std::cmp::Reverse(node.id));
@@ -167,7 +168,7 @@ impl ClusterState {
         }
     }
 
-    /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. It may be
+    /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. The primary may be
     /// about to take that epoch (`raise.rs`), and would then take its slots back from the winner.
     pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header, is_ping: bool) {
         let known = header.current_epoch;

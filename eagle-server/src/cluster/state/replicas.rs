@@ -51,7 +51,8 @@ impl ClusterState {
         if self.node(key).primary != Some(primary) {
             self.attach_replica(key, primary);
             self.pending.topology = true;
-            self.save(false);
+            // A replica takes the answer to its ping as proof that its primary knows it, even after a crash (`joining.rs`).
+            self.save(primary == self.myself);
             // A primary with slots was replaced, and the claim of its successor is still to come.
             if self.me().primary == Some(key) && !had_slots {
                 self.follow_primary_of_primary();
@@ -92,7 +93,7 @@ impl ClusterState {
     pub(super) fn attach_replica(&mut self, replica: NodeKey, primary: NodeKey) {
         self.detach_replica(replica);
         self.node_mut(replica).primary = Some(primary);
-        // It is no successor any more, and needs none.
+        // A replica succeeds no node, and has no successor.
         for node in self
             .nodes
             .values_mut()
@@ -144,11 +145,12 @@ impl ClusterState {
         }
         self.forget_copies(has_my_data);
         if !has_my_data {
-            // By any other offset, clients would be sent here before the data are.
+            // With any other offset, other nodes would list this replica for clients before it has the data.
             self.replication.offset = 0;
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();
+        self.begin_joining(has_my_data);
         self.end_manual();
         self.me_mut().shard_id = Some(self.shard_of(primary));
         self.follow(primary, has_my_data);
@@ -158,7 +160,7 @@ impl ClusterState {
         self.broadcast_pong();
     }
 
-    /// Has this node connect to its primary, at the port of the kind that replication speaks.
+    /// Connects this node to its primary, at the TLS port if replication uses TLS.
     pub(super) fn follow(&mut self, primary: NodeKey, has_my_data: bool) {
         let node = self.node(primary);
         let ports = node.announced(self.config.tls_cluster).ports;
