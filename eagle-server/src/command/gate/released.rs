@@ -9,8 +9,8 @@ use crate::command::run::batch::{Batch, Counted};
 use crate::command::run::transaction::run_queue;
 use crate::command::service::ending::wants_snapshot;
 use crate::node::Node;
+use crate::node::shutdown::ShutdownRequest;
 use crate::session::{Queued, Session};
-use crate::shutdown::ShutdownRequest;
 
 /// Starts counting a request, if that is enabled and this node serves the request's slot. EXEC counts for the slot of
 /// its queue.
