@@ -374,7 +374,7 @@ pub mod persist {
         }
 
         pub mod reader {
-            pub use eagle_rdb::reader::{Key, Reader, Record};
+            pub use eagle_rdb::reader::{Key, ReadError, Reader, Record};
         }
 
         pub mod stream {
