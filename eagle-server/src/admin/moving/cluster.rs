@@ -54,6 +54,10 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     let mut work = || {
         follow_all(&layout, &shards, access)?;
         if due().next().is_some() {
+            let newcomers = shards.iter().flat_map(|shard| &shard.newcomers);
+            let strangers = newcomers.filter(|new| layout.find(new.line.id).is_none());
+            let nodes: Vec<&Member> = layout.members.iter().chain(strangers).collect();
+            wait_until_all_have_met(&nodes, access)?;
             options.agree("Writes to each shard wait for a moment, and clients are redirected. Hand over now?")?;
         }
         for shard in due() {
@@ -294,6 +298,32 @@ fn join(
         "{} has joined, and follows {}",
         new.address, old.address
     ));
+    Ok(())
+}
+
+/// Waits until each node has answered a ping of every other node.
+///
+/// The first ping on a new link can be read after the news of a later failover. Redis 8 then takes the old and the new primary for
+/// each other's replicas, and follows that circle for ever, because a first ping has no shard ID.
+fn wait_until_all_have_met(nodes: &[&Member], access: &Access) -> Result<(), Failure> {
+    for node in nodes {
+        let mut peer = Peer::new(&node.address, access);
+        let mut silent = nodes.to_vec();
+        silent.retain(|other| other.line.id != node.line.id);
+        let what = format!("{} to meet all nodes", node.address);
+        wait_for(&what, AGREE_TIMEOUT, || {
+            let layout = Layout::of(&mut peer)?;
+            // The time of the last pong alone proves nothing, as gossip sets it too.
+            let has_answered = |Member { line, .. }: &Member| {
+                line.connected && line.ping_sent_ms == 0 && line.pong_received_ms != 0
+            };
+            silent.retain(|other| !layout.find(other.line.id).is_some_and(has_answered));
+            match silent.first() {
+                Some(other) => fail(format!("it has no answer from {}", other.address)),
+                None => Ok(()),
+            }
+        })?;
+    }
     Ok(())
 }
 
