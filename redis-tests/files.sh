@@ -71,17 +71,22 @@ run_file() {
   fi
   local ok err skipped verdict=ok
   ok=$(count ok "$log") err=$(count '\(err\|exception\|TIMEOUT\)' "$log") skipped=$(count skip "$log")
-  if ((err || stale)) || ! grep -q 'The End' "$log" || grep -q 'the server died' "$log"; then
+  if ((err || stale)) || ! grep -q 'The End' "$log" || grep -Esq ' panicked at |the server died' "$log" "$log.server"; then
     verdict=FAILED
   fi
   report_line "$mode" "$file" "$ok" "$err" "$skipped" "$reference" $verdict
   [[ $verdict == ok ]] && return
   grep -A12 '^\[\(err\|exception\|TIMEOUT\)\]' "$log" || tail -5 "$log"
-  ((stale == 0)) || sed -n 's/^\[ok\]/stale skip, it passes/p' "$log.skipped"
-  # Many of these tests wait for a time, and cannot be changed. No crash is excused by that.
-  [[ $tries_again == yes ]] && ! grep -q 'the server died\|BUG REPORT\|panicked' "$log" || return 1
-  cp "$log" "$log.first"
-  echo "$mode $file" >>.work/log/again
+  if ((stale)); then
+    sed -n "s|^\[ok\]|FAILED: $mode $file: stale skip, it passes|p" "$log.skipped" | tee -a .work/log/failures
+  elif [[ $tries_again == yes ]] && has_only_timed_out "$log" "$log.server"; then
+    cp "$log" "$log.first"
+    echo "$mode $file" >>.work/log/again
+    return 0
+  else
+    note_failure "$mode $file" "$log" "$log.server"
+  fi
+  return 1
 }
 
 # tls_reference FILE INTERNAL: what files.txt would say of a file in mode tls.
@@ -115,6 +120,7 @@ run_mode() {
   mkdir -p ".work/log/$mode"
   # Each run has its own tree, as it clears that tree's temporary folder.
   [[ -d $tree ]] || cp -a .work/redis-7.0.15 "$tree"
+  extend_suite "$tree"
   [[ $mode != internal && $mode != tls ]] || install_server "$tree"
   [[ $mode != tls ]] || make_certificates "$tree"
   # shellcheck disable=SC2034 # one of them is read by its name

@@ -14,17 +14,21 @@ later_files() {
     END { for (i = 0; i < count; i++) if (whole == "yes" || order[i] in standard) print line[order[i]] }' "$1.txt"
 }
 
-# run_later MODE. Debian's unstable suite moves on, so its lack fails only a run that names the mode.
+# run_later MODE. Debian's unstable suite moves on, so its lack fails only CI and a run that names the mode.
 run_later() {
   local mode=$1 tree=$PWD/.work/${version_of[$1]} failed=0 lines file passed server_options
   lines=$(later_files "$mode" | while read -r file passed; do ! is_named "$file" || echo "$file $passed"; done)
   [[ -n $lines ]] || return 0
   if ! ./peers.sh --suite "${version_of[$mode]}" >/dev/null; then
-    echo "$mode: NOT RUN, its suite could not be fetched"
-    ((${#modes[@]} > 1))
-    return
+    if ((${#modes[@]} == 1)) || [[ ${CI:-} == true ]]; then
+      echo "FAILED: $mode: its suite could not be fetched" >>.work/log/failures
+      return 1
+    fi
+    echo "[skipped] $mode: its suite could not be fetched" >>.work/log/notes
+    return 0
   fi
   mkdir -p ".work/log/$mode"
+  extend_suite "$tree"
   while read -r file passed _ server_options <&3; do
     server_options="--dialect $mode $server_options"
     ! is_reference || server_options=

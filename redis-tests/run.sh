@@ -16,6 +16,8 @@
 # must still fail: a skip that would pass fails the run. A line that begins with '~ ' names a test that is not run by itself: it
 # fails only because a skipped one before it did not run, or may pass by chance. 'MODE: ' before a name makes
 # the line count in that mode only ('standalone: ' in nodebug too, 'internal: ' in tls). Logs are in redis-tests/.work/log.
+#
+# A file or a run of units whose tests have only timed out while waiting runs once more, alone. Any other failure is final.
 set -euo pipefail
 binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 [[ $binary != */* ]] || binary=$(realpath -s "$binary")
@@ -38,6 +40,7 @@ while (($#)); do
   shift
 done
 source ./servers.sh
+source ./verdict.sh
 source ./files.sh
 source ./later.sh
 source ./units.sh
@@ -69,31 +72,54 @@ await() {
   jobs=()
 }
 
+# repeat_timeouts: runs what has only timed out once more, alone, unless the run has failed anyway.
+repeat_timeouts() {
+  local mode name tries_again=no
+  while read -r mode name <&4; do
+    if ((failed)); then
+      echo "[timed out, and not repeated] $mode $name" >>.work/log/notes
+    elif (repeat "$mode" "$name") 4<&-; then
+      echo "[passed only by itself] $mode $name" >>.work/log/notes
+    else
+      failed=1
+    fi
+  done 4<.work/log/again
+  : >.work/log/again
+}
+
+# repeat MODE FILE|RUN
+repeat() {
+  if [[ -n ${suite_of[$1]-} ]]; then
+    run_units "$1" "$2"
+  else
+    files=("$2")
+    run_lane "$1"
+  fi
+}
+
 printf '%-14s %-30s %5s %7s %8s %7s\n' mode file ok failed skipped listed
-mkdir -p .work/log && : >.work/log/totals && : >.work/log/times && : >.work/log/again
+mkdir -p .work/log && truncate -s 0 .work/log/{totals,times,again,notes,failures}
 jobs=() failed=0 tries_again=yes
-((${#files[@]} == 0)) || tries_again=no
 for lane in "${lanes[@]}"; do
   run_lane "$lane" &
   jobs+=($!)
 done
 await
-tries_again=no
-while read -r mode file <&4; do
-  (files=("$file") && run_lane "$mode") 4<&- && echo "passed only by itself: $mode $file" || failed=1
-done 4<.work/log/again
+repeat_timeouts
 # By themselves: their nodes take each other for failed when the machine is busy.
 for mode in "${modes[@]}"; do
   [[ -n ${suite_of[$mode]-} ]] || continue
   for run in $(runs_of "$mode"); do
-    { timed "$mode $run" run_units "$mode" "$run" || { echo "$mode: once more, as a busy machine may be the cause" && run_units "$mode" "$run"; }; } &
+    timed "$mode $run" run_units "$mode" "$run" &
     jobs+=($!)
   done
 done
 await
+repeat_timeouts
 for mode in "${modes[@]}"; do
   awk -v mode="$mode" '$1 == mode { last[$6] = $0 } END {
     for (file in last) { $0 = last[file]; ok += $2; err += $3; skip += $4; ref += $5; files++ }
     printf "%-14s %-30s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' .work/log/totals
 done
+cat .work/log/{notes,failures}
 exit $failed

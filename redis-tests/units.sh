@@ -37,6 +37,7 @@ run_units() {
   local suite=${suite_of[$mode]} tree=$PWD/.work/$mode-$run log=$PWD/.work/log/$mode-$run
   [[ -d $tree ]] || cp -a .work/redis-7.0.15 "$tree"
   install_server "$tree"
+  extend_suite "$tree"
   prepare_instances "$tree" "$run"
   units=$(selected_units "$mode" | awk -v run="$run" '$2 == run { print $4, $5 }')
   while read -r unit _; do
@@ -53,7 +54,15 @@ run_units() {
   done <<<"$units"
   # Reports of crashes come after the last unit.
   grep -q '^GOOD! No errors' "$log" || failed=1
-  return $failed
+  ((failed)) || return 0
+  # A suite that has not come to its count of failures has met something worse.
+  if [[ $tries_again == yes ]] && grep -q '^WARNING .* test(s) failed' "$log" && has_only_timed_out "$log"; then
+    cp "$log" "$log.first"
+    echo "$mode $run" >>.work/log/again
+    return 0
+  fi
+  note_failure "$mode, run $run" "$log"
+  return 1
 }
 
 # prepare_instances TREE RUN: the suite has no options for ports, nor for what servers take and sentinels do not.
@@ -69,6 +78,11 @@ prepare_instances() {
   # Sentinels are told of a primary that is not there.
   sed "s/^\(sentinel monitor setmaster\) .*/\1 127.0.0.1 $((first + 59)) 2/" \
     .work/redis-7.0.15/tests/sentinel/tests/includes/sentinel.conf >"$1/tests/sentinel/tests/includes/sentinel.conf"
+  # Sentinels must see a restart and then wait 5 seconds, while the primary loads for 15. They see it in INFO, which they ask for every
+  # 10 seconds unless an earlier unit has shortened that; this unit has a run of its own.
+  # shellcheck disable=SC2016 # a variable of Tcl
+  sed '/sentinel debug ping-period/a S $id sentinel debug info-period 1000' \
+    .work/redis-7.0.15/tests/sentinel/tests/12-master-reboot.tcl >"$1/tests/sentinel/tests/12-master-reboot.tcl"
 }
 
 # report_unit MODE UNIT REFERENCE LOG: prints one line; fails when a check fails.
