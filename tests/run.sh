@@ -15,6 +15,9 @@
 # The suites of real processes wait much of their time. Meanwhile later phases are compiled, and the last two, which know no
 # clock, are run, all at a low priority.
 #
+# A test that has only timed out while waiting runs once more, alone. Any other failure is final (tests/src/outcome.rs decides).
+# A run ends with the tests that were skipped or repeated, and then with the message of each failure.
+#
 # EAGLEDB_BIN replaces the binary under test; by default the workspace's own is built. EAGLEDB_TEST_THREADS is the number of
 # integration tests that run at the same time: most of them wait.
 set -euo pipefail
@@ -24,11 +27,51 @@ programs=(--test commands --test cluster --test durability)
 phases=()
 # Tests run in other folders.
 [[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN") && export EAGLEDB_BIN
+mkdir -p target
+# For the end of the run: the files `notes` and `failures`.
+report=$(mktemp -d)
+touch "$report"/{notes,failures}
+
+finish() {
+  end_jobs
+  sort -u "$report/notes"
+  cat "$report/failures"
+  rm -r "$report"
+}
+trap finish EXIT
 
 # Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
 # compiles everything anew. So all calls here name the whole workspace and a test.
 tests() {
   cargo test --workspace --no-fail-fast "$@"
+}
+
+# outcome QUESTION <LOG
+outcome() {
+  cargo build --quiet --workspace --bin outcome --test code </dev/null >&2 && target/debug/outcome "$@"
+}
+
+# judged COMMAND... [-- TEST_OPTION...]: runs a call of `cargo test`, and once more the tests in it that may be repeated.
+judged() {
+  local log word command=() names status=0
+  log=$(mktemp -p "$report")
+  "$@" 2>&1 | tee "$log" || status=$?
+  grep -ao '\[skipped\] .*' "$log" >>"$report/notes" || true
+  ((status)) || return 0
+  if names=$(outcome repeat <"$log"); then
+    for word; do
+      [[ $word != -- ]] || break
+      command+=("$word")
+    done
+    mapfile -t names <<<"$names"
+    if "${command[@]}" -- --test-threads 1 --exact "${names[@]}" 2>&1 | tee "$log.again"; then
+      printf '[passed only by itself] %s\n' "${names[@]}" >>"$report/notes"
+      return 0
+    fi
+    log=$log.again
+  fi
+  outcome summary <"$log" >>"$report/failures"
+  return 1
 }
 
 # They are a second copy of the server, which would take longer to optimise than to run.
@@ -47,23 +90,31 @@ build() {
 }
 
 code() {
-  tests --test code
+  judged tests --test code
+}
+
+linked_tests() {
+  tests --test linked --test text_golden "$@"
 }
 
 unit() {
   build
-  unit_tests "$@"
-  tests --test linked --test text_golden "$@"
+  judged unit_tests
+  judged linked_tests
 }
 
 simulation() {
-  tests --test cluster_sim "$@"
+  judged tests --test cluster_sim
+}
+
+loom_tests() {
+  # Optimising them would take longer than it saves.
+  RUSTFLAGS="--cfg loom" LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3} CARGO_PROFILE_DEV_OPT_LEVEL=0 \
+    cargo test --package eagle-core --lib --target-dir target/loom "$@"
 }
 
 loom() {
-  # Optimising them would take longer than it saves.
-  RUSTFLAGS="--cfg loom" LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3} CARGO_PROFILE_DEV_OPT_LEVEL=0 \
-    cargo test --package eagle-core --lib --target-dir target/loom models:: "$@"
+  judged loom_tests -- models::
 }
 
 # The background jobs by name, each a process group, so that it can be ended as a whole.
@@ -77,7 +128,6 @@ in_background() {
   (renice -n "$niceness" -p $BASHPID >/dev/null && "$@") </dev/null >"target/$name.log" 2>&1 &
   set +m
   job_of[$name]=$!
-  trap end_jobs EXIT
 }
 
 # await NAME: waits for a job, and ends as it did. From now on it must not wait for other programs; only root may raise a priority.
@@ -102,8 +152,8 @@ is_wanted() {
 # The phases themselves show the errors.
 compile() {
   if is_wanted integration; then tests "${programs[@]}" --no-run || true; fi
-  if is_wanted unit; then unit --no-run || true; fi
-  if is_wanted simulation; then simulation --no-run || true; fi
+  if is_wanted unit; then { unit_tests --no-run && linked_tests --no-run; } || true; fi
+  if is_wanted simulation; then tests --test cluster_sim --no-run || true; fi
 }
 
 # start_beside PHASE: what can be done while a phase waits.
@@ -129,56 +179,34 @@ start_beside() {
   done
 }
 
-# Tests that look for what happens rarely: a failure counts, however often they pass.
-races='^(hot_slot|kill9|kill9_commands|linearizable|one_order|one_order_cluster|order|order_cluster)::'
-# Tests that look for lost or wrong data: only a wait that timed out is a reason to run them again.
-checkers='^(failed_writes|generated_copies|handovers|incomplete_copies|large_values|move_contents|moves_amid_kills|write_errors)::'
-
-# may_repeat NAME LOG
-may_repeat() {
-  [[ ! $1 =~ $races ]] || return 1
-  [[ $1 =~ $checkers ]] || return 0
-  awk -v head="---- $1 stdout ----" '/^---- .* stdout ----$/ { inside = $0 == head }
-    inside && /panicked at/ && !/panicked at tests\/src\/wait\.rs/ { wrong = 1 } END { exit wrong }' "$2"
-}
-
-# Most tests wait, so several run at the same time. One that fails beside the others runs once more by itself, and is named at the
-# end: a busy machine may be the cause, and that wants mending too.
+# Most tests wait, so several run at the same time.
 integration() {
-  local log=target/integration.log program name again=() broken=()
-  build
-  tests "${programs[@]}" -- --test-threads "$threads" 2>&1 | tee "$log" || true
-  # Each program ends with the names of what failed in it.
-  while read -r program name; do
-    if may_repeat "$name" "$log" &&
-      tests --quiet --test "$program" -- --exact "$name" </dev/null; then
-      again+=("$name")
-    else
-      broken+=("$program $name")
-    fi
-  done < <(awk '/Running tests\// { split($2, path, "/"); program = path[2]; listed = 0 }
-    /^failures:$/ { listed = 1 } /^test result:/ { listed = 0 }
-    listed && /^    [a-z0-9_]+::[a-z0-9_:]+$/ { print program, $1 }' "$log")
-  ((${#again[@]} == 0)) || printf 'passed only by itself: %s\n' "${again[@]}"
-  ((${#broken[@]} == 0)) || printf 'FAILED: %s\n' "${broken[@]}"
-  # Every program must have come to its end.
-  ((${#broken[@]} == 0 && $(grep -c '^test result:' "$log") == ${#programs[@]} / 2))
-}
-
-redis() {
-  build
-  redis-tests/run.sh
+  one ""
 }
 
 one() {
   build
-  tests "${programs[@]}" -- --test-threads "$threads" "$@"
+  judged tests "${programs[@]}" -- --test-threads "$threads" "$@"
+}
+
+# suites [FILE...]
+suites() {
+  local logs=redis-tests/.work/log status=0
+  rm -f $logs/{notes,failures}
+  redis-tests/run.sh "$@" || status=$?
+  cat $logs/notes >>"$report/notes" || true
+  cat $logs/failures >>"$report/failures" || true
+  return $status
+}
+
+redis() {
+  build
+  suites
 }
 
 changed() {
-  local kind name filter failed=()
+  local kind name filter status=0
   local base=${1:-main} plan=target/changed
-  mkdir -p target
   cargo build --quiet --workspace --bin affected --test code
   { git diff --name-only "$(git merge-base "$base" HEAD)" && git ls-files --others --exclude-standard; } |
     target/debug/affected | sed 's/^unit [^ ]*/unit all/' | awk '!seen[$0]++' >"$plan"
@@ -186,16 +214,13 @@ changed() {
   # The calls have a standard input of their own.
   while read -r kind name filter <&3; do
     case $kind in
-      unit) unit_tests -- "$filter" ;;
-      program) build && tests --test "$name" -- --test-threads "$threads" "$filter" ;;
-      linked) build && tests --test linked -- "$name" ;;
-      suite) build && redis-tests/run.sh "$name" ;;
-    esac </dev/null || failed+=("$kind $name $filter")
+      unit) judged unit_tests -- "$filter" ;;
+      program) build && judged tests --test "$name" -- --test-threads "$threads" "$filter" ;;
+      linked) build && judged tests --test linked -- "$name" ;;
+      suite) build && suites "$name" ;;
+    esac </dev/null || status=1
   done 3<"$plan"
-  ((${#failed[@]} == 0)) || {
-    printf 'FAILED: %s\n' "${failed[@]}"
-    exit 1
-  }
+  return $status
 }
 
 case ${1:-} in
@@ -208,7 +233,6 @@ esac
 phases=("$@")
 ((${#phases[@]})) || phases=(code redis integration unit simulation loom)
 tests/setup.sh "${phases[@]}"
-mkdir -p target
 times=() done_phases=()
 for phase in "${phases[@]}"; do
   started=$SECONDS

@@ -1,6 +1,6 @@
-//! A redis-server 7.0.15 to compare with, for tests. Where it is not installed, these tests say so and pass.
+//! A redis-server 7.0.15 to compare with, for tests. Where it is not installed, these tests are skipped.
 
-use eagledb_tests::{Client, Launch, Reply, Server, binary};
+use eagledb_tests::{Client, Launch, Reply, Server, binary, skip};
 
 /// A reference server. Dropping it stops the server.
 pub struct Reference {
@@ -17,7 +17,7 @@ impl Reference {
     /// Starts redis-server with `text` as its `redis.conf`.
     pub fn start_with_file(text: &str) -> Option<Reference> {
         if !binary::redis_version().is_some_and(|version| version.contains("v=7.0.15")) {
-            eprintln!("skipped: no redis-server 7.0.15 is installed to compare with");
+            skip("no redis-server 7.0.15 is installed to compare with");
             return None;
         }
         let server = Launch::redis_with_defaults()

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
 use crate::tool::{self, Finished};
-use crate::{binary, wait_for};
+use crate::{binary, crash, wait_for};
 
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -109,6 +109,9 @@ impl Drop for Running {
         }
         if std::thread::panicking() {
             eprintln!("--- the command has said:\n{}---", self.said());
+        }
+        if let Some(panic) = crash::panic_in(self.said().as_bytes()) {
+            crash::report("the command", &panic);
         }
     }
 }

@@ -167,7 +167,9 @@ impl Cluster {
             }
             // Even after all nodes have agreed, a delayed heartbeat may give a slot back at a third node for a
             // moment.
-            assert!(!is_last, "{}", check.text);
+            if is_last {
+                crate::timed_out(format_args!("the nodes do not agree:\n{}", check.text));
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::tool;
+use crate::{skip, tool};
 
 /// The file that fills a disk.
 const FILLING: &str = "filling";
@@ -100,9 +100,9 @@ impl Disk {
         let dir = TempDir::new().expect("the temporary directory is writable");
         let path = dir.path().display().to_string();
         let line = [what, &[&path]].concat();
-        let mounted = tool::run("mount", &line, "", Duration::from_secs(20));
+        let mounted = tool::run("mount", &line, "", Duration::from_secs(60)).in_time();
         if mounted.code != 0 {
-            println!("skipped: no file system can be mounted here");
+            skip(format_args!("mount fails: {}", mounted.text));
             return None;
         }
         Some(Disk { dir, _image: image })
@@ -189,9 +189,9 @@ fn make_image(path: &Path, bytes: u64, format: &str) -> Option<String> {
     file.set_len(bytes).expect("a file with a hole");
     let image = path.display().to_string();
     let line = format!("{format} {image}");
-    let made = tool::run("sh", &["-c", &line], "", Duration::from_secs(20));
+    let made = tool::run("sh", &["-c", &line], "", Duration::from_secs(60)).in_time();
     if made.code != 0 {
-        println!("skipped: {line} fails");
+        skip(format_args!("{line} fails: {}", made.text));
         return None;
     }
     Some(image)

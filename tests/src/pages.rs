@@ -176,7 +176,7 @@ impl Reader {
                 if said.contains(words) {
                     break;
                 }
-                assert!(Instant::now() < deadline, "{line}\n{said}");
+                crate::check_deadline(deadline, format_args!("{line}\n{said}"));
                 std::thread::sleep(Duration::from_millis(100));
             }
         }

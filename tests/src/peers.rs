@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-use crate::{Launch, binary};
+use crate::{Launch, binary, skip};
 
 /// A reference server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,11 +23,7 @@ impl Peer {
     /// All reference servers.
     pub const ALL: [Peer; 4] = [Peer::Redis70, Peer::Redis80, Peer::Redis88, Peer::Valkey91];
 
-    /// How to start this server. `None` if it cannot be fetched on this machine: the test then has nothing to compare with.
-    ///
-    /// # Panics
-    ///
-    /// In CI, where every reference must be present.
+    /// How to start this server. `None` if it cannot be fetched on this machine: that counts as a [`skip()`].
     pub fn launch(self) -> Option<Launch> {
         static DEBIAN: OnceLock<Option<PathBuf>> = OnceLock::new();
         static CONDA: OnceLock<Option<PathBuf>> = OnceLock::new();
@@ -41,8 +37,7 @@ impl Peer {
             ),
         };
         let Some(folder) = folder else {
-            assert!(std::env::var_os("CI").is_none(), "{self:?} is missing");
-            eprintln!("skipped: redis-tests/peers.sh cannot fetch {self:?}");
+            skip(format_args!("redis-tests/peers.sh cannot fetch {self:?}"));
             return None;
         };
         Some(Launch::redis().program(folder.join(program)))

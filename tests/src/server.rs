@@ -3,18 +3,23 @@
 //! A server has its own temporary directory and port. It is killed when the value is dropped, and also when the
 //! thread that started it ends, so even a killed test leaves nothing behind. If the test panics, the end of the
 //! server's log is printed.
+//!
+//! If the server under test has panicked, or died by a signal that the test has neither sent nor expected, the test fails
+//! when the value is dropped.
 
 use std::cell::RefCell;
 use std::fs::OpenOptions;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::port::Port;
-use crate::{Certificates, Client, binary, tool, wait_for, wait_stopped, wait_until};
+use crate::{Certificates, Client, binary, crash, tool, wait_for, wait_stopped, wait_until};
 
 /// The time limit for a start; generous, because the machine may be building at the same time.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -215,6 +220,8 @@ impl Launch {
             dir,
             child: None,
             log_mark: 0,
+            expected_signal: AtomicI32::new(0),
+            unexpected_end: None,
         };
         if let Some(text) = &server.launch.config_file {
             std::fs::write(server.config_path(), text).expect("the directory is writable");
@@ -253,6 +260,10 @@ pub struct Server {
     child: Option<Child>,
     /// Length of the log at the last start.
     log_mark: usize,
+    /// The signal by which the running process may end, or 0.
+    expected_signal: AtomicI32,
+    /// The first end by another signal.
+    unexpected_end: Option<ExitStatus>,
 }
 
 impl Server {
@@ -271,15 +282,16 @@ impl Server {
             .append(true)
             .open(self.log_path())
             .expect("the log is writable");
-        let program = match self.launch.kind {
-            Kind::EagleDb => binary::eagledb(),
-            Kind::Redis => binary::redis_server(),
+        let program = match (&self.launch.program, self.launch.kind) {
+            (Some(program), _) => program,
+            (None, Kind::EagleDb) => binary::eagledb(),
+            (None, Kind::Redis) => binary::redis_server(),
         };
         // setpriv(1) sets the parent-death signal and then becomes the server, so there is only one process.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
             .args(&self.launch.under)
-            .arg(self.launch.program.as_deref().unwrap_or(program))
+            .arg(program)
             .args(self.launch.config_file.as_ref().map(|_| self.config_path()))
             .args(self.port_options())
             .arg("--dir")
@@ -334,11 +346,34 @@ impl Server {
     pub fn kill9(&mut self) {
         let mut child = self.child.take().expect("the server is running");
         child.kill().expect("own child");
-        child.wait().expect("own child");
+        self.expect_signal(Signal::KILL);
+        self.note_end(child.wait().expect("own child"));
+    }
+
+    fn expect_signal(&self, signal: Signal) {
+        self.expected_signal
+            .store(signal.as_raw(), Ordering::Relaxed);
+    }
+
+    fn note_end(&mut self, status: ExitStatus) {
+        let expected = std::mem::take(self.expected_signal.get_mut());
+        if status.signal().is_some_and(|signal| signal != expected) {
+            self.unexpected_end.get_or_insert(status);
+        }
+    }
+
+    /// How the server has panicked or crashed in any of its starts.
+    fn crash(&self) -> Option<String> {
+        let log = std::fs::read(self.log_path()).unwrap_or_default();
+        let death = || Some(format!("died by {}", self.unexpected_end?));
+        crash::panic_in(&log).or_else(death)
     }
 
     /// Sends a signal to the process. After SIGSTOP it serves nobody when this returns.
     pub fn signal(&self, signal: Signal) {
+        if ![Signal::STOP, Signal::CONT].contains(&signal) {
+            self.expect_signal(signal);
+        }
         kill_process(self.pid(), signal).expect("own child");
         if signal == Signal::STOP {
             wait_stopped(self.pid());
@@ -356,11 +391,19 @@ impl Server {
         wait_for("the server to end", END_TIMEOUT, || self.exit_status())
     }
 
+    /// Waits for the process to die by a signal of the kernel.
+    #[track_caller]
+    pub fn wait_killed_by(&mut self, signal: Signal) {
+        self.expect_signal(signal);
+        assert_eq!(self.wait_exit().signal(), Some(signal.as_raw()));
+    }
+
     /// How the process has ended; `None` if it still runs.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         let child = self.child.as_mut().expect("the server is running");
         let status = child.try_wait().expect("own child")?;
         self.child = None;
+        self.note_end(status);
         Some(status)
     }
 
@@ -487,21 +530,24 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // SIGKILL also works on a stopped process. If it fails, the process has ended already.
-            let _ = child.kill();
-            let _ = child.wait();
+        if self.is_running() && self.exit_status().is_none() {
+            // SIGKILL also works on a stopped process.
+            self.kill9();
         }
-        if std::thread::panicking() {
+        let is_failing = std::thread::panicking();
+        // Some generated commands crash a reference. That counts only if the test has failed.
+        let counts = is_failing || self.kind() == Kind::EagleDb;
+        let crash = counts.then(|| self.crash()).flatten();
+        let name = format!("{:?} on port {}", self.kind(), self.port());
+        if is_failing || crash.is_some() {
             let log = self.log();
             LOGS_OF_FAILURE.with_borrow_mut(|logs| logs.push_str(&log));
             let lines: Vec<&str> = log.lines().collect();
             let shown = lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..].join("\n");
-            eprintln!(
-                "--- log of {:?} on port {}:\n{shown}\n---",
-                self.kind(),
-                self.port()
-            );
+            eprintln!("--- log of {name}:\n{shown}\n---");
+        }
+        if let Some(crash) = crash {
+            crash::report(&name, &crash);
         }
     }
 }
@@ -523,5 +569,41 @@ mod tests {
         server.start();
         drop(server);
         assert!(Client::connect(port).is_err());
+    }
+
+    /// A shell script in the place of the server under test. It runs `first`, and then waits.
+    fn stand_in(first: &str) -> Server {
+        let script = format!("{first}; echo Ready to accept connections; exec sleep 600");
+        let launch = Launch::eagledb().program("unused".into());
+        launch.under(&["sh", "-c", &script]).start()
+    }
+
+    fn fails_its_test(server: Server) -> bool {
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| drop(server))).is_err()
+    }
+
+    #[test]
+    fn a_panic_of_the_server_fails_a_test_that_has_noticed_nothing() {
+        assert!(!fails_its_test(stand_in("true")));
+        assert!(fails_its_test(stand_in("echo thread 1 panicked at a.rs")));
+    }
+
+    #[test]
+    fn a_signal_fails_the_test_unless_it_was_sent_or_expected() {
+        let hit = || {
+            let server = stand_in("true");
+            kill_process(server.pid(), Signal::USR1).unwrap();
+            server
+        };
+        let mut restarted = hit();
+        restarted.wait_exit();
+        restarted.start();
+        assert!(fails_its_test(restarted));
+
+        let mut expected = hit();
+        expected.wait_killed_by(Signal::USR1);
+        expected.start();
+        expected.stop();
+        assert!(!fails_its_test(expected));
     }
 }

@@ -11,6 +11,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tempfile::TempDir;
 
+use crate::timeout::marked;
+
 /// The arguments of `openssl req` for a new key that is quick to make.
 pub const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
@@ -132,7 +134,7 @@ impl Wire {
         let name = ServerName::try_from("localhost").expect("a valid name");
         let mut connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket)?;
+            connection.complete_io(&mut socket).map_err(marked)?;
         }
         let tls = Some(Arc::new(Mutex::new(connection)));
         Ok(Wire { socket, tls })
@@ -149,12 +151,12 @@ impl Wire {
 impl Read for Wire {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &self.tls else {
-            return self.socket.read(into);
+            return self.socket.read(into).map_err(marked);
         };
         let mut connection = tls.lock().expect("no panic");
         match rustls::Stream::new(&mut *connection, &mut self.socket).read(into) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
-            read => read,
+            read => read.map_err(marked),
         }
     }
 }
@@ -162,12 +164,12 @@ impl Read for Wire {
 impl Write for Wire {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &self.tls else {
-            return self.socket.write(bytes);
+            return self.socket.write(bytes).map_err(marked);
         };
         let mut connection = tls.lock().expect("no panic");
         let count = connection.writer().write(bytes)?;
         while connection.wants_write() {
-            connection.write_tls(&mut self.socket)?;
+            connection.write_tls(&mut self.socket).map_err(marked)?;
         }
         Ok(count)
     }

@@ -5,6 +5,11 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use crate::{crash, timed_out};
+
+/// The exit code of timeout(1) when the time is up.
+const TIME_IS_UP: i32 = 124;
+
 /// The result of a tool.
 #[derive(Debug)]
 pub struct Finished {
@@ -15,23 +20,33 @@ pub struct Finished {
 }
 
 impl Finished {
+    /// Fails the test if the tool has reached its time limit.
+    #[track_caller]
+    pub fn in_time(self) -> Finished {
+        if self.code == TIME_IS_UP {
+            timed_out(format_args!("the tool did not end:\n{}", self.text));
+        }
+        self
+    }
+
     /// The text, after checking that the tool succeeded.
     #[track_caller]
     pub fn success(self) -> String {
-        assert_eq!(self.code, 0, "the tool failed:\n{}", self.text);
-        self.text
+        let Finished { code, text } = self.in_time();
+        // The administrative commands have time limits of their own.
+        if code != 0 && text.contains(" s in vain for ") {
+            timed_out(format_args!("the tool gave up waiting:\n{text}"));
+        }
+        assert_eq!(code, 0, "the tool failed:\n{text}");
+        text
     }
 
     /// The text, after checking that the tool failed, and not because of a timeout.
     #[track_caller]
     pub fn failure(self) -> String {
-        assert!(
-            !matches!(self.code, 0 | 124),
-            "the tool should fail, exit {}:\n{}",
-            self.code,
-            self.text
-        );
-        self.text
+        let Finished { code, text } = self.in_time();
+        assert_ne!(code, 0, "the tool should fail:\n{text}");
+        text
     }
 }
 
@@ -63,6 +78,9 @@ pub fn run<S: AsRef<OsStr>>(
         stdout,
         stderr,
     } = child.wait_with_output().expect("own child");
+    if let Some(panic) = crash::panic_in(&stderr) {
+        crash::report("a tool", &panic);
+    }
     let text = [stdout, stderr]
         .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
         .concat();

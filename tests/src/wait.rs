@@ -1,9 +1,10 @@
 //! Waiting for a condition with a time limit, never for a fixed time.
 
-use crate::Client;
+use crate::{Client, timed_out};
 use std::time::{Duration, Instant};
 
 /// Calls `probe` until it returns a value. Panics with `what` after `timeout`.
+#[track_caller]
 pub fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + timeout;
     loop {
@@ -12,12 +13,15 @@ pub fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Opt
         if let Some(value) = probe() {
             return value;
         }
-        assert!(!is_last, "waited {timeout:?} in vain for {what}");
+        if is_last {
+            timed_out(format_args!("waited {timeout:?} in vain for {what}"));
+        }
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 /// Polls until `condition` holds; panics with `what` after `timeout`.
+#[track_caller]
 pub fn wait_until(what: &str, timeout: Duration, mut condition: impl FnMut() -> bool) {
     wait_for(what, timeout, || condition().then_some(()));
 }

@@ -14,16 +14,18 @@ use eagle_server::persist::rdb::dump::{self, DumpError};
 use eagle_server::persist::rdb::{
     Compression, HashForm, PackedHashLimits, Value, crc64, string, value,
 };
-use eagledb_tests::{Client, Launch, Reply, Server, binary};
+use eagledb_tests::{Client, Launch, Reply, Server, binary, skip};
 
 type Hash = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Starts redis-server, or prints that there is none.
+/// Starts redis-server, or skips the test.
 fn redis() -> Option<Server> {
     match binary::redis_version() {
         Some(version) if version.contains("v=7.0.15") => Some(Launch::redis().start()),
         other => {
-            println!("skipped: this test compares with redis-server 7.0.15, found {other:?}");
+            skip(format_args!(
+                "this test compares with redis-server 7.0.15, found {other:?}"
+            ));
             None
         }
     }

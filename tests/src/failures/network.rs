@@ -94,7 +94,7 @@ impl Hosts {
 }
 
 impl Network {
-    /// Creates `count` hosts. If that fails, standard error says why, and all hosts are this machine.
+    /// Creates `count` hosts. If that fails, that counts as a skip, and all hosts are this machine.
     pub fn new(count: usize) -> Network {
         Network::named("", count)
     }
@@ -110,7 +110,7 @@ impl Network {
         };
         remove_left_over();
         if let Err(why) = network.build() {
-            eprintln!("no namespaces, so no faults of the network: {}", why.trim());
+            crate::skip(format_args!("no network namespaces: {why}"));
             network.remove();
             network.hosts.prefix = None;
         }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::folder::reboot;
 use super::node::Node;
 use super::world::PATIENCE;
-use crate::{Launch, tool, wait_for};
+use crate::{Launch, skip, tool, wait_for};
 
 /// A file system on a disk that has less room than it says, as a thin volume. What does not fit is lost when the kernel
 /// writes it, and that the kernel tells once.
@@ -98,7 +98,7 @@ impl ThinDisk {
 /// A pool of which the kernel has lost a part is not served after a restart of the machine.
 pub fn the_disk_loses_a_part_of_the_pool() {
     let Some(mut disk) = ThinDisk::mount() else {
-        println!("skipped: no file system can be mounted here");
+        skip("no file system can be mounted here");
         return;
     };
     let pool = |disk: &ThinDisk| disk.path().join("pool");

@@ -16,7 +16,6 @@ const OWNER: usize = 1;
 pub fn an_old_write_comes_late() {
     let mut network = Network::new(2);
     if !network.has_faults() {
-        println!("skipped: there are no faults of the network");
         return;
     }
     let nodes = [NEAR, OWNER].map(|host| start(&network, host));

@@ -88,7 +88,7 @@ impl Site {
 pub(super) fn wait_blocked(client: &mut Client, count: usize) {
     let begun = Instant::now();
     while client.info_number("clients", "blocked_clients") != Some(count) {
-        assert!(begun.elapsed() < PATIENCE, "never {count} blocked clients");
+        crate::check_deadline(begun + PATIENCE, format_args!("{count} blocked clients"));
     }
 }
 

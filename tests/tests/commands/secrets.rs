@@ -5,14 +5,14 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use eagledb_tests::{Certificates, Client, Launch, Server};
+use eagledb_tests::{Certificates, Client, Launch, Server, skip};
 
 /// The memory of the server. Some machines do not permit reading it.
 fn memory(server: &Server) -> io::Result<File> {
     File::open(format!("/proc/{}/mem", server.pid().as_raw_pid()))
 }
 
-/// A server with one thread whose memory can be read. If that is not permitted, prints a message.
+/// A server with one thread whose memory can be read. If that is not permitted, the test is skipped.
 fn readable_server() -> Option<Server> {
     readable(Launch::eagledb())
 }
@@ -20,7 +20,9 @@ fn readable_server() -> Option<Server> {
 fn readable(launch: Launch) -> Option<Server> {
     let server = launch.option("worker-threads", "1").start();
     if let Err(error) = memory(&server) {
-        println!("skipped: the memory of a process cannot be read here: {error}");
+        skip(format_args!(
+            "the memory of a process cannot be read here: {error}"
+        ));
         return None;
     }
     Some(server)

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use eagledb_tests::{Client, Launch, Reply, Server};
+use eagledb_tests::{Client, Launch, Reply, Server, check_deadline};
 
 const MIB: u64 = 1 << 20;
 
@@ -39,10 +39,7 @@ fn wait_until_lean(server: &Server, client: &mut Client, empty: [u64; 3], what: 
         if is_lean(1) && is_lean(2) {
             return;
         }
-        assert!(
-            Instant::now() < deadline,
-            "{what}: {now:?}, empty {empty:?}"
-        );
+        check_deadline(deadline, format_args!("{what}: {now:?}, empty {empty:?}"));
         sleep(Duration::from_millis(200));
     }
 }
@@ -132,7 +129,7 @@ fn what_is_freed_in_the_background_is_counted() {
     client.call(&["DEBUG", "PAUSE-CRON", "0"]).ok();
     let deadline = Instant::now() + Duration::from_secs(60);
     while client.info("lazyfree_pending_objects") != "0" {
-        assert!(Instant::now() < deadline);
+        check_deadline(deadline, "the keys to be freed");
         sleep(Duration::from_millis(20));
     }
     fill(&mut client, "key", KEYS, |_| 10);
@@ -161,11 +158,8 @@ fn idle_clients_hold_no_memory() {
     let mut wait_below = |bytes: u64, what: &str| {
         let deadline = Instant::now() + Duration::from_secs(60);
         while resident(&mut client).saturating_sub(before) > bytes {
-            assert!(
-                Instant::now() < deadline,
-                "{what}: {}",
-                resident(&mut client) - before
-            );
+            let grown = resident(&mut client).saturating_sub(before);
+            check_deadline(deadline, format_args!("{what}: {grown}"));
             sleep(Duration::from_millis(200));
         }
     };

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use eagledb_tests::server::run_to_exit;
-use eagledb_tests::{Client, Launch, Server};
+use eagledb_tests::{Client, Launch, Server, skip};
 
 const FOLDER: &str = "appendonlydir";
 
@@ -196,7 +196,7 @@ fn files_that_are_older_than_the_pool_are_set_aside() {
     let (redis, _) = left_by_redis(Launch::redis());
     let mut server = Launch::eagledb().start();
     if server.pool_path().is_none() {
-        return;
+        return skip("the server has no pool file");
     }
     plant(redis.dir(), server.dir());
     server.client().call(&["SET", "since", "1"]).ok();

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use eagledb_tests::replicas::{LONG, digest};
-use eagledb_tests::{FolderCopy, Launch, Server, wait_until};
+use eagledb_tests::{FolderCopy, Launch, Server, skip, wait_until};
 
 /// Keys that are there before the copy.
 const KEYS: usize = 20_000;
@@ -104,7 +104,7 @@ fn a_copy_of_a_stopped_server_has_everything() {
     assert!(server.stop().success());
     let copy = FolderCopy::of(&server);
     if !copy.path().join("eagle.pool").exists() {
-        return;
+        return skip("the server has no pool file");
     }
     assert_eq!(digest(&start_on(&copy, "no")), all);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use eagledb_tests::disk::Disk;
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Launch, Server};
+use eagledb_tests::{Launch, Server, skip};
 use tempfile::TempDir;
 
 #[test]
@@ -77,9 +77,7 @@ fn a_pool_on_a_full_btrfs_goes_on() {
         .option("pool-path", &pool.display().to_string())
         .start();
     if server.log().contains("have Linux 6.17 or later") {
-        println!(
-            "skipped: this system does not write a pool on btrfs in place, and the log says so"
-        );
+        skip("this system does not write a pool on btrfs in place, and the log says so");
         return;
     }
     assert!(!server.log().contains("SIGBUS"), "{}", server.log());

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Launch, Server, Shape, Writer, wait_served};
+use eagledb_tests::{Launch, Server, Shape, Writer, check_deadline, skip, wait_served};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -33,7 +33,7 @@ fn every_acknowledged_write_survives_kill_9() {
 #[test]
 fn every_acknowledged_write_survives_kill_9_on_tmpfs() {
     let Ok(dir) = TempDir::new_in("/dev/shm") else {
-        println!("skipped: there is no /dev/shm to write to");
+        skip("there is no /dev/shm to write to");
         return;
     };
     let pool = dir.path().join("pool").display().to_string();
@@ -166,7 +166,7 @@ fn writes_before_the_free_space_is_counted_are_whole() {
     server.start();
     let deadline = Instant::now() + Duration::from_secs(60);
     while used(&server).expect("a figure") > before + before / 20 {
-        assert!(Instant::now() < deadline, "the space is still not counted");
+        check_deadline(deadline, "the space to be counted");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use eagledb_tests::replicas::{assert_same, digest, fill, follow, generate, number};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+use eagledb_tests::{Client, Launch, Reply, Server, skip, wait_until};
 
 const LONG: Duration = Duration::from_secs(120);
 const MEMORY_BYTES: u64 = 4 << 20;
@@ -66,7 +66,10 @@ fn wait_within_bound(server: &Server) {
 fn cold_server() -> Option<Server> {
     let server = launch().start();
     let mut client = server.client();
-    (client.info("pool_medium") == "file").then_some(())?;
+    if client.info("pool_medium") != "file" {
+        skip("the pool is not on a disk");
+        return None;
+    }
     write_all(&mut client, 0);
     wait_within_bound(&server);
     Some(server)

@@ -2,12 +2,11 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::os::unix::process::ExitStatusExt;
 
 use eagledb_tests::disk::Disk;
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::replicas::number;
-use eagledb_tests::wait_until;
+use eagledb_tests::{skip, wait_until};
 use rustix::process::Signal;
 
 use crate::write_errors::{LONG, has, launch_on, run, value, write};
@@ -95,10 +94,7 @@ fn a_cold_key_that_cannot_be_read_is_an_error() {
     resize(&disk, &image, end as u64);
     let script = format!("return redis.call('APPEND', '{}', 'x')", keys[1]);
     assert!(client.try_call(&["EVAL", &script, "0"]).is_err());
-    assert_eq!(
-        watched.server.wait_exit().signal(),
-        Some(Signal::BUS.as_raw())
-    );
+    watched.server.wait_killed_by(Signal::BUS);
     let log = watched.server.log();
     let pool = disk.path("pool");
     let cause = format!(
@@ -150,7 +146,7 @@ fn all_of_a_pool_is_read_ahead_from_a_disk_that_takes_small_requests() {
         let names = ["max_sectors_kb", "read_ahead_kb"];
         let settings = names.map(|name| Setting::change(&disk, name, kilobytes));
         if settings.iter().any(Option::is_none) {
-            return println!("skipped: the settings of a loop device cannot be changed here");
+            return skip("the settings of a loop device cannot be changed here");
         }
         server.start();
         let counters = format!("/proc/{}/io", server.pid().as_raw_pid());

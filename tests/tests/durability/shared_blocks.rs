@@ -4,7 +4,7 @@
 use eagledb_tests::disk::Disk;
 use eagledb_tests::monitoring::Watched;
 use eagledb_tests::replicas::{follow, number};
-use eagledb_tests::{Launch, Server, wait_until};
+use eagledb_tests::{Launch, Server, skip, wait_until};
 
 use crate::write_errors::{LONG, has, launch_on, run, write};
 
@@ -150,7 +150,7 @@ fn a_pool_on_overlayfs_over_btrfs_is_written_in_place() {
     };
     let server = launch_on(&disk).start();
     if server.log().contains("have Linux 6.17 or later") {
-        return println!("skipped: this system does not write a pool on btrfs in place");
+        return skip("this system does not write a pool on btrfs in place");
     }
     with_keys(&server);
     fill(&below);

@@ -2,7 +2,6 @@
 //! Acknowledged writes must be read back as they were, or the server must say that the pool is lost.
 
 use std::ops::Range;
-use std::os::unix::process::ExitStatusExt;
 use std::panic::{UnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
@@ -278,7 +277,7 @@ fn a_pool_is_not_trusted_after_its_file_system_has_shut_down() {
     let place = disk.dir().display().to_string();
     run(&["xfs_io", "-x", "-c", "shutdown -f", &place]);
     let _ = server.client().try_call(&["SET", "new", &value(0, 0)]);
-    assert_eq!(server.wait_exit().signal(), Some(Signal::BUS.as_raw()));
+    server.wait_killed_by(Signal::BUS);
     let log = server.log();
     let cause = format!("of {place}/pool. The likely cause: its file system has failed");
     assert!(log.contains(&cause), "{log}");

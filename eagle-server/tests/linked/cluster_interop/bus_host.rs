@@ -87,12 +87,8 @@ impl BusHost {
             if reached(self) {
                 return;
             }
-            assert!(
-                Instant::now() < end,
-                "not reached: {what}\n{}{}",
-                self.state.nodes_text(false),
-                self.state.info_text()
-            );
+            let (nodes, info) = (self.state.nodes_text(false), self.state.info_text());
+            eagledb_tests::check_deadline(end, format_args!("{what}\n{nodes}{info}"));
         }
     }
 

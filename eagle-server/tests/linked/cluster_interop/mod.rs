@@ -8,6 +8,7 @@ mod redis;
 use bus_host::BusHost;
 use eagle_server::cluster::config_file::ClusterFile;
 use eagle_server::cluster::state::Effect;
+use eagledb_tests::skip;
 use redis::Redis;
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ const NODE_TIMEOUT_MS: u32 = 4000;
 #[test]
 fn a_node_joins_serves_and_judges_among_real_peers() {
     let Some(peers) = Redis::start_all(2, NODE_TIMEOUT_MS) else {
-        return println!("skipped: redis-server is not installed");
+        return skip("redis-server is not installed");
     };
     let [a, b] = &peers[..] else {
         unreachable!("two were started")
@@ -148,7 +149,7 @@ fn a_node_joins_serves_and_judges_among_real_peers() {
 #[test]
 fn reports_of_a_lone_node_read_like_those_of_a_real_one() {
     let Some(peers) = Redis::start_all(1, NODE_TIMEOUT_MS) else {
-        return println!("skipped: redis-server is not installed");
+        return skip("redis-server is not installed");
     };
     let peer = &peers[0];
     let mut host = BusHost::new(NODE_TIMEOUT_MS);
