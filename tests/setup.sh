@@ -46,7 +46,7 @@ if [[ $compares ]] && ! redis-server --version | grep -q 'v=7\.0\.15'; then
   echo "warning: the reference should be redis-server 7.0.15, this is $(redis-server --version)" >&2
 fi
 if [[ $phases == *" integration "* ]]; then
-  clients/venv.sh
+  cases/clients/venv.sh
   # The later references. Without one, its tests are skipped, and fail in CI.
   ../redis-tests/peers.sh >/dev/null || true
   ../redis-tests/peers.sh --redis-8.8 >/dev/null || true

@@ -1,4 +1,4 @@
-//! Reads `tests/growth/cases`: commands whose amount of work can be increased. That file describes its format.
+//! Reads `tests/cases/growth`: commands whose amount of work can be increased. That file describes its format.
 
 use std::str::FromStr;
 
@@ -22,7 +22,7 @@ pub struct Case {
 
 /// All cases, and the commands that are not run.
 pub fn cases() -> (Vec<Case>, Vec<String>) {
-    let path = binary::workspace().join("tests/growth/cases");
+    let path = binary::workspace().join("tests/cases/growth");
     let text = std::fs::read_to_string(path).expect("the cases are there");
     let (mut cases, mut left_out) = (Vec::new(), Vec::new());
     for line in text.lines().filter(|line| !line.is_empty()) {

@@ -21,7 +21,6 @@ pub mod filling;
 pub mod folder;
 pub mod growing;
 pub mod histories;
-pub mod history;
 pub mod libraries;
 pub mod line;
 pub mod linearizable;
@@ -44,11 +43,11 @@ pub mod timeout;
 pub mod tls;
 pub mod tool;
 pub mod wait;
+pub mod writer;
 
 pub use client::Client;
 pub use cluster::{Cluster, KEYS_OF_ALL};
 pub use folder::FolderCopy;
-pub use history::{Shape, Writer};
 pub use line::Line;
 pub use peers::Peer;
 pub use reply::Reply;
@@ -58,6 +57,7 @@ pub use skip::skip;
 pub use timeout::{check_deadline, timed_out};
 pub use tls::Certificates;
 pub use wait::{wait_for, wait_served, wait_stopped, wait_until};
+pub use writer::{Shape, Writer};
 
 /// A number from an environment variable, such as a test's duration or seed.
 ///

@@ -1,4 +1,4 @@
-//! Cluster clients of public libraries. Each runs the same job, that of `tests/clients/rounds.py`: it writes keys of
+//! Cluster clients of public libraries. Each runs the same job, that of `tests/cases/clients/rounds.py`: it writes keys of
 //! all nodes and reads them back until the key `stop` exists.
 
 use std::path::PathBuf;
@@ -17,10 +17,10 @@ pub struct Library {
 }
 
 impl Library {
-    /// redis-py; also ioredis and redis-rs if `tests/clients/libraries.sh` runs the test.
+    /// redis-py; also ioredis and redis-rs if `tests/lab/libraries/run.sh` runs the test.
     pub fn all() -> Vec<Library> {
         let tests = workspace().join("tests");
-        tool::run(tests.join("clients/venv.sh"), &[""; 0], "", TIME_MAX).success();
+        tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", TIME_MAX).success();
         let library = |name, command: &[PathBuf]| Library {
             name,
             command: command
@@ -28,7 +28,7 @@ impl Library {
                 .map(|word| word.display().to_string())
                 .collect(),
         };
-        let python = [".venv/bin/python", "clients/rounds.py"].map(|path| tests.join(path));
+        let python = [".venv/bin/python", "cases/clients/rounds.py"].map(|path| tests.join(path));
         let mut all = vec![library("redis-py", &python)];
         if let Some(folder) = std::env::var_os("EAGLEDB_LIBRARIES").map(PathBuf::from) {
             all.push(library(

@@ -1,7 +1,7 @@
 //! Creates valid input for every fuzz target, from the scripts of edge cases and from running servers, so that a
 //! fuzzer starts with valid data.
 //!
-//! `EAGLEDB_FUZZ_SEEDS` names the folder of the corpora (`tests/fuzz.sh` sets it). Without it, the seeds are created
+//! `EAGLEDB_FUZZ_SEEDS` names the folder of the corpora (`tests/lab/fuzz.sh` sets it). Without it, the seeds are created
 //! and discarded, which checks that there still are some for each target.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -279,7 +279,7 @@ fn targets() -> Vec<String> {
 
 /// All scripts, in order.
 fn scripts() -> Vec<PathBuf> {
-    let groups = entries(&workspace().join("tests").join("scripts"));
+    let groups = entries(&workspace().join("tests/cases/replies"));
     let mut scripts: Vec<PathBuf> = groups.iter().flat_map(|group| entries(group)).collect();
     scripts.sort();
     scripts

@@ -1,4 +1,4 @@
-//! Scripts of edge cases: every line of `tests/scripts/<group>/<command>` gets the same reply from
+//! Scripts of edge cases: every line of `tests/cases/replies/<group>/<command>` gets the same reply from
 //! EagleDB and from redis-server 7.0.15, in RESP2 and in RESP3.
 //!
 //! Each line is a command as typed into redis-cli; `#` begins a comment. A mark before the command says how replies
@@ -14,7 +14,7 @@
 //! may block. With `n+>`, the command is sent in one write with the next line. Each script starts with an empty
 //! keyspace and with `hash-max-listpack-entries` at 8.
 //!
-//! Commands that 7.0.15 does not have are in `tests/scripts/later/<command>`. These scripts run only on EagleDB, in
+//! Commands that 7.0.15 does not have are in `tests/cases/replies/later/<command>`. These scripts run only on EagleDB, in
 //! RESP3; if the first line is `#cluster`, on a cluster node. A line `=> reply` gives the expected reply to the
 //! command above it, taken from the documentation of the version that added the command.
 
@@ -170,7 +170,7 @@ fn lines_become_steps() {
 }
 
 fn folder() -> PathBuf {
-    workspace().join("tests").join("scripts")
+    workspace().join("tests/cases/replies")
 }
 
 /// All scripts, in order.

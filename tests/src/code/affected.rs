@@ -113,7 +113,7 @@ fn by_file(file: &str) -> Vec<Call> {
         ["eagle-server", "tests", "linked", module, ..] => {
             vec![Call::Linked(format!("{}::", stem(module)))]
         }
-        ["tests", "scripts", ..] => vec![Call::Linked("scripts::".to_owned())],
+        ["tests", "cases", "replies", ..] => vec![Call::Linked("scripts::".to_owned())],
         ["redis-tests", "skip", ..] => {
             let path = file.trim_start_matches("redis-tests/skip/");
             vec![Call::Suite(path.trim_end_matches(".txt").to_owned())]

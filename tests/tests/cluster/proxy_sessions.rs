@@ -351,9 +351,9 @@ fn a_reshard_is_invisible_to_redis_py_and_redis_cli() {
     let port = cluster.nodes[0].port().to_string();
     let tests = workspace().join("tests");
     let time = Duration::from_secs(120);
-    tool::run(tests.join("clients/venv.sh"), &[""; 0], "", time).success();
+    tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", time).success();
     let script = tests
-        .join("clients/plain_in_motion.py")
+        .join("cases/clients/plain_in_motion.py")
         .display()
         .to_string();
     std::thread::scope(|scope| {

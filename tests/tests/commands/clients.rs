@@ -8,12 +8,16 @@ use eagledb_tests::{Cluster, Kind, Launch, tool, wait_until};
 /// How long a program may run, or connections may take to come and go, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Runs one of the scripts in `tests/clients` against a node.
+/// Runs one of the scripts in `tests/cases/clients` against a node.
 fn python(script: &str, port: u16) {
     let tests = workspace().join("tests");
-    tool::run(tests.join("clients/venv.sh"), &[""; 0], "", PATIENCE).success();
+    tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", PATIENCE).success();
     let line = [
-        tests.join("clients").join(script).display().to_string(),
+        tests
+            .join("cases/clients")
+            .join(script)
+            .display()
+            .to_string(),
         port.to_string(),
     ];
     let text = tool::run(tests.join(".venv/bin/python"), &line, "", PATIENCE).success();

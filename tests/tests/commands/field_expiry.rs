@@ -1,6 +1,6 @@
 //! Expiring hash fields as seen from outside: which commands see them and which delete them, the events and the
 //! replication stream, and kill -9, which must lose none of it. The replies of the commands themselves are tested in
-//! `tests/scripts/later`.
+//! `tests/cases/replies/later`.
 //!
 //! The expected results are those documented and tested by Redis 7.4 and 8.0.
 

@@ -1,7 +1,7 @@
 //! A command with ten times as much work may take about ten times as long, not a hundred times, and no more memory.
 //! So no single request, transaction or script can block a node for long.
 //!
-//! Runs every line of `tests/growth/cases`, which together have every command; the format is described there. Steps
+//! Runs every line of `tests/cases/growth`, which together have every command; the format is described there. Steps
 //! are counted, never time: see `eagledb_tests::steps`. Costs that only show with ten times as much work are found by
 //! this run, which takes a quarter of an hour:
 //!
@@ -239,5 +239,5 @@ fn every_command_has_a_case() {
         .iter()
         .filter(|name| !known.contains(name) && !is_container(name))
         .collect();
-    assert!(missing.is_empty(), "tests/growth/cases lacks {missing:?}");
+    assert!(missing.is_empty(), "tests/cases/growth lacks {missing:?}");
 }

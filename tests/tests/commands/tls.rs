@@ -411,14 +411,17 @@ fn redis_cli_and_redis_py_verify_the_server() {
     let mut server = Launch::eagledb().tls(&certificates).start();
     let tests = workspace().join("tests");
     tool::run(
-        tests.join("clients/venv.sh"),
+        tests.join("cases/clients/venv.sh"),
         &[""; 0],
         "",
         Duration::from_secs(300),
     )
     .success();
     let line = [
-        tests.join("clients/encrypted.py").display().to_string(),
+        tests
+            .join("cases/clients/encrypted.py")
+            .display()
+            .to_string(),
         server.port().to_string(),
         certificates.path(""),
         others.path("ca.crt"),

@@ -2,7 +2,7 @@
 # EagleDB for 64-bit ARM: builds it, starts it and uses it: every type, scripts, expiry, kill -9, append-only files, a cluster of
 # one node; then the core's unit tests. On a machine that is no ARM all that runs under qemu-user.
 #
-# usage: tests/arm/run.sh [FILTER...]   (of the unit tests; default: pmem:: store:: sync::)
+# usage: tests/lab/arm/run.sh [FILTER...]   (of the unit tests; default: pmem:: store:: sync::)
 #   EAGLEDB_BIN  a server for ARM that is built already
 #
 # Needs redis-tools, and root to install a cross compiler and qemu through apt. Where these cannot be had, says so and ends well.
@@ -12,7 +12,7 @@
 # It leaves target/arm/eagledb, which runs that server like any other program. So the rest of the tests can be had as well:
 #   EAGLEDB_BIN=$PWD/target/arm/eagledb cargo test --package eagle-server --test linked scripts::
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 source eagle-server/package/arm.sh
 filters=("$@")
 ((${#filters[@]})) || filters=(pmem:: store:: sync::)

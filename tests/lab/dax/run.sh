@@ -4,7 +4,7 @@
 # under load, several times over; each time the pool must be
 # taken up again by the next boot, with every acknowledged write.
 #
-# usage: tests/dax/run.sh [CUTS]      (default 5)
+# usage: tests/lab/dax/run.sh [CUTS]      (default 5)
 #   EAGLEDB_BIN  the server binary; by default the dev profile is built
 #
 # Needs root to install qemu, a kernel package and busybox through apt. Where the virtual machine cannot run, says so
@@ -14,12 +14,12 @@ set -euo pipefail
 cd "$(dirname "$0")"
 source ../machine/prepare.sh
 cuts=${1:-5}
-work=$PWD/../../target/dax
+work=$PWD/../../../target/dax
 mkdir -p "$work"
 
 modules=(virtio_pci virtio_net libnvdimm nd_e820 nd_pmem crc32c_generic ext4)
 prepare_tools
-prepare_server "$PWD/../.."
+prepare_server "$PWD/../../.."
 prepare_kernel "$work"
 prepare_root "$work" "${modules[@]}"
 cat >"$work/root/init" <<INIT

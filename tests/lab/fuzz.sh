@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Builds every fuzz target and runs each for a while: `tests/fuzz.sh [SECONDS [TARGET...]]` (default 30).
+# Builds every fuzz target and runs each for a while: `tests/lab/fuzz.sh [SECONDS [TARGET...]]` (default 30).
 #
 # The targets stand beside what they test (`eagle-*/fuzz`), as `cargo fuzz` wants them. This script needs neither that
 # tool nor a nightly compiler: it passes the same instrumentation to the stable one. Corpora are kept in target/fuzz, so
 # a later run goes on where this one stopped; an input that breaks something is left there too, and named. A corpus that is
 # empty is filled with valid input first (eagle-server/tests/linked/fuzz_seeds.rs), which takes a build of the server.
 #
-# `tests/fuzz.sh check` only looks whether all targets compile against the crates as they are. For that they are examples of
+# `tests/lab/fuzz.sh check` only looks whether all targets compile against the crates as they are. For that they are examples of
 # their crates too, so clippy sees them as well.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 [[ ${1:-} != check ]] || exec cargo check --workspace --examples
 seconds=${1:-30}
 shift || true

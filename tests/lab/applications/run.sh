@@ -9,7 +9,7 @@
 # If the node that has their keys is killed they do what they do when one redis-server is: their connections end, and what a
 # library does not try again it does not try again there.
 #
-# usage: tests/applications/run.sh
+# usage: tests/lab/applications/run.sh
 #   EAGLEDB_BIN  the server binary; by default the dev profile is built
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -18,8 +18,8 @@ base_port=${APPLICATIONS_PORT:-17300}
 missing=()
 
 if [[ -z ${EAGLEDB_BIN:-} ]]; then
-  (cd ../.. && cargo build --package eagledb)
-  EAGLEDB_BIN=$PWD/../../target/debug/eagledb
+  (cd ../../.. && cargo build --package eagledb)
+  EAGLEDB_BIN=$PWD/../../../target/debug/eagledb
 fi
 for tool in node npm python3; do
   command -v $tool >/dev/null || missing+=("${tool/%node/nodejs}")

@@ -2,7 +2,7 @@
 # The append-only file on an ordinary disk: a small virtual machine with an ext4 file system on a disk that loses what was not
 # flushed (see disk.py), and EagleDB on that. Its power is cut under load, several times over, with either policy.
 #
-# usage: tests/power/run.sh [CUTS [POLICY]...]      (default 5, always and everysec)
+# usage: tests/lab/power/run.sh [CUTS [POLICY]...]      (default 5, always and everysec)
 #   EAGLEDB_BIN  the server binary; by default the dev profile is built
 #
 # Needs root to install qemu, a kernel package and busybox through apt. Where the virtual machine cannot run, says so
@@ -13,13 +13,13 @@ source ../machine/prepare.sh
 cuts=${1:-5}
 policies=("${@:2}")
 ((${#policies[@]})) || policies=(always everysec)
-work=${POWER_WORK:-$PWD/../../target/power}
+work=${POWER_WORK:-$PWD/../../../target/power}
 mkdir -p "$work"
 work=$(cd "$work" && pwd)
 
 modules=(virtio_pci virtio_net virtio_blk crc32c_generic ext4)
 prepare_tools
-prepare_server "$PWD/../.."
+prepare_server "$PWD/../../.."
 prepare_kernel "$work"
 prepare_root "$work" "${modules[@]}"
 # The pool cannot be trusted after a cut; the machine goes on from where it waits, and might not know that there was one.

@@ -4,7 +4,7 @@
 After each round the arrays cross over by DUMP and RESTORE, and the follower, if one is named, must
 have the streams that EagleDB has. Where the two differ on purpose (see the pages on arrays and streams) is left out.
 
-usage: tests/.venv/bin/python tests/pairings/later_types.py EAGLEDB_BINARY REDIS_8_8_BINARY [--follower BINARY] [--seconds N]
+usage: tests/.venv/bin/python tests/lab/pairings/later_types.py EAGLEDB_BINARY REDIS_8_8_BINARY [--follower BINARY] [--seconds N]
 """
 
 import argparse

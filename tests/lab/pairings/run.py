@@ -9,7 +9,7 @@ both nodes of each shard must have the same data. Fields of hashes expire if the
 
 With --tls all of it goes over TLS, and clients verify each node.
 
-usage: tests/.venv/bin/python tests/pairings/run.py [--tls] EAGLEDB_BINARY [NAME=BINARY ...]        (default: redis=redis-server)
+usage: tests/.venv/bin/python tests/lab/pairings/run.py [--tls] EAGLEDB_BINARY [NAME=BINARY ...]        (default: redis=redis-server)
 """
 
 import argparse
