@@ -21,15 +21,15 @@ pub fn begin(source: &mut Client, (first, last): (u16, u16), target: &str) -> Re
     ])
 }
 
-/// The migrations of a node, newest first, each with its fields that are texts.
+/// The migrations of a node, newest first, each with its fields that are texts or numbers.
 pub fn all(client: &mut Client) -> Vec<BTreeMap<String, String>> {
     let jobs = client.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
     let fields = |job: &Reply| {
-        let pairs = job
-            .items()
-            .chunks(2)
-            .filter(|pair| pair[1].bytes().is_some());
-        pairs.map(|pair| (pair[0].text(), pair[1].text())).collect()
+        let field = |pair: &[Reply]| match &pair[1] {
+            Reply::Int(number) => Some((pair[0].text(), number.to_string())),
+            value => value.bytes().map(|_| (pair[0].text(), value.text())),
+        };
+        job.items().chunks(2).filter_map(field).collect()
     };
     jobs.items().iter().map(fields).collect()
 }

@@ -1,5 +1,6 @@
 //! Atomic slot migration between EagleDB nodes. `tests/bench/moves.py` tries it with Valkey.
 
+use eagledb_tests::moves::{self, field, wait_state};
 use eagledb_tests::{Client, Cluster, Launch, Reply, RoutedClient, wait_for, wait_until};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The slots that move: the first node has them, and keys with the tag `{b}` are among them.
-const RANGE: [&str; 2] = ["0", "4000"];
+const RANGE: (u16, u16) = (0, 4000);
 
 fn cluster() -> Cluster {
     let launch = Launch::eagledb().option("cluster-databases", "2");
@@ -23,22 +24,7 @@ fn at(cluster: &Cluster, node: usize, line: &str) -> Reply {
 }
 
 fn begin(cluster: &Cluster, from: usize, to: usize) {
-    let (range, to) = (RANGE.join(" "), cluster.id(to));
-    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {to}");
-    at(cluster, from, &line).ok();
-}
-
-/// A field of the newest migration of a node.
-fn field(cluster: &Cluster, node: usize, name: &str) -> String {
-    let jobs = at(cluster, node, "CLUSTER GETSLOTMIGRATIONS");
-    let pairs = jobs.items().first().map_or(&[][..], Reply::items);
-    let pair = pairs.chunks(2).find(|pair| pair[0].text() == name);
-    pair.map_or_else(String::new, |pair| pair[1].text())
-}
-
-#[track_caller]
-fn wait_state(cluster: &Cluster, node: usize, state: &str) {
-    wait_until(state, PATIENCE, || field(cluster, node, "state") == state);
+    moves::begin(&mut cluster.nodes[from].client(), RANGE, &cluster.id(to)).ok();
 }
 
 fn wait_no_keys(cluster: &Cluster, node: usize) {
@@ -132,7 +118,7 @@ fn values_of_every_type_arrive_whole_while_they_change() {
     };
     beside(write, || {
         begin(&cluster, 0, 1);
-        wait_state(&cluster, 0, "success");
+        wait_state(&cluster.nodes[0], "success");
     });
     for name in NAMES {
         let digest = |node, tag| at(&cluster, node, &format!("DEBUG DIGEST-VALUE {tag}{name}"));
@@ -158,7 +144,7 @@ fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
     fill(&cluster, 1500);
     at(&cluster, 0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
     let wait_hidden = || {
-        wait_state(&cluster, 0, "waiting-to-pause");
+        wait_state(&cluster.nodes[0], "waiting-to-pause");
         for node in [1, replica] {
             wait_until("the keys", PATIENCE, || {
                 at(&cluster, node, "CLUSTER COUNTKEYSINSLOT 3300").int() == 1500
@@ -174,20 +160,20 @@ fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
     let refused = at(&cluster, 1, "CLUSTER SETSLOT 9000 STABLE").expect_error();
     assert_eq!(refused, "ERR Slot import in progress.");
     at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").ok();
-    assert_eq!(field(&cluster, 0, "state"), "cancelled");
+    assert_eq!(field(&cluster.nodes[0], "state"), "cancelled");
     wait_no_keys(&cluster, 1);
     wait_no_keys(&cluster, replica);
 
     begin(&cluster, 0, 1);
     wait_hidden();
     at(&cluster, 1, "FLUSHALL").ok();
-    wait_state(&cluster, 0, "failed");
-    assert!(field(&cluster, 0, "message").ends_with("Data was flushed"));
+    wait_state(&cluster.nodes[0], "failed");
+    assert!(field(&cluster.nodes[0], "message").ends_with("Data was flushed"));
 
     begin(&cluster, 0, 1);
     wait_hidden();
     at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").ok();
-    wait_state(&cluster, 0, "failed");
+    wait_state(&cluster.nodes[0], "failed");
     wait_no_keys(&cluster, replica);
     assert_eq!(at(&cluster, 0, "DBSIZE").int(), 1500);
 }
@@ -221,7 +207,7 @@ fn a_move_goes_on_after_kill_9_and_loses_no_write() {
             };
             at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 1")).ok();
             begin(&cluster, from, to);
-            wait_state(&cluster, holder, state);
+            wait_state(&cluster.nodes[holder], state);
             let killed = if kills_source { from } else { to };
             cluster.nodes[killed].kill9();
             if holder != killed {
@@ -247,7 +233,7 @@ fn a_script_cannot_change_granted_keys_that_it_did_not_declare() {
     let cluster = cluster();
     at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").ok();
     begin(&cluster, 0, 1);
-    wait_state(&cluster, 1, "failover-granted");
+    wait_state(&cluster.nodes[1], "failover-granted");
     // Slot 5061 stays.
     at(&cluster, 0, "SET bar 1").ok();
     let mut writer = cluster.nodes[0].client();

@@ -1,6 +1,6 @@
 //! Two primaries and a move of slots between them, for the tests of what a move carries.
 
-use eagledb_tests::{Client, Cluster, Launch, Reply, wait_for, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, moves, wait_for, wait_until};
 use std::time::Duration;
 
 pub const PATIENCE: Duration = Duration::from_secs(120);
@@ -42,9 +42,8 @@ impl Pair {
 
     /// Has node `from` begin to send [`SLOT`] to the other node.
     pub fn begin(&self, from: usize) {
-        let to = self.0.id(1 - from);
-        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {to}");
-        self.at(from, &line).ok();
+        let slot = SLOT.parse().expect("a number");
+        moves::begin(&mut self.client(from), (slot, slot), &self.0.id(1 - from)).ok();
     }
 
     /// Begins a move from node 0, and waits until it has sent all keys. It sends their changes until [`Pair::release`].
@@ -63,12 +62,7 @@ impl Pair {
 
     /// A field of the newest migration of a node.
     pub fn field(&self, node: usize, name: &str) -> String {
-        let jobs = self.at(node, "CLUSTER GETSLOTMIGRATIONS");
-        let pairs = jobs.items().first().map_or(&[][..], Reply::items);
-        match pairs.chunks(2).find(|pair| pair[0].text() == name) {
-            Some([_, Reply::Int(number)]) => number.to_string(),
-            pair => pair.map_or_else(String::new, |pair| pair[1].text()),
-        }
+        moves::field(&self.0.nodes[node], name)
     }
 
     /// Waits for the end of the newest migration of a node. The error is its message.
