@@ -78,10 +78,11 @@ prepare_instances() {
   # Sentinels are told of a primary that is not there.
   sed "s/^\(sentinel monitor setmaster\) .*/\1 127.0.0.1 $((first + 59)) 2/" \
     .work/redis-7.0.15/tests/sentinel/tests/includes/sentinel.conf >"$1/tests/sentinel/tests/includes/sentinel.conf"
-  # Sentinels must see a restart and then wait 5 seconds, while the primary loads for 15. They see it in INFO, which they ask for every
-  # 10 seconds unless an earlier unit has shortened that; this unit has a run of its own.
+  # Sentinels must fail over within the 15 seconds that a restarted primary loads. They all see the restart at the same moment, so
+  # their votes may split, and the next election is 20 seconds later: only the first sentinel gets a quorum that it can reach. They see
+  # the restart in INFO, which they ask for every 10 seconds unless an earlier unit has shortened that.
   # shellcheck disable=SC2016 # a variable of Tcl
-  sed '/sentinel debug ping-period/a S $id sentinel debug info-period 1000' \
+  sed '/sentinel debug ping-period/a S $id sentinel debug info-period 1000; if {$id} {S $id sentinel set mymaster quorum 6}' \
     .work/redis-7.0.15/tests/sentinel/tests/12-master-reboot.tcl >"$1/tests/sentinel/tests/12-master-reboot.tcl"
 }
 
