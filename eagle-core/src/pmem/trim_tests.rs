@@ -176,11 +176,8 @@ fn gaps_between_runs_keep_nobody_from_writing() {
 
 /// tmpfs clears what it allocates: 64 MiB in nine milliseconds, for which a write would have to wait.
 #[test]
-#[cfg(not(loom))]
 fn a_pool_on_tmpfs_grows_in_small_steps() {
-    let Ok(directory) = tempfile::tempdir_in("/dev/shm") else {
-        return eagledb_tests::skip("there is no /dev/shm to write to");
-    };
+    let directory = tempfile::tempdir_in("/dev/shm").expect("/dev/shm is writable");
     let pool = open(Some(&directory.path().join("pool")));
     let mut lane = pool.lane();
     let (first, mut before) = (pool.usage().mapped, pool.usage().mapped);
