@@ -315,8 +315,14 @@ impl ClusterState {
 
     /// Updates the state of replication. Call it before every tick.
     pub fn set_replication(&mut self, view: ReplicationView) {
+        let has_lost_data = self.replication.offset != 0 && view.offset == 0;
         self.replication = view;
         self.me_mut().offset = view.offset;
+        // The other nodes send no clients to a replica whose offset is 0. They learn that only from this node's own heartbeats,
+        // which are many seconds apart in a large cluster.
+        if has_lost_data && self.me().is_replica() {
+            self.broadcast_pong();
+        }
     }
 
     /// Checks once, after the data is loaded, which slots have keys. A slot without an owner becomes this node's. A

@@ -298,3 +298,17 @@ fn a_replica_is_elected_by_distinct_voters_only() {
         (true, epoch, &(200..300).collect())
     );
 }
+
+#[test]
+fn a_replica_that_begins_to_load_tells_all_nodes_at_once() {
+    let mut bench = replica();
+    let peers = bench.peers.len();
+    bench.state.drain_effects();
+    for (offset, pongs) in [(5, 0), (6, 0), (0, peers), (0, 0)] {
+        bench.state.set_replication(ReplicationView {
+            offset,
+            ..ReplicationView::default()
+        });
+        assert_eq!(sent(&bench.state.drain_effects()).len(), pongs, "{offset}");
+    }
+}
