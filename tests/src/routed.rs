@@ -71,9 +71,7 @@ impl RoutedClient {
                 }
                 _ => return Ok(reply),
             }
-            if Instant::now() > deadline {
-                return Ok(reply);
-            }
+            crate::check_deadline(deadline, format_args!("another reply than {error}"));
         }
     }
 

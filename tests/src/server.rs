@@ -12,7 +12,7 @@ use std::fs::OpenOptions;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -220,7 +220,7 @@ impl Launch {
             dir,
             child: None,
             log_mark: 0,
-            expected_signal: AtomicI32::new(0),
+            expected_signals: AtomicU64::new(0),
             unexpected_end: None,
         };
         if let Some(text) = &server.launch.config_file {
@@ -260,8 +260,8 @@ pub struct Server {
     child: Option<Child>,
     /// Length of the log at the last start.
     log_mark: usize,
-    /// The signal by which the running process may end, or 0.
-    expected_signal: AtomicI32,
+    /// A bit for each signal by which the running process may end.
+    expected_signals: AtomicU64,
     /// The first end by another signal.
     unexpected_end: Option<ExitStatus>,
 }
@@ -351,13 +351,14 @@ impl Server {
     }
 
     fn expect_signal(&self, signal: Signal) {
-        self.expected_signal
-            .store(signal.as_raw(), Ordering::Relaxed);
+        self.expected_signals
+            .fetch_or(1 << signal.as_raw(), Ordering::Relaxed);
     }
 
     fn note_end(&mut self, status: ExitStatus) {
-        let expected = std::mem::take(self.expected_signal.get_mut());
-        if status.signal().is_some_and(|signal| signal != expected) {
+        let expected = std::mem::take(self.expected_signals.get_mut());
+        let is_unexpected = |signal: i32| expected & (1 << signal) == 0;
+        if status.signal().is_some_and(is_unexpected) {
             self.unexpected_end.get_or_insert(status);
         }
     }
@@ -371,9 +372,7 @@ impl Server {
 
     /// Sends a signal to the process. After SIGSTOP it serves nobody when this returns.
     pub fn signal(&self, signal: Signal) {
-        if ![Signal::STOP, Signal::CONT].contains(&signal) {
-            self.expect_signal(signal);
-        }
+        self.expect_signal(signal);
         kill_process(self.pid(), signal).expect("own child");
         if signal == Signal::STOP {
             wait_stopped(self.pid());
