@@ -37,7 +37,7 @@ const LINE_CHARS_MAX: usize = 240;
 #[derive(Debug)]
 struct Failure<'a> {
     name: &'a str,
-    /// What it has printed.
+    /// What it has printed, without the logs of its servers.
     output: Vec<&'a str>,
 }
 
@@ -139,7 +139,7 @@ impl<'a> Outcome<'a> {
                 ended += 1;
                 is_listing = false;
             } else if let Some(name) = line.strip_prefix("    ").filter(|_| is_listing) {
-                let output = outputs.remove(name).unwrap_or_default();
+                let output = without_logs(outputs.remove(name).unwrap_or_default());
                 failures.push(Failure { name, output });
             }
         }
@@ -178,6 +178,17 @@ impl<'a> Outcome<'a> {
         }
         summary
     }
+}
+
+/// A test's output without the logs of its processes, which the harness prints between lines of three dashes.
+fn without_logs(mut output: Vec<&str>) -> Vec<&str> {
+    let mut is_log = false;
+    output.retain(|line| {
+        let is_own = !is_log;
+        is_log = (is_log || line.starts_with("--- ")) && !line.ends_with("---");
+        is_own
+    });
+    output
 }
 
 /// The first and the last of the lines that are not empty, indented. A comparison names its difference at the end.
@@ -262,7 +273,8 @@ mod tests {
 
     #[test]
     fn a_summary_has_the_message_and_no_log() {
-        let output = panic(WAITED) + &panic(WRONG) + "--- log of Redis on port 1:\nnoise\n---";
+        let server = format!("--- log of EagleDb on port 1:{}---", panic("its own"));
+        let output = panic(WAITED) + &server + &panic(WRONG);
         assert_eq!(
             Outcome::read(&log(&[("a::b", &output)])).summary(),
             "FAILED: a::b\n    a.rs:1:2:\n    assertion `left == right` failed\n      left: 1\n     right: 2\n"
