@@ -299,6 +299,20 @@ fn a_replica_is_elected_by_distinct_voters_only() {
     );
 }
 
+#[test]
+fn a_replica_that_begins_to_load_tells_all_nodes_at_once() {
+    let mut bench = replica();
+    let peers = bench.peers.len();
+    bench.state.drain_effects();
+    for (offset, pongs) in [(5, 0), (6, 0), (0, peers), (0, 0)] {
+        bench.state.set_replication(ReplicationView {
+            offset,
+            ..ReplicationView::default()
+        });
+        assert_eq!(sent(&bench.state.drain_effects()).len(), pongs, "{offset}");
+    }
+}
+
 /// Whether a new replica of b asks for votes when b fails. `before` runs first, with b at offset 9 and the replica at 5.
 fn new_replica_stands(before: impl FnOnce(&mut Bench)) -> bool {
     let mut bench = replica();
