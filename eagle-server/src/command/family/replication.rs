@@ -498,7 +498,7 @@ const FAILOVER: Command = Command::new(
 fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if cx.is_clustered() {
         return Err(CommandError::new(
-            "ERR FAILOVER not allowed in cluster mode.",
+            "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.",
         ));
     }
     let node = cx.node;

@@ -412,6 +412,9 @@ fn digest_value(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 
 /// Details of a key, even if it has expired but is not deleted yet.
 fn object(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
+    if (words.get(2)).is_some_and(|word| !word.eq_ignore_ascii_case(b"fast")) {
+        return Err(refusal(words[0]));
+    }
     let now_ms = cx.view.set_now_ms(0);
     let outcome = describe_object(cx, words);
     cx.view.set_now_ms(now_ms);
@@ -424,7 +427,8 @@ fn describe_object(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let db = cx.db();
     let entry = cx.view.find(db, words[1]).ok_or(errors::NO_SUCH_KEY)?;
     let mut length = String::new();
-    if !(words.get(2)).is_some_and(|word| word.eq_ignore_ascii_case(b"fast")) {
+    // The only option, FAST, leaves out the length.
+    if words.len() == 2 {
         let payload = dump::payload(&cx.view, db, &entry, cx.compression())?;
         length = format!(" serializedlength:{}", payload.len() - FRAME_BYTES);
     }
