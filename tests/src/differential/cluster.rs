@@ -116,16 +116,7 @@ pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Cli
         step.args
             .iter_mut()
             .for_each(|arg| place(arg, OWNED_ELSEWHERE));
-        let is_script = [
-            "eval",
-            "eval_ro",
-            "evalsha",
-            "evalsha_ro",
-            "fcall",
-            "fcall_ro",
-        ]
-        .iter()
-        .any(|name| is(&step, name));
+        let is_script = step.is_script();
         // Without a key, it would run on the node that is asked.
         if is_script && step.args.get(2).is_some_and(|count| count == b"0") {
             step.args[2] = b"1".to_vec();
@@ -133,7 +124,7 @@ pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Cli
             step.args.insert(3, key.into_bytes());
         }
         // Its channel belongs to another slot.
-        if is(&step, "spublish") {
+        if step.is("spublish") {
             continue;
         }
         let fits = match step.connection {
@@ -142,7 +133,7 @@ pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Cli
             // know of the owner's limits (such as `maxmemory`).
             AUDITOR => !["select", "psubscribe", "config"]
                 .iter()
-                .any(|name| is(&step, name)),
+                .any(|name| step.is(name)),
             BLOCKER.. => {
                 kind(kinds, &step.args) == Some("wait")
                     && has_only_its_keys(&step.args, true, reference)
@@ -169,7 +160,7 @@ pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Cli
 /// Whether routing may find no key in a command although `COMMAND GETKEYS` does: XREAD and XREADGROUP with options in
 /// an unusual order. They run on the node that is asked, but fail in a transaction on another node.
 fn may_lack_keys(step: &Step) -> bool {
-    if !is(step, "xread") && !is(step, "xreadgroup") {
+    if !step.is("xread") && !step.is("xreadgroup") {
         return false;
     }
     let mut at = 1;
@@ -228,10 +219,6 @@ fn kind<'k>(kinds: &'k Kinds, args: &[Vec<u8>]) -> Option<&'k str> {
     let both = format!("{name} {}", word(1).unwrap_or_default());
     let kind = kinds.get(&both).or_else(|| kinds.get(&name));
     kind.map(String::as_str)
-}
-
-fn is(step: &Step, name: &str) -> bool {
-    step.args[0].eq_ignore_ascii_case(name.as_bytes())
 }
 
 /// Adds a tag to the keys of the grammar.

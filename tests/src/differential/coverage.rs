@@ -1,12 +1,12 @@
-//! Which commands, and which literal words of their syntax, have been generated.
+//! Which commands, and which literal words of their syntax, occur in some steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Step;
 use super::docs::Documented;
 use super::policy::{Policy, policy};
-use super::{Step, script};
 
-/// Counts of the commands and words that were sent.
+/// Counts of commands and words.
 #[derive(Debug, Default)]
 pub struct Coverage {
     commands: BTreeMap<String, u64>,
@@ -17,16 +17,8 @@ impl Coverage {
     /// Counts the steps of a sequence.
     pub fn add(&mut self, table: &[Documented], steps: &[Step]) {
         for step in steps {
-            let words: Vec<String> = step
-                .args
-                .iter()
-                .map(|arg| String::from_utf8_lossy(arg).to_ascii_uppercase())
-                .collect();
-            let Some(command) = table
-                .iter()
-                .filter(|command| words.starts_with(&command.words))
-                .max_by_key(|command| command.words.len())
-            else {
+            let words = upper_words(step);
+            let Some(command) = command_of(table, &words) else {
                 continue;
             };
             *self.commands.entry(command.name.clone()).or_default() += 1;
@@ -46,7 +38,7 @@ impl Coverage {
         }
     }
 
-    /// Commands of the table that were never generated, except those that must not be.
+    /// Commands of the table that never occurred, except those that must not be generated.
     pub fn missing(&self, table: &[Documented]) -> Vec<String> {
         table
             .iter()
@@ -55,6 +47,11 @@ impl Coverage {
             .filter(|command| !self.commands.contains_key(&command.name))
             .map(|command| command.name.clone())
             .collect()
+    }
+
+    /// The number of different commands that occurred.
+    pub fn kinds(&self) -> usize {
+        self.commands.len()
     }
 
     /// Commands that were generated although they must not be.
@@ -66,7 +63,7 @@ impl Coverage {
             .collect()
     }
 
-    /// Literal words of the table that were never generated.
+    /// Literal words of the table that never occurred.
     pub fn missing_tokens(&self, table: &[Documented]) -> Vec<String> {
         let mut missing = Vec::new();
         for command in table {
@@ -93,7 +90,7 @@ impl Coverage {
         missing
     }
 
-    /// A summary of what was sent.
+    /// A summary of the counts.
     pub fn summary(&self, table: &[Documented]) -> String {
         let due = |command: &&Documented| {
             !command.is_container && !matches!(policy(&command.name), Some(Policy::Never(_)))
@@ -101,7 +98,7 @@ impl Coverage {
         let sent: u64 = self.commands.values().sum();
         let missing = self.missing_tokens(table);
         format!(
-            "{sent} commands of {} kinds of {}; {} literal words, {} of them missing: {}; {} forms of scripts",
+            "{sent} commands of {} kinds of {}; {} literal words, {} of them missing: {}",
             table
                 .iter()
                 .filter(due)
@@ -111,7 +108,22 @@ impl Coverage {
             self.tokens.len() + missing.len(),
             missing.len(),
             missing.join(", "),
-            script::FORMS,
         )
     }
+}
+
+/// The words of a step in upper case.
+pub(super) fn upper_words(step: &Step) -> Vec<String> {
+    let words = step.args.iter();
+    words
+        .map(|arg| String::from_utf8_lossy(arg).to_ascii_uppercase())
+        .collect()
+}
+
+/// The command or subcommand with which these words in upper case begin.
+pub(super) fn command_of<'t>(table: &'t [Documented], words: &[String]) -> Option<&'t Documented> {
+    let matching = table
+        .iter()
+        .filter(|command| words.starts_with(&command.words));
+    matching.max_by_key(|command| command.words.len())
 }

@@ -27,6 +27,11 @@ impl Families {
         Families(names)
     }
 
+    /// Whether the run is not limited.
+    pub fn has_all(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Whether this family is among them.
     pub fn has(&self, family: &str) -> bool {
         let names = self.0.as_ref();

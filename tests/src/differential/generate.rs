@@ -6,13 +6,16 @@
 //! transactions, and commands sent while memory or replicas are missing.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
+use super::coverage::{command_of, upper_words};
 use super::docs::{Argument, Documented, Kind};
+use super::grammar::ADMINISTERING;
+use super::known::KNOWN;
 use super::payloads::Payloads;
 use super::policy::{Policy, keep_all_found, policy};
 use super::pools::*;
@@ -22,6 +25,7 @@ use super::script;
 use super::{
     BLOCKING, Compare, DEEP, EXPIRING, FINDING, Families, GRAMMAR, LISTENING, Reference, Rule, Step,
 };
+use crate::port::Port;
 
 /// Number of keys in a sequence with a theme.
 const THEME_KEYS: usize = 3;
@@ -31,6 +35,12 @@ const BLOCK_MAX: usize = 16;
 const FIELDS: u32 = 12;
 /// More elements than most of the limits used for packed forms.
 const MANY_MAX: u32 = 160;
+
+/// One in so many steps of a sequence is about files or replication.
+const ADMINISTERING_RARITY: u32 = 100;
+
+/// The target of MIGRATE. No other test uses this port while the process lives.
+static CLOSED_PORT: LazyLock<Port> = LazyLock::new(Port::claim);
 
 /// Generates steps without end.
 #[derive(Debug)]
@@ -43,6 +53,7 @@ pub struct Generator {
     keys_named: usize,
     keys_wanted: Option<usize>,
     payloads: Arc<Payloads>,
+    reference: Reference,
     /// The rules for what the reference has and Redis 7.0 has not.
     later: Vec<&'static Rule>,
     families: Families,
@@ -63,6 +74,7 @@ impl Generator {
             keys_named: 1,
             keys_wanted: None,
             payloads: Arc::default(),
+            reference: Reference::default(),
             later: Vec::new(),
             families: Families::default(),
             theme: Vec::new(),
@@ -79,6 +91,7 @@ impl Generator {
 
     /// Adds what a later reference has, and limits whole sequences to some families.
     pub fn aimed_at(mut self, reference: Reference, families: &Families) -> Generator {
+        self.reference = reference;
         self.later = reference.rules();
         self.families = families.clone();
         self
@@ -96,7 +109,12 @@ impl Generator {
                 .collect();
         }
         let prepared = steps.len();
-        steps.extend((0..len).map(|_| self.step()));
+        steps.extend((0..len).map(|_| {
+            match self.next.is_empty() && self.one_in(ADMINISTERING_RARITY) {
+                true => self.by_rules(ADMINISTERING, AUDITOR),
+                false => self.step(),
+            }
+        }));
         steps.extend(self.next.drain(..));
         let generated = steps.split_off(prepared).into_iter();
         steps.extend(generated.filter(|step| self.families.admit(&self.documented, step)));
@@ -107,13 +125,38 @@ impl Generator {
         steps
     }
 
+    /// A sequence with one step for each of these commands, picked from ordinary sequences. It lacks a command that
+    /// is never generated.
+    pub fn sequence_of(&mut self, mut names: Vec<String>) -> Vec<Step> {
+        const SEARCHED_SEQUENCES: usize = 500;
+        const SEARCHED_STEPS: usize = 400;
+        let mut steps = Vec::new();
+        for _ in 0..SEARCHED_SEQUENCES {
+            if names.is_empty() {
+                break;
+            }
+            self.theme.clear();
+            for step in self.sequence(SEARCHED_STEPS) {
+                let command = command_of(&self.documented, &upper_words(&step));
+                let at =
+                    command.and_then(|command| names.iter().position(|name| *name == command.name));
+                // A key that expires needs the step after it.
+                if let Some(at) = at.filter(|_| !step.expires) {
+                    names.swap_remove(at);
+                    steps.push(Step::of(step.connection, step.args, step.compare));
+                }
+            }
+        }
+        steps.extend(audit());
+        steps
+    }
+
     /// Marks half of the steps as sent together with the next one.
     fn join(&mut self, steps: &mut [Step]) {
-        let is = |step: &Step, name: &str| step.args[0].eq_ignore_ascii_case(name.as_bytes());
         for at in 0..steps.len() {
             // QUIT gets no replies for what follows it. SCRIPT DEBUG is refused while a reply is still being sent.
             let stands_alone =
-                is(&steps[at], "quit") || steps.get(at + 1).is_some_and(|next| is(next, "script"));
+                steps[at].is("quit") || steps.get(at + 1).is_some_and(|next| next.is("script"));
             steps[at].is_joined = !stands_alone && self.one_in(2);
         }
     }
@@ -408,13 +451,18 @@ impl Generator {
             if !(script::allows(&args[0]) && (allowed == Compare::Exact || loose && count == 1)) {
                 continue;
             }
-            compare = allowed;
             // COMMAND alone returns the whole table.
             let is_command = args[0].eq_ignore_ascii_case(b"command");
             if self.one_in(8) && !loose && !is_command {
                 self.spoil(&mut args);
             }
             keep_all_found(&mut args);
+            // A script of several commands may hide the reply by which a known difference is recognised.
+            let mut known = KNOWN.iter().filter(|rule| rule.is_for(self.reference));
+            if script::takes_several(form) && known.any(|rule| rule.avoids_in_scripts(&args)) {
+                continue;
+            }
+            compare = allowed;
             commands.push(args);
         }
         Step::of(connection, script::line(form, &commands), compare)
@@ -671,6 +719,7 @@ impl Generator {
                     None => self.value(),
                 },
                 "<subscriber>" => SUBSCRIBER_ID.into(),
+                "<closed-port>" => self.literal(&CLOSED_PORT.number().to_string()),
                 "<library>" => self.pick(script::LIBRARIES).into(),
                 "<directive>" => {
                     let (name, values) = self.pick(DIRECTIVES);
@@ -705,7 +754,7 @@ impl Generator {
     fn number(&mut self, pool: &[&'static str]) -> Vec<u8> {
         let pool = if self.one_in(2) { pool } else { &pool[..2] };
         let number = self.pick(pool);
-        // Such a number would end the sequence early.
+        // The reference would refuse such a number, and the sequence would have to run again.
         let is_refused = !self.later.is_empty() && is_odd_number(number);
         if is_refused {
             pool[0].into()

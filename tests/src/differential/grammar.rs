@@ -5,6 +5,7 @@
 //! <later> <later-ms> <count> <pattern> <db> <member> <score> <score-edge> <lex-edge> <place> <radius> <id> <channel>
 //! <channels> <script> <sha> <library>`. A place has two words, and so has `<directive>`. `<line>` is another
 //! complete rule, `<payload>` and `<functions>` are dumps, and `<subscriber>` is the ID of the subscribing client.
+//! `<closed-port>` is a port that the test has claimed, and on which nothing listens.
 //!
 //! `A|B` chooses one of several literals. A trailing `?` omits the word half of the time, together with the values
 //! joined to it by `:`. A trailing `+` repeats the word (or joined words), `%` repeats it many times. Rules for
@@ -524,11 +525,11 @@ pub const GRAMMAR: &[Rule] = &[
     rule("ACL LOG <count>?", Refusal),
     rule("ACL LOG RESET", Refusal),
     rule(
-        "MIGRATE 127.0.0.1 1 <key> 0|x 10|x COPY? REPLACE? AUTH:pw?",
+        "MIGRATE 127.0.0.1 <closed-port> <key> 0|x 20000|x COPY? REPLACE? AUTH:pw?",
         Exact,
     ),
     rule(
-        "MIGRATE 127.0.0.1 1 '' 0 10 COPY? AUTH2:u:pw? KEYS:<key>:<key>?",
+        "MIGRATE 127.0.0.1 <closed-port> '' 0 20000 COPY? AUTH2:u:pw? KEYS:<key>:<key>?",
         Exact,
     ),
     rule("NOSUCH <value>+", Exact),
@@ -642,6 +643,20 @@ pub const GRAMMAR: &[Rule] = &[
     rule("SORT <key> ALPHA|LIMIT:0:5 ASC|DESC ALPHA", Exact),
     rule("SORT_RO <key> LIMIT:0:5? GET:# ASC|DESC ALPHA", Exact),
     rule("SPOP <key> 0", Exact),
+];
+
+/// Rules for files and replication, which the auditor sends: it is never in a transaction, and never pipelines.
+pub(super) const ADMINISTERING: &[Rule] = &[
+    rule("SAVE", Exact),
+    rule("BGSAVE SCHEDULE?", Exact),
+    rule("BGREWRITEAOF", Exact),
+    rule("REPLICAOF NO ONE|ONE|x|65536", Exact),
+    rule("SLAVEOF NO ONE|ONE|x|65536", Exact),
+    rule("FAILOVER TIMEOUT:<count>? FORCE? ABORT?", Exact),
+    rule(
+        "REPLCONF listening-port:<int>|capa:<value>|rdb-only:<count>|nosuch:1+",
+        Exact,
+    ),
 ];
 
 /// Rules for the subscribing connection.

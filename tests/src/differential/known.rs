@@ -1,111 +1,648 @@
-//! Where EagleDB is known to answer otherwise than Redis 8.0 or Valkey 9.1. `eagle-server/docs/dialects.md` tells users of them.
+//! Where EagleDB is known to answer otherwise than a reference. `eagle-server/docs/dialects.md` tells users of them.
+//!
+//! Each rule names the request and both replies, in the patterns of `rule.rs`, and has an example. Every run checks that
+//! the example makes the rule fire, and fails without the rule.
 
-use super::reference::Reference;
+use super::Reference::{self, Redis70, Redis80, Valkey91};
+use super::payloads::is_dump;
+use super::reference::is_odd_number;
+use super::rule::{Case, Effect, Known, Part};
+use super::script::embedded;
+use super::{Compare, is_unsound, same};
 use crate::Reply;
 
-/// A difference is known if the request has all of `words`, and the two replies contain these texts.
-struct Known {
-    only_valkey: bool,
-    words: &'static [&'static str],
-    ours: &'static str,
-    theirs: &'static str,
-}
+const ALL: &[Reference] = &[Redis70, Redis80, Valkey91];
+const LATER: &[Reference] = &[Redis80, Valkey91];
 
-const fn both(words: &'static [&'static str], ours: &'static str, theirs: &'static str) -> Known {
+/// A difference in the reply alone. Each rule gives the empty fields itself.
+const REPLY: Known = Known {
+    name: "",
+    references: &[],
+    part: Part::Reply,
+    requests: &[],
+    ours: &[],
+    theirs: &[],
+    condition: |_| true,
+    effect: Effect::None,
+    example: "",
+};
+
+/// A request that has another effect on each server, mostly because only one of them refuses it.
+const STATE: Known = Known {
+    effect: Effect::State,
+    ..REPLY
+};
+
+const SCRIPTS: &[&str] = &["eval*", "fcall*"];
+const BLOCKING: &[&str] = &["bl*", "br*", "bz*", "xread*"];
+const GEO_SEARCHES: &[&str] = &["geosearch* count *", "georadius* count *"];
+
+const BAD_PAYLOAD: &str = "-ERR Bad data format";
+const NO_CLUSTER: &str = "-ERR This instance has cluster support disabled";
+const NO_KEYS: &str = "-ERR The command has no key arguments";
+const NO_KEY_ACCESS: &[&str] = &[
+    "-NOPERM No permissions to access a key",
+    "-ERR ACL failure in script: No permissions to access a key",
+    "\"User * has no permissions to access the '*' key\"",
+];
+const NO_MEMORY: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
+const NOT_IN_SCRIPTS: &str = "-ERR This Valkey command is not allowed from script";
+const READ_ONLY_SCRIPT: &str = "-ERR Write commands are not allowed from read-only scripts.";
+const SCRIPT_ARITY: &str = "-ERR Wrong number of args calling *command from script";
+const SYNTAX: &str = "-ERR syntax error";
+const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/// All known differences.
+pub(super) const KNOWN: &[Known] = &[
+    // Texts and lists that describe the server.
     Known {
-        only_valkey: false,
-        words,
-        ours,
-        theirs,
-    }
-}
-
-const fn valkey(words: &'static [&'static str], ours: &'static str, theirs: &'static str) -> Known {
+        name: "HELP has the lines of 7.0, and those of what was added here",
+        references: LATER,
+        requests: &["* help"],
+        ours: &[
+            "[+* <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, *+    Print this help.]",
+        ],
+        theirs: &[
+            "[+* <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, *+    Print this help.]",
+        ],
+        condition: |case| case.ours.items().first() == case.theirs.items().first(),
+        example: "CLIENT HELP",
+        ..REPLY
+    },
     Known {
-        only_valkey: true,
-        ..both(words, ours, theirs)
-    }
-}
-
-const KNOWN: &[Known] = &[
-    // HELP has the lines of 7.0, with what has been added here.
-    both(&["help"], "ubcommands are", "ubcommands are"),
-    both(&["exec"], "ubcommands are", "ubcommands are"),
-    // A request with two faults gets the error for the other one.
-    both(&["command"], "command|getkeys", ""),
-    both(&["debug", "object"], "", "Try DEBUG HELP"),
-    valkey(&[], "not allowed from read-only scripts", "OOM command"),
-    valkey(&[], "ACL failure in script", "OOM command"),
-    valkey(&["exec"], "because of: OOM", "because of previous errors"),
-    valkey(&["cluster"], "cluster|", "cluster support disabled"),
-    valkey(&["syncslots"], "from script", "cluster support disabled"),
-    both(&["command"], "Wrong number of args", "no key arguments"),
-    valkey(&["config"], "must be between", "must be a memory value"),
-    valkey(
-        &["cluster"],
-        "cluster support disabled",
-        "read-only scripts",
-    ),
-    both(
-        &["cluster", "replicate"],
-        "cluster|replicate",
-        "Wrong number of args",
-    ),
-    both(&["hsetex"], "unknown argument", "unknown argument"),
-    valkey(
-        &["command", "clusterscan"],
-        "Invalid arguments",
-        "no key arguments",
-    ),
-    // Valkey passes over surplus words, and lets what only nodes send into a transaction.
-    valkey(&["client", "unblock"], "wrong number of arguments", ""),
-    valkey(&["client", "pause"], "wrong number of arguments", ""),
-    valkey(&["cluster", "syncslots"], "inside a transaction", "QUEUED"),
-    // SET with IFEQ tells of the value, so it needs the right to read it. Valkey does not ask for that.
-    valkey(&["set", "ifeq"], "No permissions to access", ""),
-    valkey(&["getkeysandflags", "ifeq"], "access", "OW"),
-    // Redis 8.0 checks no key of a PFMERGE without sources.
-    both(&["pfmerge"], "No permissions to access", ""),
-    // Of two STOREDIST it checks the first key, and writes the second.
-    both(&["georadius", "storedist"], "No permissions to access", ""),
-    // The flag of 7.0; the rights are the same.
-    both(&["getkeysandflags", "sinterstore"], "RW", "OW"),
-    // Lua is no module here, and there is no other engine.
-    valkey(&["module", "list"], "", "lua"),
-    // Vector sets are a module that comes with Redis 8.
-    both(&["module", "list"], "", "vectorset"),
-    valkey(&["script", "debug"], "script|debug", ""),
-    valkey(
-        &["function", "load"],
-        "Error registering functions",
-        "-ERR ",
-    ),
-    // They do not look at what follows a zero byte in a client's name.
-    both(&["setname"], "cannot contain spaces", "OK"),
-    // More is allowed here.
-    both(&["hsetex", "nx"], "", "unknown argument"),
-    both(&["hsetex", "xx"], "", "unknown argument"),
-    both(&["maxmemory-samples"], "", "between 1 and 64"),
-    valkey(&["lolwut"], "", "Use: LOLWUT"),
-    // Valkey does not look whether a script's string is a number, and its scripts get maps in another order.
-    valkey(&["object", "encoding"], "int", "an encoding"),
-    valkey(&["lcs", "idx"], "table", "table"),
-    valkey(&["eval", "lcs", "idx"], "matches", "matches"),
+        name: "MODULE LIST is empty",
+        references: LATER,
+        requests: &["module list"],
+        ours: &["[]"],
+        theirs: &["[*\"name\"* \"vectorset\", *]", "[*\"name\"* \"lua\", *]"],
+        example: "MODULE LIST",
+        ..REPLY
+    },
+    Known {
+        name: "LOLWUT ignores its arguments",
+        references: &[Valkey91],
+        requests: &["lolwut *"],
+        ours: &["\"* ver. *\"", "=\"txt:* ver. *\""],
+        theirs: &["-ERR Syntax error. Use: LOLWUT [columns rows] [real imaginary]"],
+        example: "LOLWUT a b c",
+        ..REPLY
+    },
+    Known {
+        name: "the destination of SINTERSTORE has the flag of 7.0, with the same rights",
+        references: LATER,
+        requests: &["command getkeysandflags sinterstore *"],
+        ours: &["[+RW, +update]", "~{+RW, +update}"],
+        theirs: &["[+OW, +update]", "~{+OW, +update}"],
+        example: "COMMAND GETKEYSANDFLAGS SINTERSTORE a b",
+        ..REPLY
+    },
+    // Both servers refuse the request, with different errors.
+    Known {
+        name: "COMMAND GETKEYS needs a command with an argument, as in 7.0",
+        references: LATER,
+        requests: &["command getkeys*"],
+        ours: &[
+            "-ERR wrong number of arguments for 'command|getkeys*' command",
+            SCRIPT_ARITY,
+        ],
+        theirs: &[
+            NO_KEYS,
+            "-ERR Invalid number of arguments specified for command",
+            "-ERR Invalid command specified",
+            "+QUEUED",
+        ],
+        example: "COMMAND GETKEYS PING",
+        ..STATE
+    },
+    Known {
+        name: "COMMAND GETKEYS finds the arguments of CLUSTERSCAN invalid",
+        references: &[Valkey91],
+        requests: &["command getkeys* clusterscan *"],
+        ours: &["-ERR Invalid arguments specified for command"],
+        theirs: &[NO_KEYS],
+        example: "COMMAND GETKEYS CLUSTERSCAN 0",
+        ..REPLY
+    },
+    Known {
+        name: "a script's call is checked for rights before memory",
+        references: &[Valkey91],
+        requests: SCRIPTS,
+        ours: &[READ_ONLY_SCRIPT, "-ERR ACL failure in script: *"],
+        theirs: &[NO_MEMORY],
+        example: "CONFIG SET maxmemory 1 ; EVAL_RO 'return redis.call(unpack(ARGV))' 0 SET k v",
+        ..REPLY
+    },
+    Known {
+        name: "EXEC is checked for memory before earlier errors",
+        references: &[Valkey91],
+        requests: &["exec"],
+        ours: &[
+            "-EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.",
+        ],
+        theirs: &["-EXECABORT Transaction discarded because of previous errors."],
+        example: "MULTI ; SET k v ; NOSUCH ; 1> CONFIG SET maxmemory 1 ; EXEC",
+        ..REPLY
+    },
+    Known {
+        name: "CLUSTER REPLICATE counts its arguments before it looks for a cluster",
+        references: &[Valkey91],
+        requests: &["cluster replicate * *"],
+        ours: &["-ERR wrong number of arguments for 'cluster|replicate' command"],
+        theirs: &[NO_CLUSTER],
+        example: "CLUSTER REPLICATE a b",
+        ..REPLY
+    },
+    Known {
+        name: "CLUSTER REPLICATE also takes NO ONE, so it counts a script's arguments itself",
+        references: &[Redis70, Redis80],
+        requests: &["cluster replicate * *"],
+        ours: &["-ERR wrong number of arguments for 'cluster|replicate' command"],
+        theirs: &[SCRIPT_ARITY],
+        example: "SCRIPT: CLUSTER REPLICATE a b",
+        ..REPLY
+    },
+    Known {
+        name: "scripts cannot call CLUSTER SYNCSLOTS",
+        references: &[Valkey91],
+        requests: &["cluster syncslots *"],
+        ours: &[NOT_IN_SCRIPTS],
+        theirs: &[NO_CLUSTER, READ_ONLY_SCRIPT],
+        example: "SCRIPT: CLUSTER SYNCSLOTS a",
+        ..REPLY
+    },
+    Known {
+        name: "CLUSTER SETSLOT does not count as a write in a read-only script",
+        references: &[Valkey91],
+        requests: &["cluster setslot *"],
+        ours: &[NO_CLUSTER],
+        theirs: &[READ_ONLY_SCRIPT],
+        example: "EVAL_RO 'return redis.call(unpack(ARGV))' 0 CLUSTER SETSLOT 0 STABLE",
+        ..REPLY
+    },
+    Known {
+        name: "a size above 64 bits is out of range",
+        references: &[Valkey91],
+        requests: &["config set * 99999999999999999999*"],
+        ours: &[
+            "-ERR CONFIG SET failed (*) - argument must be between * and 9223372036854775807 inclusive",
+        ],
+        theirs: &["-ERR CONFIG SET failed (*) - argument must be a memory value"],
+        example: "CONFIG SET proto-max-bulk-len 99999999999999999999",
+        ..REPLY
+    },
+    Known {
+        name: "every error of register_function says that registering failed",
+        references: &[Valkey91],
+        requests: &["function load *"],
+        ours: &["-ERR Error registering functions: ERR Function *"],
+        theirs: &[
+            "-ERR Function names can only contain *",
+            "-ERR Function already exists in the library",
+        ],
+        condition: |case| case.ours.text().ends_with(&case.theirs.text()),
+        example: "FUNCTION LOAD '#!lua name=l\nredis.register_function(\"a b\", function() end)'",
+        ..REPLY
+    },
+    // Only EagleDB refuses the request.
+    Known {
+        name: "CLIENT UNBLOCK and CLIENT PAUSE refuse surplus words",
+        references: &[Valkey91],
+        requests: &["client unblock * * *", "client pause * * *"],
+        ours: &["-ERR unknown subcommand or wrong number of arguments for '*'. Try CLIENT HELP."],
+        theirs: &[
+            ":0",
+            "+OK",
+            "-ERR value is not an integer or out of range",
+            "-ERR timeout is *",
+        ],
+        example: "CLIENT UNBLOCK 0 TIMEOUT x",
+        ..REPLY
+    },
+    Known {
+        name: "DEBUG OBJECT refuses any option but FAST",
+        references: &[Valkey91],
+        requests: &["debug object * *"],
+        ours: &["-ERR unknown subcommand or wrong number of arguments for '*'. Try DEBUG HELP."],
+        theirs: &["+Value at:*", "-ERR no such key"],
+        example: "DEBUG OBJECT k x",
+        ..REPLY
+    },
+    Known {
+        name: "SCRIPT DEBUG takes no engine",
+        references: &[Valkey91],
+        requests: &["script debug * *"],
+        ours: &["-ERR wrong number of arguments for 'script|debug' command"],
+        theirs: &[
+            "-ERR No scripting engine found with name '*' to enable debug",
+            "+QUEUED",
+        ],
+        example: "SCRIPT DEBUG NO x",
+        ..STATE
+    },
+    Known {
+        name: "a transaction cannot have CLUSTER SYNCSLOTS",
+        references: &[Valkey91],
+        requests: &["cluster syncslots *"],
+        ours: &["-ERR Command 'cluster|syncslots' not allowed inside a transaction"],
+        theirs: &["+QUEUED"],
+        example: "MULTI ; CLUSTER SYNCSLOTS a",
+        ..STATE
+    },
+    Known {
+        name: "a client's name is checked behind a zero byte too",
+        references: LATER,
+        requests: &[
+            "client setname *\0*",
+            "client setinfo *\0*",
+            "hello * setname *\0*",
+        ],
+        ours: &["-ERR * cannot contain spaces, newlines or special characters."],
+        theirs: &["+OK", "[\"server\", *]", "{\"server\": *}"],
+        example: "CLIENT SETNAME 'a\0 b'",
+        ..STATE
+    },
+    Known {
+        name: "SET with IFEQ needs the right to read the key",
+        references: &[Valkey91],
+        requests: &["set * ifeq *", "acl dryrun * set * ifeq *"],
+        ours: NO_KEY_ACCESS,
+        theirs: &[
+            "+OK",
+            "+QUEUED",
+            "nil",
+            WRONG_TYPE,
+            SYNTAX,
+            "-ERR invalid expire time in 'set' command",
+            "-ERR value is not an integer or out of range",
+        ],
+        effect: Effect::StateSeldom,
+        example: "ACL SETUSER u1 on nopass +@all %W~k ; AUTH u1 any ; SET k v IFEQ w",
+        ..REPLY
+    },
+    Known {
+        name: "SET with IFEQ has the flags of a command that reads",
+        references: &[Valkey91],
+        requests: &["command getkeysandflags set * ifeq *"],
+        ours: &["[+RW, +access, +update]", "~{+RW, +access, +update}"],
+        theirs: &["[+OW, +update]", "~{+OW, +update}"],
+        example: "COMMAND GETKEYSANDFLAGS SET k v IFEQ w",
+        ..REPLY
+    },
+    Known {
+        name: "rights are checked for the key of a PFMERGE without sources",
+        references: LATER,
+        requests: &["pfmerge *", "acl dryrun * pfmerge *"],
+        ours: NO_KEY_ACCESS,
+        theirs: &["+OK", "+QUEUED", "-WRONGTYPE *"],
+        condition: |case| {
+            let is_alone = |args: &[Vec<u8>]| matches!(args, [.., name, _] if name.eq_ignore_ascii_case(b"pfmerge"));
+            let args = &case.request.args;
+            is_alone(args) || embedded(args).into_iter().any(is_alone)
+        },
+        effect: Effect::State,
+        example: "ACL SETUSER u1 on nopass +@all resetkeys ; AUTH u1 any ; PFMERGE k",
+        ..REPLY
+    },
+    Known {
+        name: "rights are checked for the second of two STOREDIST, which is written",
+        references: &[Redis80],
+        requests: &[
+            "georadius * storedist * storedist *",
+            "acl dryrun * georadius * storedist * storedist *",
+        ],
+        ours: NO_KEY_ACCESS,
+        theirs: &[
+            ":*",
+            "+OK",
+            "+QUEUED",
+            WRONG_TYPE,
+            "-ERR STORE option in GEORADIUS is not compatible with *",
+        ],
+        example: "ACL SETUSER u1 on nopass +@all ~k ~a ; AUTH u1 any ; GEORADIUS k 0 0 1 km STOREDIST a STOREDIST b",
+        ..STATE
+    },
+    Known {
+        name: "LPOS refuses the lowest integer as its rank, as later servers do",
+        references: &[Redis70],
+        requests: &["lpos * rank -9223372036854775808*"],
+        ours: &[
+            "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
+        ],
+        theirs: &[
+            ":*",
+            "nil",
+            "[]",
+            "[:*]",
+            WRONG_TYPE,
+            SYNTAX,
+            "-ERR COUNT can't be negative",
+            "-ERR MAXLEN can't be negative",
+        ],
+        example: "RPUSH k a b a ; LPOS k a RANK -9223372036854775808",
+        ..STATE
+    },
+    Known {
+        name: "LSET does not cut a huge index to 32 bits",
+        references: LATER,
+        requests: &[
+            "lset * 9223372036854775807 *",
+            "lset * -9223372036854775808 *",
+        ],
+        ours: &["-ERR index out of range"],
+        theirs: &["+OK"],
+        example: "RPUSH k a b ; LSET k 9223372036854775807 c",
+        ..STATE
+    },
+    Known {
+        name: "RESTORE refuses a type that the payload's own version does not have",
+        references: LATER,
+        requests: &["restore*"],
+        ours: &[BAD_PAYLOAD],
+        theirs: &["+OK"],
+        condition: |case| {
+            case.request
+                .args
+                .iter()
+                .any(|word| is_ahead_of_version(word))
+        },
+        effect: Effect::StateSeldom,
+        example: "RESTORE k 0 0x:140a0a0000000100816102ff",
+        ..REPLY
+    },
+    Known {
+        name: "RESTORE refuses an inconsistent stream",
+        references: ALL,
+        requests: &["restore*"],
+        ours: &[BAD_PAYLOAD],
+        theirs: &["+OK"],
+        condition: has_unsound_stream,
+        effect: Effect::StateSeldom,
+        // The only entry is 5-0, and the last ID 1-0.
+        example: "RESTORE k 0 0x:0f0110000000000000000500000000000000001d1d0000000a00\
+            01010001010181660200010201000100018176020401ff01010000",
+        ..REPLY
+    },
+    // Only the reference refuses the request.
+    Known {
+        name: "HSETEX takes Valkey's NX and XX",
+        references: &[Redis80],
+        requests: &["hsetex * nx *", "hsetex * xx *"],
+        ours: &[
+            ":0",
+            ":1",
+            "-ERR unknown argument: *",
+            "-ERR invalid *",
+            "-ERR wrong number of arguments for 'hsetex' command",
+            "-ERR Only one of *",
+            WRONG_TYPE,
+            "-ERR value is not an integer or out of range",
+        ],
+        theirs: &["-ERR unknown argument: NX", "-ERR unknown argument: XX"],
+        example: "HSETEX k NX FIELDS 1 f v",
+        ..STATE
+    },
+    Known {
+        name: "XREAD takes + for the last entry",
+        references: &[Redis70],
+        requests: &["xread * +*"],
+        ours: &["[[\"*\", [[\"*]]]]", "{\"*\": [[\"*]]}", "nil"],
+        theirs: &["-ERR Invalid stream ID specified as stream command argument"],
+        example: "XADD k 1 f v ; XREAD STREAMS k +",
+        ..STATE
+    },
+    Known {
+        name: "maxmemory-samples has the range of 7.0",
+        references: LATER,
+        requests: &["config set *maxmemory-samples *"],
+        ours: &[
+            "+OK",
+            "-ERR CONFIG SET failed (*) - argument must be between 1 and 2147483647 inclusive",
+        ],
+        theirs: &[
+            "-ERR CONFIG SET failed (*'maxmemory-samples') - argument must be between 1 and 64 inclusive",
+        ],
+        example: "CONFIG SET maxmemory-samples 100",
+        ..STATE
+    },
+    Known {
+        name: "scores and ranges may have every spelling that strtod reads",
+        references: LATER,
+        requests: &["z*", "geo*"],
+        ours: &[":*", "[*]", "\"*\"", ",*", "nil", WRONG_TYPE],
+        theirs: &[
+            "-ERR value is not a valid float",
+            "-ERR min or max is not a float",
+            "-ERR weight value is not a float",
+            "-ERR need numeric *",
+        ],
+        condition: |case| {
+            let mut words = case.request.args.iter();
+            words.any(|word| is_odd_number(&String::from_utf8_lossy(word)))
+        },
+        effect: Effect::StateSeldom,
+        example: "ZADD k 1 a ; ZCOUNT k 0x10 20",
+        ..REPLY
+    },
+    Known {
+        name: "SORT takes the weights that 7.0 takes: hexadecimal, after a space, empty",
+        references: LATER,
+        requests: &["sort *", "sort_ro *"],
+        ours: &["[*]", ":*"],
+        theirs: &["-ERR One or more scores can't be converted into double"],
+        effect: Effect::StateSeldom,
+        example: "RPUSH k 0x10 ; SORT k",
+        ..REPLY
+    },
+    Known {
+        name: "SORT is not misled by the errno of an earlier command",
+        references: &[Redis70],
+        requests: &["sort *", "sort_ro *"],
+        ours: &["[*]", ":*"],
+        theirs: &["-ERR One or more scores can't be converted into double"],
+        condition: |case| {
+            let mut words = case.before.iter().flat_map(|step| &step.args);
+            words.any(|word| is_out_of_range(word))
+        },
+        effect: Effect::StateSeldom,
+        example: "RPUSH k 1.5 ; ZADD z 1e400 a ; SORT k",
+        ..REPLY
+    },
+    // Both servers run the request, with different results.
+    Known {
+        name: "a negative offset of LIMIT leaves nothing, in a large sorted set too",
+        references: LATER,
+        requests: &["zr* limit -*"],
+        ours: &["[]", ":0"],
+        theirs: &["[\"*]", "[[\"*]]", ":*"],
+        example: "CONFIG SET zset-max-listpack-entries 0 ; ZADD k 1 a 2 b ; ZRANGEBYSCORE k -inf +inf LIMIT -1 1",
+        ..STATE
+    },
+    Known {
+        name: "a geo search with COUNT has its own order for members at the same distance",
+        references: ALL,
+        requests: GEO_SEARCHES,
+        ours: &["[\"*\"]", "[[\"*]]"],
+        theirs: &["[\"*\"]", "[[\"*]]"],
+        condition: |case| {
+            same(Compare::Shape, case.ours, case.theirs)
+                && distances(case.ours) == distances(case.theirs)
+        },
+        example: "GEOADD k 1 1 a 1 1 b 1 1 c 1 1 d 1 1 e 1 1 f 1 1 g 1 1 h 1 1 i ; GEOSEARCH k FROMMEMBER a BYRADIUS 1 km COUNT 2",
+        ..REPLY
+    },
+    Known {
+        name: "ZSCAN shows a restored score that is no number as its value, not as its text",
+        references: ALL,
+        requests: &["zscan *"],
+        ours: &["[\"0\", [\"*\"]]"],
+        theirs: &["[\"0\", [\"*\"]]"],
+        condition: differs_in_invalid_scores,
+        example: "RESTORE k 0 0x:110d0d0000000200816102817802ff ; ZSCAN k 0",
+        ..REPLY
+    },
+    Known {
+        name: "a string from a script is encoded as an integer if it is one",
+        references: &[Valkey91],
+        requests: &["object encoding *"],
+        ours: &["\"int\""],
+        theirs: &["\"an encoding\""],
+        example: "SCRIPT: SET k 10 ; OBJECT ENCODING k",
+        ..REPLY
+    },
+    Known {
+        name: "a script returns the map of LCS in the order of Redis",
+        references: &[Valkey91],
+        requests: &["lcs * idx*"],
+        ours: &["[\"len\", *]", "{\"len\": *}"],
+        theirs: &["[\"matches\", *]", "{\"matches\": *}"],
+        condition: |case| case.request.is_script() && same(Compare::Pairs, case.ours, case.theirs),
+        example: "EVAL 'redis.setresp(3) return redis.call(unpack(ARGV))' 0 LCS a b IDX",
+        ..REPLY
+    },
+    // The replies are equal, and the data is not.
+    Known {
+        name: "a PFADD that fails at a damaged HyperLogLog changes nothing",
+        references: ALL,
+        part: Part::Data,
+        requests: &["pfadd *"],
+        ours: &["-INVALIDOBJ Corrupted HLL object detected"],
+        theirs: &["-INVALIDOBJ Corrupted HLL object detected"],
+        effect: Effect::StateSeldom,
+        // The first of the two halves of the registers is left.
+        example: "SET k 'HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x5f\x7f' ; PFADD k d e f g h i j ; GET k",
+        ..REPLY
+    },
+    Known {
+        name: "a restored key whose time to live overflows has expired, as in 7.0",
+        references: &[Redis80],
+        part: Part::Data,
+        requests: &["restore* 922337203685477*"],
+        ours: &["+OK"],
+        theirs: &["+OK"],
+        example: "RESTORE k 9223372036854775807 0x:000176 ; EXISTS k",
+        ..STATE
+    },
+    // Blocked clients, and clients that cache.
+    Known {
+        name: "a blocked client is served even if another of its keys has got the wrong type",
+        references: LATER,
+        part: Part::Served,
+        requests: BLOCKING,
+        ours: &["[*]", "{*}"],
+        theirs: &[WRONG_TYPE],
+        effect: Effect::StateSeldom,
+        example: "3> BZPOPMIN a b 0 ; SET a v ; ZADD b 1 m",
+        ..REPLY
+    },
+    Known {
+        name: "SWAPDB makes keys ready in each server's own order",
+        references: ALL,
+        part: Part::Served,
+        requests: BLOCKING,
+        ours: &["[*]", "{*}"],
+        theirs: &["[*]", "{*}"],
+        condition: |case| case.recent.iter().any(|step| step.has("swapdb")),
+        effect: Effect::StateSeldom,
+        // Both servers choose the same key in one of eight rounds, so that all rounds agree once in 16 million runs.
+        example: "SELECT 1 ; EVAL 'for _, key in ipairs(KEYS) do redis.call(\"RPUSH\", key, 1) end' \
+            8 a<n> b<n> c<n> d<n> e<n> f<n> g<n> h<n> ; 3> BLPOP a<n> b<n> c<n> d<n> e<n> f<n> g<n> h<n> 0 ; SWAPDB 0 1",
+        ..REPLY
+    },
+    Known {
+        name: "a caching client is told of its own flush after the reply",
+        references: &[Redis80],
+        part: Part::Told,
+        requests: &["flushdb*", "flushall*"],
+        ours: &["[]"],
+        theirs: &["[>[\"invalidate\", _]]"],
+        effect: Effect::StateSeldom,
+        example: "HELLO 3 ; CLIENT TRACKING ON ; FLUSHDB ; PING",
+        ..REPLY
+    },
+    Known {
+        name: "caching clients are told of a key that HSETEX makes and deletes at once",
+        references: &[Valkey91],
+        part: Part::Told,
+        requests: &[
+            "hsetex * exat *",
+            "hsetex * pxat *",
+            "hsetex * ex 0 *",
+            "hsetex * px 0 *",
+        ],
+        ours: &[
+            "[>[\"invalidate\", [\"*\"]]]",
+            "[[\"message\", \"__redis__:invalidate\", [\"*\"]]]",
+        ],
+        theirs: &["[]"],
+        example: "HELLO 3 ; CLIENT TRACKING ON BCAST ; HSETEX k PXAT 1 FIELDS 1 f v ; PING",
+        ..STATE
+    },
 ];
 
-/// Whether the replies to a request with these `words`, in lower case, differ in a known way.
-pub(super) fn is_known(
-    reference: Reference,
-    words: &[Vec<u8>],
-    ours: &Reply,
-    theirs: &Reply,
-) -> bool {
-    let (ours, theirs) = (format!("{ours:?}"), format!("{theirs:?}"));
-    let has = |wanted: &&str| words.iter().any(|word| word == wanted.as_bytes());
-    KNOWN.iter().any(|known| {
-        (reference == Reference::Valkey91 || !known.only_valkey)
-            && known.words.iter().all(has)
-            && ours.contains(known.ours)
-            && theirs.contains(known.theirs)
-    })
+/// Whether this is a payload of RDB version 10 with a type that came after it.
+fn is_ahead_of_version(word: &[u8]) -> bool {
+    matches!(word, [20..=25, .., 10, 0, _, _, _, _, _, _, _, _])
+}
+
+/// Whether the request has a payload that the reference restores to an inconsistent stream.
+fn has_unsound_stream(case: &mut Case<'_>) -> bool {
+    let mut ask = |words: &[&[u8]]| case.reference.call(words);
+    // The server may have been set to refuse writes.
+    for limit in [b"maxmemory".as_slice(), b"min-replicas-to-write"] {
+        ask(&[b"CONFIG", b"SET", limit, b"0"]);
+    }
+    let mut words = case.request.args.iter();
+    words.any(|word| is_dump(word) && is_unsound(word, &mut ask))
+}
+
+/// Whether a word is a number at which `strtod` or `strtol` sets `errno` to `ERANGE`.
+fn is_out_of_range(word: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(word);
+    let text = text.trim_start_matches('(');
+    let is_lost = text.parse::<f64>().is_ok_and(|number| !number.is_normal());
+    let is_long = text.len() >= 19 && text.parse::<i128>().is_ok();
+    is_lost && text.contains('e') || is_long
+}
+
+/// The distances in the reply to a geo search with WITHDIST, which stand behind the members.
+fn distances(reply: &Reply) -> Vec<&[u8]> {
+    let rows = reply.items().iter().filter_map(|row| match row {
+        Reply::Array(fields) => fields.get(1)?.bytes(),
+        _ => None,
+    });
+    rows.collect()
+}
+
+/// Whether two replies to ZSCAN differ only in scores that are no numbers at the reference. It keeps the text of a
+/// packed score, which only ZSCAN shows, and otherwise uses the result of `strtod`.
+fn differs_in_invalid_scores(case: &mut Case<'_>) -> bool {
+    let [ours, theirs] = [case.ours, case.theirs].map(|reply| reply.items()[1].items());
+    let is_number = |score: &Reply| score.text().parse::<f64>().is_ok();
+    let has_match = |pair: &[Reply]| {
+        let mut own = ours.chunks(2);
+        own.any(|own| {
+            own == pair || own[0] == pair[0] && pair.get(1).is_some_and(|score| !is_number(score))
+        })
+    };
+    ours.len() == theirs.len() && theirs.chunks(2).all(has_match)
 }

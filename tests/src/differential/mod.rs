@@ -17,10 +17,17 @@
 //!   spoil     commands that are almost valid
 //!   payloads  values dumped by the reference server
 //!   run       runs steps on two servers, over several connections
+//!   pass      one pass over a sequence, which a known difference may end
 //!   side      the connections to one of the servers
 //!   crossing  restores each server's dumps on the other one
 //!   compare   compares replies
-//!   coverage  records what has been generated
+//!   told      compares messages and invalidations
+//!   lag       the figures of consumer groups that Redis 7.0 gets wrong
+//!   known     the known differences, each with both replies and an example
+//!   rule      how a known difference is described and recognised
+//!   unsound   recognises payloads of inconsistent streams
+//!   coverage  counts commands and their literal words
+//!   tally     counts what a run has compared, excused, left out and dropped
 //! ```
 
 mod cluster;
@@ -29,7 +36,6 @@ mod coverage;
 mod crossing;
 mod depth;
 pub mod docs;
-mod explain;
 mod families;
 mod generate;
 mod grammar;
@@ -37,27 +43,33 @@ mod known;
 mod lag;
 mod later;
 mod lua;
+mod pass;
 pub mod payloads;
 mod policy;
 mod pools;
 mod reference;
+mod rule;
 mod run;
 mod script;
 mod side;
 mod spoil;
+mod tally;
+mod told;
+mod unsound;
 mod writes;
 
 pub use cluster::{COMING, Kinds, LEAVING, OWNED_ELSEWHERE, forwarded, redirected};
 pub use compare::{Compare, same};
 pub use coverage::Coverage;
 pub use depth::{DEEP, EXPIRING, FINDING};
-pub use explain::is_unsound;
 pub use families::Families;
 pub use generate::Generator;
 pub use grammar::{BLOCKING, GRAMMAR, LISTENING, Rule};
 pub use lua::{LuaScript, Scripts};
 pub use policy::{POLICIES, Policy};
 pub use reference::Reference;
-pub use run::{AUDITOR, BLOCKER, Heard, Mismatch, Pair, Party, SUBSCRIBER, Step};
+pub use run::{AUDITOR, BLOCKER, Heard, Mismatch, Outcome, Pair, Party, SUBSCRIBER, Step};
 pub use side::default_settings;
+pub use tally::Tally;
+pub use unsound::is_unsound;
 pub use writes::Writes;

@@ -22,8 +22,10 @@ const PER_SERVER: &str = "tells of the server itself: its own names, numbers and
 const RANDOM: &str = "draws at random, after which the two keyspaces differ";
 const RACES: &str = "compares with the clock, which moves on between the two servers";
 const CURSOR: &str = "a cursor means something to one server only";
-const REPLICATION: &str = "replication: not there yet";
-const FILES: &str = "files of RDB and AOF: not there yet";
+const STREAM: &str =
+    "turns the connection into a replication stream, which has no replies to compare";
+const PRIMARY: &str = "must not name a primary: the server would connect to it, and refuse writes";
+const FILES: &str = "the next reply depends on whether the file is written yet, so only the auditor sends it, and waits";
 const LEVELS: &str =
     "by text the answer depends on the levels of a skip list, unless all scores are equal";
 const WAITS: &str = "can be made to wait for longer than the run lasts";
@@ -38,8 +40,8 @@ pub const POLICIES: &[(&str, Policy)] = &[
     ("acl|log", Rules(PER_SERVER)),
     ("acl|setuser", Rules("must spare the user of the run")),
     ("auth", Rules("must not lock the run out")),
-    ("bgrewriteaof", Never(FILES)),
-    ("bgsave", Never(FILES)),
+    ("bgrewriteaof", Rules(FILES)),
+    ("bgsave", Rules(FILES)),
     // EagleDB has more subcommands.
     ("client|help", As(Refusal)),
     // The two servers give different IDs to the client.
@@ -94,7 +96,10 @@ pub const POLICIES: &[(&str, Policy)] = &[
         Rules("the rules hold scripts that mean something"),
     ),
     ("expire", Rules(RACES)),
-    ("failover", Never(REPLICATION)),
+    (
+        "failover",
+        Rules("must not name a host; without replicas it is refused"),
+    ),
     ("fcall", Rules("the rules name functions that exist")),
     ("fcall_ro", Rules("the rules name functions that exist")),
     ("function|dump", As(Shape)),
@@ -119,7 +124,10 @@ pub const POLICIES: &[(&str, Policy)] = &[
     ("memory|malloc-stats", As(Refusal)),
     ("memory|stats", As(Refusal)),
     ("memory|usage", As(Shape)),
-    ("migrate", Rules("the rules name targets that answer soon")),
+    (
+        "migrate",
+        Rules("the rules name a port of the test, on which nothing listens"),
+    ),
     ("module|load", Never("runs foreign code")),
     ("module|loadex", Never("runs foreign code")),
     ("monitor", Never(FOR_CONNECTION)),
@@ -134,14 +142,14 @@ pub const POLICIES: &[(&str, Policy)] = &[
         Never("takes seconds at each call; a script has it"),
     ),
     ("psubscribe", Listener),
-    ("psync", Never(REPLICATION)),
+    ("psync", Never(STREAM)),
     ("pttl", As(Time(500))),
     ("pubsub|channels", As(Unordered)),
     ("pubsub|shardchannels", As(Unordered)),
     ("punsubscribe", Listener),
     ("randomkey", As(Shape)),
-    ("replconf", Never(REPLICATION)),
-    ("replicaof", Never(REPLICATION)),
+    ("replconf", Rules("ACK and GETACK get no reply")),
+    ("replicaof", Rules(PRIMARY)),
     (
         "restore",
         Rules("the rules hold payloads that mean something"),
@@ -150,11 +158,14 @@ pub const POLICIES: &[(&str, Policy)] = &[
         "restore-asking",
         Rules("the rules hold payloads that mean something"),
     ),
-    ("save", Never(FILES)),
+    (
+        "save",
+        Rules("waits for the disk, so it is sent less often than others"),
+    ),
     ("scan", Rules(CURSOR)),
     ("script|debug", Rules("forks")),
     ("shutdown", Never("ends the server")),
-    ("slaveof", Never(REPLICATION)),
+    ("slaveof", Rules(PRIMARY)),
     ("slowlog|get", As(Refusal)),
     ("slowlog|len", As(Refusal)),
     (
@@ -171,7 +182,7 @@ pub const POLICIES: &[(&str, Policy)] = &[
     ("ssubscribe", Listener),
     ("subscribe", Listener),
     ("sunsubscribe", Listener),
-    ("sync", Never(REPLICATION)),
+    ("sync", Never(STREAM)),
     ("time", As(Shape)),
     ("ttl", As(Time(1))),
     ("unsubscribe", Listener),

@@ -12,22 +12,20 @@
 //!
 //! Steps on an ordinary connection may be sent in one write, like those of clients that pipeline.
 //!
+//! After a known difference that may leave the servers in different states, both are emptied, and the sequence runs
+//! again without the step that caused it. That also restores what no dump has: transactions, blocked clients, tracking.
+//!
 //! A side can be a cluster. Commands are then sent to one of its nodes, and the auditor may be connected to another
 //! one.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::crossing::cross_over;
-use super::explain::{
-    has_met_damage, is_explained, is_of_unsound_payload, is_order_of_swap, run_by_last,
-};
-use super::lag::forgiven;
-use super::side::Side;
-use super::{Compare, Families, Reference, same};
-use crate::client::WRITE_BYTES;
+use super::known::KNOWN;
+use super::pass::{End, Pass};
+use super::rule::Known;
+use super::{Compare, Families, Reference};
 use crate::{Reply, Server};
 
 /// Ordinary connections to each server. They use the same keys, so that WATCH has an effect.
@@ -47,8 +45,8 @@ pub const SUBSCRIBER_ID: &[u8] = b"@subscriber";
 /// The time limit for shortening a sequence.
 const SHORTEN_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// After this time, a key with a TTL of one millisecond has expired.
-const SOON: Duration = Duration::from_millis(3);
+/// How often one sequence runs again without a step. After that, the rest of the sequence is dropped.
+const REPLAYS_MAX: usize = 16;
 
 /// A command on a connection.
 #[derive(Clone)]
@@ -56,7 +54,7 @@ pub struct Step {
     pub connection: usize,
     pub args: Vec<Vec<u8>>,
     pub compare: Compare,
-    /// Creates a key that will have expired after `SOON`.
+    /// Creates a key that expires after a millisecond. The next step waits for that.
     pub expires: bool,
     /// Sent in one write with the next step, if that uses the same connection.
     pub is_joined: bool,
@@ -78,6 +76,30 @@ impl Step {
             expires: false,
             is_joined: false,
         }
+    }
+
+    /// Whether the step runs a script or a function.
+    pub(super) fn is_script(&self) -> bool {
+        let names = [
+            "eval",
+            "eval_ro",
+            "evalsha",
+            "evalsha_ro",
+            "fcall",
+            "fcall_ro",
+        ];
+        names.iter().any(|name| self.is(name))
+    }
+
+    /// Whether any of the step's words is this one.
+    pub(super) fn has(&self, word: &str) -> bool {
+        let mut words = self.args.iter();
+        words.any(|own| own.eq_ignore_ascii_case(word.as_bytes()))
+    }
+
+    /// Whether the step's command has this name.
+    pub(super) fn is(&self, name: &str) -> bool {
+        self.args[0].eq_ignore_ascii_case(name.as_bytes())
     }
 }
 
@@ -151,6 +173,25 @@ impl fmt::Display for Mismatch {
         writeln!(f, "  ours   {}", self.ours)?;
         write!(f, "  theirs {}", self.theirs)
     }
+}
+
+/// What became of the steps of one sequence.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The first difference that no rule of `known.rs` explains.
+    pub mismatch: Option<Mismatch>,
+    /// The steps that both servers ran, with the same replies.
+    pub(super) compared: Vec<Step>,
+    /// The number of steps that both servers queued for a transaction that never ran.
+    pub(super) only_queued: usize,
+    /// The number of steps whose replies differed in a known way, without other effects.
+    pub(super) excused: usize,
+    /// The number of steps that the sequence went on without.
+    pub(super) left_out: usize,
+    /// The number of steps that were never reached.
+    pub(super) dropped: usize,
+    /// The name of the rule for each known difference.
+    pub(super) fired: Vec<&'static str>,
 }
 
 /// One side of a run: a server, or a cluster in which one node gets the commands.
@@ -231,79 +272,60 @@ impl Pair {
         &self.theirs.asked
     }
 
-    /// Runs the steps on emptied servers with new connections. Stops at the first difference.
+    /// Runs the steps on emptied servers with new connections. Stops at the first difference that is not known.
     pub fn run(&self, steps: &[Step]) -> Option<Mismatch> {
-        let [mut side, mut reference] = [&self.ours, &self.theirs].map(Side::fresh);
-        let mut queued: [VecDeque<Compare>; CONNECTIONS] = Default::default();
-        let mut has_served = [false; CONNECTIONS];
-        let mut early = Vec::new();
-        let mut at = 0;
-        // How much later the second server was asked than the first one, at most.
-        let mut lag = Duration::ZERO;
-        while at < steps.len() {
-            let most = joined(&steps[at..]);
-            let alone = (1..most).find(|behind| self.version.may_swallow(&steps[at + behind]));
-            let joined = &steps[at..at + alone.unwrap_or(most)];
-            let asked = Instant::now();
-            let heard = [&mut side, &mut reference].map(|side| side.take(joined));
-            lag = lag.max(asked.elapsed());
-            // Whether clients were served is known only after the last of these steps.
-            let serves = heard[0].iter().any(|heard| !heard.served.is_empty());
-            if serves {
-                has_served = [true; CONNECTIONS];
+        self.compare(steps).mismatch
+    }
+
+    /// The same, and tells what became of the steps.
+    pub fn compare(&self, steps: &[Step]) -> Outcome {
+        self.compare_by(&self.rules().collect::<Vec<_>>(), steps)
+    }
+
+    /// The rules of `known.rs` for this reference.
+    fn rules(&self) -> impl Iterator<Item = &'static Known> {
+        KNOWN.iter().filter(|rule| rule.is_for(self.version))
+    }
+
+    fn compare_by(&self, rules: &[&'static Known], steps: &[Step]) -> Outcome {
+        let crosses = self.crosses && self.ours.others.is_empty();
+        let mut steps = steps.to_vec();
+        let mut causes = Vec::new();
+        loop {
+            let pass = Pass::new([&self.ours, &self.theirs], self.version, rules, &steps);
+            let (mut outcome, end) = pass.run(crosses);
+            if let End::Diverged { rule, step } = end {
+                causes.push(rule);
+                if causes.len() <= REPLAYS_MAX {
+                    steps.remove(step);
+                    continue;
+                }
             }
-            let [heard_here, heard_there] = heard.map(Vec::into_iter);
-            for ((step, mut ours), mut theirs) in joined.iter().zip(heard_here).zip(heard_there) {
-                ours.reply = self.version.comparable(ours.reply);
-                theirs.reply = self.version.comparable(theirs.reply);
-                let [ours, theirs] = [ours, theirs].map(|heard| forgiven(&steps[..=at], heard));
-                let served = match has_served.get_mut(step.connection) {
-                    Some(served) => std::mem::replace(served, serves),
-                    None => serves,
-                };
-                let queue = queued.get(step.connection);
-                let are_told_same = are_told_same(&ours, &theirs, served, &mut early);
-                if !(are_told_same && is_same(step, queue, lag, &ours, &theirs)) {
-                    let is_explained = is_order_of_swap(joined, &ours, &theirs)
-                        || is_explained(&steps[..=at], &ours.reply, &theirs.reply)
-                        || self.version.explains(
-                            run_by_last(&steps[..=at]),
-                            &ours.reply,
-                            &theirs.reply,
-                        )
-                        || self.version.explains_heard(&steps[..=at], &ours, &theirs)
-                        || is_of_unsound_payload(&steps[..=at], &ours.reply, &mut reference);
-                    return (!is_explained).then(|| Mismatch {
-                        steps: steps[..=at].to_vec(),
-                        ours,
-                        theirs,
-                    });
-                }
-                let is_queued = matches!(&theirs.reply, Reply::Simple(text) if text == b"QUEUED");
-                if has_met_damage(&theirs.reply) || is_queued && self.version.may_swallow(step) {
-                    return None;
-                }
-                if let Some(queue) = queued.get_mut(step.connection) {
-                    match theirs.reply {
-                        _ if is_queued => queue.push_back(step.compare),
-                        _ if is_end_of_multi(&step.args[0]) => queue.clear(),
-                        _ => {}
-                    }
-                }
-                if step.expires {
-                    std::thread::sleep(SOON);
-                }
-                at += 1;
+            outcome.left_out += causes.len().min(REPLAYS_MAX);
+            outcome.fired.extend(causes);
+            return outcome;
+        }
+    }
+
+    /// Runs the example of each rule for this reference. The rule must fire, and the example must fail without the
+    /// rule. Returns a complaint for each rule that is stale, or wrong.
+    pub fn check_rules(&self) -> Vec<String> {
+        let check = |rule: &'static Known| {
+            let (name, steps) = (rule.name, rule.example_steps());
+            let outcome = self.compare(&steps);
+            if let Some(mismatch) = outcome.mismatch {
+                return Some(format!("{name}: the example is not explained\n{mismatch}"));
             }
-        }
-        if !self.ours.others.is_empty() || !self.crosses {
-            return None;
-        }
-        cross_over(&mut side, &mut reference).map(|(step, ours, theirs)| Mismatch {
-            steps: [steps, &[step]].concat(),
-            ours,
-            theirs,
-        })
+            if !outcome.fired.contains(&name) {
+                return Some(format!("{name}: the rule does not fire"));
+            }
+            let others: Vec<_> = self.rules().filter(|other| other.name != name).collect();
+            let without = self.compare_by(&others, &steps).mismatch;
+            without
+                .is_none()
+                .then(|| format!("{name}: the example passes without the rule"))
+        };
+        self.rules().filter_map(check).collect()
     }
 
     /// Removes every step that is not needed for the same difference.
@@ -333,153 +355,4 @@ impl Pair {
         }
         mismatch
     }
-}
-
-/// How many of the first steps to send in one write: only as much as a server receives with one read.
-fn joined(steps: &[Step]) -> usize {
-    let connection = steps[0].connection;
-    let mut count = 1;
-    let mut bytes = request_bytes(&steps[0]);
-    while connection < CONNECTIONS
-        && steps[count - 1].is_joined
-        && steps
-            .get(count)
-            .is_some_and(|next| next.connection == connection)
-    {
-        bytes += request_bytes(&steps[count]);
-        if bytes > WRITE_BYTES {
-            break;
-        }
-        count += 1;
-    }
-    count
-}
-
-/// The longest form of a step in the protocol.
-fn request_bytes(step: &Step) -> usize {
-    const HEAD_BYTES_MAX: usize = 24;
-    let args = step.args.iter().map(|arg| arg.len() + HEAD_BYTES_MAX);
-    HEAD_BYTES_MAX + args.sum::<usize>()
-}
-
-/// Whether both servers have sent the same invalidations and other messages. Steps sent together form one turn, after
-/// which both servers send their broadcasts.
-///
-/// A special case is a push that serves a blocked client at once (`has_served`). In Redis nobody can read the list
-/// between push and pop, so it sends only one invalidation. In EagleDB another thread can, so readers get one for
-/// each change. An invalidation that was sent `early` in this way is not sent again when Redis sends it.
-fn are_told_same(ours: &Heard, theirs: &Heard, has_served: bool, early: &mut Vec<Reply>) -> bool {
-    if ours.messages == theirs.messages && ours.pushes == theirs.pushes {
-        return true;
-    }
-    let (mut a, mut b) = (streams(&ours.messages), streams(&theirs.messages));
-    let [told_here, told_there] =
-        [&mut a, &mut b].map(|streams| streams.remove(&b"invalidate"[..]).unwrap_or_default());
-    a == b
-        && is_told(&told_there, &told_here, has_served, early)
-        && is_told(&theirs.pushes, &ours.pushes, has_served, early)
-}
-
-/// Whether all of `theirs` is among `ours` in the same order, or was sent `early`. With `more`, ours may have more.
-fn is_told(theirs: &[Reply], ours: &[Reply], more: bool, early: &mut Vec<Reply>) -> bool {
-    let mut rest = ours;
-    for told in theirs {
-        if let Some(at) = rest.iter().position(|reply| reply == told)
-            && (more || at == 0)
-        {
-            early.extend_from_slice(&rest[..at]);
-            rest = &rest[at + 1..];
-        } else if let Some(at) = early.iter().position(|reply| reply == told) {
-            early.swap_remove(at);
-        } else {
-            return false;
-        }
-    }
-    early.extend_from_slice(rest);
-    more || rest.is_empty()
-}
-
-/// Whether both servers have given the same replies to a step and to blocked clients.
-fn is_same(
-    step: &Step,
-    queue: Option<&VecDeque<Compare>>,
-    lag: Duration,
-    ours: &Heard,
-    theirs: &Heard,
-) -> bool {
-    if ours.served != theirs.served {
-        return false;
-    }
-    match (&ours.reply, &theirs.reply, queue) {
-        (ours, theirs, _) if ours == theirs => true,
-        // EagleDB returns compiler errors as UTF-8, and replaces invalid bytes.
-        (Reply::Error(a), Reply::Error(b), _) if b.starts_with(b"ERR Error compiling") => {
-            String::from_utf8_lossy(a) == String::from_utf8_lossy(b)
-        }
-        // Each element of EXEC's reply is compared according to its command.
-        (Reply::Array(a), Reply::Array(b), Some(queue))
-            if step.args[0].eq_ignore_ascii_case(b"exec") =>
-        {
-            a.len() == b.len()
-                && a.len() == queue.len()
-                && a.iter()
-                    .zip(b)
-                    .zip(queue)
-                    .all(|((a, b), compare)| same(compare.apart(lag), a, b))
-        }
-        (ours, theirs, _) => same(step.compare.apart(lag), ours, theirs),
-    }
-}
-
-/// The subscriber's messages, grouped by type and pattern. If a client subscribes to several patterns, it gets the
-/// matching messages in the order of a hash table, and unsubscribes in such an order too. Messages for one pattern
-/// are in order.
-fn streams(messages: &[Reply]) -> BTreeMap<Vec<u8>, Vec<Reply>> {
-    let mut streams: BTreeMap<Vec<u8>, Vec<Reply>> = BTreeMap::new();
-    for message in messages {
-        let (kind, rest) = match message {
-            Reply::Array(items) | Reply::Push(items)
-                if items.len() > 2 || is_invalidation(items) =>
-            {
-                items.split_at(1)
-            }
-            // HELLO contains the server's name and the connection's ID.
-            Reply::Map(_) => continue,
-            other => {
-                streams.entry(Vec::new()).or_default().push(other.clone());
-                continue;
-            }
-        };
-        let kind = kind[0].bytes().unwrap_or_default().to_vec();
-        // Invalidations and events are sent separately, and each server has its own order between them.
-        let is_message = kind == b"message" && rest[0].bytes() == Some(b"__redis__:invalidate");
-        if is_message || kind == b"invalidate" {
-            let told = streams.entry(b"invalidate".to_vec()).or_default();
-            told.push(message.clone());
-        } else if kind.ends_with(b"unsubscribe") {
-            let counts = [&kind[..], b" counts"].concat();
-            streams.entry(counts).or_default().push(rest[1].clone());
-            let left = streams.entry(kind).or_default();
-            left.push(rest[0].clone());
-            left.sort();
-        } else if kind == b"pmessage" {
-            let pattern = rest[0].bytes().unwrap_or_default();
-            let stream = [&kind[..], b" ", pattern].concat();
-            streams.entry(stream).or_default().push(message.clone());
-        } else if kind != b"server" {
-            streams.entry(kind).or_default().push(message.clone());
-        }
-    }
-    streams
-}
-
-/// Whether it is an invalidation in RESP3.
-fn is_invalidation(items: &[Reply]) -> bool {
-    items.first().and_then(Reply::bytes) == Some(b"invalidate")
-}
-
-fn is_end_of_multi(name: &[u8]) -> bool {
-    ["exec", "discard", "reset", "quit"]
-        .iter()
-        .any(|end| name.eq_ignore_ascii_case(end.as_bytes()))
 }

@@ -8,10 +8,16 @@ use super::run::{
     AUDITOR, BLOCKER, BLOCKERS, CONNECTIONS, Heard, Party, SUBSCRIBER, SUBSCRIBER_ID, Step, lost,
 };
 use super::script;
-use crate::{Client, Reply, Server};
+use crate::{Client, Reply, Server, wait_until};
 
 /// How long a server may take to block a client, or to serve it.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long a server may take to write a snapshot or an append-only file.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The status that stands for the reply to a client that is blocked.
+pub(super) const WAITS: &[u8] = b"waits";
 
 /// The command that resets the settings of a run.
 pub fn default_settings(server: &Server) -> Vec<&'static str> {
@@ -141,6 +147,9 @@ impl Side<'_> {
             }
             _ => vec![Heard::of(self.wait_or_unblock(at, &steps[0].args))],
         };
+        if steps[0].is("bgsave") || steps[0].is("bgrewriteaof") {
+            self.wait_for_files();
+        }
         let served = self.served();
         let messages = match self.listens {
             true => self.listen((at == SUBSCRIBER).then_some(&steps[0].args[..])),
@@ -162,6 +171,20 @@ impl Side<'_> {
             .map(|message| translated(message, words))
             .collect();
         heard
+    }
+
+    /// Waits until no file is being written, so that the next reply does not depend on the speed of the disk.
+    fn wait_for_files(&mut self) {
+        const BUSY: [&str; 3] = [
+            "rdb_bgsave_in_progress",
+            "aof_rewrite_in_progress",
+            "aof_rewrite_scheduled",
+        ];
+        let auditor = &mut self.clients[AUDITOR];
+        wait_until("the files to be written", SAVE_TIMEOUT, || {
+            BUSY.iter()
+                .all(|field| auditor.info_number("persistence", field) == Some(0))
+        });
     }
 
     /// Sends steps in one write, and reads the reply to each.
@@ -259,7 +282,7 @@ impl Side<'_> {
             }
             if self.blocked_clients().iter().all(|count| *count == waiting) {
                 self.waits[at - BLOCKER] = true;
-                return Ok(Reply::Simple(b"waits".to_vec()));
+                return Ok(Reply::Simple(WAITS.to_vec()));
             }
             if Instant::now() > deadline {
                 return Ok(Reply::Simple(b"neither waits nor answers".to_vec()));

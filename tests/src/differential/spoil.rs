@@ -27,6 +27,8 @@ impl Generator {
         let sorts = name.starts_with(b"sort");
         let is_pattern = |before: &Vec<u8>| sorts && before.eq_ignore_ascii_case(b"by");
         let at = self.rng.random_range(0..args.len());
+        // With another host or port, MIGRATE would connect to an address that is not the test's.
+        let at = if name == b"migrate" { at.max(3) } else { at };
         let junk = self.pick(JUNK).to_vec();
         match self.rng.random_range(0..4) {
             0 if args.len() > 1 && !excludes => drop(args.pop()),

@@ -1,62 +1,68 @@
 //! Generated commands for cluster nodes. A node that redirects must reply like a redis-server in its place; a node
 //! that forwards, like a redis-server that has the keys itself.
 //!
-//! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` repeats one sequence.
+//! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` is the first seed.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::differential::{
-    COMING, Compare, Coverage, Generator, Kinds, LEAVING, OWNED_ELSEWHERE, Pair, Party, Step, docs,
-    forwarded, payloads, redirected,
+    COMING, Compare, Generator, Kinds, LEAVING, OWNED_ELSEWHERE, Pair, Party, Reference, Step,
+    Tally, docs, forwarded, payloads, redirected,
 };
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Cluster, Kind, Launch, Server, number_from_env};
+use eagledb_tests::{Cluster, Kind, Launch, Seeds, Server};
 
 const STEPS: usize = 300;
-/// Sequences of the short run, at most.
-const SHORT_SEQUENCES: u64 = 20;
-const SHORT_SECONDS: u64 = 10;
+/// The sequences of a short run.
+const SEQUENCES: u64 = 20;
 /// Mismatches shown at once.
 const SHOWN_MAX: usize = 6;
 
-/// Runs sequences until the time is over. `place` adapts a generated sequence to the cluster.
-fn compare(pair: &Pair, place: impl Fn(Vec<Step>, u64) -> Vec<Step>) {
+/// Compares generated sequences. `place` adapts each to the cluster. At least `kinds_min` different commands must be
+/// compared, and on average `steps_min` steps of each sequence.
+fn compare(
+    pair: &Pair,
+    kinds_min: usize,
+    steps_min: usize,
+    place: impl Fn(Vec<Step>, u64) -> Vec<Step>,
+) {
+    // The reference notices the timeout of a blocked client only `hz` times per second.
+    pair.reference()
+        .client()
+        .call(&["CONFIG", "SET", "hz", "250"])
+        .ok();
     let table: Arc<[docs::Documented]> = docs::read(&mut pair.reference().client()).into();
     let payloads = Arc::new(payloads::read(&mut pair.reference().client()));
-    let seconds = number_from_env("EAGLEDB_DIFF_SECONDS");
-    let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(SHORT_SECONDS));
-    let default_seed = seconds.map_or(11_000, |_| u64::from(std::process::id()) << 20);
-    let first_seed = number_from_env("EAGLEDB_SEED").unwrap_or(default_seed);
-    let sequences_max = seconds.map_or(SHORT_SEQUENCES, |_| u64::MAX);
-    let mut coverage = Coverage::default();
-    let mut seed = first_seed;
+    let mut seeds = Seeds::new("EAGLEDB_DIFF_SECONDS", "EAGLEDB_SEED", 11_000, SEQUENCES);
+    let mut tally = Tally::new(Reference::Redis70, table.clone());
     let mut mismatches = Vec::new();
-    while Instant::now() < deadline
-        && mismatches.len() < SHOWN_MAX
-        && seed - first_seed < sequences_max
+    while mismatches.len() < SHOWN_MAX
+        && let Some(seed) = seeds.next()
     {
         let mut generator = Generator::new(seed, table.clone()).with_payloads(payloads.clone());
         let steps = place(generator.sequence(STEPS), seed);
-        coverage.add(&table, &steps);
-        if let Some(mismatch) = pair.run(&steps) {
+        let outcome = pair.compare(&steps);
+        tally.add(&steps, &outcome);
+        if let Some(mismatch) = outcome.mismatch {
             let shown = format!("seed {seed}:\n{}", pair.shorten(mismatch));
             println!("{shown}");
             mismatches.push(shown);
         }
-        seed += 1;
     }
     println!(
-        "{} sequences from seed {first_seed}: {}",
-        seed - first_seed,
-        coverage.summary(&table)
+        "{} sequences from seed {}, {tally}",
+        seeds.taken(),
+        seeds.first()
     );
     assert!(
         mismatches.is_empty(),
         "replies differ\n{}",
         mismatches.join("\n")
     );
+    tally.assert_compared(seeds.taken() as usize * steps_min);
+    let kinds = tally.coverage().kinds();
+    assert!(kinds >= kinds_min, "only {kinds} commands were compared");
 }
 
 /// Three nodes. One slot is moving from the first node to the second, and another one back.
@@ -113,7 +119,10 @@ fn a_node_that_redirects_replies_as_redis_does() {
             panic!("{what}\n{mismatch}");
         }
     }
-    compare(&pair, redirected);
+    if let Some(mismatch) = pair.run(&[Step::new(0, &["FAILOVER"], Compare::Exact)]) {
+        panic!("FAILOVER in a cluster\n{mismatch}");
+    }
+    compare(&pair, 280, STEPS, redirected);
 }
 
 #[test]
@@ -136,7 +145,7 @@ fn a_node_that_forwards_replies_as_the_owner_does() {
     let theirs = Party::alone(Launch::redis().start_alone());
     let pair = Pair::of(ours, theirs);
     let kinds = kinds();
-    compare(&pair, |steps, seed| {
+    compare(&pair, 170, STEPS / 2, |steps, seed| {
         forwarded(steps, seed, &kinds, &mut pair.reference().client())
     });
 }

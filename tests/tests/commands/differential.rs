@@ -1,40 +1,38 @@
-//! EagleDB and redis-server 7.0.15 give the same reply to the same command, byte for byte where
-//! the reply is not random or timed.
+//! EagleDB and redis-server 7.0.15 give the same reply to the same command, byte for byte where the reply is not random
+//! or timed. Generated commands also meet Redis 8.0 and Valkey 9.1, each with EagleDB in its dialect.
 //!
-//! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` repeats one sequence. `EAGLEDB_DIFF_REFERENCE`
-//! (`redis-8.0`, `valkey-9.1`) compares generated commands with a later server, and `EAGLEDB_DIFF_FAMILIES` (groups of
-//! `COMMAND DOCS`, and `dump`) limits them.
+//! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` is the first seed. `EAGLEDB_DIFF_REFERENCE`
+//! (`redis-8.0`, `valkey-9.1`) replaces Redis 7.0 in the first test, and `EAGLEDB_DIFF_FAMILIES` (groups of
+//! `COMMAND DOCS`, and `dump`) limits the commands.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use eagledb_tests::differential::docs::{self, Documented};
 use eagledb_tests::differential::{
-    Coverage, Families, Generator, Mismatch, POLICIES, Pair, Reference, payloads,
+    Coverage, Families, Generator, Mismatch, POLICIES, Pair, Reference, Tally, payloads,
 };
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Launch, Reply, Server, number_from_env};
+use eagledb_tests::{Launch, Reply, Seeds, Server};
 
 const STEPS: usize = 400;
 /// Mismatches shown at once.
 const SHOWN_MAX: usize = 12;
 
+/// The sequences of a short run, beside Redis 7.0 and beside a later server.
+const SEQUENCES: u64 = 40;
+const LATER_SEQUENCES: u64 = 16;
+
 fn servers() -> (Server, Server) {
-    servers_of(Reference::Redis70)
+    (start(Launch::eagledb()), start(Launch::redis()))
 }
 
-fn servers_of(reference: Reference) -> (Server, Server) {
-    let (ours, theirs) = reference.launches();
+fn start(launch: Launch) -> Server {
     // A low limit, so that many hashes are converted from listpacks to tables.
-    let start = |launch: Launch| launch.option("hash-max-listpack-entries", "8").start();
-    (start(ours), start(theirs))
+    launch.option("hash-max-listpack-entries", "8").start()
 }
-
-/// The most sequences of a short run, so that a faster machine does not send more.
-const SHORT_SEQUENCES: u64 = 60;
 
 /// The command table of redis-server, for the generator.
 fn table(theirs: &Server) -> Arc<[Documented]> {
@@ -43,41 +41,60 @@ fn table(theirs: &Server) -> Arc<[Documented]> {
 
 #[test]
 fn generated_commands_get_the_same_replies() {
+    compare_with(Reference::from_env(), SEQUENCES);
+}
+
+#[test]
+fn redis_8_0_gives_the_same_replies() {
+    compare_with(Reference::Redis80, LATER_SEQUENCES);
+}
+
+#[test]
+fn valkey_9_1_gives_the_same_replies() {
+    compare_with(Reference::Valkey91, LATER_SEQUENCES);
+}
+
+/// Checks the rules for known differences by their examples, and then compares generated sequences.
+fn compare_with(reference: Reference, sequences: u64) {
     /// Restart both servers after this many sequences: redis-server grows by about two megabytes with each, which it
     /// never releases.
     const SEQUENCES_OF_PAIR: u64 = 500;
-    let reference = Reference::from_env();
-    let (ours, theirs) = servers_of(reference);
-    let table = table(&theirs);
+    let Some(theirs) = reference.theirs() else {
+        return;
+    };
+    // The reference notices the timeout of a blocked client only `hz` times per second.
+    let theirs = theirs.option("hz", "250");
+    let new_pair = || Pair::new(start(reference.ours()), start(theirs.clone()));
+    let pair = new_pair();
+    let table = table(pair.reference());
     let families = Families::from_env(&table);
-    let payloads = Arc::new(payloads::read(&mut theirs.client()));
-    let mut pair = Pair::new(ours, theirs).aimed_at(reference, &families);
-    let seconds = number_from_env("EAGLEDB_DIFF_SECONDS");
-    let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(20));
-    // A short run always sends the same commands; a long one uses a new seed, to find new cases.
-    let default_seed = seconds.map_or(9000, |_| u64::from(std::process::id()) << 20);
-    let first_seed = number_from_env("EAGLEDB_SEED").unwrap_or(default_seed);
-    let mut coverage = Coverage::default();
-    // One for each command and kind of difference.
-    let mut mismatches: BTreeMap<String, (u64, Mismatch)> = BTreeMap::new();
-    let mut seed = first_seed;
-    let sequences_max = seconds.map_or(SHORT_SEQUENCES, |_| u64::MAX);
-    while Instant::now() < deadline
-        && mismatches.len() < SHOWN_MAX
-        && seed - first_seed < sequences_max
-    {
-        let steps = Generator::new(seed, table.clone())
+    let payloads = Arc::new(payloads::read(&mut pair.reference().client()));
+    let mut pair = pair.aimed_at(reference, &families);
+    let stale = pair.check_rules();
+    let mut seeds = Seeds::new("EAGLEDB_DIFF_SECONDS", "EAGLEDB_SEED", 9000, sequences);
+    let generator = |seed| {
+        Generator::new(seed, table.clone())
             .with_payloads(payloads.clone())
             .aimed_at(reference, &families)
-            .sequence(STEPS);
-        coverage.add(&table, &steps);
+    };
+    let mut tally = Tally::new(reference, table.clone());
+    // One for each command and kind of difference.
+    let mut mismatches: BTreeMap<String, (u64, Mismatch)> = BTreeMap::new();
+    while mismatches.len() < SHOWN_MAX
+        && let Some(seed) = seeds.next()
+    {
+        let steps = generator(seed).sequence(STEPS);
         // A short run has few sequences, and must compare them all.
-        let outcome = match seconds {
-            Some(_) => unless_reference_crashes(&pair, seed, || pair.run(&steps)),
-            None => Some(pair.run(&steps)),
+        let outcome = match seeds.is_long() {
+            true => unless_reference_crashes(&pair, seed, || pair.compare(&steps)),
+            false => Some(pair.compare(&steps)),
         };
+        match &outcome {
+            Some(outcome) => tally.add(&steps, outcome),
+            None => tally.add_dropped(&steps),
+        }
         let has_crashed = outcome.is_none();
-        if let Some(mismatch) = outcome.flatten() {
+        if let Some(mismatch) = outcome.and_then(|outcome| outcome.mismatch) {
             let command =
                 mismatch.steps.last().expect("one step differs").args[0].to_ascii_lowercase();
             let kind = format!(
@@ -90,17 +107,27 @@ fn generated_commands_get_the_same_replies() {
                 println!("seed {seed}:\n{mismatch}");
             }
         }
-        seed += 1;
-        if has_crashed || (seed - first_seed).is_multiple_of(SEQUENCES_OF_PAIR) {
+        if has_crashed || seeds.taken().is_multiple_of(SEQUENCES_OF_PAIR) {
             end(pair);
-            let (ours, theirs) = servers_of(reference);
-            pair = Pair::new(ours, theirs).aimed_at(reference, &families);
+            pair = new_pair().aimed_at(reference, &families);
         }
     }
+    if families.has_all() && mismatches.is_empty() {
+        // The commands that chance has left out.
+        let seed = seeds.first() + seeds.taken();
+        let steps = generator(seed).sequence_of(tally.coverage().missing(&table));
+        let outcome = pair.compare(&steps);
+        tally.add(&steps, &outcome);
+        mismatches.extend(
+            outcome
+                .mismatch
+                .map(|mismatch| (String::new(), (seed, mismatch))),
+        );
+    }
     println!(
-        "{} sequences of {STEPS} commands from seed {first_seed}: {}",
-        seed - first_seed,
-        coverage.summary(&table)
+        "{reference:?}, {} sequences from seed {}, {tally}",
+        seeds.taken(),
+        seeds.first()
     );
     let shown: Vec<String> = mismatches
         .values()
@@ -111,6 +138,12 @@ fn generated_commands_get_the_same_replies() {
         "replies differ\n{}",
         shown.join("\n")
     );
+    assert!(stale.is_empty(), "rules of known.rs:\n{}", stale.join("\n"));
+    if families.has_all() {
+        tally.assert_compared(seeds.taken() as usize * STEPS * 9 / 10);
+        let missing = tally.coverage().missing(&table);
+        assert!(missing.is_empty(), "never compared: {missing:?}");
+    }
     end(pair);
 }
 
@@ -142,12 +175,11 @@ fn end(pair: Pair) {
 /// date.
 #[test]
 fn every_command_is_generated() {
-    const SEQUENCES: u64 = 120;
     let theirs = Launch::redis().start();
     let table = table(&theirs);
     assert!(table.len() > 350, "only {} commands", table.len());
     let mut coverage = Coverage::default();
-    for seed in 0..SEQUENCES {
+    for seed in 0..3 * SEQUENCES {
         let steps = Generator::new(seed, table.clone()).sequence(STEPS);
         coverage.add(&table, &steps);
     }
