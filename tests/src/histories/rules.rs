@@ -20,6 +20,7 @@ impl World {
             let one = &mut self.nodes[node];
             if one.follows.is_none() {
                 check_data(node, &one.server, &mut one.contents.pool);
+                self.compared_with_model += 1;
                 one.contents.pool.remember();
             }
         }
@@ -31,11 +32,13 @@ impl World {
             if self.is_connected(node) {
                 let [primary, replica] = [root, node].map(|node| &self.nodes[node].server);
                 check_same(root, primary, node, replica);
+                self.compared_with_primary += 1;
                 self.nodes[node].contents.pool = self.nodes[root].contents.pool.clone();
                 self.nodes[node].contents.is_in_sync = true;
             } else {
                 let one = &mut self.nodes[node];
                 check_data(node, &one.server, &mut one.contents.pool);
+                self.compared_with_model += 1;
             }
         }
         for node in nodes {

@@ -25,6 +25,10 @@ pub struct World {
     branches: u64,
     /// Number of steps so far.
     pub(super) steps: u64,
+    /// How often the data of a server was compared with the model.
+    pub compared_with_model: usize,
+    /// How often the data of a replica was compared with that of its primary.
+    pub compared_with_primary: usize,
 }
 
 /// Writes that go on while something else happens.
@@ -82,6 +86,8 @@ impl World {
             rng: SmallRng::seed_from_u64(seed),
             branches: 0,
             steps: 0,
+            compared_with_model: 0,
+            compared_with_primary: 0,
         };
         for is_logged in [false, true, false] {
             let contents = Contents::new(new_data(seed), is_logged);

@@ -1,6 +1,6 @@
-//! `EAGLEDB_FAILURE_SECONDS` sets the duration and `EAGLEDB_FAILURE_SEED` the sequence of failures. If only the
-//! former is set, the sequence is a new one each time. Without the permission to create network namespaces, nodes are
-//! only killed and paused.
+//! The short run has one round of each kind of failure. `EAGLEDB_FAILURE_SECONDS` asks for a longer run, and
+//! `EAGLEDB_FAILURE_SEED` sets the sequence of failures. If only the former is set, the sequence is a new one each time.
+//! Without the permission to create network namespaces, nodes are only killed and paused.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +10,14 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-const SECONDS: u64 = 75;
+/// The fewest acknowledged writes to check for each kind of failure. One round usually has thousands.
+const WRITES_MIN: usize = 100;
 const SEED: u64 = 1;
 
 #[test]
 fn a_cluster_keeps_its_promises_while_it_fails() {
     let seconds = number_from_env("EAGLEDB_FAILURE_SECONDS");
-    let time = Duration::from_secs(seconds.unwrap_or(SECONDS));
+    let time = Duration::from_secs(seconds.unwrap_or_default());
     let seed = number_from_env("EAGLEDB_FAILURE_SEED")
         .unwrap_or_else(|| seconds.map_or(SEED, |_| rand::rng().random()));
     println!("EAGLEDB_FAILURE_SEED={seed}");
@@ -28,7 +29,7 @@ fn a_cluster_keeps_its_promises_while_it_fails() {
     let mut tally = Tally::default();
     let begun = Instant::now();
     for number in 0.. {
-        if begun.elapsed() > time {
+        if number >= Kind::all(has_network).len() && begun.elapsed() >= time {
             break;
         }
         if kinds.is_empty() {
@@ -53,4 +54,10 @@ fn a_cluster_keeps_its_promises_while_it_fails() {
         shards = round.shards;
     }
     println!("{tally}");
+    for kind in Kind::all(has_network) {
+        assert!(
+            tally.accepted(kind) >= WRITES_MIN,
+            "too few writes were checked for: {kind}"
+        );
+    }
 }

@@ -592,9 +592,7 @@ fn found(client: &mut Client) -> Fields {
 
 #[test]
 fn kill_9_loses_no_acknowledged_change_of_a_field() {
-    let seed = std::env::var("EAGLEDB_SEED").map_or(u64::from(std::process::id()), |text| {
-        text.parse().expect("a number")
-    });
+    let seed = eagledb_tests::number_from_env("EAGLEDB_SEED").unwrap_or(1);
     println!("seed {seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut server = Launch::eagledb()

@@ -4,10 +4,9 @@
 //! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` repeats one of its rounds.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use eagledb_tests::differential::{LuaScript, Scripts};
-use eagledb_tests::{Client, Launch, Reply, number_from_env};
+use eagledb_tests::{Client, Launch, Reply, Seeds, number_from_env};
 
 /// Scripts of one seed.
 const ROUND: usize = 2000;
@@ -18,19 +17,11 @@ const SHOWN_MAX: usize = 12;
 
 #[test]
 fn generated_scripts_do_the_same() {
-    let seconds = number_from_env("EAGLEDB_DIFF_SECONDS");
-    let seed = number_from_env("EAGLEDB_SEED");
-    let first = seed.unwrap_or_else(|| seconds.map_or(1, |_| u64::from(std::process::id()) << 20));
-    let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(600));
-    let rounds = match (seed, seconds) {
-        (Some(_), _) => 1,
-        (None, None) => ROUNDS,
-        (None, Some(_)) => u64::MAX,
-    };
+    let rounds = number_from_env("EAGLEDB_SEED").map_or(ROUNDS, |_| 1);
     // One for each kind of script and reply.
     let mut differences = BTreeMap::new();
-    let mut done = 0;
-    for seed in first..first.saturating_add(rounds) {
+    let (mut results, mut errors) = (0, 0);
+    for seed in Seeds::new("EAGLEDB_DIFF_SECONDS", "EAGLEDB_SEED", 1, rounds) {
         // Start new servers, because scripts can change settings of cjson permanently.
         let (ours, theirs) = (Launch::eagledb().start(), Launch::redis().start());
         let (mut ours, mut theirs) = (ours.client(), theirs.client());
@@ -42,16 +33,23 @@ fn generated_scripts_do_the_same() {
                 differences.entry(kind).or_insert(format!(
                     "seed {seed}: {script:?}\n  ours   {here}\n  theirs {there}"
                 ));
+            } else if there.starts_with("error ") {
+                errors += 1;
+            } else {
+                results += 1;
             }
         }
-        done += ROUND;
-        if Instant::now() > deadline || differences.len() >= SHOWN_MAX {
+        if differences.len() >= SHOWN_MAX {
             break;
         }
     }
-    println!("{done} scripts");
+    println!("{results} scripts had the same result, and {errors} the same error");
     let shown: Vec<_> = differences.into_values().take(SHOWN_MAX).collect();
     assert!(shown.is_empty(), "{}", shown.join("\n"));
+    assert!(
+        results * 4 >= results + errors,
+        "too few scripts have run to their end"
+    );
 }
 
 /// The reply to a script, without parts that differ between servers.

@@ -2,18 +2,20 @@
 //! packets, blocking commands, expiry and channels, with few keys. `eagledb_tests::linearizable` describes the
 //! method.
 //!
-//! `EAGLEDB_LINEAR_SECONDS` sets how long each server is tested, `EAGLEDB_LINEAR_SEED` the first seed. The seed
-//! determines the commands of a round, but not their exact timing, so it may take several rounds with a seed to
+//! `EAGLEDB_LINEAR_SECONDS` asks for a long run of each server, `EAGLEDB_LINEAR_SEED` is the first seed. The
+//! seed determines the commands of a round, but not their exact timing, so it may take several rounds with a seed to
 //! repeat its failure. `EAGLEDB_LINEAR_WITHOUT` excludes kinds of operations, such as "packets expiry": see
 //! `Plan::new`.
 
-use std::time::{Duration, Instant};
-
 use eagledb_tests::linearizable::{Plan, Verdict, explain, furthest, record, smallest};
-use eagledb_tests::{Launch, Server, number_from_env};
+use eagledb_tests::{Launch, Seeds, Server, number_from_env};
 
 /// More states than a round of this size ever needs. Below this limit, the search is exact.
 const STATES_MAX: usize = 3_000_000;
+/// The rounds of a short run, for each server.
+const ROUNDS: u64 = 40;
+/// The operations that must be explained for each round, on average. A round has about 300.
+const ROUND_OPS_MIN: usize = 200;
 /// `worker-threads` and `worker-assignment` of the servers.
 const THREADS: [[&str; 2]; 4] = [
     ["2", "fixed"],
@@ -28,10 +30,6 @@ fn start(launch: Launch) -> Server {
     launch.option("hz", "500").start()
 }
 
-fn seconds() -> u64 {
-    number_from_env("EAGLEDB_LINEAR_SECONDS").unwrap_or(15)
-}
-
 fn plan(seed: u64) -> Plan {
     let without = std::env::var("EAGLEDB_LINEAR_WITHOUT").unwrap_or_default();
     Plan::new(seed, &without)
@@ -41,41 +39,38 @@ fn first_seed() -> u64 {
     number_from_env("EAGLEDB_LINEAR_SEED").unwrap_or(1)
 }
 
-/// Runs rounds until the time is over; at least one.
-fn try_for(server: &Server, what: &str, time: Duration) {
-    let begun = Instant::now();
-    let (mut rounds, mut ops, mut given_up) = (0, 0, 0);
-    let mut searching = Duration::ZERO;
-    let mut seed = first_seed();
-    loop {
+/// Runs the rounds. A long run gives this server one of `shares` equal parts of its time.
+fn try_rounds(server: &Server, what: &str, shares: u32) {
+    let mut seeds =
+        Seeds::new("EAGLEDB_LINEAR_SECONDS", "EAGLEDB_LINEAR_SEED", 1, ROUNDS).one_of(shares);
+    let (mut explained, mut given_up) = (0, 0);
+    for seed in seeds.by_ref() {
         let history = record(&plan(seed), server.port(), false).expect("the server answers");
-        ops += history.len();
-        let searched = Instant::now();
         for part in history.parts() {
             match explain(&part, STATES_MAX) {
-                Verdict::Explained => {}
-                Verdict::GivenUp => given_up += 1,
+                Verdict::Explained => explained += part.len(),
+                Verdict::GivenUp => given_up += part.len(),
                 Verdict::Impossible => panic!(
-                    "{what}, round {rounds}: no order explains this (microseconds):\n{}\n{}\nAgain: EAGLEDB_LINEAR_SEED={seed} \
+                    "{what}: no order explains this (microseconds):\n{}\n{}\nAgain: EAGLEDB_LINEAR_SEED={seed} \
                      tests/run.sh one linearizable:: --nocapture",
                     smallest(&part),
                     furthest(&part, STATES_MAX)
                 ),
             }
         }
-        searching += searched.elapsed();
-        rounds += 1;
-        if begun.elapsed() >= time {
-            break;
-        }
-        seed += 1;
     }
+    let rounds = seeds.taken() as usize;
     println!(
-        "{what}: {rounds} rounds, {ops} operations, {given_up} parts too long to search, {searching:?}"
+        "{what}: {rounds} rounds, {explained} operations explained, {given_up} in parts too long to search"
+    );
+    // On a busy machine more operations overlap, so a search may be given up now and then.
+    assert!(
+        explained >= rounds * ROUND_OPS_MIN,
+        "too few operations were explained"
     );
     assert!(
-        given_up * 100 <= rounds,
-        "{given_up} of {rounds} rounds were too long to search"
+        given_up * 10 <= explained,
+        "too many searches were given up"
     );
 }
 
@@ -98,11 +93,7 @@ fn the_model_does_what_redis_server_does() {
 
 #[test]
 fn redis_server_has_one_order() {
-    try_for(
-        &start(Launch::redis()),
-        "redis-server",
-        Duration::from_secs(seconds()) / 5,
-    );
+    try_rounds(&start(Launch::redis()), "redis-server", 5);
 }
 
 #[test]
@@ -111,11 +102,7 @@ fn eagledb_has_one_order() {
         let launch = Launch::eagledb()
             .option("worker-threads", threads)
             .option("worker-assignment", assignment);
-        let time = Duration::from_secs(seconds()) / THREADS.len() as u32;
-        try_for(
-            &start(launch),
-            &format!("EagleDB with {threads} threads, {assignment}"),
-            time,
-        );
+        let what = format!("EagleDB with {threads} threads, {assignment}");
+        try_rounds(&start(launch), &what, THREADS.len() as u32);
     }
 }

@@ -297,6 +297,10 @@ fn copy(peer: Peer) {
         tally.seeds += 1;
     }
     println!("{peer:?}: {tally:?}");
+    assert!(
+        tally.facts_compared >= tally.writes / 4,
+        "too few facts were compared"
+    );
 }
 
 #[test]

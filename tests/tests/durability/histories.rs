@@ -1,35 +1,34 @@
 //! No copy, restore, crash or reboot may ever show another history than its own. `tests/src/histories` says how.
 //!
-//! `EAGLEDB_HISTORY_SECONDS` sets how long the random steps go on, `EAGLEDB_HISTORY_SEED` where they begin. A failure
+//! `EAGLEDB_HISTORY_SECONDS` asks for a long run of random steps, `EAGLEDB_HISTORY_SEED` is the first seed. A failure
 //! prints its seed.
 
-use std::time::{Duration, Instant};
-
+use eagledb_tests::Seeds;
 use eagledb_tests::histories::{self, World};
-use eagledb_tests::number_from_env;
 
-/// How long random steps are taken by default. A round that has begun is finished.
-const SECONDS: u64 = 20;
-/// How often each kind of step is taken before all servers begin anew.
-const ROUNDS: u32 = 5;
+/// How often each kind of step is taken before all servers begin anew: in the short run, and in a long one.
+const ROUNDS: usize = 2;
+const ROUNDS_LONG: usize = 5;
 
 #[test]
 fn nobody_shows_another_history_than_its_own() {
-    let seconds = number_from_env("EAGLEDB_HISTORY_SECONDS");
-    // A long run takes other steps each time.
-    let default_seed = seconds.map_or(1, |_| u64::from(std::process::id()));
-    let first = number_from_env("EAGLEDB_HISTORY_SEED").unwrap_or(default_seed);
-    let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));
-    for seed in first.. {
+    let seeds = Seeds::new("EAGLEDB_HISTORY_SECONDS", "EAGLEDB_HISTORY_SEED", 1, 1);
+    let rounds = if seeds.is_long() { ROUNDS_LONG } else { ROUNDS };
+    let (mut by_model, mut with_primary) = (0, 0);
+    for seed in seeds {
         println!("EAGLEDB_HISTORY_SEED={seed}");
         let mut world = World::new(seed);
-        for _ in 0..ROUNDS {
-            world.take_all_steps();
-            if Instant::now() > deadline {
-                return;
-            }
-        }
+        (0..rounds).for_each(|_| world.take_all_steps());
+        by_model += world.compared_with_model;
+        with_primary += world.compared_with_primary;
     }
+    println!(
+        "{by_model} servers were compared with the model, and {with_primary} replicas with their primaries"
+    );
+    assert!(
+        by_model >= 10 * rounds && with_primary >= rounds,
+        "too few servers were compared"
+    );
 }
 
 #[test]

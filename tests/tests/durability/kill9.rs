@@ -45,7 +45,16 @@ fn every_acknowledged_write_survives_kill_9_on_tmpfs() {
 
 /// Kills the server again and again during writes: `rounds` times, unless the environment sets another number.
 fn kill_again_and_again(launch: Launch, rounds: u64) {
-    let seed = from_env("EAGLEDB_SEED", u64::from(std::process::id()));
+    // Only a long run looks for new cases.
+    let is_long = std::env::var_os("EAGLEDB_KILL_ROUNDS").is_some();
+    let seed = from_env(
+        "EAGLEDB_SEED",
+        if is_long {
+            std::process::id().into()
+        } else {
+            1
+        },
+    );
     println!("seed {seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut server = launch.start();

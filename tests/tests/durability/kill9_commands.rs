@@ -4,65 +4,55 @@
 //! `EAGLEDB_KILL9_SECONDS` asks for a longer run; `EAGLEDB_SEED` begins with another sequence.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use eagledb_tests::differential::docs::{self, Documented};
 use eagledb_tests::differential::{Compare, Generator, Step, default_settings, same};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Launch, Reply, Server, number_from_env};
+use eagledb_tests::{Client, Launch, Reply, Seeds, Server};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 
 const STEPS: usize = 2000;
-/// The minimum number of kills if few commands are acknowledged.
-const ROUNDS_MIN: u64 = 20;
-/// The longest time until the kill.
-const RUN_MS_MAX: u64 = 600;
+/// The kills of a short run.
+const KILLS: u64 = 12;
+/// The kill comes after a number of replies in this range, and then up to so many microseconds later.
+const REPLIES: std::ops::Range<usize> = 1..600;
+const DELAY_US_MAX: u64 = 2000;
 /// Times may differ by this much, because the reference runs the commands later than the killed server did.
 const LATER_MS: u64 = 60_000;
 
 #[test]
 fn generated_commands_survive_kill_9() {
-    let seconds = number_from_env("EAGLEDB_KILL9_SECONDS").unwrap_or(12);
-    // A short run always sends the same commands; a long one uses a new seed, to find new cases.
-    let is_long = std::env::var_os("EAGLEDB_KILL9_SECONDS").is_some();
-    let default_seed = if is_long {
-        u64::from(std::process::id()) << 20
-    } else {
-        7000
-    };
-    let first_seed = number_from_env("EAGLEDB_SEED").unwrap_or(default_seed);
+    let mut seeds = Seeds::new("EAGLEDB_KILL9_SECONDS", "EAGLEDB_SEED", 7000, KILLS);
     let mut ours = Launch::eagledb().on_all_threads().start();
-    let theirs = Launch::redis().start();
+    // The reference notices the timeout of a blocked client only `hz` times per second.
+    let theirs = Launch::redis().option("hz", "250").start();
     let table: Arc<[Documented]> = docs::read(&mut theirs.client()).into();
     let pool = ours.pool_path();
-    let (mut seed, mut acknowledged) = (first_seed, 0);
-    let deadline = Instant::now() + Duration::from_secs(seconds);
-    // On a busy machine the time may be over before much has been sent.
-    while Instant::now() < deadline || (acknowledged <= 100 && seed - first_seed < ROUNDS_MIN) {
+    let mut acknowledged = 0;
+    for seed in seeds.by_ref() {
         acknowledged += round(&mut ours, &theirs, &table, seed);
         if let Some(pool) = &pool {
             ours.kill9();
             check_pool(pool);
             ours.start();
         }
-        seed += 1;
     }
-    println!(
-        "{} kills from seed {first_seed}, {acknowledged} commands acknowledged",
-        seed - first_seed
-    );
-    assert!(acknowledged > 100, "only {acknowledged} commands");
+    let (kills, first) = (seeds.taken() as usize, seeds.first());
+    println!("{kills} kills from seed {first}, {acknowledged} commands acknowledged");
+    assert!(acknowledged >= 100 * kills, "only {acknowledged} commands");
 }
 
 /// Kills the server once and checks its data. Returns the number of acknowledged commands.
 fn round(ours: &mut Server, theirs: &Server, table: &Arc<[Documented]>, seed: u64) -> usize {
     let mut rng = SmallRng::seed_from_u64(seed);
     let window = if rng.random_range(0..2) == 0 { 1 } else { 16 };
-    let delay = Duration::from_millis(rng.random_range(1..RUN_MS_MAX));
+    let replies = rng.random_range(REPLIES);
+    let delay = Duration::from_micros(rng.random_range(0..DELAY_US_MAX));
     let steps = steps(seed, table);
     for server in [&*ours, theirs] {
         empty(server);
@@ -71,7 +61,9 @@ fn round(ours: &mut Server, theirs: &Server, table: &Arc<[Documented]>, seed: u6
         // Connect here, so that the connection exists before the kill even if the sender starts late.
         let mut client = ours.client();
         let steps = &steps;
-        let sender = scope.spawn(move || send(&mut client, steps, window));
+        let (tell, told) = mpsc::channel();
+        let sender = scope.spawn(move || send(&mut client, steps, window, &tell));
+        told.iter().take(replies).for_each(drop);
         thread::sleep(delay);
         ours.signal(Signal::KILL);
         sender.join().expect("the sender ends with its connection")
@@ -131,8 +123,8 @@ fn steps(seed: u64, table: &Arc<[Documented]>) -> Vec<Step> {
 }
 
 /// Sends the steps, up to `window` of them before their replies, until the connection breaks. Returns the number of
-/// acknowledged ones.
-fn send(client: &mut Client, steps: &[Step], window: usize) -> usize {
+/// acknowledged ones, and tells of them meanwhile.
+fn send(client: &mut Client, steps: &[Step], window: usize, tell: &mpsc::Sender<()>) -> usize {
     let (mut acknowledged, mut in_flight) = (0, VecDeque::new());
     for step in steps {
         if client.send(&step.args).is_err() {
@@ -145,6 +137,8 @@ fn send(client: &mut Client, steps: &[Step], window: usize) -> usize {
             }
             in_flight.pop_front();
             acknowledged += 1;
+            // Nobody listens after the kill.
+            let _ = tell.send(());
         }
     }
     while in_flight.pop_front().is_some() && receive(client).is_some() {
