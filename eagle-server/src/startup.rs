@@ -24,6 +24,7 @@ const DEFAULTS: &str = "EAGLEDB_DEFAULTS";
 
 /// Entry point of the `eagledb` binary.
 pub fn main() -> ExitCode {
+    command::register_types();
     let args: Vec<OsString> = std::env::args_os().collect();
     let program = args
         .first()

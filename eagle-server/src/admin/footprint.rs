@@ -5,7 +5,8 @@
 
 use super::release::Release;
 use crate::persist::rdb::cursor::Cursor;
-use crate::persist::rdb::reader::Key;
+use crate::persist::rdb::module_value::AnyValue;
+use crate::persist::rdb::reader::AnyKey;
 use crate::persist::rdb::{DecodeError, Value, length, string};
 use eagle_core::text::integer::parse_i64;
 use std::ops::Add;
@@ -38,8 +39,17 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    pub fn of(key: &Key<'_>) -> Footprint {
+    pub fn of(key: &AnyKey<'_>) -> Footprint {
         let value = match &key.value {
+            AnyValue::Redis(value) => Footprint::of_value(value, key.encoded),
+            AnyValue::Module(value) => data(allocated(value.bytes)),
+        };
+        let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);
+        value + data(allocated(key.key.len() as u64)) + structure(KEY_BYTES + expiry)
+    }
+
+    fn of_value(value: &Value<'_>, encoded: &[u8]) -> Footprint {
+        match value {
             Value::String(bytes) => data(allocated(bytes.len() as u64)),
             Value::PackedString(packed) => data(allocated(packed.len())),
             Value::Hash(pairs) | Value::PackedHash(pairs) => {
@@ -84,16 +94,14 @@ impl Footprint {
             Value::Array(array) => table(0, array.lengths().map(|len| len + size_of::<u64>()), 0),
             Value::Stream(image) => {
                 let pendings: usize = image.groups.iter().map(|group| group.pendings.len()).sum();
-                let nodes = stream_nodes(key.encoded).unwrap_or(key.encoded.len() as u64);
+                let nodes = stream_nodes(encoded).unwrap_or(encoded.len() as u64);
                 data(nodes)
                     + structure(
                         TABLE_BYTES * (1 + image.nodes.len() as u64)
                             + pendings as u64 * PENDING_BYTES,
                     )
             }
-        };
-        let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);
-        value + data(allocated(key.key.len() as u64)) + structure(KEY_BYTES + expiry)
+        }
     }
 
     /// The bytes in a server of this release.

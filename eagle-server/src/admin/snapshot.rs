@@ -11,8 +11,10 @@ use crate::cluster::{SLOT_COUNT, SlotSet};
 use crate::persist::load::LoadError;
 use crate::persist::member_expiry;
 use crate::persist::rdb::array::ARRAY;
+use crate::persist::rdb::module_type::ModuleType;
+use crate::persist::rdb::module_value::AnyValue;
 use crate::persist::rdb::read_error::ReadError;
-use crate::persist::rdb::reader::{Reader, Record};
+use crate::persist::rdb::reader::{AnyRecord, Reader};
 use crate::persist::rdb::{Format, Lack, VERSION_TIMED, Value};
 use crate::repl::follow::{AS_VALKEY, Length};
 use eagle_core::store::key_slot;
@@ -37,6 +39,8 @@ pub struct Contents {
     /// The first key that is an array, and the first with fields that expire.
     first_array: Option<Vec<u8>>,
     first_timed_hash: Option<Vec<u8>>,
+    /// The first key of each module type.
+    first_of_modules: Vec<(&'static ModuleType, Vec<u8>)>,
     /// It has streams in a form of Redis 8.6 or later.
     pub has_later_streams: bool,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
@@ -61,9 +65,12 @@ impl Contents {
         let Some(format) = Release::of(info).format() else {
             return Ok(());
         };
-        let (lack, key) = match (&self.first_array, &self.first_timed_hash) {
-            (Some(key), _) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
-            (_, Some(key)) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
+        let mut modules = self.first_of_modules.iter();
+        let module = modules.find_map(|(of, key)| Some((of.lack_of(format)?, key)));
+        let (lack, key) = match (&self.first_array, &self.first_timed_hash, module) {
+            (Some(key), ..) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
+            (_, Some(key), _) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
+            (.., Some(lacking)) => lacking,
             _ => return Ok(()),
         };
         let (product, version) = info.product();
@@ -136,7 +143,7 @@ pub fn survey(
     let mut surveyor = Surveyor::default();
     let mut reader = Reader::begin(&mut input, bytes, true).map_err(explained)?;
     while let Some(is_key) = reader
-        .next(|record| surveyor.take(record, slots))
+        .next_any(|record| surveyor.take(record, slots))
         .map_err(explained)?
     {
         tally.keys.fetch_add(is_key?.into(), Relaxed);
@@ -177,10 +184,10 @@ struct Surveyor {
 
 impl Surveyor {
     /// Returns whether the record is a key that counts.
-    fn take(&mut self, record: Record<'_>, slots: &SlotSet) -> io::Result<bool> {
+    fn take(&mut self, record: AnyRecord<'_>, slots: &SlotSet) -> io::Result<bool> {
         let contents = &mut self.contents;
         match record {
-            Record::Key(key) if slots.contains(key_slot(&key.key)) => {
+            AnyRecord::Key(key) if slots.contains(key_slot(&key.key)) => {
                 contents.keys += 1;
                 contents.last_db = contents.last_db.max(key.db);
                 contents.value_bytes_max = contents.value_bytes_max.max(key.encoded.len() as u64);
@@ -190,27 +197,38 @@ impl Surveyor {
                 let memory = &mut contents.memory[usize::from(key_slot(&key.key))];
                 *memory = *memory + Footprint::of(&key);
                 match &key.value {
-                    Value::Array(_) => {
+                    AnyValue::Module(value) => {
+                        let firsts = &mut contents.first_of_modules;
+                        if !firsts.iter().any(|(of, _)| of.id == value.of.id) {
+                            firsts.push((value.of, key.key.to_vec()));
+                        }
+                    }
+                    AnyValue::Redis(Value::Array(_)) => {
                         contents.first_array.get_or_insert_with(|| key.key.to_vec());
                     }
-                    Value::TimedHash(fields) if fields.iter().any(|(_, _, at)| at.is_some()) => {
+                    AnyValue::Redis(Value::TimedHash(fields))
+                        if fields.iter().any(|(_, _, at)| at.is_some()) =>
+                    {
                         contents
                             .first_timed_hash
                             .get_or_insert_with(|| key.key.to_vec());
                     }
-                    Value::Stream(_) => {
+                    AnyValue::Redis(Value::Stream(_)) => {
                         contents.has_later_streams |=
                             !Format::limited(VERSION_TIMED).knows(key.kind);
                     }
-                    _ => {}
+                    AnyValue::Redis(_) => {}
                 }
-                let is_hash = matches!(key.value, Value::Hash(_) | Value::PackedHash(_));
+                let is_hash = matches!(
+                    key.value,
+                    AnyValue::Redis(Value::Hash(_) | Value::PackedHash(_))
+                );
                 self.last_key = Some((key.key.into_owned(), is_hash));
                 return Ok(true);
             }
-            Record::Key(_) | Record::Empty { .. } => self.last_key = None,
-            Record::Function(code) => contents.functions.push(code.into_owned()),
-            Record::Note(name, member) if *name == *member_expiry::MEMBER => {
+            AnyRecord::Key(_) | AnyRecord::Empty { .. } => self.last_key = None,
+            AnyRecord::Function(code) => contents.functions.push(code.into_owned()),
+            AnyRecord::Note(name, member) if *name == *member_expiry::MEMBER => {
                 match self.last_key.take() {
                     Some((key, true)) => {
                         contents.first_timed_hash.get_or_insert(key);
@@ -222,7 +240,7 @@ impl Surveyor {
                     None => {}
                 }
             }
-            Record::Note(..) => {}
+            AnyRecord::Note(..) => {}
         }
         Ok(false)
     }

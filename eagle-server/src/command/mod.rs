@@ -14,8 +14,9 @@
 //! The gate reads a request once (`request/facts.rs`), and all floors below work with the result. The way of a `GET` is
 //! told in `eagle-server/docs/architecture.md`.
 //!
-//! Two things point up. The table of commands is made of the rows in `family`: `request/table.rs` is the one file that
-//! may import them. And commands start sources, which the node is given as [`SOURCES`].
+//! Two things point up. The tables of commands and of data types are made of the rows and entries in `family`:
+//! `request/table.rs` is the one file that may import them. And commands
+//! start sources, which the node is given as [`SOURCES`].
 
 pub mod family;
 mod gate;
@@ -38,6 +39,7 @@ pub use request::permission::{
     may_read_any_key, note_denial, note_unknown_certificate, script_reason,
 };
 pub use request::table::{Entry, Lookup, Table, is_declared, rename, table};
+pub(crate) use request::types::register as register_types;
 pub use request::{forwarding, spec};
 pub use route::forward::serve_relay;
 pub use run::batch::{Batch, Counted};
@@ -54,3 +56,6 @@ pub mod blocking {
     pub use super::request::blocking::*;
     pub use super::run::serve::serve_posted;
 }
+
+#[cfg(test)]
+mod tests;

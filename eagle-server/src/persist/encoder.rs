@@ -5,8 +5,8 @@ use super::pieces::{Budget, LOCKED};
 use super::rdb::keyspace::write_value_for;
 use super::rdb::piece_writer::{self, Wrote};
 use super::rdb::writer::{self, RdbWriter, Use};
-use super::rdb::{Compression, Format, Lack, LeftOut, array, function};
-use eagle_core::store::{Encoding, KeyInfo, Kind, StoreError, View};
+use super::rdb::{Compression, Format, Lack, LeftOut, function};
+use eagle_core::store::{Encoding, KeyInfo, StoreError, ValueType, View};
 use parking_lot::Mutex;
 use std::io::{self, Write};
 
@@ -98,9 +98,6 @@ impl Encoder {
                 PieceWriter::Requests(requests::PieceWriter::default()),
             ));
         }
-        if entry.kind() == Kind::Array && self.is_left_out(self.format.lack_of(array::ARRAY)) {
-            return Ok(None);
-        }
         let (writer, lack) =
             piece_writer::PieceWriter::begin(view, db, entry, self.format, self.compression)?;
         Ok((!self.is_left_out(lack)).then_some(PieceWriter::Rdb(writer)))
@@ -140,8 +137,9 @@ impl Encoder {
 pub(super) fn has_pieces(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Result<bool, StoreError> {
     Ok(match entry.encoding() {
         _ if !entry.may_be_large() => false,
+        _ if entry.value_type().kind().is_none() => true,
         Encoding::Listpack | Encoding::ListpackEx | Encoding::Intset => false,
-        _ if entry.kind() != Kind::String => true,
+        _ if entry.value_type() != ValueType::STRING => true,
         _ => view.string_len(db, entry.key())?.expect(LOCKED) > WHOLE_STRING_BYTES_MAX,
     })
 }

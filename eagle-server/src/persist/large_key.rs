@@ -67,6 +67,12 @@ impl<'k> LargeValue<'k> {
                 }
                 self.extend_string(view, bytes).map(Ok)
             }
+            Piece::Module(store) => {
+                if is_first {
+                    view.remove(db, key)?;
+                }
+                store(view, db, key).map(Ok)
+            }
             Piece::Stream(piece) => {
                 if is_first {
                     view.set_stream(db, key, &StreamImage::default(), Ttl::Clear)?;

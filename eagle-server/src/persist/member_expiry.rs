@@ -5,7 +5,7 @@
 //! Hash fields can expire here too. Members of other collections cannot, so a file that has such is refused.
 //! Otherwise they would silently stay forever.
 
-use eagle_core::store::{Access, FieldRule, Keyspace, Kind, Worker, key_slot, staged};
+use eagle_core::store::{Access, FieldRule, Keyspace, ValueType, Worker, key_slot, staged};
 use eagle_core::text::integer::parse_u64;
 
 use super::load::{LoadError, Options};
@@ -69,7 +69,7 @@ impl MemberExpiry {
         let mut view = keyspace.view(worker, &guard, Access::Slots(&slots), options.now_ms);
         let is_hash = view
             .find(db, &self.name)
-            .is_some_and(|entry| entry.kind() == Kind::Hash);
+            .is_some_and(|entry| entry.value_type() == ValueType::HASH);
         if !is_hash {
             return Err(LoadError::MemberExpiry {
                 key: self.name.clone(),

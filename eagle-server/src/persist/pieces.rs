@@ -22,7 +22,7 @@ const ELEMENT_BYTES: usize = 32;
 const PAGED_ELEMENT_BYTES: usize = 2 << 10;
 
 /// The work that is left for one piece.
-pub(super) struct Budget {
+pub struct Budget {
     left: usize,
     is_paged: bool,
 }
@@ -44,17 +44,17 @@ impl Budget {
         }
     }
 
-    fn is_spent(&self) -> bool {
+    pub fn is_spent(&self) -> bool {
         self.left == 0
     }
 
     /// Counts an element that is stored next to the one before it.
-    fn spend(&mut self, bytes: usize) {
+    pub fn spend(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(bytes + ELEMENT_BYTES);
     }
 
     /// Counts an element that has a block of its own.
-    fn spend_block(&mut self, bytes: usize) {
+    pub fn spend_block(&mut self, bytes: usize) {
         self.spend(bytes + usize::from(self.is_paged) * PAGED_ELEMENT_BYTES);
     }
 }

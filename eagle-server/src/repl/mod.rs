@@ -19,7 +19,10 @@ pub use feed::{Feed, Start};
 pub use follow::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use history::{History, Identity, random_hex_id, selected_word};
 pub(crate) use omissions::{Account, Omissions};
+#[cfg(test)]
+pub(crate) use recode::Recoder;
 pub use recode::tells_of_slots;
+pub(crate) use recode::{Replacement, Rule, Rules, register_rules};
 pub use replicas::{Membership, Phase, Replica, Replicas};
 pub use source::{Barrier, limit_of};
 pub use sync::{Batch, Job, Member, Syncs, Terms, nameless};

@@ -1,100 +1,114 @@
-//! The replication stream for a replica that cannot take all of it: a Redis or a Valkey.
+//! Rewriting the replication stream for a Redis or Valkey replica that does not know all of its commands.
 //!
-//! Such a replica logs a command that it does not know and goes on, with other data than its primary has; in a
-//! transaction it drops the whole transaction, and with `propagation-error-behavior panic` it ends. So it gets another
-//! request instead. That has exactly the [same length](crate::propagation::filler): every node counts the same offsets,
-//! for WAIT, PSYNC and failover.
+//! Such a replica logs an unknown command and continues, with other data than its primary has. In a transaction it drops
+//! the whole transaction, and with `propagation-error-behavior panic` it exits. So it gets another request instead, of
+//! exactly the [same length](crate::propagation::filler): every node must count the same offsets, for WAIT, PSYNC and
+//! failover.
 //!
 //! | in the stream | a replica that lacks it gets |
 //! |---|---|
-//! | HPEXPIREAT, HPERSIST | nothing; HDEL follows when the field expires |
-//! | HSETEX, HGETDEL | HSET, HDEL |
-//! | RESTORE | the value in a form that it reads; DEL if there is none |
-//! | commands of arrays, XNACK | nothing |
-//! | what Valkey tells its replicas of slots that move | nothing |
+//! | a command of a data type | the result of the [`Rule`] that the type's entry has for the command |
+//! | RESTORE | the value in a form that the replica reads; DEL if there is no such form |
+//! | Valkey's reports on slots that move | nothing |
 //!
-//! A replica that loses something by this is [no full copy](super::omissions).
+//! A replica that loses data in this way is [not a full copy](super::omissions).
 
-use crate::persist::rdb::{Format, Lack, LeftOut, VERSION_MAX, VERSION_VALKEY, convert};
+use crate::persist::rdb::{Format, Lack, LeftOut, VERSION_VALKEY, convert};
 use crate::propagation::filler::{padded_request, stand_in};
 use crate::propagation::{parse_request, request};
+use std::sync::OnceLock;
 
-/// A request has no form of the same length that the replica can take. Only a snapshot brings it further.
+/// A request has no form of the same length that the replica can take. The replica needs a full synchronisation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DoesNotFit;
+pub(crate) struct DoesNotFit;
 
-/// What to do with a request, by its command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
+/// What a replica gets for the requests of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Rule {
+    /// The request as it is.
     Pass,
-    /// With what the replica lacks because of that, if anything.
+    /// Nothing. Has the feature that the replica lacks, if data is lost.
     LeaveOut(Option<Lack>),
-    /// The plain command gets the key, and all that follows `FIELDS count`.
-    Plain(&'static [u8]),
+    /// The request that this function makes of the words. `None` if it cannot make one.
+    Replace(for<'w> fn(&[&'w [u8]]) -> Option<Replacement<'w>>),
+}
+
+/// A request that stands for another one, and is not longer.
+pub(crate) struct Replacement<'w> {
+    pub words: Vec<&'w [u8]>,
+    /// The feature that the replica lacks, if data is lost.
+    pub lack: Option<Lack>,
+}
+
+/// Command names with their rules. Other commands pass.
+pub(crate) type Rules = Vec<(&'static [u8], Rule)>;
+
+static RULES_FOR: OnceLock<fn(Format) -> Rules> = OnceLock::new();
+
+/// Registers the function that gives the rules for a replica that reads a format. Later calls have no effect.
+pub(crate) fn register_rules(rules_for: fn(Format) -> Rules) {
+    RULES_FOR.get_or_init(|| rules_for);
+}
+
+/// How a request is treated, decided by its command name.
+#[derive(Clone, Copy, Debug)]
+enum Treatment {
+    Rule(Rule),
     Restore,
     Cluster,
 }
 
-impl Rule {
-    fn of(name: &[u8], format: Format) -> Rule {
-        let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
-        let (lacks_expiry, is_newest) =
-            (!format.keeps_field_expiry(), format.version == VERSION_MAX);
-        match name.first().map(u8::to_ascii_lowercase) {
-            Some(b'h') if lacks_expiry && is("hpexpireat") => {
-                Rule::LeaveOut(Some(Lack::FieldExpiry))
-            }
-            Some(b'h') if lacks_expiry && is("hpersist") => Rule::LeaveOut(None),
-            Some(b'h') if lacks_expiry && is("hsetex") => Rule::Plain(b"HSET"),
-            Some(b'h') if lacks_expiry && is("hgetdel") => Rule::Plain(b"HDEL"),
-            Some(b'r') if is("restore") || is("restore-asking") => Rule::Restore,
-            // Only the commands of arrays begin like this.
-            Some(b'a') if !is_newest && matches!(name.get(1), Some(b'r' | b'R')) => {
-                Rule::LeaveOut(Some(Lack::ARRAYS))
-            }
-            Some(b'x') if !is_newest && is("xnack") => Rule::LeaveOut(Some(Lack::GivenBack)),
-            Some(b'c') if format.version != VERSION_VALKEY && is("cluster") => Rule::Cluster,
-            _ => Rule::Pass,
-        }
+const PASS: Treatment = Treatment::Rule(Rule::Pass);
+
+impl Treatment {
+    fn is_pass(self) -> bool {
+        matches!(self, Treatment::Rule(Rule::Pass))
     }
 }
 
-fn is_expiry_option(word: &[u8]) -> bool {
-    ["ex", "px", "exat", "pxat"]
-        .iter()
-        .any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
-}
-
-/// Whether a request of a primary only says how far the move of a slot is, and changes no data.
+/// Whether a request of a primary only reports the progress of a slot migration, and changes no data.
 pub fn tells_of_slots(words: &[&[u8]]) -> bool {
     let is = |word: &[u8], other: &str| word.eq_ignore_ascii_case(other.as_bytes());
     matches!(words, [name, sub, ..] if is(name, "cluster") && (is(sub, "setslot") || is(sub, "syncslots")))
 }
 
 /// Rewrites a stream, piece by piece. Only requests that may change are kept in memory as a whole.
-pub(super) struct Recoder {
+pub(crate) struct Recoder {
     format: Format,
+    /// The commands whose requests may change.
+    treated: Vec<(&'static [u8], Treatment)>,
     scanner: Scanner,
-    /// Of the present request; `None` until its name is complete.
-    rule: Option<Rule>,
-    /// What has come of the present request, unless it is passed on.
+    /// The treatment of the current request; `None` until its name is complete.
+    treatment: Option<Treatment>,
+    /// The bytes of the current request so far, unless it is passed on.
     held: Vec<u8>,
     left_out: LeftOut,
 }
 
 impl Recoder {
-    /// For a stream that begins with a request.
+    /// A recoder for a replica that reads `format`. The stream must begin at the start of a request.
     pub fn new(format: Format) -> Recoder {
+        let rules_for = RULES_FOR.get().expect("the types are registered at start");
+        let rules = rules_for(format).into_iter();
+        let mut treated: Vec<_> = rules
+            .map(|(name, rule)| (name, Treatment::Rule(rule)))
+            .collect();
+        treated.push((b"restore", Treatment::Restore));
+        treated.push((b"restore-asking", Treatment::Restore));
+        if format.version != VERSION_VALKEY {
+            treated.push((b"cluster", Treatment::Cluster));
+        }
         Recoder {
             format,
+            treated,
             scanner: Scanner::default(),
-            rule: None,
+            treatment: None,
             held: Vec::new(),
             left_out: LeftOut::default(),
         }
     }
 
-    /// Bytes that were taken, and have no output yet.
+    /// How many bytes of input are held back until their request is complete.
     pub fn held_bytes(&self) -> usize {
         self.held.len()
     }
@@ -104,75 +118,79 @@ impl Recoder {
         &self.left_out
     }
 
-    /// Takes the next bytes of the stream, and appends what the replica gets.
+    /// Takes the next bytes of the stream, and appends the bytes for the replica.
     pub fn recode(&mut self, mut input: &[u8], out: &mut Vec<u8>) -> Result<(), DoesNotFit> {
         while !input.is_empty() {
             let (len, stop) = self.scanner.advance(input);
             let (piece, rest) = input.split_at(len);
             input = rest;
-            match self.rule {
-                Some(Rule::Pass) => out.extend_from_slice(piece),
-                _ => self.held.extend_from_slice(piece),
+            match self.treatment.is_some_and(Treatment::is_pass) {
+                true => out.extend_from_slice(piece),
+                false => self.held.extend_from_slice(piece),
             }
             match stop {
                 Stop::Name(len) => {
                     let end = self.held.len() - 2;
-                    self.decide(Rule::of(&self.held[end - len..end], self.format), out);
+                    self.decide(self.treatment_of(&self.held[end - len..end]), out);
                 }
-                Stop::Lost => self.decide(Rule::Pass, out),
+                Stop::Lost => self.decide(PASS, out),
                 Stop::Elsewhere => {}
             }
             if self.scanner.is_between_requests()
-                && let Some(rule) = self.rule.take()
-                && rule != Rule::Pass
+                && let Some(treatment) = self.treatment.take()
+                && !treatment.is_pass()
             {
                 let bytes = std::mem::take(&mut self.held);
-                self.rewrite(rule, &bytes, out)?;
+                self.rewrite(treatment, &bytes, out)?;
             }
         }
         Ok(())
     }
 
-    fn decide(&mut self, rule: Rule, out: &mut Vec<u8>) {
-        self.rule = Some(rule);
-        if rule == Rule::Pass {
+    fn treatment_of(&self, name: &[u8]) -> Treatment {
+        let mut treated = self.treated.iter();
+        let found = treated.find(|(known, _)| known.eq_ignore_ascii_case(name));
+        found.map_or(PASS, |(_, treatment)| *treatment)
+    }
+
+    fn decide(&mut self, treatment: Treatment, out: &mut Vec<u8>) {
+        self.treatment = Some(treatment);
+        if treatment.is_pass() {
             out.append(&mut self.held);
         }
     }
 
-    /// Appends what stands for the request `bytes`.
-    fn rewrite(&mut self, rule: Rule, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), DoesNotFit> {
+    /// Appends the bytes that the replica gets for the request `bytes`.
+    fn rewrite(
+        &mut self,
+        treatment: Treatment,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), DoesNotFit> {
         let (words, len) = parse_request(bytes).ok_or(DoesNotFit)?;
-        match rule {
-            Rule::LeaveOut(lack) => {
+        match treatment {
+            Treatment::Rule(Rule::LeaveOut(lack)) => {
                 self.note(lack);
                 out.extend(stand_in(len).ok_or(DoesNotFit)?);
             }
-            Rule::Cluster if tells_of_slots(&words) => out.extend(stand_in(len).ok_or(DoesNotFit)?),
-            Rule::Plain(name) => {
-                let is_mark = |at: &usize| words[*at].eq_ignore_ascii_case(b"fields");
-                let mark = (2..words.len() - 1).find(is_mark).ok_or(DoesNotFit)?;
-                // Redis 8.8 may put options after the fields.
-                let count = eagle_core::text::integer::parse_i64(words[mark + 1]);
-                let count = count.and_then(|count| usize::try_from(count).ok());
-                let field_words = if name == b"HSET" { 2 } else { 1 };
-                let fields = count
-                    .and_then(|count| words[mark + 2..].get(..count.checked_mul(field_words)?));
-                let fields = fields.ok_or(DoesNotFit)?;
-                let mut options = words[2..mark]
-                    .iter()
-                    .chain(&words[mark + 2 + fields.len()..]);
-                let sets_expiry = options.any(|word| is_expiry_option(word));
-                self.note(sets_expiry.then_some(Lack::FieldExpiry));
-                let plain = [&[name, words[1]][..], fields].concat();
-                padded_request(out, &plain, len)
+            Treatment::Rule(Rule::Replace(replace)) => {
+                let replacement = replace(&words).ok_or(DoesNotFit)?;
+                self.note(replacement.lack);
+                padded_request(out, &replacement.words, len)
                     .then_some(())
                     .ok_or(DoesNotFit)?;
             }
-            Rule::Restore if words.len() > 3 && !convert::is_readable(words[3], self.format) => {
+            Treatment::Cluster if tells_of_slots(&words) => {
+                out.extend(stand_in(len).ok_or(DoesNotFit)?)
+            }
+            Treatment::Restore
+                if words.len() > 3 && !convert::is_readable(words[3], self.format) =>
+            {
                 self.rewrite_restore(&words, len, out)?;
             }
-            _ => out.extend_from_slice(bytes),
+            Treatment::Rule(Rule::Pass) | Treatment::Cluster | Treatment::Restore => {
+                out.extend_from_slice(bytes)
+            }
         }
         Ok(())
     }
@@ -192,7 +210,7 @@ impl Recoder {
             }
             Err(lack) => {
                 self.note(Some(lack));
-                // The value may replace one that the replica has.
+                // RESTORE may have replaced a value that the replica still has.
                 padded_request(out, &[b"DEL", words[1]], len)
                     .then_some(())
                     .ok_or(DoesNotFit)?;
@@ -211,12 +229,12 @@ impl Recoder {
 /// Finds the names and the ends of requests, wherever the input is cut.
 #[derive(Default)]
 struct Scanner {
-    /// Words of the present request that are not complete yet.
+    /// How many words of the current request are not complete yet.
     words_left: usize,
     is_named: bool,
     /// The number in the line being read; `None` before its first byte.
     number: Option<usize>,
-    /// The length of the present word, and how much of it and of its line end is still to come.
+    /// The length of the current word, and how many bytes of the word and its line end are still to come.
     word_len: usize,
     bytes_left: usize,
     is_lost: bool,
@@ -228,7 +246,7 @@ enum Stop {
     Name(usize),
     /// At the end of a request, or of the input.
     Elsewhere,
-    /// The input is no request, as after PSYNC with an offset inside of one. All of it is passed on as it is.
+    /// The input is not a request, as after PSYNC with an offset inside a request. All further input passes unchanged.
     Lost,
 }
 
@@ -237,7 +255,7 @@ impl Scanner {
         self.words_left == 0 && self.number.is_none() && !self.is_lost
     }
 
-    /// Goes on to the next stop. Returns the number of bytes up to there.
+    /// Scans to the next stop. Returns the number of bytes scanned.
     fn advance(&mut self, input: &[u8]) -> (usize, Stop) {
         let mut at = 0;
         while at < input.len() && !self.is_lost {
@@ -269,7 +287,7 @@ impl Scanner {
         )
     }
 
-    /// Takes a byte of a line with a count or a length; `None` if it cannot be one.
+    /// Takes a byte of a line with a count or a length; `None` if the byte is not valid there.
     fn take_of_line(&mut self, byte: u8) -> Option<()> {
         let is_count = self.words_left == 0;
         self.number = match (self.number, byte) {

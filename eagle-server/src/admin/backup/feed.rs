@@ -12,7 +12,8 @@ use crate::admin::peer::Peer;
 use crate::admin::release::Release;
 use crate::cluster::{SLOT_COUNT, SlotSet};
 use crate::persist::member_expiry;
-use crate::persist::rdb::reader::{Key, Reader, Record};
+use crate::persist::rdb::module_value::AnyValue;
+use crate::persist::rdb::reader::{AnyKey, AnyRecord, Reader};
 use crate::persist::rdb::writer::Use;
 use crate::persist::rdb::{Compression, Format, convert, dump, value};
 use eagle_core::resp::{Protocol, Reply, Writer};
@@ -53,8 +54,8 @@ pub struct Target<'a> {
     db: Option<u64>,
     /// Some batch has selected another database than 0. A batch may go over a new connection, so each selects its own.
     has_selected: bool,
-    /// The type bytes of which a rehearsal has sent a sample.
-    sampled: Vec<u8>,
+    /// The type bytes and module types of which a rehearsal has sent a sample.
+    sampled: Vec<(u8, Option<&'static str>)>,
     batch: Writer,
     /// The requests in the batch.
     batched: Vec<Pending>,
@@ -132,7 +133,7 @@ impl<'a> Target<'a> {
     }
 
     /// The value of `key` as a payload of RESTORE, in a form that this server reads.
-    fn payload(&self, key: &Key<'_>) -> Result<Vec<u8>, Failure> {
+    fn payload(&self, key: &AnyKey<'_>) -> Result<Vec<u8>, Failure> {
         let payload = dump::seal([&[key.kind], key.encoded].concat());
         let Some(format) = self.format.filter(|format| !format.knows(key.kind)) else {
             return Ok(payload);
@@ -149,7 +150,7 @@ impl<'a> Target<'a> {
     }
 
     /// Has the server check that it would take `key`.
-    fn rehearse(&mut self, key: &Key<'_>) -> Result<(), Failure> {
+    fn rehearse(&mut self, key: &AnyKey<'_>) -> Result<(), Failure> {
         let mut empty = Vec::new();
         value::write_string(&mut empty, b"", Compression::Off);
         self.add(
@@ -157,10 +158,14 @@ impl<'a> Target<'a> {
             &[b"RESTORE", &key.key, PAST_MS, &dump::seal(empty), b"ABSTTL"],
             REHEARSED,
         )?;
-        if self.sampled.contains(&key.kind) {
+        let form = match &key.value {
+            AnyValue::Redis(_) => (key.kind, None),
+            AnyValue::Module(value) => (key.kind, Some(value.of.codec.name)),
+        };
+        if self.sampled.contains(&form) {
             return Ok(());
         }
-        self.sampled.push(key.kind);
+        self.sampled.push(form);
         // A server reads no payload for a key that it has, so the sample gets another name in one of its slots.
         let name = |number: u32| [&key.key[..], format!(":rehearsal-{number}").as_bytes()].concat();
         let name = (0..u32::MAX)
@@ -247,7 +252,7 @@ impl<'t, 'a> Feed<'t, 'a> {
             let mut reader = Reader::begin(input, file.contents.bytes, true)
                 .map_err(|error| unreadable(&error))?;
             while let Some(taken) = reader
-                .next(|record| self.take(record, file))
+                .next_any(|record| self.take(record, file))
                 .map_err(|error| unreadable(&error))?
             {
                 taken?;
@@ -263,9 +268,9 @@ impl<'t, 'a> Feed<'t, 'a> {
         Ok(())
     }
 
-    fn take(&mut self, record: Record<'_>, file: &StoredFile) -> Result<(), Failure> {
+    fn take(&mut self, record: AnyRecord<'_>, file: &StoredFile) -> Result<(), Failure> {
         match record {
-            Record::Key(key) => {
+            AnyRecord::Key(key) => {
                 self.last_key = None;
                 if !file.slots.contains(key_slot(&key.key)) {
                     return Ok(());
@@ -278,12 +283,12 @@ impl<'t, 'a> Feed<'t, 'a> {
                 self.sent += 1;
                 self.last_key = Some((key.db, key.key.into_owned()));
             }
-            Record::Empty { .. } => self.last_key = None,
+            AnyRecord::Empty { .. } => self.last_key = None,
             // KeyDB notes the expiry of fields after their hash.
-            Record::Note(name, field) if *name == *member_expiry::MEMBER => {
+            AnyRecord::Note(name, field) if *name == *member_expiry::MEMBER => {
                 self.field = field.into_owned()
             }
-            Record::Note(name, at_ms) if *name == *member_expiry::TIME => {
+            AnyRecord::Note(name, at_ms) if *name == *member_expiry::TIME => {
                 if let Some((db, key)) = &self.last_key {
                     let target = &mut self.targets[self.owners[usize::from(key_slot(key))]];
                     match self.mode {
@@ -301,12 +306,12 @@ impl<'t, 'a> Feed<'t, 'a> {
                     }
                 }
             }
-            Record::Note(..) | Record::Function(_) => {}
+            AnyRecord::Note(..) | AnyRecord::Function(_) => {}
         }
         Ok(())
     }
 
-    fn restore(&mut self, key: &Key<'_>) -> Result<(), Failure> {
+    fn restore(&mut self, key: &AnyKey<'_>) -> Result<(), Failure> {
         let name = &key.key[..];
         let target = &mut self.targets[self.owners[usize::from(key_slot(name))]];
         if self.mode == Mode::Rehearse {

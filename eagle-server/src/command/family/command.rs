@@ -158,7 +158,7 @@ fn filtered(kind: &[u8], value: &[u8]) -> Result<Vec<&'static Entry>, CommandErr
         b"MODULE" => Vec::new(),
         b"ACLCAT" => {
             let is_in = |entry: &&Entry| {
-                let mut names = entry.command.categories().names();
+                let mut names = entry.category_names();
                 names.any(|name| name.as_bytes().eq_ignore_ascii_case(value))
             };
             entries.filter(is_in).collect()

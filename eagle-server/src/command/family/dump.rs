@@ -15,7 +15,8 @@ use crate::config::Config;
 use crate::config::special::EventClasses;
 use crate::node::{Node, unix_ms};
 use crate::persist::rdb::dump::{self, DumpError};
-use crate::persist::rdb::{Compression, DecodeError, Format, VERSION, Value, convert, keyspace};
+use crate::persist::rdb::module_value::AnyValue;
+use crate::persist::rdb::{Compression, DecodeError, Format, VERSION, convert, keyspace};
 use crate::propagation::Stream;
 use bytes::Bytes;
 use eagle_core::resp::Writer;
@@ -214,8 +215,9 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_ok();
     }
     let replaces = cx.view.find(db, key).is_some();
-    keyspace::store_value(&mut cx.view, db, key, &value, expiry)?;
-    if replaces {
+    value.store(&mut cx.view, db, key, expiry)?;
+    // A module value does replace the key by a new one, which the view reports by itself.
+    if replaces && matches!(value, AnyValue::Redis(_)) {
         // In Redis, the key was deleted and created again.
         cx.view.note_readied(db, key);
         cx.notify(EventClasses::NEW_KEY, "new", key);
@@ -238,15 +240,19 @@ const BUSY_KEY: CommandError = CommandError::new("BUSYKEY Target key name alread
 /// The value in a payload. Details of errors are only in the log.
 ///
 /// A payload `from_primary` may have zero in place of its checksum. Redis 8.8 sends those while it moves slots.
-fn read<'p>(node: &Node, payload: &'p [u8], from_primary: bool) -> Result<Value<'p>, CommandError> {
+fn read<'p>(
+    node: &Node,
+    payload: &'p [u8],
+    from_primary: bool,
+) -> Result<AnyValue<'p>, CommandError> {
     let versions = saving::versions(&node.config.load());
     let has_no_checksum = from_primary
         && payload.ends_with(&[0; 8])
         && dump::version(payload).is_some_and(|version| versions.include(version));
     let value = if has_no_checksum || node.forged_payloads.load(Ordering::Relaxed) {
-        dump::read_unchecked(payload)
+        dump::read_any_unchecked(payload)
     } else {
-        dump::read_of(versions, payload)
+        dump::open_of(versions, payload).and_then(|_| dump::read_any_unchecked(payload))
     };
     value.map_err(|error| match error {
         DumpError::VersionOrChecksum => {
@@ -282,7 +288,7 @@ impl Effect {
     fn of(
         node: &Node,
         payload: &[u8],
-        value: &Value<'_>,
+        value: &AnyValue<'_>,
         expiry: Ttl,
         options: &RestoreOptions,
     ) -> Effect {
@@ -292,9 +298,10 @@ impl Effect {
                 Ttl::At(at_ms) if !options.absolute => Some(at_ms.to_string()),
                 _ => None,
             },
-            payload: has_replicas
-                .then(|| convert::with_room(payload, value))
-                .flatten(),
+            payload: match value {
+                AnyValue::Redis(value) if has_replicas => convert::with_room(payload, value),
+                AnyValue::Redis(_) | AnyValue::Module(_) => None,
+            },
         }
     }
 
@@ -382,7 +389,7 @@ impl Restoration {
         view: &mut View<'_>,
         stream: &mut Stream,
         notices: &mut Vec<Notice>,
-        value: &Value<'_>,
+        value: &AnyValue<'_>,
     ) -> Result<(), CommandError> {
         let (db, key, now_ms) = (self.db, &self.words[1][..], unix_ms());
         bulk::check_slot(node, key_slot(key), self.asking)?;
@@ -415,7 +422,7 @@ impl Restoration {
             }
             return Ok(());
         }
-        keyspace::store_value(view, db, key, value, expiry)?;
+        value.store(view, db, key, expiry)?;
         if replaces {
             // In Redis, the key was deleted and created again.
             view.note_readied(db, key);

@@ -166,7 +166,7 @@ fn type_of(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let entry = cx.view.find(cx.db(), args.word()?);
     cx.note_lookup(entry.is_some());
     cx.out
-        .simple(entry.map_or("none", |entry| entry.kind().name()));
+        .simple(entry.map_or("none", |entry| entry.value_type().name()));
     Ok(Flow::Done)
 }
 

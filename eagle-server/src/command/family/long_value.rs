@@ -12,7 +12,7 @@ use crate::config::special::EventClasses;
 use crate::node::Node;
 use crate::propagation::Stream;
 use bytes::Bytes;
-use eagle_core::store::{KeyInfo, Kind, View, Worker, key_slot};
+use eagle_core::store::{KeyInfo, ValueType, View, Worker, key_slot};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(super) fn is_long_to_rename(entry: &KeyInfo<'_>) -> bool {
 
 /// Whether copying `entry`, at `key` in the client's database, takes long.
 pub(super) fn is_long_to_copy(cx: &Context<'_>, key: &[u8], entry: &KeyInfo<'_>) -> bool {
-    if entry.kind() == Kind::String {
+    if entry.value_type() == ValueType::STRING {
         let len = cx.view.string_len(cx.db(), key);
         return len.is_ok_and(|len| len.is_some_and(|len| len > BYTES_MIN));
     }

@@ -12,7 +12,7 @@ use crate::command::request::spec::{
     Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
 };
 use crate::metrics::process;
-use eagle_core::store::{KeyInfo, Kind, Overhead, StreamRef, Usage, View};
+use eagle_core::store::{KeyInfo, Overhead, Usage, View};
 use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
@@ -73,63 +73,11 @@ fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     match cx.view.find(cx.db(), key) {
         Some(entry) => {
             let own = entry.bytes() + cx.view.record_bytes(cx.db(), key);
-            let bytes = own + value_bytes(&cx.view, cx.db(), &entry, samples)?;
+            let bytes = own + cx.view.value_bytes(cx.db(), key, samples).unwrap_or(0);
             cx.reply_integer(bytes as i64)
         }
         None => cx.reply_null(),
     }
-}
-
-/// About how many bytes a large value takes in addition to its entry. Uses the mean of the first `samples` members.
-fn value_bytes(
-    view: &View<'_>,
-    db: u8,
-    entry: &KeyInfo<'_>,
-    samples: usize,
-) -> Result<u64, errors::CommandError> {
-    /// Bytes of an entry in a tree, whose leaves are not all full.
-    const TREE_ENTRY_BYTES: u64 = 21;
-    let key = entry.key();
-    let members = view.member_bytes(db, key, samples);
-    Ok(match entry.kind() {
-        Kind::String => view.string_bytes(db, key)?,
-        Kind::List => view.list(db, key)?.map_or(0, |list| list.bytes()),
-        Kind::Stream => view
-            .stream(db, key)?
-            .map_or(0, |stream| stream_bytes(&stream, samples)),
-        Kind::Array => view.array(db, key)?.map_or(0, |array| array.bytes(samples)),
-        // It is packed into its entry.
-        _ if members == 0 => 0,
-        Kind::Set => members,
-        Kind::Zset => members + TREE_ENTRY_BYTES * view.zset(db, key)?.map_or(0, |zset| zset.len()),
-        Kind::Hash => {
-            members + TREE_ENTRY_BYTES * view.hash(db, key)?.map_or(0, |hash| hash.expiring_len())
-        }
-    })
-}
-
-/// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, and
-/// its groups.
-fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
-    /// Bytes of a node's entry in the tree; of the headers of a stream, a group and a consumer; and of a pending
-    /// entry, which is in two trees.
-    const PLACE_BYTES: u64 = 17;
-    const HEADER_BYTES: u64 = 112;
-    const GROUP_BYTES: u64 = 104;
-    const CONSUMER_BYTES: u64 = 64;
-    const PENDING_BYTES: u64 = 80;
-    let (mut bytes, mut sampled) = (0u64, 0u64);
-    for node in stream.iter_nodes().take(samples) {
-        bytes += node.bytes() + PLACE_BYTES;
-        sampled += 1;
-    }
-    let total = u128::from(bytes) * u128::from(stream.node_count());
-    let nodes = total.checked_div(u128::from(sampled)).unwrap_or(0) as u64;
-    let groups = stream.groups().into_iter().map(|group| {
-        let consumers = group.consumer_count() * CONSUMER_BYTES;
-        group.name().len() as u64 + GROUP_BYTES + consumers + group.pending_len() * PENDING_BYTES
-    });
-    HEADER_BYTES + nodes + groups.sum::<u64>()
 }
 
 /// About how many bytes a key and its value take. Its slot must be locked.
@@ -147,7 +95,7 @@ pub fn key_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Option<u64> {
         let sampled = places.filter_map(|at| Some(list.get(at as i64)?.len() as u64 + 2));
         return Some(sampled.sum::<u64>() * list.len() / SAMPLES as u64);
     }
-    Some(entry.bytes() + value_bytes(view, db, entry, SAMPLES).ok()?)
+    Some(entry.bytes() + view.value_bytes(db, entry.key(), SAMPLES)?)
 }
 
 /// MEMORY STATS -- details of the memory usage.

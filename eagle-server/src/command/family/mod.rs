@@ -1,7 +1,9 @@
 //! The commands, one file or folder per family: the table row, the handler and the tests of a command are in the same
 //! file.
 
+use self::Part::{Commands, Type};
 use crate::command::request::spec::Family;
+use crate::command::request::types::DataType;
 
 mod acl;
 mod array;
@@ -25,6 +27,7 @@ mod keyspace;
 mod latency;
 mod list;
 mod long_value;
+mod members;
 mod memory;
 mod migrate;
 mod module;
@@ -41,6 +44,8 @@ mod sort;
 mod stream;
 mod string;
 mod tracking;
+#[cfg(test)]
+mod trial;
 mod trim_slots;
 mod wait;
 mod within;
@@ -48,44 +53,83 @@ mod zset;
 
 pub use memory::key_bytes;
 
-/// All command families of this server. A command that is not in the list of a family does not exist.
-pub const FAMILIES: &[&Family] = &[
-    &generic::FAMILY,
-    &keyspace::FAMILY,
-    &expire::FAMILY,
-    &string::FAMILY,
-    &bitmap::FAMILY,
-    &hyperloglog::FAMILY,
-    &hash::FAMILY,
-    &stream::FAMILY,
-    &array::FAMILY,
-    &list::FAMILY,
-    &set::FAMILY,
-    &sort::FAMILY,
-    &zset::FAMILY,
-    &geo::FAMILY,
-    &dump::FAMILY,
-    &migrate::FAMILY,
-    &connection::FAMILY,
-    &client::FAMILY,
-    &acl::FAMILY,
-    &config::FAMILY,
-    &command::FAMILY,
-    &cluster::FAMILY,
-    &multi::FAMILY,
-    &pubsub::FAMILY,
-    &replication::FAMILY,
-    &monitor::FAMILY,
-    &info::FAMILY,
-    &latency::FAMILY,
-    &slowlog::FAMILY,
-    &commandlog::FAMILY,
-    &memory::FAMILY,
-    &module::FAMILY,
-    &wait::FAMILY,
-    &debug::FAMILY,
-    &scripting::FAMILY,
-    &persistence::FAMILY,
-    &server::FAMILY,
-    &trim_slots::FAMILY,
+/// All data types and commands of this server. Their order is that of COMMAND, ACL CAT and the rules of ACL GETUSER.
+const TABLE: &[Part] = &[
+    Commands(&generic::FAMILY),
+    Commands(&keyspace::FAMILY),
+    Commands(&expire::FAMILY),
+    Type(&string::TYPE),
+    Commands(&bitmap::FAMILY),
+    Commands(&hyperloglog::FAMILY),
+    Type(&hash::TYPE),
+    Type(&stream::TYPE),
+    Type(&array::TYPE),
+    Type(&list::TYPE),
+    Type(&set::TYPE),
+    Commands(&sort::FAMILY),
+    Type(&zset::TYPE),
+    Commands(&geo::FAMILY),
+    Commands(&dump::FAMILY),
+    Commands(&migrate::FAMILY),
+    Commands(&connection::FAMILY),
+    Commands(&client::FAMILY),
+    Commands(&acl::FAMILY),
+    Commands(&config::FAMILY),
+    Commands(&command::FAMILY),
+    Commands(&cluster::FAMILY),
+    Commands(&multi::FAMILY),
+    Commands(&pubsub::FAMILY),
+    Commands(&replication::FAMILY),
+    Commands(&monitor::FAMILY),
+    Commands(&info::FAMILY),
+    Commands(&latency::FAMILY),
+    Commands(&slowlog::FAMILY),
+    Commands(&commandlog::FAMILY),
+    Commands(&memory::FAMILY),
+    Commands(&module::FAMILY),
+    Commands(&wait::FAMILY),
+    Commands(&debug::FAMILY),
+    Commands(&scripting::FAMILY),
+    Commands(&persistence::FAMILY),
+    Commands(&server::FAMILY),
+    Commands(&trim_slots::FAMILY),
+    #[cfg(test)]
+    Type(&trial::TYPE),
 ];
+
+/// A line of [`TABLE`].
+enum Part {
+    /// A data type, with its commands.
+    Type(&'static DataType),
+    /// Commands that bring no type of their own.
+    Commands(&'static Family),
+}
+
+/// All command families of this server. A command that is not in the list of a family does not exist.
+pub const FAMILIES: &[&Family] = &{
+    let (mut families, mut at) = ([&generic::FAMILY; TABLE.len()], 0);
+    while at < TABLE.len() {
+        families[at] = match TABLE[at] {
+            Type(of) => of.family,
+            Commands(family) => family,
+        };
+        at += 1;
+    }
+    families
+};
+
+/// All data types of this server.
+pub(super) const TYPES: &[&DataType] = {
+    const FOUND: &([&DataType; TABLE.len()], usize) = &{
+        let (mut types, mut count, mut at) = ([&string::TYPE; TABLE.len()], 0, 0);
+        while at < TABLE.len() {
+            if let Type(of) = TABLE[at] {
+                types[count] = of;
+                count += 1;
+            }
+            at += 1;
+        }
+        (types, count)
+    };
+    FOUND.0.split_at(FOUND.1).0
+};

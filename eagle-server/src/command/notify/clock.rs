@@ -5,7 +5,8 @@
 
 use crate::command::request::Request;
 use crate::command::request::context::Context;
-use crate::command::request::spec::{Categories, Command, Flags, KeyFlags, Traits};
+use crate::command::request::spec::{Flags, KeyFlags, Traits};
+use crate::command::request::table::Entry;
 use crate::config::EvictionPolicy;
 use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,22 +41,9 @@ fn counts_uses(policy: EvictionPolicy) -> bool {
     is_lru || policy.is_lfu()
 }
 
-/// Categories of commands that use the values of keys.
-const TYPES: [Categories; 10] = [
-    Categories::STRING,
-    Categories::HASH,
-    Categories::LIST,
-    Categories::SET,
-    Categories::SORTEDSET,
-    Categories::STREAM,
-    Categories::ARRAY,
-    Categories::BITMAP,
-    Categories::HYPERLOGLOG,
-    Categories::GEO,
-];
-
 /// Whether the command counts as an access to its keys. Reading only a key's metadata does not.
-fn is_use(command: &Command) -> bool {
+fn is_use(entry: &Entry) -> bool {
+    let command = entry.command;
     if command.traits.any(Traits::ONLY_LOOKS) {
         return false;
     }
@@ -64,7 +52,7 @@ fn is_use(command: &Command) -> bool {
         .iter()
         .any(|spec| spec.flags.has(KeyFlags::ACCESS));
     let writes = command.flags.has(Flags::WRITE);
-    accesses || writes || TYPES.iter().any(|kind| command.family.has(*kind))
+    accesses || writes || entry.is(Traits::OF_VALUES)
 }
 
 impl Context<'_> {
@@ -79,7 +67,7 @@ impl Context<'_> {
 
     #[inline(never)]
     fn move_clocks(&mut self, request: &Request<'_>) {
-        if !is_use(request.entry.command)
+        if !is_use(request.entry)
             || (self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES))
         {
             return;

@@ -352,6 +352,7 @@ fn every_command_of_7_0_15_is_there() {
     let ours: BTreeSet<String> = table()
         .entries()
         .iter()
+        .filter(|entry| !entry.is_of_module())
         .map(|entry| entry.full_name.clone())
         .collect();
     let (mut theirs, mut missing) = (BTreeSet::new(), Vec::new());

@@ -17,9 +17,8 @@ pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry, manners: &Mann
     out.integer(first);
     out.integer(last);
     out.integer(step);
-    let categories: Vec<String> = command
-        .categories()
-        .names()
+    let categories: Vec<String> = entry
+        .category_names()
         .map(|name| format!("@{name}"))
         .collect();
     write_set(out, categories.iter().map(String::as_str));

@@ -231,7 +231,7 @@ mod tests {
         let mut rows: Vec<(&str, &str)> = table()
             .entries()
             .iter()
-            .filter(|entry| entry.subcommands.is_empty())
+            .filter(|entry| entry.subcommands.is_empty() && !entry.is_of_module())
             .map(|entry| (entry.full_name.as_str(), word(entry.command.forwarding())))
             .collect();
         rows.sort_unstable();

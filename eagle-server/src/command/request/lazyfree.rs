@@ -5,7 +5,8 @@
 //! FLUSHDB ASYNC and FLUSHALL ASYNC. The same is counted here.
 
 use super::context::Context;
-use eagle_core::store::{Encoding, Kind};
+use super::types;
+use eagle_core::store::KeyInfo;
 
 /// Redis frees a value of up to this many allocations at once.
 const EFFORT_MIN: u64 = 64;
@@ -23,39 +24,17 @@ impl Context<'_> {
 
     /// About how many allocations Redis would need for the value.
     pub fn free_effort(&self, key: &[u8]) -> u64 {
-        /// List elements that share an allocation.
-        const LIST_NODE: u64 = 128;
-        let (view, db) = (&self.view, self.db());
-        let Some(entry) = view.peek(db, key) else {
-            return 0;
-        };
-        let len = match entry.encoding() {
-            Encoding::Int
-            | Encoding::Embstr
-            | Encoding::Raw
-            | Encoding::Chunked
-            | Encoding::Listpack
-            | Encoding::ListpackEx
-            | Encoding::Intset => return 1,
-            Encoding::Hashtable if entry.kind() == Kind::Set => {
-                view.set(db, key).map(|set| set.map(|set| set.len()))
-            }
-            Encoding::Hashtable | Encoding::HashtableEx => {
-                view.hash(db, key).map(|hash| hash.map(|hash| hash.len()))
-            }
-            Encoding::Skiplist => view.zset(db, key).map(|zset| zset.map(|zset| zset.len())),
-            Encoding::Quicklist => view
-                .list(db, key)
-                .map(|list| list.map(|list| list.len() / LIST_NODE)),
-            Encoding::Sparse => view
-                .array(db, key)
-                .map(|array| array.map(|array| array.count())),
-            Encoding::Stream => {
-                let per_node = self.config.encoding.stream_node_max_entries.max(1);
-                view.stream(db, key)
-                    .map(|stream| stream.map(|stream| stream.len() / per_node))
-            }
-        };
-        len.ok().flatten().unwrap_or(1)
+        let entry = self.view.peek(self.db(), key);
+        entry.map_or(0, |entry| (types::of(&entry).free_effort)(self, &entry))
+    }
+
+    /// The effort of a value in which every `per_allocation` elements share an allocation.
+    pub(in crate::command) fn effort_by_length(
+        &self,
+        entry: &KeyInfo<'_>,
+        per_allocation: u64,
+    ) -> u64 {
+        let len = self.view.value_len(self.db(), entry.key());
+        len.map_or(1, |len| len / per_allocation)
     }
 }

@@ -27,6 +27,7 @@ pub mod spec;
 pub(in crate::command) mod syntax;
 pub(in crate::command) mod table;
 mod traits;
+pub(in crate::command) mod types;
 
 #[cfg(test)]
 mod conformance;

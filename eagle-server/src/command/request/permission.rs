@@ -9,8 +9,9 @@ use super::context::Context;
 use super::databases;
 use super::errors::{self, CommandError};
 use super::keys;
-use super::spec::{Categories, Flags, KeyFlags};
+use super::spec::{Flags, KeyFlags};
 use super::table::{self, Entry};
+use super::types;
 use crate::acl::{
     AccessRequest, Catalogue, ChannelUse, CommandRow, Denial, DenialContext, Identity, KeyUse,
     LogEntry, Reason,
@@ -30,7 +31,7 @@ pub fn catalogue() -> &'static Catalogue {
             let container = rows.len();
             rows.push(CommandRow {
                 name: command.name,
-                categories: command.categories().0,
+                categories: types::categories_of(command.name, command).0,
                 parent: None,
                 is_open: command.flags.has(Flags::NO_AUTH),
             });
@@ -38,13 +39,13 @@ pub fn catalogue() -> &'static Catalogue {
                 rows.push(CommandRow {
                     // Leaks once per process.
                     name: format!("{}|{}", command.name, sub.name).leak(),
-                    categories: sub.categories().0,
+                    categories: types::categories_of(command.name, sub).0,
                     parent: Some(container),
                     is_open: sub.flags.has(Flags::NO_AUTH),
                 });
             }
         }
-        Catalogue::new(Categories::NAMES, rows)
+        Catalogue::new(types::category_names(), rows)
     })
 }
 

@@ -3,7 +3,7 @@
 use super::args::Args;
 use super::errors::{self, CommandError};
 use crate::config::Manners;
-use eagle_core::store::{KeyInfo, Kind, View, key_slot};
+use eagle_core::store::{KeyInfo, ValueType, View, key_slot};
 use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
 
@@ -146,7 +146,7 @@ impl<'a> ScanOptions<'a> {
         if !self.matches(entry.key()) {
             return;
         }
-        let kind = entry.kind().name().as_bytes();
+        let kind = entry.value_type().name().as_bytes();
         let is_wanted = self
             .kind
             .is_none_or(|wanted| kind.eq_ignore_ascii_case(wanted));
@@ -166,10 +166,7 @@ impl<'a> ScanOptions<'a> {
 
 /// Refuses a name that is not that of a type.
 pub fn check_kind(kind: &[u8]) -> Result<(), CommandError> {
-    if Kind::ALL
-        .iter()
-        .any(|known| kind.eq_ignore_ascii_case(known.name().as_bytes()))
-    {
+    if ValueType::all().any(|known| kind.eq_ignore_ascii_case(known.name().as_bytes())) {
         return Ok(());
     }
     Err(CommandError::quoting(&[

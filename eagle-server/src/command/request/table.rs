@@ -4,11 +4,14 @@
 //! handlers in the rows read the table: scripts call commands, and COMMAND describes them.
 
 use super::names::Names;
-use super::spec::{BeginSearch, Command, FindKeys, Flags, KeyFlags, KeySpec, Traits};
+use super::spec::{BeginSearch, Categories, Command, FindKeys, Flags, KeyFlags, KeySpec, Traits};
+use super::types;
 use crate::command::family::FAMILIES;
 use crate::session::Queued;
 use hashbrown::HashMap;
 use std::sync::OnceLock;
+
+pub(in crate::command) use crate::command::family::TYPES;
 
 /// A command in the table.
 #[derive(Debug)]
@@ -53,6 +56,12 @@ fn only_key(command: &Command) -> Option<usize> {
     }
 }
 
+/// All ACL categories of the command or subcommand with this full name.
+fn categories_of(full_name: &str, command: &Command) -> Categories {
+    let container = full_name.split('|').next().unwrap_or_default();
+    types::categories_of(container, command)
+}
+
 /// The traits that follow from the rest of a row.
 fn implied_traits(command: &Command) -> Traits {
     let has = |flag| command.flags.has(flag);
@@ -64,7 +73,33 @@ fn implied_traits(command: &Command) -> Traits {
     }
 }
 
+/// [`Traits::OF_VALUES`] for a row that is in the category of a data type, or of the commands on top of one.
+fn trait_of_values(categories: Categories) -> Traits {
+    let on_top = [Categories::BITMAP, Categories::HYPERLOGLOG, Categories::GEO];
+    let mut of_values = TYPES.iter().map(|of| of.category_bit()).chain(on_top);
+    match of_values.any(|category| categories.has(category)) {
+        true => Traits::OF_VALUES,
+        false => Traits::NONE,
+    }
+}
+
 impl Entry {
+    /// The names of all its ACL categories, without the `@`.
+    pub(in crate::command) fn category_names(&self) -> impl Iterator<Item = &'static str> {
+        let categories = categories_of(&self.full_name, self.command);
+        let names = types::category_names().iter().zip(0..);
+        names.filter_map(move |(name, bit)| categories.has(Categories(1 << bit)).then_some(*name))
+    }
+
+    /// Whether the command belongs to a data type that Redis has in a module.
+    #[cfg(test)]
+    pub(super) fn is_of_module(&self) -> bool {
+        let container = self.full_name.split('|').next().unwrap_or_default();
+        TYPES
+            .iter()
+            .any(|of| of.id.kind().is_none() && of.has_command(container))
+    }
+
     /// Words that name the command: 1, or 2 for a subcommand.
     pub fn name_words(&self) -> usize {
         1 + usize::from(self.parent.is_some())
@@ -188,6 +223,8 @@ impl Table {
     ) -> usize {
         let id = self.entries.len();
         let inherited = parent.map_or(Traits::NONE, |id| self.entries[id].command.traits);
+        let implied =
+            implied_traits(command).with(trait_of_values(categories_of(&full_name, command)));
         self.entries.push(Entry {
             id,
             command,
@@ -195,7 +232,7 @@ impl Table {
             parent,
             subcommands: Vec::new(),
             only_key: only_key(command),
-            traits: command.traits.with(inherited).with(implied_traits(command)),
+            traits: command.traits.with(inherited).with(implied),
         });
         id
     }
@@ -208,6 +245,16 @@ impl Table {
     /// Commands without their subcommands.
     pub fn top_level(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.parent.is_none())
+    }
+
+    /// The names under which commands may be in the replication stream: the present names, and then the declared ones.
+    pub(super) fn written_names(&self) -> impl Iterator<Item = (&[u8], &'static Command)> {
+        let declared = self
+            .declared
+            .iter()
+            .filter(|(name, _)| !self.by_name.contains_key(*name));
+        let names = self.by_name.iter().chain(declared);
+        names.map(|(name, id)| (&**name, self.entries[*id].command))
     }
 
     /// The top-level command called `name`, in any case.

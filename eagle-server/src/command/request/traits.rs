@@ -60,6 +60,8 @@ impl Traits {
     /// Is no access to its key, although its key spec says so for ACL (TTL).
     pub const ONLY_LOOKS: Traits = Traits(1 << 21);
 
+    /// Works on the values of a data type. No row says it: it follows from the ACL categories.
+    pub(in crate::command) const OF_VALUES: Traits = Traits(1 << 29);
     /// May change the keyspace, by itself or by a script. No row says it: it follows from the flags.
     pub const MAY_WRITE: Traits = Traits(1 << 30);
     /// Calls a function of a library with variables. No row says it: it is found out for each request.

@@ -76,7 +76,8 @@ fn serve_key(
 ) -> ServeOutcome {
     let thread = batch.thread;
     let node = &*thread.node;
-    // What the key held when last looked at, and the place of the last waiter that was dealt with.
+    // The type of the key at the last look, and the place of the last waiter that was dealt with. No client can wait for
+    // an extended type, so such a key counts as missing.
     let mut found: Option<Option<Kind>> = None;
     let mut after = 0;
     while let Some(waiter) = node.blocked.next(db, key, after, found) {
@@ -98,7 +99,9 @@ fn serve_key(
         let mut worker = thread.worker.borrow_mut();
         let (keyspace, guard) = (&node.keyspace, batch.guard);
         let view = keyspace.view_with(section.lend(), &mut worker, guard, now_ms, SLOTS_WAIT_MAX);
-        let holds = view.find(db, key).map(|entry| entry.kind());
+        let holds = view
+            .find(db, key)
+            .and_then(|entry| entry.value_type().kind());
         if !waiter.is_concerned_by(holds) {
             let has_ended = holds.is_none() && view.met_expired();
             drop(view);
@@ -131,7 +134,12 @@ fn serve_key(
         let ((served, left), deferred) =
             in_context(batch, &mut session, &mut out, task.entry, view, |cx| {
                 let served = run_task(cx, task, &words, key);
-                (served, cx.view.find(db, key).map(|entry| entry.kind()))
+                (
+                    served,
+                    cx.view
+                        .find(db, key)
+                        .and_then(|entry| entry.value_type().kind()),
+                )
             });
         // Its slots were locked, so its events are sent.
         debug_assert!(deferred.is_none());

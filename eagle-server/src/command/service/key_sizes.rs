@@ -3,10 +3,11 @@
 //! A count in steps is of no single instant: a key that changes meanwhile has its old or its new size, and one in a
 //! table that grows meanwhile may be counted twice.
 
+use crate::command::request::types;
 use crate::metrics::key_sizes::{Counts, add};
 use crate::node::{Node, unix_ms};
 use eagle_core::pmem::try_reading;
-use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View, Worker};
+use eagle_core::store::{Access, KeyInfo, SLOTS, View, Worker};
 use std::time::{Duration, Instant};
 
 /// How long one step of a count may take. The keyspace thread makes `hz` steps a second.
@@ -16,26 +17,12 @@ const KEYS_PER_LOCK: usize = 128;
 
 /// Counts the key of `entry`, whose slot is locked.
 fn count(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, counts: &mut Counts) {
-    let key = entry.key();
-    let (kind, size) = match entry.kind() {
-        Kind::String => (0, view.string_len(db, key)),
-        Kind::List => (
-            1,
-            view.list(db, key).map(|list| list.map(|list| list.len())),
-        ),
-        Kind::Set => (2, view.set(db, key).map(|set| set.map(|set| set.len()))),
-        Kind::Zset => (
-            3,
-            view.zset(db, key).map(|zset| zset.map(|zset| zset.len())),
-        ),
-        Kind::Hash => (
-            4,
-            view.hash(db, key).map(|hash| hash.map(|hash| hash.len())),
-        ),
-        _ => return,
-    };
-    if let Ok(Some(size)) = size {
-        add(counts, db, kind, size);
+    let histogram = types::of(entry).histogram;
+    let mut names = types::histogram_names().iter();
+    if let Some(position) = names.position(|name| Some(*name) == histogram)
+        && let Some(len) = view.value_len(db, entry.key())
+    {
+        add(counts, db, position, len);
     }
 }
 

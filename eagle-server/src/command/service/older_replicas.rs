@@ -1,12 +1,13 @@
 //! Replicas of another version: finding out what one lacks that continues with unknown data, and reconnecting those whose
 //! version the operator has corrected.
 
+use crate::command::request::table::TYPES;
+use crate::command::request::types;
 use crate::config::Config;
 use crate::node::Node;
-use crate::persist::rdb::array::ARRAY;
 use crate::persist::rdb::{Format, Lack};
 use crate::repl::{Account, Omissions, Replica, limit_of};
-use eagle_core::store::{Access, KeyInfo, Kind, SLOTS, View};
+use eagle_core::store::{Access, KeyInfo, SLOTS, View};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -66,7 +67,7 @@ pub(crate) fn resume(node: &Arc<Node>, replica: &Arc<Replica>, earlier: Option<&
 /// The keys that a reader of `format` cannot hold. `None` if the replica has left meanwhile.
 fn search(node: &Node, replica: &Replica, format: Format) -> Option<Omissions> {
     let mut found = Omissions::default();
-    if format.knows(ARRAY) {
+    if TYPES.iter().all(|of| (of.followers.lack)(format).is_none()) {
         // This version has everything.
         return Some(found);
     }
@@ -100,12 +101,6 @@ fn search(node: &Node, replica: &Replica, format: Format) -> Option<Omissions> {
 }
 
 fn lack_of(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, format: Format) -> Option<Lack> {
-    match entry.kind() {
-        Kind::Array => format.lack_of(ARRAY),
-        Kind::Hash if !format.keeps_field_expiry() => {
-            let hash = view.hash(db, entry.key()).ok()??;
-            (hash.expiring_len() > 0).then_some(Lack::FieldExpiry)
-        }
-        _ => None,
-    }
+    let followers = &types::of(entry).followers;
+    (followers.lack)(format).filter(|_| (followers.is_affected)(view, db, entry.key()))
 }

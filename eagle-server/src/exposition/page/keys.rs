@@ -8,7 +8,7 @@ use crate::clock::unix_ms;
 use crate::command::family::key_bytes;
 use crate::metrics::tap::KeyName;
 use crate::node::Node;
-use eagle_core::store::{Access, DATABASES_MAX, Encoding, KeyInfo, Kind, SlotHeld, View};
+use eagle_core::store::{Access, DATABASES_MAX, Encoding, KeyInfo, SlotHeld, ValueType, View};
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -33,7 +33,7 @@ const REST: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(super) struct LargeKey {
     pub name: KeyName,
-    pub kind: Kind,
+    pub kind: ValueType,
     pub bytes: u64,
     /// When its slot may be locked to measure it again.
     due: Instant,
@@ -43,7 +43,7 @@ impl LargeKey {
     fn new(db: u8, entry: &KeyInfo<'_>, bytes: u64, due: Instant) -> LargeKey {
         LargeKey {
             name: KeyName::new(db, entry.key()),
-            kind: entry.kind(),
+            kind: entry.value_type(),
             bytes,
             due,
         }
@@ -212,6 +212,8 @@ impl Survey {
 fn needs_lock(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
     use Encoding::{Embstr, Int, Intset, Listpack, ListpackEx, Raw};
     match entry.encoding() {
+        // The encoding of an extended type does not tell.
+        _ if entry.value_type().kind().is_none() => entry.may_be_large(),
         Int | Embstr | Listpack | ListpackEx | Intset => false,
         // A string in chunks calls itself raw too.
         Raw => matches!(view.string_len(db, entry.key()), Ok(Some(len)) if len > entry.bytes()),

@@ -1,8 +1,9 @@
-//! A base made of requests (`aof-use-rdb-preamble no`).
+//! Writing keys as the requests that create them: for a base file with `aof-use-rdb-preamble no`, and for slot migration.
 
 use crate::persist::pieces::{
     Budget, Element, LOCKED, Position, StreamPart, StreamPosition, copy_string,
 };
+use crate::persist::rdb::module_type::{ModuleType, Rewrite};
 use crate::propagation::request;
 use eagle_core::store::{
     GroupRef, HashField, KeyInfo, Kind, Pending, StoreError, StreamId, StreamRef, View,
@@ -42,18 +43,20 @@ pub fn write_key(
         string_bytes_max: u64::MAX,
         ..PieceWriter::default()
     };
-    writer
-        .piece(out, view, db, entry, &mut Budget::unlimited())
-        .map(drop)
+    while !writer.piece(out, view, db, entry, &mut Budget::unlimited())? {}
+    Ok(())
 }
 
 /// Writes the requests that create a key, piece by piece.
 pub(in crate::persist) struct PieceWriter {
     position: Position,
     stream: StreamPosition,
-    /// The bytes of a string that are written, and the most to put into one request.
+    /// How many bytes of a string were written.
     string_bytes: u64,
+    /// The most bytes of a string to put into one request.
     string_bytes_max: u64,
+    /// The position in a value of a module type, from its first piece on.
+    module: Option<Rewrite>,
 }
 
 impl Default for PieceWriter {
@@ -63,6 +66,7 @@ impl Default for PieceWriter {
             stream: StreamPosition::default(),
             string_bytes: 0,
             string_bytes_max: STRING_BYTES_MAX,
+            module: None,
         }
     }
 }
@@ -78,14 +82,44 @@ impl PieceWriter {
         budget: &mut Budget,
     ) -> Result<bool, StoreError> {
         let key = entry.key();
+        let is_last = match ModuleType::of(entry)? {
+            Some(of) => {
+                let rewrite = self.module.get_or_insert_with(of.codec.rewrite);
+                rewrite(out, view, db, key, budget)?
+            }
+            None => self.redis_piece(out, view, db, entry, budget)?,
+        };
+        if let Some(at_ms) = entry.ttl_at().filter(|_| is_last) {
+            request(out, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+        }
+        Ok(is_last)
+    }
+
+    /// Appends the next piece of a value of one of Redis's own types. Returns whether it was the last one.
+    fn redis_piece(
+        &mut self,
+        out: &mut Vec<u8>,
+        view: &View<'_>,
+        db: u8,
+        entry: &KeyInfo<'_>,
+        budget: &mut Budget,
+    ) -> Result<bool, StoreError> {
+        let key = entry.key();
         let mut elements =
             |verb| write_elements(out, verb, &mut self.position, view, db, entry, budget);
-        let is_last = match entry.kind() {
+        Ok(match entry.kind() {
             Kind::List => elements(b"RPUSH")?,
             Kind::Set => elements(b"SADD")?,
             Kind::Zset => elements(b"ZADD")?,
             Kind::Hash => elements(b"HMSET")?,
-            Kind::Array => elements(b"ARMSET")?,
+            Kind::Array => {
+                let is_last = elements(b"ARMSET")?;
+                let next = view.array(db, key)?.expect(LOCKED).next_index();
+                if is_last && next > 0 {
+                    request(out, &[b"ARSEEK", key, next.to_string().as_bytes()]);
+                }
+                is_last
+            }
             Kind::String => self.string_piece(out, view, db, key)?,
             Kind::Stream => {
                 let stream = view.stream(db, key)?.expect(LOCKED);
@@ -97,20 +131,7 @@ impl PieceWriter {
                     write_stream_part(out, key, &stream, part);
                 })
             }
-        };
-        if !is_last {
-            return Ok(false);
-        }
-        if entry.kind() == Kind::Array {
-            let next = view.array(db, key)?.expect(LOCKED).next_index();
-            if next > 0 {
-                request(out, &[b"ARSEEK", key, next.to_string().as_bytes()]);
-            }
-        }
-        if let Some(at_ms) = entry.ttl_at() {
-            request(out, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
-        }
-        Ok(true)
+        })
     }
 
     fn string_piece(
@@ -160,7 +181,7 @@ fn write_elements(
     Ok(is_last)
 }
 
-/// Appends the request that lets a field expire, if it does.
+/// Appends the request that sets the expiry of a field, if the field has one.
 fn write_field_expiry(out: &mut Vec<u8>, key: &[u8], field: HashField<'_>) {
     if let Some(at_ms) = field.ttl_at {
         let at_ms = at_ms.to_string();
@@ -183,7 +204,7 @@ pub(crate) struct Many<'o> {
     out: &'o mut Vec<u8>,
     verb: &'static [u8],
     key: &'o [u8],
-    /// The arguments of the next request, concatenated, and where each ends.
+    /// The arguments of the next request, concatenated, and the offset at which each ends.
     bytes: Vec<u8>,
     ends: Vec<usize>,
     count: usize,
@@ -234,7 +255,7 @@ pub(crate) fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
-/// Appends the requests for all that a stream has besides its entries.
+/// Appends the requests that restore a stream's IDs, counters and consumer groups.
 pub(crate) fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     StreamPosition::after_nodes().visit(stream, &mut Budget::unlimited(), |part| {
         write_stream_part(out, key, stream, part);

@@ -20,12 +20,22 @@ pub struct Converted {
 
 /// Whether a server that reads `format` takes the payload as it is.
 pub fn is_readable(payload: &[u8], format: Format) -> bool {
-    dump::version(payload).is_none_or(|version| format.reads(version) && format.knows(payload[0]))
+    let lacks_module =
+        dump::module_value_in(payload).is_some_and(|(of, _)| of.lack_of(format).is_some());
+    !lacks_module
+        && dump::version(payload)
+            .is_none_or(|version| format.reads(version) && format.knows(payload[0]))
 }
 
 /// The value of a payload for a server that reads `format`. The checksum is not looked at.
 pub fn convert(payload: &[u8], format: Format) -> Result<Converted, Lack> {
     let body = &payload[..payload.len().saturating_sub(TRAILER_BYTES)];
+    if let Some((of, value)) = dump::module_value_in(body) {
+        let (value, lack) = (value.to_vec(), None);
+        return of
+            .lack_of(format)
+            .map_or(Ok(Converted { value, lack }), Err);
+    }
     let mut cursor = Cursor::new(body);
     let kind = dump::read_kind(&mut cursor).map_err(|_| Lack::of(0))?;
     let (mut out, mut lack) = (Vec::new(), None);

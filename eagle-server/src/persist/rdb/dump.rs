@@ -1,13 +1,15 @@
 //! The format of DUMP and RESTORE: one value, without key and expiry, with a version and a checksum.
 //!
 //! ```text
-//! type byte . value . u16 format version . u64 CRC-64 of all before      little endian
+//! type byte . value . u16 format version . u64 CRC-64 of these          little endian
 //! ```
 
 use std::fmt;
 
 use super::cursor::Cursor;
 use super::format::version_of;
+use super::module_type::ModuleType;
+use super::module_value::{self, AnyValue, ModuleValue};
 use super::value::Value;
 use super::{DecodeError, Format, VERSION, VERSION_VALKEY, Versions, crc64, length, module};
 
@@ -42,34 +44,61 @@ pub fn read(payload: &[u8]) -> Result<Value<'_>, DumpError> {
     read_of(Versions::Known, payload)
 }
 
-/// The same for a payload of one of these versions.
+/// Like [`read`], for a payload of one of `versions`.
 pub fn read_of(versions: Versions, payload: &[u8]) -> Result<Value<'_>, DumpError> {
     open_of(versions, payload)?;
     read_unchecked(payload)
 }
 
-/// The same without looking at the checksum, for tests with forged payloads.
+/// Like [`read`], but ignores the checksum.
 ///
 /// Decodes like Redis: bytes after the value are ignored, and a value that is too short continues into the trailer.
 pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {
     let version = version(payload).ok_or(DumpError::VersionOrChecksum)?;
     let mut cursor = Cursor::new(payload);
     let kind = read_kind(&mut cursor).map_err(DumpError::Value)?;
-    // Refuse types that a server of the payload's version would not know. Versions below that of 7.0.15 count as that
-    // one, and Valkey's later ones as its first.
+    // Refuse types that a server of the payload's version would not know. Older versions count as that of Redis 7.0,
+    // and Valkey's later versions count as that of Valkey 9.
     if !Format::limited(version.clamp(VERSION, VERSION_VALKEY)).knows(kind) {
         return Err(DumpError::Value(DecodeError::UnsupportedType(kind)));
     }
     Value::read_as(kind, &mut cursor).map_err(DumpError::Value)
 }
 
+/// Like [`read_unchecked`], but also decodes the values of registered module types.
+#[doc(hidden)]
+pub fn read_any_unchecked(payload: &[u8]) -> Result<AnyValue<'_>, DumpError> {
+    match module_value_in(payload) {
+        Some((_, value)) => ModuleValue::read(&mut Cursor::new(&value[1..]))
+            .map(AnyValue::Module)
+            .map_err(DumpError::Value),
+        None => read_unchecked(payload).map(AnyValue::Redis),
+    }
+}
+
+/// If the value in a payload is of a registered module type: that type, and the payload from the type byte on.
+#[doc(hidden)]
+pub fn module_value_in(payload: &[u8]) -> Option<(&'static ModuleType, &[u8])> {
+    let mut cursor = Cursor::new(payload);
+    if read_type_byte(&mut cursor) != Ok(module::VALUE) {
+        return None;
+    }
+    let value = &payload[payload.len() - cursor.remaining() - 1..];
+    let (of, _) = module_value::read_id(&mut cursor).ok()?;
+    Some((of, value))
+}
+
+/// Reads the type byte of a payload, after any metadata of its key.
+fn read_type_byte(cursor: &mut Cursor<'_>) -> Result<u8, DecodeError> {
+    match cursor.byte()? {
+        module::KEY_META => module::skip_key_meta(cursor).and_then(|()| cursor.byte()),
+        kind => Ok(kind),
+    }
+}
+
 /// Reads a payload up to its type byte. Fails for data of modules.
 pub fn read_kind(cursor: &mut Cursor<'_>) -> Result<u8, DecodeError> {
-    let mut kind = cursor.byte()?;
-    if kind == module::KEY_META {
-        module::skip_key_meta(cursor)?;
-        kind = cursor.byte()?;
-    }
+    let kind = read_type_byte(cursor)?;
     if module::TYPES.contains(&kind) {
         return Err(DecodeError::Module(length::read_number(cursor)?));
     }
@@ -104,7 +133,7 @@ pub fn seal(out: Vec<u8>) -> Vec<u8> {
     seal_for(out, Format::whole(VERSION))
 }
 
-/// The same with the version of `format`, unless that lacks the type.
+/// Like [`seal`], but with the version of `format` if that version has the type.
 pub fn seal_for(mut out: Vec<u8>, format: Format) -> Vec<u8> {
     let version = match out.first() {
         Some(&kind) if !format.knows(kind) => version_of(kind),
@@ -121,7 +150,7 @@ pub fn open(payload: &[u8]) -> Result<&[u8], DumpError> {
     open_of(Versions::Known, payload)
 }
 
-/// The same for a payload of one of these versions.
+/// Like [`open`], for a payload of one of `versions`.
 pub fn open_of(versions: Versions, payload: &[u8]) -> Result<&[u8], DumpError> {
     let envelope = payload
         .split_last_chunk()

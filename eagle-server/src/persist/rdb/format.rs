@@ -1,13 +1,13 @@
-//! What the reader of a file, a payload or a replication stream can take.
+//! RDB versions: which types the reader of a file, a payload or a replication stream knows.
 //!
-//! | version | readers | what came with it |
+//! | version | readers | new in this version |
 //! |---|---|---|
 //! | 10 | Redis 7.0 | |
 //! | 11 | Redis 7.2, Valkey 7.2 to 8.1 | packed sets, the active time of consumers |
 //! | 12 | Redis 7.4 to 8.4 | hashes with expiring fields |
 //! | 13 | Redis 8.6 | idempotent producers of streams, metadata of keys |
 //! | 14 | Redis 8.8 | entries given back by XNACK, arrays |
-//! | 80 | Valkey 9 | hashes with expiring fields, in another form; it has nothing of 12 to 79 |
+//! | 80 | Valkey 9 | hashes with expiring fields, in another form; none of the features of 12 to 79 |
 
 use super::array::ARRAY;
 use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY};
@@ -19,8 +19,8 @@ use super::{VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY}
 pub struct Format {
     /// The RDB version.
     pub version: u16,
-    /// The reader knows nothing but this version, so what has no form in it is left out. Otherwise such a value is
-    /// written in the form of a version that has it.
+    /// The reader knows no later version, so data that this version cannot express is left out. If false, such data is
+    /// written in the form of a later version.
     pub is_limit: bool,
 }
 
@@ -41,7 +41,7 @@ impl Format {
         }
     }
 
-    /// Whether a server of this version reads what has the version `other`.
+    /// Whether a server of this version reads files and payloads of version `other`.
     pub fn reads(self, other: u16) -> bool {
         match self.version {
             VERSION_VALKEY => other <= VERSION_ACTIVE || other == VERSION_VALKEY,
@@ -59,7 +59,7 @@ impl Format {
         !self.is_limit || self.version >= VERSION_TIMED
     }
 
-    /// Why a value with this type byte must be left out, if it must.
+    /// The reason to leave out a value with this type byte; `None` if it can be written.
     pub fn lack_of(self, kind: u8) -> Option<Lack> {
         (self.is_limit && !self.knows(kind)).then(|| Lack::of(kind))
     }
@@ -72,7 +72,7 @@ impl Format {
         }
     }
 
-    /// The note (AUX field) by which a server of this version says that it wrote a file, and its value.
+    /// The name and value of the AUX field that identifies a server of this version as the writer of a file.
     pub fn author(self) -> (&'static str, &'static str) {
         match self.version {
             VERSION_VALKEY => ("valkey-ver", "9.1.2"),
@@ -84,7 +84,7 @@ impl Format {
     }
 }
 
-/// The first version that has a type byte, where that still matters.
+/// The first version that has this type byte, but at least [`VERSION`].
 pub(super) fn version_of(kind: u8) -> u16 {
     match kind {
         SET_LISTPACK | STREAM_3 => VERSION_ACTIVE,
@@ -99,9 +99,9 @@ pub(super) fn version_of(kind: u8) -> u16 {
 /// Which versions are read (directive `rdb-version-check`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {
-    /// Those of both families that existed when this was written.
+    /// The versions of Redis up to [`VERSION_MAX`], and [`VERSION_VALKEY`].
     Known,
-    /// Later ones too, as long as they have only known types and records.
+    /// Later versions too, as long as the data has only known types and records.
     Any,
 }
 
@@ -111,10 +111,10 @@ impl Versions {
     }
 }
 
-/// Something that a reader has no form for.
+/// A feature that a reader does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lack {
-    /// The hash can be sent without it.
+    /// The expiry of hash fields. The hash can be sent without it.
     FieldExpiry,
     /// The state that XNACK gives a pending entry. The stream can be sent without it.
     GivenBack,
@@ -125,7 +125,7 @@ pub enum Lack {
 impl Lack {
     pub const ARRAYS: Lack = Lack::Type("arrays");
 
-    /// What a reader lacks that does not know this type byte, and has no other form for the value.
+    /// The feature that a reader lacks if it knows neither this type byte nor another form of the value.
     pub(super) fn of(kind: u8) -> Lack {
         match kind {
             HASH_TIMED | HASH_LISTPACK_TIMED | HASH_TIMED_VALKEY => Lack::FieldExpiry,
@@ -143,7 +143,7 @@ impl Lack {
     }
 }
 
-/// What was left out of a snapshot or a stream for replicas.
+/// The record of the keys and writes that were left out of a snapshot or a replication stream.
 #[derive(Debug, Default)]
 pub struct LeftOut {
     lacks: Vec<Lack>,
@@ -160,7 +160,7 @@ impl LeftOut {
         &self.lacks
     }
 
-    /// Writes a line to the log, unless the same was left out before.
+    /// Counts a key or write that was left out. Each lack is logged the first time.
     pub fn note(&mut self, lack: Lack, format: Format) {
         self.count += 1;
         if self.lacks.contains(&lack) {

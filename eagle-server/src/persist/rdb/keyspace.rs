@@ -13,10 +13,11 @@ use itoa::Buffer;
 use super::array;
 use super::list;
 use super::list::NodeLimits;
+use super::module_type::ModuleType;
 use super::string::Compression;
 use super::value::{self, FieldValue, HashForm, Value};
 use super::zset::Scored;
-use super::{Format, Lack, VERSION_ACTIVE, timed_hash};
+use super::{Format, Lack, VERSION_ACTIVE, module_value, timed_hash};
 
 /// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. Nothing is left out, and the
 /// type byte is the oldest one that allows this.
@@ -31,7 +32,8 @@ pub fn write_value(
     write_value_for(out, view, db, entry, format, compression).map(drop)
 }
 
-/// The same for a reader of `format`. Returns what that reader lacks; after [`Lack::Type`] it must not get the value.
+/// Like [`write_value`], for a reader of `format`. Returns the feature that this reader lacks, if any. If that is a
+/// [`Lack::Type`], the value must not be sent to the reader.
 pub fn write_value_for(
     out: &mut Vec<u8>,
     view: &View<'_>,
@@ -46,6 +48,10 @@ pub fn write_value_for(
         _ => HashForm::Table,
     };
     let (key, start, mut lack) = (entry.key(), out.len(), None);
+    if let Some(of) = ModuleType::of(entry)? {
+        module_value::write(out, of, view, (db, key), compression)?;
+        return Ok(of.lack_of(format));
+    }
     match entry.kind() {
         Kind::String => {
             let wrote = view.with_string(db, key, |string| match string.text() {
@@ -122,12 +128,12 @@ fn make_room(out: &mut Vec<u8>, count: usize, lens: impl Iterator<Item = usize>)
     if count >= FEW {
         let sampled: usize = lens.take(SAMPLES).map(|len| len + OVERHEAD_BYTES).sum();
         let bytes = (sampled / SAMPLES).saturating_mul(count).min(BYTES_MAX);
-        // If this fails, the buffer grows later.
+        // If the reservation fails, the buffer grows later.
         let _ = out.try_reserve(bytes);
     }
 }
 
-/// Stores a decoded value at `key`, replacing whatever it holds.
+/// Stores a decoded value at `key`, replacing whatever the key holds.
 pub fn store_value(
     view: &mut View<'_>,
     db: u8,

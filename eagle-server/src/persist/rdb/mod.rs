@@ -1,12 +1,13 @@
-//! RDB encodings as pure functions over byte slices: all versions of Redis up to 8.8 and of Valkey up to 9 are read,
-//! and `format` says which one is written for whom.
+//! RDB encodings as pure functions over byte slices. All versions of Redis up to 8.8 and of Valkey up to 9 are read.
+//! `format` says which version is written for which reader.
 //!
 //! Layers, lowest first: `cursor` (bounded reading), `length`, `lzf`, `packed_string`, `string`, `double`
 //! (primitives), `listpack`, `ziplist`, `zipmap`, `intset` (packed blobs inside strings), `value` (a whole value
-//! after its type byte), `dump` (the format of DUMP and RESTORE), `convert` (from one version to another). Beside them,
-//! `keyspace` encodes keys and stores
-//! decoded values, `writer` and `reader` handle whole files, and `piece_writer`, `piece_reader` and `stream_reader`
-//! the large values in them.
+//! after its type byte), `dump` (the format of DUMP and RESTORE), `convert` (from one version to another).
+//!
+//! `keyspace` encodes keys and stores decoded values. `writer` and `reader` handle whole files, and `piece_writer`,
+//! `piece_reader` and `stream_reader` handle the large values in them. `module_type`, `module_fields` and `module_value`
+//! serve the data types that Redis has in modules.
 
 pub mod array;
 pub mod convert;
@@ -26,6 +27,12 @@ pub mod list;
 pub mod listpack;
 pub mod lzf;
 mod module;
+#[doc(hidden)]
+pub mod module_fields;
+#[doc(hidden)]
+pub mod module_type;
+#[doc(hidden)]
+pub mod module_value;
 mod older_stream;
 pub mod packed_string;
 pub(super) mod piece_reader;
@@ -59,5 +66,5 @@ pub const VERSION_TIMED: u16 = 12;
 /// The newest version of Redis that is known, that of 8.8.
 pub const VERSION_MAX: u16 = 14;
 
-/// The version of Valkey 9. It is version 11 and a type of its own for hashes with expiring fields.
+/// The version of Valkey 9. It is version 11, plus a type byte of its own for hashes with expiring fields.
 pub const VERSION_VALKEY: u16 = 80;

@@ -1,4 +1,5 @@
-//! Data of modules, which EagleDB does not have. They are recognised, so that they can be refused by name.
+//! The records of modules. Except for the values of [registered](super::module_type) types, they are only recognised,
+//! so that they can be refused by name.
 //!
 //! ```text
 //! 6, 7   a value: ID of its type, tagged values
@@ -11,10 +12,13 @@
 //! ```
 
 use super::cursor::Cursor;
-use super::{DecodeError, length, string};
+use super::module_fields::Field;
+use super::{DecodeError, length};
 
 /// The type bytes of values.
-pub(super) const TYPES: [u8; 2] = [6, 7];
+pub(super) const TYPES: [u8; 2] = [6, VALUE];
+/// The type byte of values whose fields have tags. Only previews of Redis 4.0 wrote the other one.
+pub(super) const VALUE: u8 = 7;
 /// Data outside the keys.
 pub(super) const AUX: u8 = 247;
 /// What modules have attached to the next key. Valkey has another record with this number.
@@ -26,6 +30,17 @@ const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxy
 pub(super) fn name(id: u64) -> String {
     let letter = |place: u32| char::from(LETTERS[(id >> (10 + 6 * place)) as usize % 64]);
     (0..9).rev().map(letter).collect()
+}
+
+/// The version in the ID of a type.
+pub(super) fn version(id: u64) -> u16 {
+    (id % 1024) as u16
+}
+
+/// The ID of a type. Panics if the name has a character that an ID cannot hold.
+pub(super) fn id(name: &str, version: u16) -> u64 {
+    let code = |letter| memchr::memchr(letter, LETTERS).expect("a letter of type names") as u64;
+    name.bytes().fold(0, |id, letter| id << 6 | code(letter)) << 10 | u64::from(version)
 }
 
 /// What users call the type with this name, in brackets after a space; empty if that is not known.
@@ -80,14 +95,6 @@ pub(super) fn skip_empty_aux(cursor: &mut Cursor<'_>) -> Result<(), DecodeError>
 }
 
 fn skip_tagged(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
-    loop {
-        match length::read_plain(cursor)? {
-            0 => return Ok(()),
-            1 | 2 => length::read_number(cursor).map(drop)?,
-            3 => cursor.take(4).map(drop)?,
-            4 => cursor.take(8).map(drop)?,
-            5 => string::read(cursor).map(drop)?,
-            _ => return Err(DecodeError::Corrupt("value of a module without a tag")),
-        }
-    }
+    while Field::read(cursor)? != Field::End {}
+    Ok(())
 }

@@ -10,6 +10,7 @@ use super::cursor::Cursor;
 use super::length::{self, Length};
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2};
 use super::lzf::{self, DISTANCE_MAX, STEP_BYTES_MAX, Step};
+use super::module_fields::{Field, LoadFault, Source, StorePiece};
 use super::read_error::ReadError;
 use super::reader::Reader;
 use super::stream_reader::{self, StreamPiece};
@@ -17,7 +18,7 @@ use super::timed_hash::{self, HASH_TIMED, HASH_TIMED_VALKEY};
 use super::value::{
     self, HASH, SET, STREAM, STREAM_2, STREAM_3, STREAM_4, STREAM_5, STRING, ZSET, ZSET_TEXT,
 };
-use super::{DecodeError, Value, double, string, zset};
+use super::{DecodeError, Value, double, module, module_value, string, zset};
 
 /// About how much memory a piece takes.
 const PIECE_BYTES: usize = 256 << 10;
@@ -35,6 +36,8 @@ pub(in crate::persist) enum Piece<'p> {
     /// The next elements of a list, set, hash, sorted set or array.
     Elements(Value<'p>),
     Stream(StreamPiece<'p>),
+    /// The function that stores the next piece of a module value.
+    Module(StorePiece<'p>),
 }
 
 /// A value of this type is read in pieces if it is longer than this, in the file or decompressed. `None` if it is always
@@ -65,6 +68,7 @@ pub(in crate::persist) fn read<R: Read, E: From<ReadError>>(
     };
     match kind {
         STRING => pieces.string(),
+        module::VALUE => pieces.module_value(),
         STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => {
             stream_reader::read(&mut pieces, kind)
         }
@@ -222,6 +226,23 @@ impl<R: Read, E: From<ReadError>> Pieces<'_, R, E> {
         )
     }
 
+    fn module_value(&mut self) -> Result<(), E> {
+        let (of, version) = self.reader.part(module_value::read_id)?;
+        let mut source = InFile {
+            pieces: self,
+            error: None,
+        };
+        let loaded = module_value::load(of, version, &mut source);
+        match source.error {
+            Some(error) => Err(error),
+            None => loaded.map_err(|fault| {
+                self.reader
+                    .damaged(module_value::decode_error(fault))
+                    .into()
+            }),
+        }
+    }
+
     fn string(&mut self) -> Result<(), E> {
         let mut left = match self.reader.part(length::read)? {
             Length::Plain(len) => len,
@@ -257,6 +278,33 @@ impl<R: Read, E: From<ReadError>> Pieces<'_, R, E> {
             true => Ok(()),
             false => Err(self.reader.damaged(lzf::TOO_SHORT).into()),
         }
+    }
+}
+
+/// The fields of a module value in a file.
+struct InFile<'p, 'r, R, E> {
+    pieces: &'p mut Pieces<'r, R, E>,
+    /// The error that has stopped the loading. The type's `load` function only gets a placeholder for it.
+    error: Option<E>,
+}
+
+impl<R, E> InFile<'_, '_, R, E> {
+    fn stop(&mut self, error: E) -> LoadFault {
+        self.error = Some(error);
+        LoadFault::Decode(DecodeError::Incomplete)
+    }
+}
+
+impl<R: Read, E: From<ReadError>> Source for InFile<'_, '_, R, E> {
+    fn field(&mut self) -> Result<Field<'_>, LoadFault> {
+        let read = |cursor: &mut Cursor<'_>| Field::read(cursor).map(Field::into_owned);
+        let field = self.pieces.reader.part(read);
+        field.map_err(|error| self.stop(error.into()))
+    }
+
+    fn store(&mut self, piece: StorePiece<'_>) -> Result<(), LoadFault> {
+        let given = self.pieces.give(Piece::Module(piece));
+        given.map_err(|error| self.stop(error))
     }
 }
 

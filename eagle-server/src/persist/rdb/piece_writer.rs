@@ -7,9 +7,13 @@ use eagle_core::store::{KeyInfo, Kind, StoreError, View};
 
 use super::array::{self, ARRAY};
 use super::list::{LIST_QUICKLIST_2, NodeLimits, NodeWriter};
+use super::module_fields::FieldWriter;
+use super::module_type::{ModuleType, Save};
 use super::timed_hash::{self, AT_MS_MAX, HASH_TIMED, HASH_TIMED_VALKEY};
 use super::value::{self, HASH, SET, STRING, ZSET};
-use super::{Compression, Format, Lack, VERSION_VALKEY, double, length, lzf, stream, string};
+use super::{
+    Compression, Format, Lack, VERSION_VALKEY, double, length, lzf, module, stream, string,
+};
 use crate::persist::pieces::{
     Budget, Element, LOCKED, Position, StreamPosition, copy_string, string_piece,
 };
@@ -54,6 +58,7 @@ enum Body {
         position: Position,
         first_expiry: u64,
     },
+    Module(Save),
 }
 
 struct StringBody {
@@ -74,6 +79,16 @@ impl PieceWriter {
         compression: Compression,
     ) -> Result<(PieceWriter, Option<Lack>), StoreError> {
         let (key, mut head, mut lack) = (entry.key(), Vec::new(), None);
+        if let Some(of) = ModuleType::of(entry)? {
+            length::write(&mut head, of.module_id());
+            let writer = PieceWriter {
+                kind: module::VALUE,
+                head,
+                body: Body::Module((of.codec.save)()),
+                compression,
+            };
+            return Ok((writer, of.lack_of(format)));
+        }
         let elements = |first_expiry| Body::Elements {
             position: Position::descending(),
             first_expiry,
@@ -169,6 +184,14 @@ impl PieceWriter {
             } => position.visit(view, db, entry, budget, |element| {
                 write_element(out, kind, element, *first_expiry, compression);
             })?,
+            Body::Module(save) => {
+                let mut fields = FieldWriter::new(out, compression);
+                let is_last = save(&mut fields, view, db, entry.key(), budget)?;
+                if is_last {
+                    fields.end();
+                }
+                is_last
+            }
         };
         Ok(is_last.into())
     }
@@ -186,7 +209,9 @@ impl PieceWriter {
                 None => length::write(out, body.len),
             },
             Body::List(_, writer) => length::write(out, writer.nodes),
-            Body::Stream(..) | Body::Elements { .. } => out.extend_from_slice(&self.head),
+            Body::Stream(..) | Body::Elements { .. } | Body::Module(_) => {
+                out.extend_from_slice(&self.head)
+            }
         }
     }
 }

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::io::Read;
 
 use super::cursor::{Cursor, TOO_LARGE};
+use super::module_type::ModuleType;
+use super::module_value::{AnyValue, ModuleValue};
 use super::read_error::{self, FileAuthor, ReadError};
 use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
@@ -23,7 +25,7 @@ const SLOT_INFO: u8 = 244;
 /// In Valkey's versions: slots that the node was importing. Redis has another record with this number.
 const SLOT_IMPORT: u8 = 243;
 
-/// The least to read at once.
+/// The fewest bytes to read at once.
 const WINDOW_BYTES: usize = 256 << 10;
 
 /// The records of a file, in order.
@@ -56,7 +58,65 @@ pub struct Key<'a> {
     pub encoded: &'a [u8],
 }
 
-/// A key whose value is too large to be read at once. The value comes next in the file.
+/// Like [`Record`], but a key may be of a registered module type.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum AnyRecord<'a> {
+    Note(Cow<'a, [u8]>, Cow<'a, [u8]>),
+    Function(Cow<'a, [u8]>),
+    Key(AnyKey<'a>),
+    Empty { db: u64, key: Cow<'a, [u8]> },
+}
+
+/// Like [`Key`], but the value may be of a registered module type.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct AnyKey<'a> {
+    pub db: u64,
+    pub key: Cow<'a, [u8]>,
+    pub expires_at_ms: Option<u64>,
+    pub last_use: Use,
+    pub value: AnyValue<'a>,
+    pub kind: u8,
+    pub encoded: &'a [u8],
+}
+
+impl<'a> AnyRecord<'a> {
+    /// Converts a record that was not read with [`Mode::Any`], and so has no module value.
+    #[inline]
+    fn into_record(self) -> Record<'a> {
+        match self {
+            AnyRecord::Note(name, value) => Record::Note(name, value),
+            AnyRecord::Function(code) => Record::Function(code),
+            AnyRecord::Empty { db, key } => Record::Empty { db, key },
+            AnyRecord::Key(any) => Record::Key(Key {
+                db: any.db,
+                key: any.key,
+                expires_at_ms: any.expires_at_ms,
+                last_use: any.last_use,
+                value: match any.value {
+                    AnyValue::Redis(value) => value,
+                    AnyValue::Module(_) => unreachable!("this mode decodes no module values"),
+                },
+                kind: any.kind,
+                encoded: any.encoded,
+            }),
+        }
+    }
+}
+
+/// Which values the reader decodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// All values of Redis's own types. Module values are refused.
+    Redis,
+    /// All values, also those of registered module types.
+    Any,
+    /// Small values of Redis's own types. The reader stops before large values and those of registered module types.
+    Small,
+}
+
+/// A key whose value is read in pieces: a large value, or a module value. The value comes next in the file.
 pub(in crate::persist) struct LargeKey {
     pub db: u64,
     pub key: Vec<u8>,
@@ -67,9 +127,9 @@ pub(in crate::persist) struct LargeKey {
     pub kind: u8,
 }
 
-/// What comes next in a file.
+/// The result of reading on in a file.
 pub(in crate::persist) enum Next<T> {
-    /// A record, as the caller has taken it.
+    /// The result of the caller's function for a record.
     Taken(T),
     Large(LargeKey),
     End,
@@ -98,7 +158,7 @@ impl<R: Read> Reader<R> {
         Reader::begin_of(Versions::Known, input, bytes, is_checked)
     }
 
-    /// The same for a file of one of these versions.
+    /// Like [`Reader::begin`], for a file of one of `versions`.
     pub fn begin_of(
         versions: Versions,
         input: R,
@@ -144,36 +204,54 @@ impl<R: Read> Reader<R> {
 
     /// Passes the next record to `take`. `None` after the last one, if the checksum is right.
     pub fn next<T>(&mut self, take: impl FnOnce(Record<'_>) -> T) -> Result<Option<T>, ReadError> {
-        Ok(match self.next_of(false, take)? {
+        self.next_whole(Mode::Redis, |record| take(record.into_record()))
+    }
+
+    /// Like [`Reader::next`], but also decodes the values of registered module types.
+    #[doc(hidden)]
+    pub fn next_any<T>(
+        &mut self,
+        take: impl FnOnce(AnyRecord<'_>) -> T,
+    ) -> Result<Option<T>, ReadError> {
+        self.next_whole(Mode::Any, take)
+    }
+
+    fn next_whole<T>(
+        &mut self,
+        mode: Mode,
+        take: impl FnOnce(AnyRecord<'_>) -> T,
+    ) -> Result<Option<T>, ReadError> {
+        Ok(match self.next_of(mode, take)? {
             Next::Taken(taken) => Some(taken),
             Next::End => None,
             Next::Large(_) => unreachable!("all values are read whole"),
         })
     }
 
-    /// Like [`Reader::next`], but stops before a large value. The caller must then read that with [`piece_reader::read`].
+    /// Like [`Reader::next`], but stops before the value of a [`LargeKey`]. The caller must then read the value with
+    /// [`piece_reader::read`].
     pub(in crate::persist) fn next_small<T>(
         &mut self,
         take: impl FnOnce(Record<'_>) -> T,
     ) -> Result<Next<T>, ReadError> {
-        self.next_of(true, take)
+        self.next_of(Mode::Small, |record| take(record.into_record()))
     }
 
     fn next_of<T>(
         &mut self,
-        has_pieces: bool,
-        take: impl FnOnce(Record<'_>) -> T,
+        mode: Mode,
+        take: impl FnOnce(AnyRecord<'_>) -> T,
     ) -> Result<Next<T>, ReadError> {
         loop {
             let bytes = &self.window[self.passed..];
             let mut cursor = Cursor::partial(bytes, self.behind);
             let mut db = self.db;
-            let parsed = parse(&mut cursor, &mut db, self.version, has_pieces);
+            let parsed = parse(&mut cursor, &mut db, self.version, mode);
             let len = bytes.len() - cursor.remaining();
             let at = self.window_at + self.passed as u64;
             match parsed {
                 Ok(Parsed::Record(record)) => {
-                    if let Record::Note(note, value) = &record {
+                    if let AnyRecord::Note(note, value) = &record {
                         self.writer.learn(note, value);
                     }
                     let taken = take(record);
@@ -282,7 +360,7 @@ impl<R: Read> Reader<R> {
         self.passed += len;
     }
 
-    /// Reads more: as much as the window already holds unused, so that a long record is parsed only a few times.
+    /// Reads more of the file. The unused part of the window at least doubles, so a long record is parsed only a few times.
     fn fill(&mut self) -> Result<(), ReadError> {
         self.window.drain(..self.passed);
         self.window_at += self.passed as u64;
@@ -295,7 +373,7 @@ impl<R: Read> Reader<R> {
             .take(wanted)
             .read_to_end(&mut self.window)
             .map_err(ReadError::Io)?;
-        // If the file shrinks meanwhile, it ends where it ends now.
+        // A short read means that the file has shrunk, and ends here.
         self.behind = if read as u64 == wanted {
             self.behind - wanted
         } else {
@@ -306,7 +384,7 @@ impl<R: Read> Reader<R> {
 }
 
 enum Parsed<'a> {
-    Record(Record<'a>),
+    Record(AnyRecord<'a>),
     Large(LargeKey),
     /// A record that can be ignored.
     Hint,
@@ -321,7 +399,7 @@ fn parse<'a>(
     cursor: &mut Cursor<'a>,
     db: &mut u64,
     version: u32,
-    has_pieces: bool,
+    mode: Mode,
 ) -> Result<Parsed<'a>, DecodeError> {
     let (mut expires_at_ms, mut last_use) = (None, Use::Unknown);
     let is_of_valkey = version >= VERSION_VALKEY.into();
@@ -365,12 +443,12 @@ fn parse<'a>(
                 let (name, value) = (string::read(cursor)?, string::read(cursor)?);
                 // KeyDB writes a note for each key, after its expiry.
                 if expires_at_ms.is_none() && last_use == Use::Unknown {
-                    return Ok(Parsed::Record(Record::Note(name, value)));
+                    return Ok(Parsed::Record(AnyRecord::Note(name, value)));
                 }
             }
             function::OPCODE => {
                 *cursor = behind_opcode;
-                return Ok(Parsed::Record(Record::Function(string::read(cursor)?)));
+                return Ok(Parsed::Record(AnyRecord::Function(string::read(cursor)?)));
             }
             function::OPCODE_OLD => {
                 return Ok(Parsed::Function(
@@ -393,11 +471,11 @@ fn parse<'a>(
                 *cursor = behind_opcode;
                 return Ok(Parsed::End);
             }
-            // Trial versions of Redis 7.4 have used that number for another form.
+            // Release candidates of Redis 7.4 used this type byte for another form.
             HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode)),
             kind => {
                 *cursor = behind_opcode;
-                return parse_key(cursor, kind, *db, expires_at_ms, last_use, has_pieces);
+                return parse_key(cursor, kind, *db, expires_at_ms, last_use, mode);
             }
         }
     }
@@ -407,40 +485,49 @@ fn parse<'a>(
 pub(crate) const IMPORT_NOTE: &[u8] = b"slot-import";
 
 /// Reads the name of an import, and its ranges of slots.
-fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<Record<'a>, DecodeError> {
+fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<AnyRecord<'a>, DecodeError> {
     let mut value = string::read(cursor)?.into_owned();
     value.push(b' ');
     for _ in 0..length::read_count(cursor, 2)? {
         let (first, last) = (length::read_plain(cursor)?, length::read_plain(cursor)?);
         value.extend_from_slice(format!("{first}-{last}+").as_bytes());
     }
-    Ok(Record::Note(IMPORT_NOTE.into(), value.into()))
+    Ok(AnyRecord::Note(IMPORT_NOTE.into(), value.into()))
 }
 
-/// Reads a key and its value, which follow the type byte `kind`. With `has_pieces`, stops before a large value.
+/// Reads a key and its value, which follow the type byte `kind`.
 fn parse_key<'a>(
     cursor: &mut Cursor<'a>,
     kind: u8,
     db: u64,
     expires_at_ms: Option<u64>,
     last_use: Use,
-    has_pieces: bool,
+    mode: Mode,
 ) -> Result<Parsed<'a>, DecodeError> {
     let key = string::read(cursor)?;
-    if module::TYPES.contains(&kind) {
-        return Ok(Parsed::Module(length::read_plain(cursor)?, Some(key)));
-    }
     let mut at_value = cursor.clone();
-    let whole_bytes_max = piece_reader::whole_bytes_max(kind).filter(|_| has_pieces);
+    let whole_bytes_max = piece_reader::whole_bytes_max(kind).filter(|_| mode == Mode::Small);
     if let Some(bytes_max) = whole_bytes_max {
         cursor.limit_unpacked(bytes_max as u64);
     }
-    let value = match stream::Form::of(kind) {
-        Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
-        None => Value::read_as(kind, cursor),
+    let value = if module::TYPES.contains(&kind) {
+        let id = length::read_plain(&mut cursor.clone())?;
+        let is_registered = kind == module::VALUE && ModuleType::reading(id).is_some();
+        match mode {
+            Mode::Any if is_registered => ModuleValue::read(cursor).map(AnyValue::Module),
+            // Read in pieces, the value is decoded only once.
+            Mode::Small if is_registered => Err(TOO_LARGE),
+            _ => return Ok(Parsed::Module(id, Some(key))),
+        }
+    } else {
+        let value = match stream::Form::of(kind) {
+            Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
+            None => Value::read_as(kind, cursor),
+        };
+        value.map(AnyValue::Redis)
     };
     match value {
-        Ok(value) => Ok(Parsed::Record(Record::Key(Key {
+        Ok(value) => Ok(Parsed::Record(AnyRecord::Key(AnyKey {
             db,
             key,
             expires_at_ms,
@@ -464,7 +551,7 @@ fn parse_key<'a>(
                 kind,
             }))
         }
-        Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(Record::Empty { db, key })),
+        Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(AnyRecord::Empty { db, key })),
         Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind)),
         Err(error) => Err(error),
     }

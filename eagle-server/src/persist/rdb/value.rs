@@ -1,7 +1,7 @@
-//! A value after its type byte: all encodings are read, those of version 10 and a few later ones are written.
+//! A value after its type byte: all encodings are read; those of version 10 and a few later ones are written.
 //!
-//! Unknown type bytes are refused. A new type needs a variant in [`Value`], its rows in [`Value::read`], and a
-//! `write_` function.
+//! Unknown type bytes are refused. [`Value`] has only the types that are built into Redis; see `module_value` for all
+//! others.
 //!
 //! ```text
 //!  0  string
@@ -71,9 +71,9 @@ pub enum Value<'a> {
     PackedString(PackedString<'a>),
     /// At least one pair, no field twice, in the order of the input.
     Hash(Vec<FieldValue<'a>>),
-    /// The same, from a packed encoding.
+    /// A hash that was in a packed encoding.
     PackedHash(Vec<FieldValue<'a>>),
-    /// The same, with the expiry of each field.
+    /// A hash with the expiry of each field.
     TimedHash(Vec<TimedField<'a>>),
     /// At least one element.
     List(Vec<Cow<'a, [u8]>>),
@@ -83,7 +83,7 @@ pub enum Value<'a> {
     Array(ArrayImage<'a>),
     /// At least one member, none twice, in the order of the input.
     Zset(Vec<zset::Scored<'a>>),
-    /// The same, from a packed encoding.
+    /// A sorted set that was in a packed encoding.
     PackedZset(Vec<zset::Scored<'a>>),
 }
 
@@ -170,7 +170,7 @@ impl<'a> Value<'a> {
                 list::read(kind, cursor).map(Value::List)
             }
             HASH => hash_of(read_pairs(cursor)?).map(Value::Hash),
-            // Only this oldest form must always be within the limits.
+            // Unlike the later packed forms, a zipmap stays packed only if it is within the configured limits.
             HASH_ZIPMAP => {
                 hash_of(paired(unpack(string::read(cursor)?, zipmap_strings)?)?).map(Value::Hash)
             }
@@ -316,7 +316,7 @@ pub(super) fn set_of(members: Vec<Cow<'_, [u8]>>) -> Result<Value<'_>, DecodeErr
 fn read_members<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Cow<'a, [u8]>>, DecodeError> {
     const MEMBER_BYTES_MIN: usize = 1;
     let count = length::read_count(cursor, MEMBER_BYTES_MIN)?;
-    // Grows as members are read, as with pairs.
+    // The vector grows as members are read, so that a forged count reserves no memory.
     let mut members = Vec::new();
     for _ in 0..count {
         members.push(string::read(cursor)?);
@@ -367,7 +367,7 @@ pub(super) fn hash_of(pairs: Vec<FieldValue<'_>>) -> Result<Vec<FieldValue<'_>>,
 fn read_pairs<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<FieldValue<'a>>, DecodeError> {
     const PAIR_BYTES_MIN: usize = 2;
     let count = length::read_count(cursor, PAIR_BYTES_MIN)?;
-    // Grows as pairs are read: a pair in memory is much larger than the shortest one in the input.
+    // The vector grows as pairs are read: a pair in memory is much larger than the shortest one in the input.
     let mut pairs = Vec::new();
     for _ in 0..count {
         pairs.push((string::read(cursor)?, string::read(cursor)?));

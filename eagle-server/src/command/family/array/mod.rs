@@ -1,12 +1,16 @@
 //! Commands on arrays: values at indexes from 0 to 2^64-2, of which any may be missing.
 
 mod aggregate;
+mod entry;
 mod info;
 mod pattern;
+mod pieces;
 mod read;
 mod ring;
 mod search;
 mod write;
+
+pub(super) use entry::TYPE;
 
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
@@ -15,7 +19,7 @@ use eagle_core::store::{ArrayElement, ArrayRef};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::integer;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "array",
     commands: &[
         &read::ARCOUNT,

@@ -1,12 +1,11 @@
 //! The index at which an array inserts, and arrays as rings: ARINSERT, ARRING, ARNEXT, ARSEEK, ARLASTITEMS.
 
 use super::read::write_places;
-use super::{PLACES_MAX, READS, SINCE, UPDATES, ascending, find, in_a_row, position};
+use super::{PLACES_MAX, READS, SINCE, TYPE, UPDATES, ascending, find, in_a_row, position};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
-use crate::config::special::EventClasses;
 use eagle_core::store::{ArrayElement, ArrayRef, Ttl};
 
 /// ARINSERT key value [value ...] -- stores values from the array's next index on. Returns the index of the last.
@@ -36,7 +35,7 @@ fn arinsert(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let elements = in_a_row(first, args.rest()).ok_or(OVERFLOW)?;
     let next = first + elements.len() as u64;
     cx.view.array_set(db, key, &elements, Some(next))?;
-    cx.notify(EventClasses::ARRAY, "arinsert", key);
+    cx.notify(TYPE.events, "arinsert", key);
     cx.out.unsigned(next - 1);
     Ok(Flow::Done)
 }
@@ -83,7 +82,7 @@ fn arring(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     } else {
         cx.view.array_set(db, key, &elements, Some(next))?;
     }
-    cx.notify(EventClasses::ARRAY, "arring", key);
+    cx.notify(TYPE.events, "arring", key);
     cx.out.unsigned(next - 1);
     Ok(Flow::Done)
 }
@@ -158,7 +157,7 @@ fn arseek(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let exists = cx.view.array(db, key)?.is_some();
     if exists {
         cx.view.array_set(db, key, &[], Some(next))?;
-        cx.notify(EventClasses::ARRAY, "arseek", key);
+        cx.notify(TYPE.events, "arseek", key);
     }
     cx.reply_bool(exists)
 }

@@ -1,6 +1,6 @@
 //! Changing an array by index: ARSET, ARMSET, ARDEL, ARDELRANGE.
 
-use super::{SINCE, UPDATES, ascending, in_a_row, index};
+use super::{SINCE, TYPE, UPDATES, ascending, in_a_row, index};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -28,7 +28,7 @@ fn arset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, first, db) = (args.word()?, index(args.word()?)?, cx.db());
     let elements = in_a_row(first, args.rest()).ok_or(OVERFLOW)?;
     let added = cx.view.array_set(db, key, &elements, None)?;
-    cx.notify(EventClasses::ARRAY, "arset", key);
+    cx.notify(TYPE.events, "arset", key);
     cx.reply_integer(added as i64)
 }
 
@@ -56,7 +56,7 @@ fn armset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         elements.push((index(at)?, *value));
     }
     let added = cx.view.array_set(db, key, &ascending(elements), None)?;
-    cx.notify(EventClasses::ARRAY, "armset", key);
+    cx.notify(TYPE.events, "armset", key);
     cx.reply_integer(added as i64)
 }
 
@@ -120,7 +120,7 @@ fn delete(
     let db = cx.db();
     let deleted = cx.view.array_delete(db, key, ranges)?;
     if deleted.count > 0 {
-        cx.notify(EventClasses::ARRAY, event, key);
+        cx.notify(TYPE.events, event, key);
     }
     if deleted.key_gone {
         cx.notify(EventClasses::GENERIC, "del", key);

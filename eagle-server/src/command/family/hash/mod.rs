@@ -2,16 +2,20 @@
 
 mod arguments;
 mod counter;
+mod entry;
 mod expiry;
 mod field;
 mod past;
+mod pieces;
 mod random;
 mod timed;
 mod whole;
 
+pub(super) use entry::TYPE;
+
 use crate::command::request::spec::Family;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "hash",
     commands: &[
         &field::HDEL,

@@ -1,9 +1,10 @@
 //! INFO keysizes: how many keys of each type there are of which size.
 
 use crate::command::request::context::{Again, Context};
+use crate::command::request::types::histogram_names;
 use crate::command::service::key_sizes::count_all;
 use crate::metrics::info::Report;
-use crate::metrics::key_sizes::{TYPE_NAMES, bin_name};
+use crate::metrics::key_sizes::bin_name;
 
 /// Up to so many keys are counted while the client, and all others, wait.
 const COUNTED_AT_ONCE_MAX: u64 = 4096;
@@ -40,7 +41,7 @@ pub(super) fn key_sizes(report: &mut Report, cx: &Context<'_>) {
             .map(|(bin, keys)| format!("{}={keys}", bin_name(bin)))
             .collect();
         report.field(
-            &format!("db{db}_distrib_{}", TYPE_NAMES[*kind]),
+            &format!("db{db}_distrib_{}", histogram_names()[*kind]),
             filled.join(","),
         );
     }

@@ -2,15 +2,19 @@
 
 mod batch;
 mod edit;
+mod entry;
+mod pieces;
 mod pop;
 mod push;
 mod read;
 mod transfer;
 mod wait;
 
+pub(super) use entry::TYPE;
+
 use crate::command::request::spec::Family;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "list",
     commands: &[
         &transfer::BLMOVE,

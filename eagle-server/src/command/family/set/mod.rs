@@ -2,13 +2,17 @@
 
 mod algebra;
 mod count;
+mod entry;
 mod member;
+mod pieces;
 mod random;
 mod whole;
 
+pub(super) use entry::TYPE;
+
 use crate::command::request::spec::Family;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "set",
     commands: &[
         &member::SADD,

@@ -1,6 +1,6 @@
 //! Commands on whole sets: SCARD, SMEMBERS, SSCAN.
 
-use crate::command::family::encoding::is_listpack_set;
+use super::entry::is_listpack_set;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::lookup::write_text;

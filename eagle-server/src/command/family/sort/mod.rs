@@ -13,7 +13,7 @@ use crate::command::request::spec::{
     BeginSearch, Categories, Command, Docs, Family, FindKeys, Flags, KeyFlags, KeySpec, Scope,
 };
 use crate::config::special::EventClasses;
-use eagle_core::store::{Kind, Ttl};
+use eagle_core::store::{Ttl, ValueType};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::double::parse_f64;
 use options::{By, Options};
@@ -148,9 +148,9 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
         CommandError::new("ERR One or more scores can't be converted into double");
     let (key, mut options) = Options::parse(cx, args, may_store)?;
     let db = cx.db();
-    let kind = cx.view.find(db, key).map(|entry| entry.kind());
+    let kind = cx.view.find(db, key).map(|entry| entry.value_type());
     cx.note_lookup(kind.is_some());
-    if kind == Some(Kind::Zset) {
+    if kind == Some(ValueType::ZSET) {
         // In Redis, SORT converts the sorted set to its large encoding for good, so do the same. If that fails, as
         // with a full pool, keep the packed encoding: this is not an error.
         let before = cx.view.savepoint();
@@ -158,7 +158,7 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
             cx.view.rollback_to(before);
         }
     }
-    let is_set = kind == Some(Kind::Set);
+    let is_set = kind == Some(ValueType::SET);
     if is_set && options.by == By::Nothing && (options.store.is_some() || cx.session.in_script) {
         // If the result is stored or used by a script, it must not depend on the order of the hash table, so sort it.
         (options.by, options.alpha) = (By::Element, true);
@@ -240,24 +240,24 @@ fn store_instead(cx: &mut Context<'_>, target: &[u8], elements: &[&[u8]]) {
 fn elements<'a>(
     cx: &Context<'a>,
     key: &[u8],
-    kind: Option<Kind>,
+    kind: Option<ValueType>,
 ) -> Result<Vec<Cow<'a, [u8]>>, CommandError> {
     let db = cx.db();
     Ok(match kind {
         None => Vec::new(),
-        Some(Kind::Set) => {
+        Some(ValueType::SET) => {
             let set = cx.view.set(db, key)?;
             let members = set.iter().flat_map(|set| set.iter());
             members.map(|member| member.to_cow()).collect()
         }
-        Some(Kind::List) => {
+        Some(ValueType::LIST) => {
             let list = cx.view.list(db, key)?;
             let elements = list.iter().flat_map(|list| list.iter());
             elements
                 .map(|element| Cow::Owned(element.to_vec()))
                 .collect()
         }
-        Some(Kind::Zset) => {
+        Some(ValueType::ZSET) => {
             let zset = cx.view.zset(db, key)?;
             let pairs = zset.iter().flat_map(|zset| zset.iter());
             pairs.map(|(member, _)| Cow::Borrowed(member)).collect()

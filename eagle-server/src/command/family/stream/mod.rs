@@ -6,10 +6,12 @@ mod consumer;
 mod delete;
 mod deliver;
 mod effect;
+mod entry;
 mod group;
 mod id;
 mod info;
 mod pending;
+mod pieces;
 mod range;
 mod read;
 mod read_request;
@@ -19,11 +21,13 @@ mod reply;
 mod trim_options;
 mod wait;
 
+pub(super) use entry::TYPE;
+
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Family;
 use eagle_core::text::c_string::c_string;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "stream",
     commands: &[
         &claim::XACK,

@@ -3,16 +3,20 @@
 mod bounded;
 mod compare;
 mod counter;
+mod entry;
 mod lcs;
 mod many;
+mod pieces;
 mod range;
 mod read;
 mod set_options;
 mod write;
 
+pub(super) use entry::TYPE;
+
 use crate::command::request::spec::Family;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "string",
     commands: &[
         &range::APPEND,

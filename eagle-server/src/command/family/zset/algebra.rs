@@ -8,7 +8,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
-use eagle_core::store::{Kind, SetRef, View, ZsetRef};
+use eagle_core::store::{SetRef, ValueType, View, ZsetRef};
 use eagle_core::text::{double, integer};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -290,10 +290,10 @@ enum Source<'v, 'a> {
 
 impl<'v, 'a> Source<'v, 'a> {
     fn at(view: &'v View<'a>, db: u8, key: &'v [u8]) -> Result<Source<'v, 'a>, CommandError> {
-        match view.find(db, key).map(|entry| entry.kind()) {
+        match view.find(db, key).map(|entry| entry.value_type()) {
             None => Ok(Source::Absent),
-            Some(Kind::Zset) => Ok(view.zset(db, key)?.map_or(Source::Absent, Source::Zset)),
-            Some(Kind::Set) => Ok(view.set(db, key)?.map_or(Source::Absent, Source::Set)),
+            Some(ValueType::ZSET) => Ok(view.zset(db, key)?.map_or(Source::Absent, Source::Zset)),
+            Some(ValueType::SET) => Ok(view.set(db, key)?.map_or(Source::Absent, Source::Set)),
             Some(_) => Err(errors::WRONG_TYPE),
         }
     }

@@ -3,6 +3,8 @@
 pub(super) mod add;
 mod algebra;
 mod blocking;
+mod entry;
+mod pieces;
 mod pop;
 mod random;
 mod range;
@@ -11,9 +13,11 @@ pub(super) mod reply;
 mod score;
 pub(super) mod store;
 
+pub(super) use entry::TYPE;
+
 use crate::command::request::spec::Family;
 
-pub const FAMILY: Family = Family {
+const FAMILY: Family = Family {
     name: "zset",
     commands: &[
         &blocking::BZMPOP,

@@ -1,12 +1,13 @@
 //! One attempt to export slots: one connection to the target, from ESTABLISH to the grant.
 
-use super::copier::{Copier, STEP_BYTES};
+use super::copier::Copier;
 use super::link::{LOST, Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
 use super::{CAPABILITY, CONFIRMS, Failure, UNSAVED, pause, refusal, safety};
 use crate::cluster::Cluster;
 use crate::cluster::moves::{Job, Phase};
 use crate::cluster::state::NOT_NOW;
+use crate::command::request::types::pieces::STEP_BYTES;
 use crate::node::{Node, unix_ms};
 use crate::persist::pace::Pace;
 use eagle_core::resp::Reply;

@@ -2,7 +2,8 @@
 
 use super::Failure;
 use crate::command::request::args::parse_integer;
-use crate::command::request::table::{Entry, Lookup, table};
+use crate::command::request::table::{Lookup, table};
+use crate::command::request::types::pieces::Change;
 use crate::propagation::parse_request;
 use eagle_core::store::{Keyspace, RingReader};
 
@@ -11,15 +12,6 @@ const READ_BYTES: u64 = 256 << 10;
 
 /// The most bytes of changes that are kept in memory because the ring has overwritten them before they were read.
 const UNREAD_BYTES_MAX: u64 = 1 << 30;
-
-/// A request of the replication stream.
-pub(super) struct Change<'r> {
-    pub db: u8,
-    pub entry: &'static Entry,
-    pub argv: &'r [&'r [u8]],
-    /// The request as it was written.
-    pub bytes: &'r [u8],
-}
 
 impl Change<'_> {
     /// Whether Valkey runs this request with the same result. All that came after Redis 7.0 counts as unknown there,

@@ -12,28 +12,27 @@
 //! A change that the target may not know counts as the third kind, so the target gets its result.
 //!
 //! Each step locks one slot, reads the ring to its head, and then reads keys. So every change of a key comes either before the
-//! key is read, or is seen after it was sent. A step is short, as large values go in [pieces](super::pieces).
+//! key is read, or is seen after it was sent. A step is short, as large values go in [pieces](Pieces).
 
 use super::Failure;
-use super::changes::{Change, Changes};
+use super::changes::Changes;
 use super::outgoing::Outgoing;
 use super::pause::LOCK_WAIT_MAX;
-use super::pieces::Pieces;
 use crate::cluster::SlotSet;
 use crate::cluster::migrate::SlotClaim;
 use crate::command::request::databases;
 use crate::command::request::keys::{self, KeyRef};
 use crate::command::request::spec::{KeyFlags, Scope};
+use crate::command::request::types;
+use crate::command::request::types::pieces::{Change, Pieces, STEP_BYTES};
 use crate::node::Node;
 use crate::persist::aof::requests::write_key;
+use crate::persist::rdb::{Format, VERSION_VALKEY};
 use crate::propagation::request;
 use eagle_core::store::{
-    Access, DATABASES_MAX, KeyInfo, Kind, Passing, StoreError, View, key_slot,
+    Access, DATABASES_MAX, KeyInfo, Passing, StoreError, ValueType, View, key_slot,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
-/// A step ends when it has made about so many bytes of requests.
-pub(super) const STEP_BYTES: usize = 64 << 10;
 
 /// Stale keys are sent before the walk goes on if their names take more than this.
 const STALE_BYTES_HIGH: usize = 1 << 20;
@@ -44,7 +43,7 @@ const STALE_BYTES_MAX: usize = 1 << 30;
 /// A large value is begun so often while it may change. If its changes cannot be followed, writers of its slot then wait.
 const FREE_STARTS: u32 = 2;
 
-pub(super) struct Copier<'a> {
+pub(in crate::command) struct Copier<'a> {
     node: &'a Node,
     changes: Option<Changes>,
     progress: Progress,
@@ -71,8 +70,8 @@ struct Large {
     slot: u16,
     db: u8,
     key: Box<[u8]>,
-    /// `None` if it must be begun (again).
-    pieces: Option<Pieces>,
+    /// The type of the value and the progress of sending it; `None` if the value must be begun (again).
+    pieces: Option<(ValueType, Box<dyn Pieces>)>,
     starts: u32,
     hold: Option<SlotClaim>,
 }
@@ -238,8 +237,9 @@ impl Progress {
         }
         if let ([key], true, Some(large)) = (&keys[..], names_all, &mut self.large)
             && large.is(db, argv[key.position])
-            && let Some(pieces) = &mut large.pieces
-            && pieces.follow(change, out)
+            && let Some((_, pieces)) = &mut large.pieces
+            // The expiry is sent after the last piece.
+            && (matches!(entry.command.name, "pexpireat" | "persist") || pieces.follow(change, out.of(db)))
         {
             return;
         }
@@ -345,24 +345,19 @@ impl Large {
             request(out.of(db), &[b"UNLINK", key]);
             return Ok(true);
         };
-        out.has_arrays |= entry.kind() == Kind::Array;
-        let mut pieces = match self
-            .pieces
-            .take()
-            .filter(|pieces| pieces.fits(view, db, &entry))
-        {
-            Some(pieces) => pieces,
-            None => {
-                let Some(pieces) = Pieces::of(entry.kind()).filter(|_| view.is_bulky(db, key))
-                else {
+        note_type(&entry, out);
+        let mut pieces = match self.pieces.take() {
+            Some((of, pieces)) if of == entry.value_type() && pieces.fits(view, db, key) => pieces,
+            _ => {
+                if !view.is_bulky(db, key) {
                     return write_whole(view, db, &entry, true, out).map(|()| true);
-                };
+                }
                 self.starts += 1;
                 if self.starts > FREE_STARTS && !node.slots_in_transfer.any_of(&[self.slot]) {
                     self.hold = Some(node.slots_in_transfer.hold(&[self.slot]));
                 }
                 request(out.of(db), &[b"UNLINK", key]);
-                pieces
+                (types::of(&entry).pieces)()
             }
         };
         let is_whole = pieces.send(view, db, key, out.of(db))?;
@@ -372,7 +367,7 @@ impl Large {
                 &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()],
             );
         }
-        self.pieces = Some(pieces);
+        self.pieces = Some((entry.value_type(), pieces));
         Ok(is_whole)
     }
 }
@@ -385,11 +380,18 @@ fn write_whole(
     replaces: bool,
     out: &mut Outgoing,
 ) -> Result<(), StoreError> {
-    if replaces && entry.kind() != Kind::String {
+    // SET replaces any value; the requests of all other types add to one.
+    if replaces && entry.value_type() != ValueType::STRING {
         request(out.of(db), &[b"UNLINK", entry.key()]);
     }
-    out.has_arrays |= entry.kind() == Kind::Array;
+    note_type(entry, out);
     write_key(out.of(db), view, db, entry)
+}
+
+/// Notes if Valkey lacks the type of a key that is sent, to explain a refusal by the target.
+fn note_type(entry: &KeyInfo<'_>, out: &mut Outgoing) {
+    let lack = || types::of(entry).missing_in(Format::limited(VERSION_VALKEY));
+    out.valkey_lacks = out.valkey_lacks.or_else(lack);
 }
 
 /// The memory that the name of a stale key takes.

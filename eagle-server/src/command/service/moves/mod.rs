@@ -4,7 +4,7 @@
 //!   watch      one thread: starts the others, ends jobs that cannot go on, has copies deleted
 //!   export     a thread for each job of the source: its attempts, and the handover
 //!   attempt    one connection to the target, from ESTABLISH to the grant
-//!   copier     the keys and their changes as requests; `pieces` for large values
+//!   copier     the keys and their changes as requests; large values go in the pieces that their type makes
 //!   fetch      a thread of the target that asks the source to begin (CLUSTER MIGRATION IMPORT)
 //!   import     a thread for each job of the target: has `safety` secure the keys, and claims the slots
 //!   libraries  the functions that such a target takes from the source
@@ -16,16 +16,13 @@ mod attempt;
 mod begin;
 mod changes;
 mod copier;
-mod elements;
 mod export;
 mod fetch;
 mod import;
 mod libraries;
 mod link;
-mod members;
 mod outgoing;
 mod pause;
-mod pieces;
 mod refusal;
 mod replicas;
 mod safety;
@@ -37,6 +34,8 @@ pub(in crate::command) use pause::paused_slot;
 pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};
 pub(crate) use watch::pause_restored;
 pub use watch::{restore, watch};
+#[cfg(test)]
+pub(in crate::command) use {copier::Copier, outgoing::Outgoing};
 
 use crate::cluster::moves::Job;
 use crate::node::Node;
@@ -44,7 +43,7 @@ use std::time::{Duration, Instant};
 
 /// Why an attempt has ended early.
 #[derive(Debug)]
-enum Failure {
+pub(in crate::command) enum Failure {
     /// Another attempt may succeed.
     Passing(String),
     /// None will.

@@ -1,13 +1,14 @@
 //! The requests that wait to be sent to the target.
 
 use crate::persist::aof::requests::select;
+use crate::persist::rdb::Lack;
 use crate::propagation::request;
 
 /// Bytes that were sent are removed from the buffer when there are so many, or no others.
 const SENT_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct Outgoing {
+pub(in crate::command) struct Outgoing {
     bytes: Vec<u8>,
     /// How many of them were sent.
     sent: usize,
@@ -15,8 +16,8 @@ pub(super) struct Outgoing {
     db: u8,
     /// The highest database that was selected.
     pub db_max: u8,
-    /// There were requests for an array.
-    pub has_arrays: bool,
+    /// The first type among the requests that Valkey does not have.
+    pub valkey_lacks: Option<Lack>,
 }
 
 impl Outgoing {

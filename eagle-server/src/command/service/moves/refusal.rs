@@ -34,8 +34,11 @@ pub(super) fn explain(node: &Node, job: &Job, out: &Outgoing) -> Option<String> 
     if !message.starts_with(REFUSED) {
         return Some(format!("The target has ended the import: {message}"));
     }
-    if out.has_arrays {
-        return Some("The slots have arrays, which Valkey cannot hold".into());
+    if let Some(lack) = out.valkey_lacks {
+        return Some(format!(
+            "The slots have {}, which Valkey cannot hold",
+            lack.name()
+        ));
     }
     let db = out.db_max.to_string();
     Some(match link.call(&[b"SELECT", db.as_bytes()]) {

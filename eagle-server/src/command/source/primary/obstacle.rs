@@ -53,7 +53,9 @@ pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
         }
         (_, [name, _, _, payload, ..]) if is(name, "restore") || is(name, "restore-asking") => {
             match dump::read_kind(&mut Cursor::new(payload)) {
-                Err(error @ DecodeError::Module(_)) => Some(error.to_string()),
+                Err(error @ DecodeError::Module(_)) if dump::module_value_in(payload).is_none() => {
+                    Some(error.to_string())
+                }
                 _ => None,
             }
         }

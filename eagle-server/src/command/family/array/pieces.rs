@@ -1,16 +1,13 @@
-//! Sending a large array in pieces, by ascending index.
+//! Moving a large array in pieces, by ascending index.
 //!
 //! Every change goes to the target with explicit indexes, also if they are beyond the part that was sent: those elements
 //! are written again with their piece. ARINSERT and ARRING do not name their indexes, so the array's next index is
 //! followed here. The target gets it with the last piece.
 
-use super::changes::Change;
-use super::copier::STEP_BYTES;
-use super::outgoing::Outgoing;
-use super::pieces::ELEMENT_BYTES;
+use crate::command::request::types::pieces::{Change, ELEMENT_BYTES, GONE, Pieces, STEP_BYTES};
 use crate::persist::aof::requests::Many;
 use crate::propagation::request;
-use eagle_core::store::ArrayRef;
+use eagle_core::store::{StoreError, View};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::integer::parse_u64_lenient;
 use itoa::Buffer;
@@ -22,15 +19,21 @@ pub(super) struct Elements {
     from: u64,
     /// The array has at least this many elements. If that is 0, it may have been deleted, and its next index with it.
     count_min: u64,
-    /// The index at which it inserts next.
+    /// The index of the array's next insert.
     next: Option<u64>,
-    /// Its highest index plus one.
+    /// The array's highest index plus one.
     span: Option<u64>,
 }
 
-impl Elements {
-    /// Appends the requests for the next piece of `array`, the value of `key`. Returns whether it was the last.
-    pub fn send(&mut self, array: &ArrayRef<'_>, key: &[u8], out: &mut Vec<u8>) -> bool {
+impl Pieces for Elements {
+    fn send(
+        &mut self,
+        view: &View<'_>,
+        db: u8,
+        key: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<bool, StoreError> {
+        let array = view.array(db, key)?.ok_or(GONE)?;
         self.count_min = array.count();
         (self.next, self.span) = (Some(array.next_index()), Some(array.span()));
         let (mut elements, mut bytes) = (Many::new(out, b"ARMSET", key), 0);
@@ -38,7 +41,7 @@ impl Elements {
             if bytes >= STEP_BYTES {
                 elements.end();
                 self.from = index;
-                return false;
+                return Ok(false);
             }
             elements.add(&[Buffer::new().format(index).as_bytes(), value]);
             bytes += value.len() + ELEMENT_BYTES;
@@ -48,13 +51,22 @@ impl Elements {
             let next = array.next_index().to_string();
             request(out, &[b"ARSEEK", key, next.as_bytes()]);
         }
-        true
+        Ok(true)
     }
 
+    fn follow(&mut self, change: &Change<'_>, out: &mut Vec<u8>) -> bool {
+        self.follow_known(change, out).is_some()
+    }
+
+    fn fits(&self, _: &View<'_>, _: u8, _: &[u8]) -> bool {
+        true
+    }
+}
+
+impl Elements {
     /// Follows a change of the array. `None` if its elements are not known, so that the array must be begun again.
-    pub fn follow(&mut self, change: &Change<'_>, out: &mut Outgoing) -> Option<()> {
+    fn follow_known(&mut self, change: &Change<'_>, out: &mut Vec<u8>) -> Option<()> {
         let (key, words) = (change.argv[1], &change.argv[2..]);
-        let out = out.of(change.db);
         match change.entry.command.name {
             "arseek" => {
                 self.next = Some(number(words[0])?).filter(|_| self.count_min > 0);

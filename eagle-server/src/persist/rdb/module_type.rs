@@ -1,0 +1,100 @@
+//! The data types that Redis has in modules: how their values are written to files and read from them.
+//!
+//! This layer does not know these types. The server [registers](register) them once from its table of types, before it
+//! reads or writes a value. A value of a module type that is not registered is refused by name.
+
+use std::ops::RangeInclusive;
+use std::sync::OnceLock;
+
+use eagle_core::store::{KeyInfo, StoreError, ValueType, View};
+
+use super::module_fields::{FieldWriter, LoadFault, Loader};
+use super::{Format, Lack, module};
+pub use crate::persist::pieces::Budget;
+
+/// Appends the fields of the next piece of the value at a database and key. Returns whether that was the last piece.
+pub type Save = Box<
+    dyn FnMut(&mut FieldWriter<'_>, &View<'_>, u8, &[u8], &mut Budget) -> Result<bool, StoreError>
+        + Send,
+>;
+
+/// Like [`Save`], but appends the requests that create the piece.
+pub type Rewrite = Box<
+    dyn FnMut(&mut Vec<u8>, &View<'_>, u8, &[u8], &mut Budget) -> Result<bool, StoreError> + Send,
+>;
+
+/// How the values of a type are written to RDB files, DUMP payloads and append-only files.
+#[derive(Clone, Copy, Debug)]
+pub enum Coding {
+    /// In Redis's own formats for this type, which are implemented here and in `aof::requests`.
+    Redis,
+    /// As values of a module.
+    Module(&'static Codec),
+}
+
+/// The functions that a Redis module registers for its type.
+#[derive(Debug)]
+pub struct Codec {
+    /// The name in the module type ID: nine of the characters `A-Z a-z 0-9 - _`.
+    pub name: &'static str,
+    /// The version that is written, below 1024.
+    pub version: u16,
+    /// The versions that are read.
+    pub reads: RangeInclusive<u16>,
+    /// Begins to write a value as fields. The value does not change between two pieces, but its blocks may move.
+    pub save: fn() -> Save,
+    /// Reads a value of the given version, and stores it in at least one piece.
+    pub load: fn(&mut Loader<'_>, u16) -> Result<(), LoadFault>,
+    /// Begins to write a value as requests.
+    pub rewrite: fn() -> Rewrite,
+}
+
+/// A registered type.
+#[derive(Debug)]
+pub struct ModuleType {
+    pub id: ValueType,
+    pub codec: &'static Codec,
+    /// What a Redis or Valkey that reads this format lacks of the type.
+    pub lack: fn(Format) -> Option<Lack>,
+}
+
+static TYPES: OnceLock<Vec<ModuleType>> = OnceLock::new();
+
+/// Registers all module types. Later calls have no effect.
+pub fn register(types: impl FnOnce() -> Vec<ModuleType>) {
+    TYPES.get_or_init(types);
+}
+
+fn registered() -> &'static [ModuleType] {
+    TYPES.get().map_or(&[], Vec::as_slice)
+}
+
+impl ModuleType {
+    /// The type of a key; `None` if it has one of Redis's own formats. Fails if the type is not registered.
+    #[inline]
+    pub fn of(entry: &KeyInfo<'_>) -> Result<Option<&'static ModuleType>, StoreError> {
+        let id = entry.value_type();
+        if id.kind().is_some() {
+            return Ok(None);
+        }
+        let found = registered().iter().find(|known| known.id == id);
+        found.map(Some).ok_or(StoreError::WrongType)
+    }
+
+    /// The type that reads values with this module type ID.
+    pub(super) fn reading(module_id: u64) -> Option<&'static ModuleType> {
+        let (name, version) = (module::name(module_id), module::version(module_id));
+        let reads = |codec: &Codec| codec.name == name && codec.reads.contains(&version);
+        registered().iter().find(|known| reads(known.codec))
+    }
+
+    /// The module type ID that is written before each value.
+    pub(super) fn module_id(&self) -> u64 {
+        module::id(self.codec.name, self.codec.version)
+    }
+
+    /// Why values of this type must be left out for a reader of `format`, if they must.
+    pub fn lack_of(&self, format: Format) -> Option<Lack> {
+        (self.lack)(format).filter(|_| format.is_limit)
+    }
+}
