@@ -1,5 +1,12 @@
 //! EagleDB storage engine.
 
+// A lock-free read that has waited too long, and a writer that needs a shared slot for itself, give up by unwinding
+// (`store::SlotHeld`, `store::SlotShared`). With `panic = "abort"` contention would end the process.
+#[cfg(panic = "abort")]
+compile_error!(
+    "eagle-core unwinds to retry a command, so it must be built with panic = \"unwind\""
+);
+
 pub mod bits;
 #[cfg(not(loom))]
 pub mod pmem;

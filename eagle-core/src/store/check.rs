@@ -9,14 +9,14 @@ use super::blocks::{Blob, has_ttl};
 use super::checker::{CheckReport, Checker, Found};
 use super::dash::layout::{NodeRef, Record};
 use super::dash::{Words, verify};
-use super::encoding::intset::Intset;
-use super::entry::Encoding;
+use super::entry::{TypeCode, ValueType};
 use super::keyspace::{Keyspace, counts};
 use super::locks::Access;
 use super::open::OpenError;
 use super::root::{self, ARRAY_BYTES, Counts, TRASH_LISTS};
 use super::staging::staged;
-use super::trash::{self, HEADER_BYTES};
+use super::trash::{self, HEADER_BYTES, TrashKind};
+use super::types::{self, Type};
 use super::{DATABASES_MAX, SLOTS, catalogue, key_slot};
 use crate::pmem::{self, Offset, Pool};
 
@@ -88,15 +88,12 @@ impl Checker<'_> {
                     self.fault(format!("trash list {list} goes to {link:#x}"));
                     break;
                 };
-                let known = match kind {
-                    trash::TrashKind::Array => self.trashed_array(node),
-                    trash::TrashKind::Collection => self.collection(node, node + 24, None),
-                    trash::TrashKind::List => self.list(node, false),
-                    trash::TrashKind::Stream => self.trashed_stream(node),
-                    trash::TrashKind::Sorted => self.sorted(node, node + 24, None),
-                    trash::TrashKind::String => self.large_string(node, false),
-                    trash::TrashKind::Sparse => self.sparse(node, false),
-                    trash::TrashKind::Slot => self.trashed_table(node, node, node + 24),
+                let known = match kind.value_type(&self.reader, node) {
+                    Some(value_type) => self
+                        .type_of(value_type, node)
+                        .is_some_and(|of_type| (of_type.check_trashed)(self, node)),
+                    None if kind == TrashKind::Slot => self.trashed_table(node, node, node + 24),
+                    None => self.trashed_array(node),
                 };
                 self.dues.clear();
                 if !known {
@@ -210,39 +207,42 @@ impl Checker<'_> {
                 record.blob()
             ));
         }
-        if blob.encoding() == Encoding::Int && blob.value(&self.reader).len() < 8 {
-            self.fault(format!("blob {:#x} is no integer", record.blob()));
-        }
-        if blob.encoding() == Encoding::Hashtable {
-            let header = blob.value_word(&self.reader);
-            self.collection(header, 0, Some(self.reader.load(header + 8)));
-        }
-        if blob.encoding() == Encoding::ListpackEx {
-            self.packed_timed(record.blob(), blob.value(&self.reader));
-        }
-        if blob.encoding() == Encoding::HashtableEx {
-            self.timed(record.blob(), blob.value_word(&self.reader));
-        }
-        if blob.encoding() == Encoding::Quicklist {
-            self.list(blob.value_word(&self.reader), true);
-        }
-        if blob.encoding() == Encoding::Chunked {
-            self.large_string(blob.value_word(&self.reader), true);
-        }
-        if blob.encoding() == Encoding::Stream {
-            self.stream(blob.value_word(&self.reader));
-        }
-        if blob.encoding() == Encoding::Sparse {
-            self.sparse(blob.value_word(&self.reader), true);
-        }
-        if blob.encoding() == Encoding::Intset && !Intset::is_sound(blob.value(&self.reader)) {
-            self.fault(format!("blob {:#x} is no proper intset", record.blob()));
-        }
-        if blob.encoding() == Encoding::Skiplist {
-            let header = blob.value_word(&self.reader);
-            self.sorted(header, 0, Some(self.reader.load(header + 8)));
+        if let Some(of_type) = self.type_of(blob.value_type(&self.reader), record.blob())
+            && self.has_proper_mark(&blob)
+        {
+            (of_type.check)(self, &blob);
         }
         key
+    }
+
+    /// The table's entry for the value in the block at `at`. Reports a type that is unknown, or not noted in the root
+    /// area.
+    fn type_of(&mut self, value_type: ValueType, at: u64) -> Option<&'static Type> {
+        let root = self.pool.root().raw();
+        let is_noted = |subtype| self.reader.load(root::subtype_at(root, subtype)) != 0;
+        let found = types::find(value_type).filter(|_| value_type.subtype().is_none_or(is_noted));
+        if found.is_none() {
+            self.fault(format!(
+                "block {at:#x} has the type {value_type:?}, which the pool does not name"
+            ));
+        }
+        found
+    }
+
+    /// Whether the reaper would take the header of an extended value for the type that its entry has.
+    fn has_proper_mark(&mut self, blob: &Blob) -> bool {
+        let reader = self.reader;
+        let is_proper = blob.code() != TypeCode::Extended
+            || !blob.is_apart()
+            || TrashKind::Marked.value_type(&reader, blob.value_word(&reader))
+                == Some(blob.value_type(&reader));
+        if !is_proper {
+            self.fault(format!(
+                "the header of blob {:#x} has the mark of another type",
+                blob.at()
+            ));
+        }
+        is_proper
     }
 }
 

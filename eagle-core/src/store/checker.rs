@@ -59,25 +59,28 @@ impl Checker<'_> {
         true
     }
 
-    /// Checks a large hash or set. `len` is the number of members that its entry implies; `None` for one in the
-    /// trash.
-    pub(super) fn collection(&mut self, header: u64, cursor_at: u64, len: Option<u64>) -> bool {
+    /// Checks a large hash or set that an entry refers to.
+    pub(super) fn collection(&mut self, header: u64) {
         if !self.reach(header, HEADER_BYTES as u64) {
-            return false;
+            return;
         }
-        let root = NodeRef::from_raw(self.reader.load(header));
-        match len {
-            None => self.members_left(root, self.reader.load(cursor_at)),
-            Some(len) => {
-                let found = self.members(root);
-                if found != len {
-                    self.fault(format!(
-                        "collection {header:#x}: {len} members noted, {found} found"
-                    ));
-                }
-            }
+        let len = self.reader.load(header + 8);
+        let found = self.members(NodeRef::from_raw(self.reader.load(header)));
+        if found != len {
+            self.fault(format!(
+                "collection {header:#x}: {len} members noted, {found} found"
+            ));
         }
-        true
+    }
+
+    /// Checks a large hash or set in the trash; whether its header was reached for the first time.
+    pub(super) fn trashed_collection(&mut self, header: u64) -> bool {
+        let is_new = self.reach(header, HEADER_BYTES as u64);
+        if is_new {
+            let root = NodeRef::from_raw(self.reader.load(header));
+            self.members_left(root, self.reader.load(header + 24));
+        }
+        is_new
     }
 
     pub(super) fn found(&mut self, found: &mut Found) {

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use crate::pmem::Pool;
 use crate::text::integer::{decimal_len, parse_i64};
 
-/// The type of a value, as `TYPE` names it.
+/// One of the seven types that have a code of their own in the pool. Later types are not among them: a [`ValueType`]
+/// stands for any type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     String,
@@ -41,31 +42,91 @@ impl Kind {
             Kind::Array => "array",
         }
     }
+}
 
-    /// The number that stands for the type on the medium.
-    pub(super) fn code(self) -> u8 {
-        match self {
-            Kind::String => 0,
-            Kind::Hash => 1,
-            Kind::List => 2,
-            Kind::Set => 3,
-            Kind::Zset => 4,
-            Kind::Stream => 5,
-            Kind::Array => 6,
+/// The three bits of a blob that say which type its value has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TypeCode {
+    String = 0,
+    Hash = 1,
+    List = 2,
+    Set = 3,
+    Zset = 4,
+    Stream = 5,
+    Array = 6,
+    /// Any later type. The first byte of the value is its subtype.
+    Extended = 7,
+}
+
+impl TypeCode {
+    /// The code in the low three bits.
+    #[inline]
+    pub(super) fn from_bits(bits: u8) -> TypeCode {
+        match bits & 7 {
+            0 => TypeCode::String,
+            1 => TypeCode::Hash,
+            2 => TypeCode::List,
+            3 => TypeCode::Set,
+            4 => TypeCode::Zset,
+            5 => TypeCode::Stream,
+            6 => TypeCode::Array,
+            _ => TypeCode::Extended,
         }
     }
 
-    /// The type of a number; an unknown one reads as a string.
-    pub(super) fn from_code(code: u8) -> Kind {
-        match code {
-            1 => Kind::Hash,
-            2 => Kind::List,
-            3 => Kind::Set,
-            4 => Kind::Zset,
-            5 => Kind::Stream,
-            6 => Kind::Array,
-            _ => Kind::String,
+    /// The type that the code stands for, unless it is an extended one.
+    #[inline]
+    pub(super) fn kind(self) -> Option<Kind> {
+        Kind::ALL.get(self as usize).copied()
+    }
+}
+
+/// The type of a value: one of the seven of [`Kind`], or an extended type. Each type has a constant here, such as
+/// [`ValueType::HASH`]. A `match` on them needs a last arm, so a new type breaks no caller.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ValueType {
+    code: u8,
+    /// Zero unless the type is an extended one.
+    subtype: u8,
+}
+
+impl ValueType {
+    /// The type with this code, which is not the extended one.
+    #[inline]
+    pub(super) const fn of_code(code: TypeCode) -> ValueType {
+        ValueType {
+            code: code as u8,
+            subtype: 0,
         }
+    }
+
+    /// The extended type with this subtype.
+    pub(super) const fn extended(subtype: u8) -> ValueType {
+        ValueType {
+            code: TypeCode::Extended as u8,
+            subtype,
+        }
+    }
+
+    /// The subtype, if this is an extended type.
+    pub(super) const fn subtype(self) -> Option<u8> {
+        match self.code == TypeCode::Extended as u8 {
+            true => Some(self.subtype),
+            false => None,
+        }
+    }
+
+    /// The same type as a [`Kind`]; `None` for an extended type.
+    #[inline]
+    pub fn kind(self) -> Option<Kind> {
+        TypeCode::from_bits(self.code).kind()
+    }
+}
+
+impl From<Kind> for ValueType {
+    #[inline]
+    fn from(kind: Kind) -> ValueType {
+        ValueType::of_code(TypeCode::from_bits(kind as u8))
     }
 }
 
@@ -101,6 +162,11 @@ pub enum Encoding {
 }
 
 impl Encoding {
+    /// How an extended value is stored: in its entry, or apart from it behind a marked header, as an array is. Callers
+    /// see [`Encoding::Raw`] for both.
+    pub(super) const EXTENDED_PACKED: Encoding = Encoding::Listpack;
+    pub(super) const EXTENDED_APART: Encoding = Encoding::Sparse;
+
     /// The number that stands for the representation on the medium.
     pub(super) fn code(self) -> u8 {
         match self {
@@ -116,20 +182,21 @@ impl Encoding {
     }
 
     /// The representation of a number in a value of this type; an unknown one reads as `raw`.
-    pub(super) fn from_code(kind: Kind, code: u8) -> Encoding {
-        match (code, kind) {
+    pub(super) fn from_code(of: TypeCode, code: u8) -> Encoding {
+        match (code, of) {
             (1, _) => Encoding::Embstr,
             (2, _) => Encoding::Int,
             (3, _) => Encoding::Listpack,
             (4, _) => Encoding::Hashtable,
-            (5, Kind::Hash) => Encoding::ListpackEx,
+            (5, TypeCode::Hash) => Encoding::ListpackEx,
             (5, _) => Encoding::Intset,
-            (6, Kind::Hash) => Encoding::HashtableEx,
-            (6, Kind::Zset) => Encoding::Skiplist,
-            (6, Kind::List) => Encoding::Quicklist,
-            (6, Kind::Stream) => Encoding::Stream,
-            (6, Kind::String) => Encoding::Chunked,
-            (6, Kind::Array) => Encoding::Sparse,
+            (6, TypeCode::Hash) => Encoding::HashtableEx,
+            (6, TypeCode::Zset) => Encoding::Skiplist,
+            (6, TypeCode::List) => Encoding::Quicklist,
+            (6, TypeCode::Stream) => Encoding::Stream,
+            (6, TypeCode::String) => Encoding::Chunked,
+            (6, TypeCode::Array) => Encoding::Sparse,
+            (6, TypeCode::Extended) => Encoding::EXTENDED_APART,
             _ => Encoding::Raw,
         }
     }
@@ -326,7 +393,7 @@ impl<'a> StringValue<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyInfo<'a> {
     pub(super) key: &'a [u8],
-    pub(super) kind: Kind,
+    pub(super) value_type: ValueType,
     pub(super) encoding: Encoding,
     pub(super) ttl_at: Option<u64>,
     pub(super) clock: u32,
@@ -342,11 +409,26 @@ impl<'a> KeyInfo<'a> {
     }
 
     /// The type of the value.
-    pub fn kind(&self) -> Kind {
-        self.kind
+    #[inline]
+    pub fn value_type(&self) -> ValueType {
+        self.value_type
     }
 
-    /// The representation of the value.
+    /// The type of the value, for programs that know only the seven types of [`Kind`]. Others call
+    /// [`KeyInfo::value_type`].
+    ///
+    /// # Panics
+    ///
+    /// If the value has an extended type: any `Kind` would pass it off as a value of another type.
+    #[inline]
+    #[track_caller]
+    pub fn kind(&self) -> Kind {
+        let kind = self.value_type.kind();
+        kind.expect("an extended value has no Kind: use KeyInfo::value_type")
+    }
+
+    /// The representation of the value. It is [`Encoding::Raw`] for every extended value, as for a module's value in
+    /// Redis, so it does not say which type the value has.
     pub fn encoding(&self) -> Encoding {
         self.encoding
     }

@@ -18,7 +18,7 @@
 use super::blocks::{Blob, Draft, PoolWriter, Reader};
 use super::btree::{Cursor, LeafEntry, Order, Tree};
 use super::dash::Words;
-use super::entry::{Encoding, Kind};
+use super::entry::{Encoding, TypeCode};
 use super::error::StoreError;
 use super::{SLOTS, root};
 
@@ -49,7 +49,7 @@ pub(super) fn noted_due<W: Words>(words: &W, header: u64) -> Option<u64> {
 /// When the hash in an entry's blob is due; `None` for everything else.
 #[inline]
 pub(super) fn due_of(reader: &Reader<'_>, blob: &Blob) -> Option<u64> {
-    if blob.kind() != Kind::Hash {
+    if blob.code() != TypeCode::Hash {
         return None;
     }
     match blob.encoding() {

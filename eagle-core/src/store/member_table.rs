@@ -11,11 +11,13 @@
 use super::blocks::{Blob, Draft, PoolWriter, Reader, write_lean};
 use super::dash::hash::Hash;
 use super::dash::layout::{NodeRef, Record};
+use super::dash::size::table_bytes;
 use super::dash::table::{self, Found};
 use super::dash::{Words, WordsMut, walk};
-use super::entry::{Encoding, Kind};
+use super::entry::{Encoding, TypeCode};
 use super::error::StoreError;
-use super::trash::HEADER_BYTES;
+use super::trash::{HEADER_BYTES, Trashed};
+use crate::pmem::{Offset, Pool};
 
 /// A member's name and value.
 pub(super) type Pair<'p> = (&'p [u8], &'p [u8]);
@@ -228,6 +230,31 @@ impl MemberTable {
         table::remove(writer, self.header, found, hash, left)?;
         writer.free(found.record.blob())
     }
+
+    /// The bytes of the header, the table, and the members by the mean of the first `samples`.
+    pub(super) fn bytes(self, reader: &Reader<'_>, samples: usize) -> u64 {
+        let (mut bytes, mut sampled) = (0, 0);
+        walk::for_each(reader, self.root(reader), &mut |member| {
+            bytes += Pool::size_class(Blob::of(reader, member).len() as usize) as u128;
+            sampled += 1;
+            sampled < samples
+        });
+        let members = bytes * u128::from(self.len(reader)) / sampled.max(1) as u128;
+        let header = reader.pool.usable_size(Offset::from_raw(self.header()));
+        header as u64 + table_bytes(reader, self.root(reader)) + members as u64
+    }
+
+    /// Frees some members of a table in the trash; whether none is left.
+    pub(super) fn discard(
+        writer: &mut PoolWriter<'_, '_>,
+        node: Trashed,
+        freed: &mut usize,
+    ) -> Result<bool, StoreError> {
+        walk::dismantle(writer, node.at, node.at + 24, &mut |writer, member| {
+            *freed += 1;
+            writer.free(member.blob())
+        })
+    }
 }
 
 /// The result of a removal.
@@ -255,7 +282,7 @@ pub(super) fn write(
         return write_lean(writer, name);
     }
     let draft = Draft {
-        kind: Kind::String,
+        code: TypeCode::String,
         encoding: Encoding::Raw,
         clock: 0,
         ttl_at: None,

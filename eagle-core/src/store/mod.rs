@@ -15,7 +15,8 @@
 //! ```text
 //! open  check  snapshot  staging  expiry  reaper  defrag      work on the whole keyspace
 //! keys  catalogue                                             keys of any type, whole databases; what is no key
-//! string  hash  list  set  zset  stream  array                the types: form, reads, changes and check of each
+//! types                                                       one folder for each type, and the table of them
+//! mover                                                       tools for moving the blocks of a value
 //! view                                                        one command's transaction
 //! change                                                      one change in it: find a key's place, put, remove
 //! keyspace                                                    what all threads share: slots, counts, settings
@@ -26,7 +27,6 @@
 //! root  entry  error  key_slot                                layout, and words that all use
 //! ```
 
-mod array;
 mod blocks;
 mod btree;
 mod catalogue;
@@ -40,37 +40,32 @@ mod entry;
 mod error;
 mod expiry;
 mod field_index;
-mod hash;
 mod hashed_key;
 mod key_slot;
 mod keys;
 mod keyspace;
-mod list;
 mod locks;
 mod member_table;
+mod mover;
 mod open;
 mod reaper;
 mod root;
-mod set;
 mod snapshot;
 mod staging;
-mod stream;
-mod string;
 #[cfg(test)]
 mod tests;
 mod trash;
+pub mod types;
 mod view;
-mod zset;
 
-pub use array::{ArrayElement, ArrayRef, Deleted};
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
-pub use defrag::{DefragCursor, Emptied, Moved};
-pub use entry::{Encoding, FieldTtl, HashField, KeyInfo, Kind, StringForm, StringValue, Text, Ttl};
+pub use defrag::{DefragCursor, Emptied};
+pub use entry::{
+    Encoding, FieldTtl, HashField, KeyInfo, Kind, StringForm, StringValue, Text, Ttl, ValueType,
+};
 pub use error::StoreError;
-pub use hash::expiry::{FieldChange, FieldRule};
-pub use hash::read::{FieldIter, HashIter, HashRef};
 pub use hashed_key::{HashedKey, HashedKeys};
 pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
@@ -80,34 +75,38 @@ pub use keyspace::paged::Need;
 pub use keyspace::prefetch::{Intent, PREFETCH_MAX};
 pub use keyspace::section::Section;
 pub use keyspace::{Counters, Guard, Keyspace, Settings, Usage, Worker};
-pub use list::read::{ListIter, ListRef};
-pub use list::{End, Popped};
 pub use locks::several::RightOfWay;
 pub use locks::sharing::SlotShared;
 pub use locks::{Access, Locks};
+pub use mover::Moved;
 pub use open::{OpenError, OpenReport, PoolOptions, read_ring};
 pub use reaper::TrashLeft;
-pub use set::algebra as set_algebra;
-pub use set::read::{SetIter, SetRef};
 pub use snapshot::names::Names;
 pub use snapshot::{SNAPSHOTS_MAX, Snapshot, SnapshotSink};
 pub use staging::staged;
-pub use stream::{
+pub use types::array::{ArrayElement, ArrayRef, Deleted};
+pub use types::hash::expiry::{FieldChange, FieldRule};
+pub use types::hash::read::{FieldIter, HashIter, HashRef};
+pub use types::list::read::{ListIter, ListRef};
+pub use types::list::{End, Popped};
+pub use types::set::algebra as set_algebra;
+pub use types::set::read::{SetIter, SetRef};
+pub use types::stream::{
     ConsumerImage, ConsumerRef, DeliveryOrder, GroupImage, GroupRef, NodeEntry, NodeImage, Pending,
     PendingImage, RELEASED, StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage,
     StreamNode, StreamRef, Trim, TrimTo,
 };
-pub use string::large::{LARGE_STRING_BYTES_MIN, Piece};
-pub use string::read::StringRead;
-pub use string::view::{MakePart, StringWindow};
+pub use types::string::large::{LARGE_STRING_BYTES_MIN, Piece};
+pub use types::string::read::StringRead;
+pub use types::string::view::{MakePart, StringWindow};
+pub use types::zset::add::{AddRule, Added};
+pub use types::zset::edit::RemovedMembers;
+pub use types::zset::range::{LexBound, LexRange, ScoreRange};
+pub use types::zset::read::{ZsetIter, ZsetRef};
 pub use view::commit::Committed;
 pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
 pub use view::read_set::ReadSet;
 pub use view::{Savepoint, SlotHeld, View};
-pub use zset::add::{AddRule, Added};
-pub use zset::edit::RemovedMembers;
-pub use zset::range::{LexBound, LexRange, ScoreRange};
-pub use zset::read::{ZsetIter, ZsetRef};
 
 pub use crate::pmem::{
     Headroom, Lack, Lacking, Lapped, NOTE_WORDS, OutOfSpace, Pager, PagingCounts, Passing,
@@ -121,7 +120,7 @@ pub use self::{
     HashedKeys as KnownKeys, KeyInfo as Entry, ReadSet as Seen,
 };
 
-/// Number of databases (`SELECT 0..15`).
+/// The most databases that a keyspace can have. The server's `databases` directive says how many of them clients may select.
 pub const DATABASES_MAX: usize = 128;
 
 /// Number of hash slots of a Redis Cluster.

@@ -4,9 +4,11 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
+use super::entry::ValueType;
 use super::keyspace::Keyspace;
-use super::root::{VERSION, VERSION_EXTENDED, VERSION_MIN};
-use crate::pmem::{self, OutOfSpace, Pool};
+use super::root::{self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_EXTENDED, VERSION_MIN};
+use super::types;
+use crate::pmem::{self, Offset, OutOfSpace, Pool};
 use crate::sync::primitive::Ordering;
 
 /// Lanes of a new pool: the number of transactions that can run at the same time.
@@ -141,21 +143,19 @@ impl Keyspace {
 
     /// The same. Panics if a root leads out of the pool.
     pub(super) fn found_in(pool: Pool) -> Result<Keyspace, OpenError> {
-        let mut maker = pool.lane();
         let version_at = pool.root();
-        match pool.load_u64(version_at, Ordering::Acquire) {
-            VERSION | VERSION_EXTENDED => {}
-            0 | VERSION_MIN..VERSION => {
-                let guard = crate::sync::pin();
-                let mut tx = pool.begin(&mut maker, &guard);
-                tx.publish_u64(version_at, VERSION)?;
-                tx.commit();
-            }
-            other => {
-                return Err(OpenError::Invalid(format!(
-                    "the keyspace has layout version {other}"
-                )));
-            }
+        let version = pool.load_u64(version_at, Ordering::Acquire);
+        if let Some(why) = refusal(&pool, version) {
+            // A pool that is left open would be set aside after a restart of the machine.
+            pool.close().map_err(OpenError::Io)?;
+            return Err(OpenError::Invalid(why));
+        }
+        let mut maker = pool.lane();
+        if let 0 | VERSION_MIN..VERSION = version {
+            let guard = crate::sync::pin();
+            let mut tx = pool.begin(&mut maker, &guard);
+            tx.publish_u64(version_at, VERSION)?;
+            tx.commit();
         }
         let keyspace = Keyspace::new(pool, maker);
         keyspace
@@ -164,6 +164,29 @@ impl Keyspace {
         keyspace.count();
         Ok(keyspace)
     }
+}
+
+/// Why this program cannot use a keyspace with this layout version; `None` if it can. Reads the root area only.
+fn refusal(pool: &Pool, version: u64) -> Option<String> {
+    if version > VERSION_EXTENDED {
+        return Some(format!("the keyspace has layout version {version}"));
+    }
+    let unknown = (0..SUBTYPES as u8).filter_map(|subtype| {
+        let mut name = [0; SUBTYPE_NAME_BYTES];
+        let at = root::subtype_at(pool.root().raw(), subtype);
+        pool.load_bytes(Offset::from_raw(at), &mut name);
+        let name = name
+            .split(|byte| *byte == 0)
+            .next()
+            .filter(|name| !name.is_empty())?;
+        let known = types::find(ValueType::extended(subtype));
+        let is_known = known.is_some_and(|known| known.name.as_bytes() == name);
+        (!is_known).then(|| format!("{} (subtype {subtype})", name.escape_ascii()))
+    });
+    let unknown = unknown.collect::<Vec<_>>().join(", ");
+    (!unknown.is_empty()).then(|| {
+        format!("the keyspace has had values of types that this program does not know: {unknown}")
+    })
 }
 
 /// Reads the log ring of a pool file that no process has open: the position of its first byte, and its bytes. Opens the

@@ -2,7 +2,6 @@
 //!
 //! Large values found in a root array are pushed on the same list, so that each is freed in bounded steps of its own.
 
-use super::array::Sparse;
 use super::blocks::{Blob, PoolWriter, WriterState};
 use super::btree::Tree;
 use super::dash::layout::Record;
@@ -12,9 +11,8 @@ use super::field_index::{Dues, index_of, tree_at};
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::{self, TRASH_LISTS};
-use super::trash::{TrashKind, follow, push};
-use super::zset::sorted::Sorted;
-use super::{SLOTS, list, stream, string};
+use super::trash::{TrashKind, Trashed, follow, push};
+use super::{SLOTS, types};
 
 /// About how many blocks one transaction of the reaper frees.
 const REAP_BLOCKS: usize = 256;
@@ -111,32 +109,25 @@ fn step(
         let Some((kind, node, next)) = follow(writer, writer.load(head_at)) else {
             break;
         };
-        if kind == TrashKind::Array && is_held(node) {
+        if kind == TrashKind::Database && is_held(node) {
             break;
         }
-        let gone = match kind {
-            TrashKind::Collection => {
-                walk::dismantle(writer, node, node + 24, &mut |writer, member| {
-                    freed += 1;
-                    writer.free(member.blob())
-                })?
+        let gone = match kind.value_type(writer, node) {
+            Some(value_type) => {
+                // Only damage leaves a node of an unknown type. The node stays, and the checker reports it.
+                let Some(of_type) = types::find(value_type) else {
+                    break;
+                };
+                (of_type.discard)(writer, Trashed { at: node, head_at }, &mut freed)?
             }
-            TrashKind::Sorted => sorted(writer, node, &mut freed)?,
-            TrashKind::Slot => {
+            None if kind == TrashKind::Slot => {
                 dues(writer, node + 8, &mut freed)?
                     && walk::dismantle(writer, node, node + 24, &mut |writer, record| {
                         (freed, keys) = (freed + 1, keys + 1);
                         drop_entry(writer, head_at, record)
                     })?
             }
-            TrashKind::List => list::discard(writer, node, &mut freed)?,
-            TrashKind::Sparse => Sparse { header: node }.discard(writer, &mut freed)?,
-            TrashKind::String => string::large::discard(writer, node, &mut freed)?,
-            TrashKind::Stream => stream::discard::step(writer, head_at, node, &mut freed)?,
-            TrashKind::Array => {
-                let counts = (&mut freed, &mut keys);
-                array(writer, head_at, node, blocks_min, counts)?
-            }
+            None => array(writer, head_at, node, blocks_min, (&mut freed, &mut keys))?,
         };
         freed += 1;
         // If the node has pushed a collection found inside it, that is on top now and is freed first. The node is
@@ -147,23 +138,6 @@ fn step(
         }
     }
     Ok((freed, keys))
-}
-
-/// Frees a piece of a sorted set; whether all is gone. The tree goes first, as it only orders what the table holds.
-fn sorted(
-    writer: &mut PoolWriter<'_, '_>,
-    node: u64,
-    freed: &mut usize,
-) -> Result<bool, StoreError> {
-    let set = Sorted { header: node };
-    if !set.tree().is_empty(writer) {
-        set.tree().dismantle(writer, &mut |_, _| Ok(()))?;
-        return Ok(false);
-    }
-    walk::dismantle(writer, node, node + 24, &mut |writer, member| {
-        *freed += 1;
-        writer.free(member.blob())
-    })
 }
 
 /// Frees a piece of a tree of due times; whether all is gone. What it refers to is freed elsewhere.

@@ -8,6 +8,7 @@
 //!     256   64 x u64  heads of the trash lists
 //!     768   112 x u64 root arrays of the databases from number 16 on
 //!     2048  128 x u64 root arrays of the staged databases (see `staging`); 0 but while a dataset is being loaded
+//!     3072  64 x 16 B name of each extended type that the pool has had, by subtype; zeros for the others
 //!   root array
 //!     0     32 B      a trash node (see `trash`), unused while the array is in use
 //!     32    u64       byte offset of the index of expiring fields (see `field_index`); 0 while there is none
@@ -25,7 +26,16 @@ pub(super) const VERSION: u64 = 4;
 
 /// The version of a pool that has had an array, or a consumer group ordered by delivery. Nothing else differs, and other
 /// pools keep [`VERSION`], so that older programs still open them.
-pub(super) const VERSION_EXTENDED: u64 = 5;
+pub(super) const VERSION_ARRAYS: u64 = 5;
+
+/// The version of a pool that has had a value of an extended type.
+pub(super) const VERSION_EXTENDED: u64 = 6;
+
+/// Subtypes of extended types are below this number, and not zero.
+pub(super) const SUBTYPES: usize = 64;
+
+/// Bytes for the name of an extended type; a shorter name is filled up with zeros.
+pub(super) const SUBTYPE_NAME_BYTES: usize = 16;
 
 /// The oldest version that it reads, and makes its own when it opens a pool: everything in such a pool means the same.
 pub(super) const VERSION_MIN: u64 = 1;
@@ -41,6 +51,7 @@ const DATABASES_AT: u64 = 64;
 const FIRST_DATABASES: u64 = 16;
 const FURTHER_DATABASES_AT: u64 = 768;
 const STAGED_AT: u64 = 2048;
+const SUBTYPES_AT: u64 = 3072;
 const CATALOGUE_AT: u64 = 192;
 const TRASH_AT: u64 = 256;
 const ARRAY_HEADER_BYTES: u64 = 64;
@@ -57,7 +68,8 @@ const _: () = assert!(TRASH_AT + 8 * TRASH_LISTS as u64 <= FURTHER_DATABASES_AT)
 const _: () = assert!(DATABASES_MAX <= STAGED as usize);
 const _: () =
     assert!(FURTHER_DATABASES_AT + 8 * (DATABASES_MAX as u64 - FIRST_DATABASES) <= STAGED_AT);
-const _: () = assert!(STAGED_AT + 8 * DATABASES_MAX as u64 <= 4096);
+const _: () = assert!(STAGED_AT + 8 * DATABASES_MAX as u64 <= SUBTYPES_AT);
+const _: () = assert!(SUBTYPES_AT as usize + SUBTYPES * SUBTYPE_NAME_BYTES <= 4096);
 
 /// Byte offset of the word that names the root array of `db`, in the root area at `root`.
 #[inline]
@@ -74,6 +86,12 @@ pub(super) fn database_at(root: u64, db: u8) -> u64 {
 /// Byte offset of the word that names the catalogue.
 pub(super) fn catalogue_at(root: u64) -> u64 {
     root + CATALOGUE_AT
+}
+
+/// Byte offset of the name of an extended type.
+pub(super) fn subtype_at(root: u64, subtype: u8) -> u64 {
+    assert!(usize::from(subtype) < SUBTYPES);
+    root + SUBTYPES_AT + SUBTYPE_NAME_BYTES as u64 * u64::from(subtype)
 }
 
 /// Byte offset of the head of a trash list.

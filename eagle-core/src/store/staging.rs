@@ -41,7 +41,7 @@ impl Keyspace {
                 let at = root::database_at(change.keyspace.root(), staged(db));
                 let array = change.writer.load(at);
                 if array != 0 {
-                    change.discard(trash::TrashKind::Array, array)?;
+                    change.discard(trash::TrashKind::Database, array)?;
                     change.writer.store(at, 0)?;
                 }
             }
@@ -96,7 +96,7 @@ impl View<'_> {
                     change.writer.store(staged_at, 0)?;
                 }
                 if old != 0 {
-                    change.discard(trash::TrashKind::Array, old)?;
+                    change.discard(trash::TrashKind::Database, old)?;
                 }
                 change.writer.store(at, new)?;
             }

@@ -130,8 +130,9 @@ pub const FLOORS: &[Floors] = &[
             ],
             // What commands do with keys of any type, and with what is no key.
             &["catalogue", "keys"],
-            // The types of values.
-            &["array", "hash", "list", "set", "stream", "string", "zset"],
+            // The types of values, and the tools with which they move their blocks.
+            &["types"],
+            &["mover"],
             // A command's view of the keyspace, and one change in it.
             &["view"],
             &["change"],

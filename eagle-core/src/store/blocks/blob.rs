@@ -10,6 +10,8 @@
 //! A string's value that is an integer is zeros up to a multiple of eight, then eight bytes: a word by itself, which a
 //! later number replaces where it stands. (Layout version 1 had no zeros there; such a number is replaced with its blob.)
 //!
+//! An extended value (kind 7) begins with its subtype, one byte. The type's own bytes follow, or the offset of a header.
+//!
 //! A member without a value (of a set) has one of two other headers. The record says which blobs have the first
 //! ([`is_short`]), so that these are read by way of it ([`Blob::of`]); it is for keys of at most 255 bytes:
 //!
@@ -28,7 +30,7 @@
 
 use super::{PoolWriter, Reader};
 use crate::store::dash::layout::Record;
-use crate::store::entry::{Encoding, KeyInfo, Kind};
+use crate::store::entry::{Encoding, KeyInfo, TypeCode, ValueType};
 use crate::store::error::StoreError;
 use crate::text::same::is_same;
 
@@ -59,14 +61,14 @@ const SHORT: u8 = 1 << 4;
 /// The meta bits of a record: `0` has an expiry, `1..4` kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) struct Meta {
-    pub(in crate::store) kind: Kind,
+    pub(in crate::store) code: TypeCode,
     pub(in crate::store) has_ttl: bool,
 }
 
 impl Meta {
     /// The bits.
     pub(in crate::store) fn bits(self) -> u8 {
-        u8::from(self.has_ttl) | self.kind.code() << 1
+        u8::from(self.has_ttl) | (self.code as u8) << 1
     }
 }
 
@@ -145,7 +147,8 @@ impl Blob {
         }
     }
 
-    /// Whether the entry that begins with this word has only the offset of a header for its value.
+    /// Whether the entry that begins with this word has its value in blocks of its own.
+    #[inline]
     pub(in crate::store) fn refers_on(header: u64) -> bool {
         let code = (header >> 27) as u8 & 7;
         code == Encoding::Hashtable.code() || code == Encoding::Quicklist.code()
@@ -185,10 +188,11 @@ impl Blob {
         reader.bytes(self.key_at + self.key_len as u64, self.value_len)
     }
 
-    /// The value as a word (an integer, or the offset of a large collection).
+    /// The last eight bytes of the value as a word: the offset of a header.
     #[inline]
     pub(in crate::store) fn value_word(&self, reader: &Reader<'_>) -> u64 {
-        self.value(reader).try_into().map_or(0, u64::from_le_bytes)
+        let word = self.value(reader).last_chunk();
+        word.map_or(0, |word| u64::from_le_bytes(*word))
     }
 
     /// The value as an integer, if it is a string that is one.
@@ -210,16 +214,42 @@ impl Blob {
         (self.value_len >= INT_BYTES && end.is_multiple_of(8)).then(|| end - INT_BYTES as u64)
     }
 
+    /// The code of the value's type.
+    #[inline]
+    pub(in crate::store) fn code(&self) -> TypeCode {
+        TypeCode::from_bits((self.header >> 24) as u8)
+    }
+
     /// The type of the value.
     #[inline]
-    pub(in crate::store) fn kind(&self) -> Kind {
-        Kind::from_code((self.header >> 24) as u8 & 7)
+    pub(in crate::store) fn value_type(&self, reader: &Reader<'_>) -> ValueType {
+        match self.code() {
+            TypeCode::Extended => self.extended_type(reader),
+            code => ValueType::of_code(code),
+        }
+    }
+
+    /// The type of an extended value. A damaged one without any byte has the subtype zero, which no type has.
+    #[cold]
+    fn extended_type(self, reader: &Reader<'_>) -> ValueType {
+        ValueType::extended(self.value(reader).first().copied().unwrap_or(0))
+    }
+
+    /// Whether the value lies in blocks of its own. Then [`Blob::value_word`] is the offset of its header.
+    #[inline]
+    pub(in crate::store) fn is_apart(&self) -> bool {
+        Blob::refers_on(self.header)
+    }
+
+    /// Byte offset of the blob.
+    pub(in crate::store) fn at(&self) -> u64 {
+        self.at
     }
 
     /// The representation of the value.
     #[inline]
     pub(in crate::store) fn encoding(&self) -> Encoding {
-        Encoding::from_code(self.kind(), (self.header >> 27) as u8 & 7)
+        Encoding::from_code(self.code(), (self.header >> 27) as u8 & 7)
     }
 
     /// The access clock, 24 bits.
@@ -231,7 +261,7 @@ impl Blob {
     /// The meta bits of this blob's record.
     pub(in crate::store) fn meta(&self, has_ttl: bool) -> Meta {
         Meta {
-            kind: self.kind(),
+            code: self.code(),
             has_ttl,
         }
     }
@@ -273,10 +303,11 @@ pub(in crate::store) fn entry_of<'a>(
 ) -> KeyInfo<'a> {
     KeyInfo {
         key: blob.key(reader),
-        kind: blob.kind(),
-        encoding: match blob.kind() {
+        value_type: blob.value_type(reader),
+        encoding: match blob.code() {
+            TypeCode::Extended => Encoding::Raw,
             // `OBJECT ENCODING` shows every list as a quicklist.
-            Kind::List => Encoding::Quicklist,
+            TypeCode::List => Encoding::Quicklist,
             _ => match blob.encoding() {
                 Encoding::HashtableEx => Encoding::Hashtable,
                 Encoding::Chunked => Encoding::Raw,
@@ -286,16 +317,7 @@ pub(in crate::store) fn entry_of<'a>(
         ttl_at: blob.ttl_at(reader, record),
         clock: blob.clock(),
         bytes: blob.len(),
-        is_apart: matches!(
-            blob.encoding(),
-            Encoding::Hashtable
-                | Encoding::HashtableEx
-                | Encoding::Skiplist
-                | Encoding::Quicklist
-                | Encoding::Stream
-                | Encoding::Chunked
-                | Encoding::Sparse
-        ),
+        is_apart: blob.is_apart(),
     }
 }
 
@@ -311,7 +333,7 @@ pub(in crate::store) fn write_lean(
     }
     if key.len() > KEY_LEAN_MAX {
         let draft = Draft {
-            kind: Kind::String,
+            code: TypeCode::String,
             encoding: Encoding::Raw,
             clock: 0,
             ttl_at: None,
@@ -330,7 +352,7 @@ pub(in crate::store) fn write_lean(
 /// A blob to be written.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Draft<'d> {
-    pub(in crate::store) kind: Kind,
+    pub(in crate::store) code: TypeCode,
     pub(in crate::store) encoding: Encoding,
     pub(in crate::store) clock: u32,
     pub(in crate::store) ttl_at: Option<u64>,
@@ -363,7 +385,7 @@ impl Draft<'_> {
         let wide = key_len > KEY_NARROW_MAX || value_len > VALUE_NARROW_MAX;
         let room = self.ttl_at.is_some() || value_len >= ROOM_VALUE_MIN;
         let mut first = u64::from(self.clock) & CLOCK_MASK
-            | u64::from(self.kind.code()) << 24
+            | (self.code as u64) << 24
             | u64::from(self.encoding.code()) << 27;
         if room {
             first |= ROOM;
@@ -389,7 +411,7 @@ impl Draft<'_> {
         Ok(Record::new(
             at,
             Meta {
-                kind: self.kind,
+                code: self.code,
                 has_ttl: self.ttl_at.is_some(),
             }
             .bits(),

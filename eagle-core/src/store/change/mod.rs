@@ -17,7 +17,7 @@ use super::blocks::{Blob, Draft, PoolWriter, entry_of, has_ttl};
 use super::dash::layout::Record;
 use super::dash::table::{self};
 use super::dash::{Words, WordsMut};
-use super::entry::{Encoding, Kind, Ttl};
+use super::entry::{Encoding, Ttl, TypeCode};
 use super::error::StoreError;
 use super::hashed_key::{HashedKey, next_of};
 use super::keyspace::Keyspace;
@@ -107,12 +107,12 @@ impl<'a> Change<'_, 'a> {
     pub(super) fn put_value(
         &mut self,
         place: &Place<'_>,
-        (kind, encoding): (Kind, Encoding),
+        (code, encoding): (TypeCode, Encoding),
         value: &[u8],
         ttl: Ttl,
     ) -> Result<(), StoreError> {
         let draft = Draft {
-            kind,
+            code,
             encoding,
             clock: place.clock(),
             ttl_at: place.ttl_after(ttl),
@@ -137,7 +137,7 @@ impl<'a> Change<'_, 'a> {
                 if expired {
                     self.note_expired(place.db, place.key);
                     self.note_created(place.db, place.key);
-                    self.note_readied(place.db, place.key, draft.kind);
+                    self.note_readied(place.db, place.key, draft.code);
                 }
                 self.note_lost(place, &here.blob);
                 self.release(&here.blob, contents)?;
@@ -165,7 +165,7 @@ impl<'a> Change<'_, 'a> {
                 }
                 table::insert(&mut self.writer, place.slot_at, place.hash, record)?;
                 self.note_created(place.db, place.key);
-                self.note_readied(place.db, place.key, draft.kind);
+                self.note_readied(place.db, place.key, draft.code);
             }
         }
         self.note_change(place.db, place.key);
@@ -236,7 +236,7 @@ impl<'a> Change<'_, 'a> {
             (None, _) => {
                 let reader = self.writer.reader();
                 let draft = Draft {
-                    kind: here.blob.kind(),
+                    code: here.blob.code(),
                     encoding: here.blob.encoding(),
                     clock: here.blob.clock(),
                     ttl_at: at_ms,
@@ -321,11 +321,13 @@ impl<'a> Change<'_, 'a> {
         }
     }
 
-    /// Notes that clients blocked on a key should look at it, as it holds a value of `kind` now
-    /// ([`View::readied`](super::View::readied)).
+    /// Notes that clients blocked on a key should look at it, as it holds a value with this code now
+    /// ([`View::readied`](super::View::readied)). No client blocks on an extended type.
     #[inline]
-    pub(super) fn note_readied(&mut self, db: u8, key: &[u8], kind: Kind) {
-        if self.keyspace.awaited().covers(key) {
+    pub(super) fn note_readied(&mut self, db: u8, key: &[u8], code: TypeCode) {
+        if self.keyspace.awaited().covers(key)
+            && let Some(kind) = code.kind()
+        {
             let readied = &mut self.notes.rare_mut().readied;
             readied.push(((db, key.into()), kind));
         }
@@ -333,7 +335,7 @@ impl<'a> Change<'_, 'a> {
 
     /// Notes that a stream is gone from a place ([`View::lost`](super::View::lost)).
     fn note_lost(&mut self, place: &Place<'_>, blob: &Blob) {
-        if blob.kind() == Kind::Stream && self.keyspace.awaited().covers(place.key) {
+        if blob.code() == TypeCode::Stream && self.keyspace.awaited().covers(place.key) {
             let name = (place.db, place.key.into());
             self.notes.rare_mut().lost.push(name);
         }

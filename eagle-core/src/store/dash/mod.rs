@@ -41,6 +41,7 @@ pub(crate) mod hash;
 pub(crate) mod layout;
 #[cfg(all(test, loom))]
 mod models;
+pub(crate) mod size;
 pub(crate) mod table;
 #[cfg(all(test, not(loom)))]
 pub(crate) mod testing;

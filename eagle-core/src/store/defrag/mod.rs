@@ -22,22 +22,14 @@
 //! runs of pages (blocks larger than 32 KiB), which leave no gaps.
 
 mod inside;
-mod moves;
 mod one_slab;
 
 use super::blocks::Blob;
-use super::change::Change;
-use super::dash::hash::{Hash, POSITION_BITS};
-use super::dash::layout::{Form, NodeRef, Record};
-use super::dash::{Words, walk};
-use super::error::StoreError;
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
-use super::view::View;
-use super::{DATABASES_MAX, SLOTS, field_index, root, trash};
-use crate::pmem::{Offset, Pool};
+use super::mover::{Choice, EntryPlace, Moved, Mover};
+use super::{DATABASES_MAX, SLOTS, field_index, root};
 use inside::Inside;
-use moves::EntryPlace;
 pub use one_slab::Emptied;
 
 /// Where a defragmentation continues.
@@ -51,28 +43,6 @@ pub struct DefragCursor {
     choice: Choice,
 }
 
-/// Which blocks are moved.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Choice {
-    /// Those in the slabs that the allocator wants to empty.
-    #[default]
-    Sparse,
-    /// Every one that can be: for tests.
-    #[cfg(test)]
-    All,
-}
-
-/// What a step has done.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Moved {
-    /// Blocks that were moved, and blocks that were looked at and left.
-    pub hits: u64,
-    pub misses: u64,
-    /// Keys of which something was moved, and keys of which nothing was.
-    pub key_hits: u64,
-    pub key_misses: u64,
-}
-
 impl DefragCursor {
     /// The start of a walk that moves everything, wanted or not.
     #[cfg(test)]
@@ -81,82 +51,6 @@ impl DefragCursor {
             choice: Choice::All,
             ..DefragCursor::default()
         }
-    }
-}
-
-/// A step in progress.
-struct Mover<'m> {
-    moved: &'m mut Moved,
-    choice: Choice,
-}
-
-impl Mover<'_> {
-    /// Whether a block should be moved.
-    fn wants(&self, pool: &Pool, at: u64) -> bool {
-        match self.choice {
-            Choice::Sparse => pool.is_draining(Offset::from_raw(at)),
-            #[cfg(test)]
-            Choice::All => true,
-        }
-    }
-
-    /// Looks at a block, and moves it with `move_it` if it should be moved; whether it was. Without room for a copy
-    /// it stays.
-    fn look<'a>(
-        &mut self,
-        view: &mut View<'a>,
-        at: u64,
-        move_it: impl FnOnce(&mut Change<'_, 'a>) -> Result<(), StoreError>,
-    ) -> bool {
-        let is_moved = self.wants(view.keyspace().pool(), at) && view.change(move_it).is_ok();
-        self.count(is_moved);
-        is_moved
-    }
-
-    fn count(&mut self, is_moved: bool) {
-        self.moved.hits += u64::from(is_moved);
-        self.moved.misses += u64::from(!is_moved);
-    }
-
-    fn count_key(&mut self, is_moved: bool) {
-        self.moved.key_hits += u64::from(is_moved);
-        self.moved.key_misses += u64::from(!is_moved);
-    }
-
-    /// Moves the nodes of the table at `root_at` on the path to `position`. Returns the records of that bucket, and
-    /// where the next one begins.
-    fn table_step(
-        &mut self,
-        view: &mut View<'_>,
-        root_at: u64,
-        position: u64,
-    ) -> (Vec<Record>, Option<u64>) {
-        let root = NodeRef::from_raw(view.reader().load(root_at));
-        if root.form() == Form::Empty {
-            return (Vec::new(), None);
-        }
-        if position == 0 {
-            self.look(view, root.at(), |change| change.move_root(root_at));
-        }
-        let reader = view.reader();
-        let root = NodeRef::from_raw(reader.load(root_at));
-        if root.form() == Form::Directory {
-            let hash = Hash::from_raw(position << (64 - POSITION_BITS));
-            let segment = NodeRef::from_raw(reader.load(root.word_at(hash)));
-            // Only once: with the first of its buckets.
-            if position << (64 - POSITION_BITS + segment.depth()) == 0 {
-                self.look(view, segment.at(), |change| {
-                    change.move_segment(root_at, hash)
-                });
-            }
-        }
-        let reader = view.reader();
-        let root = NodeRef::from_raw(reader.load(root_at));
-        let mut records = Vec::new();
-        let next = walk::scan(&reader, root, position, &mut |record| {
-            records.push(record);
-        });
-        (records, next)
     }
 }
 
@@ -241,13 +135,13 @@ impl Keyspace {
             let reader = view.reader();
             let blob = Blob::read(&reader, record.blob());
             let entry = EntryPlace { db, slot, slot_at };
-            let Some(kind) = trash::TrashKind::of(&blob) else {
+            if !blob.is_apart() {
                 let is_moved = mover.look(&mut view, record.blob(), |change| {
                     change.move_entry(&entry, record, false)
                 });
                 mover.count_key(is_moved);
                 continue;
-            };
+            }
             let pool = self.pool();
             let header = mover.wants(pool, blob.value_word(&reader));
             let is_wanted = header || mover.wants(pool, record.blob());
@@ -257,7 +151,9 @@ impl Keyspace {
                     .is_ok();
             mover.count(is_moved);
             let key = blob.key(&reader).into();
-            cursor.insides.push(Inside::of(key, kind, is_moved));
+            cursor
+                .insides
+                .push(Inside::of(key, blob.value_type(&reader), is_moved));
         }
         view.commit();
         cursor.position = next.unwrap_or_default();

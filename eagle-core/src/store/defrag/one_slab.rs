@@ -8,7 +8,6 @@
 
 use std::time::Duration;
 
-use super::moves::EntryPlace;
 use crate::pmem::{Offset, SparseSlab, Sparsest};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::FoundEntry;
@@ -16,6 +15,7 @@ use crate::store::dash::Words;
 use crate::store::dash::layout::NodeRef;
 use crate::store::keyspace::{Guard, Keyspace, Worker};
 use crate::store::locks::Access;
+use crate::store::mover::EntryPlace;
 use crate::store::{DATABASES_MAX, SLOTS, key_slot, root};
 
 /// How long to wait for a slot: the caller may be a thread that serves clients.

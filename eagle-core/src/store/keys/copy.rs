@@ -2,11 +2,8 @@
 
 use crate::store::blocks::{Blob, Draft};
 use crate::store::change::{Change, Contents, Place};
-use crate::store::entry::Encoding;
 use crate::store::error::StoreError;
-use crate::store::hash::timed_table::TimedTable;
-use crate::store::member_table::MemberTable;
-use crate::store::string::large::Large;
+use crate::store::types;
 use crate::store::view::View;
 
 /// A database and a key in it.
@@ -67,7 +64,7 @@ impl Change<'_, '_> {
             Contents::Discard,
         )?;
         // What was there counts as removed before.
-        self.note_readied(dst.0, dst.1, here.blob.kind());
+        self.note_readied(dst.0, dst.1, here.blob.code());
         Ok(true)
     }
 
@@ -90,38 +87,26 @@ impl Change<'_, '_> {
             Contents::Discard,
         )?;
         // What was there counts as removed before.
-        self.note_readied(dst.0, dst.1, here.blob.kind());
+        self.note_readied(dst.0, dst.1, here.blob.code());
         Ok(true)
     }
 
     /// Copies what a blob's value refers to, for another key: the value of the copy's blob.
     fn copied_value(&mut self, blob: &Blob) -> Result<Vec<u8>, StoreError> {
         let reader = self.writer.reader();
-        match blob.encoding() {
-            Encoding::Hashtable => {
-                let table = MemberTable::read(&reader, blob);
-                Ok(table.duplicate(&mut self.writer)?.to_bytes().to_vec())
-            }
-            Encoding::HashtableEx => {
-                let table = TimedTable::read(&reader, blob);
-                Ok(table.duplicate(&mut self.writer)?.to_bytes().to_vec())
-            }
-            Encoding::Quicklist => self.copied_list(blob),
-            Encoding::Stream => self.copied_stream(blob),
-            Encoding::Sparse => self.copied_array(blob),
-            Encoding::Skiplist => self.copied_zset(blob),
-            Encoding::Chunked => {
-                let large = Large::read(&reader, blob);
-                Ok(large.duplicate(&mut self.writer)?.to_bytes().to_vec())
-            }
-            _ => Ok(blob.value(&reader).to_vec()),
+        let mut value = blob.value(&reader).to_vec();
+        if blob.is_apart() {
+            let header = (types::of(blob.value_type(&reader)).copy)(self, blob)?;
+            let header_at = value.len() - 8;
+            value[header_at..].copy_from_slice(&header.to_le_bytes());
         }
+        Ok(value)
     }
 }
 
 fn draft_like<'d>(blob: &Blob, to: &Place<'d>, ttl_at: Option<u64>, value: &'d [u8]) -> Draft<'d> {
     Draft {
-        kind: blob.kind(),
+        code: blob.code(),
         encoding: blob.encoding(),
         clock: blob.clock(),
         ttl_at,

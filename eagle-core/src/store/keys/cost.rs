@@ -3,16 +3,18 @@
 //! A key's record stands in a node of its slot's table, and the keys of a node share its size equally. So the costs of
 //! all keys add up to what the pool has allocated for them.
 
-use crate::pmem::{Offset, Pool};
+use crate::pmem::Pool;
 use crate::store::SLOTS;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::layout::{Form, NodeRef};
+use crate::store::dash::size::{node_bytes, table_bytes};
 use crate::store::dash::{Words, walk};
 use crate::store::entry::Encoding;
 use crate::store::field_index::{INDEX_BYTES, index_of};
 use crate::store::keyspace::Keyspace;
 use crate::store::member_table::MemberTable;
 use crate::store::root::{self, ARRAY_BYTES};
+use crate::store::types::{self, Type};
 use crate::store::view::View;
 
 /// What a database takes for finding its keys, in bytes.
@@ -83,38 +85,40 @@ impl View<'_> {
         };
         // The headers of all three begin alike.
         let table = MemberTable::read(&reader, &here.blob);
-        let (mut bytes, mut sampled) = (0, 0);
-        walk::for_each(&reader, table.root(&reader), &mut |member| {
-            bytes += Pool::size_class(Blob::of(&reader, member).len() as usize) as u128;
-            sampled += 1;
-            sampled < samples
+        table.bytes(&reader, samples)
+    }
+
+    /// The length of the value at `key`: the bytes of a string, and else the number of its elements, fields, members
+    /// or entries. Fields that have expired count until they are removed. The slot is locked, unless the value is in
+    /// its entry.
+    pub fn value_len(&self, db: u8, key: &[u8]) -> Option<u64> {
+        self.measure(db, key, |of_type, reader, blob| (of_type.len)(reader, blob))
+    }
+
+    /// About how many bytes the value at `key` takes besides its entry. A type may go by the mean of the first
+    /// `samples` members or chunks. The slot is locked, unless the value is in its entry.
+    pub fn value_bytes(&self, db: u8, key: &[u8], samples: usize) -> Option<u64> {
+        self.measure(db, key, |of_type, reader, blob| match blob.is_apart() {
+            true => (of_type.bytes)(reader, blob, samples),
+            false => 0,
+        })
+    }
+
+    fn measure(
+        &self,
+        db: u8,
+        key: &[u8],
+        measure: impl Fn(&Type, &Reader<'_>, &Blob) -> u64,
+    ) -> Option<u64> {
+        let slot = self.slot_of(key);
+        let read = self.read(slot, |reader| {
+            let blob = self.lookup(reader, db, slot, key)?.blob;
+            assert!(
+                self.may_write() || !blob.is_apart(),
+                "a large value is measured with its slot locked"
+            );
+            Some(measure(types::of(blob.value_type(reader)), reader, &blob))
         });
-        let members = bytes * u128::from(table.len(&reader)) / sampled.max(1) as u128;
-        let header = reader.pool.usable_size(Offset::from_raw(table.header()));
-        header as u64 + table_bytes(&reader, table.root(&reader)) + members as u64
-    }
-}
-
-/// The bytes of a table's nodes, and of its directory.
-fn table_bytes(reader: &Reader<'_>, root: NodeRef) -> u64 {
-    let mut bytes = node_bytes(root);
-    if root.form() == Form::Directory {
-        let mut word = 0;
-        while word < 1 << root.depth() {
-            let segment = NodeRef::from_raw(reader.load(root.at() + 8 * word));
-            bytes += node_bytes(segment);
-            word += 1 << root.depth().saturating_sub(segment.depth());
-        }
-    }
-    bytes
-}
-
-fn node_bytes(node: NodeRef) -> u64 {
-    match node.form() {
-        Form::Empty => 0,
-        Form::Small => 64,
-        Form::Medium => 128,
-        Form::Buckets { log2 } => 256 << log2,
-        Form::Directory => 8 << node.depth(),
+        read.0
     }
 }

@@ -35,7 +35,7 @@ impl View<'_> {
                     });
                 }
             }
-            change.discard(trash::TrashKind::Array, old)?;
+            change.discard(trash::TrashKind::Database, old)?;
             change
                 .writer
                 .store(root::database_at(change.keyspace.root(), db), array)

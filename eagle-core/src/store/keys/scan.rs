@@ -19,7 +19,7 @@ use crate::store::dash::{Words, walk};
 use crate::store::entry::KeyInfo;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::view::View;
-use crate::store::{SLOTS, root, trash};
+use crate::store::{SLOTS, root};
 
 /// The bits of a position that a cursor has.
 const CURSOR_BITS: u32 = 17;
@@ -33,9 +33,8 @@ impl<'a> View<'a> {
         const PACKED_BYTES_MAX: u64 = 64 << 10;
         let slot = self.slot_of(key);
         self.read(slot, |reader| {
-            self.lookup(reader, db, slot, key).is_some_and(|here| {
-                trash::TrashKind::of(&here.blob).is_some() || here.blob.len() > PACKED_BYTES_MAX
-            })
+            self.lookup(reader, db, slot, key)
+                .is_some_and(|here| here.blob.is_apart() || here.blob.len() > PACKED_BYTES_MAX)
         })
         .0
     }

@@ -22,7 +22,8 @@ impl View<'_> {
 
     /// The keys that blocked clients ([`Keyspace::awaited`](crate::store::Keyspace::awaited)) should look at: new
     /// keys, and streams with a new entry. As in Redis, replacing a value does not count, even by one of another
-    /// type, nor does adding to a collection. FLUSHDB and SWAPDB record nothing: the caller knows.
+    /// type, nor does adding to a collection. FLUSHDB and SWAPDB record nothing: the caller knows. Values of
+    /// extended types are left out, as no client blocks on them.
     #[inline]
     pub fn readied(&self) -> &[Readied] {
         self.notes.rare().map_or(&[], |rare| &rare.readied)
@@ -38,7 +39,9 @@ impl View<'_> {
     /// Adds a key to [`View::readied`] that has replaced a removed one, as other clients see it.
     pub fn note_readied(&mut self, db: u8, key: &[u8]) {
         if self.keyspace().awaited().covers(key)
-            && let Some(kind) = self.find(db, key).map(|entry| entry.kind())
+            && let Some(kind) = self
+                .find(db, key)
+                .and_then(|entry| entry.value_type().kind())
         {
             let readied = &mut self.notes.rare_mut().readied;
             readied.push(((db, key.into()), kind));

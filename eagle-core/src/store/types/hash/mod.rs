@@ -1,0 +1,11 @@
+//! Hashes: packed while small, a table of fields when large. Fields may expire.
+
+mod check;
+pub(in crate::store) mod edit;
+pub(super) mod entry;
+pub(in crate::store) mod expiry;
+mod lapse;
+mod merge;
+pub(in crate::store) mod read;
+pub(in crate::store) mod timed_table;
+mod view;

@@ -1,0 +1,49 @@
+//! The entry of streams in the table of types.
+
+use super::{StreamRef, defrag, discard};
+use crate::store::entry::{Kind, TypeCode, ValueType};
+use crate::store::types::Type;
+
+impl ValueType {
+    /// Streams.
+    pub const STREAM: ValueType = ValueType::of_code(TypeCode::Stream);
+}
+
+pub(in crate::store) const TYPE: Type = Type {
+    id: ValueType::STREAM,
+    name: Kind::Stream.name(),
+    len: |reader, blob| super::len(reader, blob.value_word(reader)),
+    bytes: |reader, blob, samples| {
+        stream_bytes(&StreamRef::new(*reader, blob.value_word(reader)), samples)
+    },
+    copy: |change, blob| change.copied_stream(blob),
+    check: |checker, blob| checker.stream(blob.value_word(&checker.reader)),
+    discard: |writer, node, freed| discard::step(writer, node.head_at, node.at, freed),
+    check_trashed: |checker, at| checker.trashed_stream(at),
+    parts: defrag::FIRST_PARTS,
+    defragment: defrag::step,
+};
+
+/// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, and
+/// its groups.
+fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
+    /// Bytes of a node's entry in the tree; of the headers of a stream, a group and a consumer; and of a pending
+    /// entry, which is in two trees.
+    const PLACE_BYTES: u64 = 17;
+    const HEADER_BYTES: u64 = 112;
+    const GROUP_BYTES: u64 = 104;
+    const CONSUMER_BYTES: u64 = 64;
+    const PENDING_BYTES: u64 = 80;
+    let (mut bytes, mut sampled) = (0u64, 0u64);
+    for node in stream.iter_nodes().take(samples) {
+        bytes += node.bytes() + PLACE_BYTES;
+        sampled += 1;
+    }
+    let total = u128::from(bytes) * u128::from(stream.node_count());
+    let nodes = total.checked_div(u128::from(sampled)).unwrap_or(0) as u64;
+    let groups = stream.groups().into_iter().map(|group| {
+        let consumers = group.consumer_count() * CONSUMER_BYTES;
+        group.name().len() as u64 + GROUP_BYTES + consumers + group.pending_len() * PENDING_BYTES
+    });
+    HEADER_BYTES + nodes + groups.sum::<u64>()
+}

@@ -1,0 +1,293 @@
+//! Adding members to a sorted set, and changing their scores (ZADD, ZINCRBY).
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry as Slot;
+
+use super::edit::{ZsetForm, fits, sort};
+use super::sorted::Sorted;
+use crate::store::change::{Change, Place};
+use crate::store::encoding::PACKED_LEN_USUAL;
+use crate::store::encoding::packed_zset::{PackedZset, Scored};
+use crate::store::entry::{Encoding, Ttl, TypeCode};
+use crate::store::error::StoreError;
+
+/// Which members an addition may change, and how (ZADD NX, XX, GT, LT, INCR).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AddRule {
+    /// New members only.
+    pub absent: bool,
+    /// Existing members only.
+    pub present: bool,
+    /// Scores only go up.
+    pub greater: bool,
+    /// Scores only go down.
+    pub less: bool,
+    /// The score given is added to the one there.
+    pub increment: bool,
+}
+
+/// What an addition did.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Added {
+    /// New members.
+    pub added: usize,
+    /// Members whose score changed.
+    pub updated: usize,
+    /// The score of the last member now; `None` if the rule excluded it.
+    pub score: Option<f64>,
+    /// Nothing was done: an increment would have made a score that is no number.
+    pub not_a_number: bool,
+}
+
+impl Added {
+    /// Whether anything changed.
+    pub fn changed(&self) -> bool {
+        self.added + self.updated > 0
+    }
+}
+
+/// What an addition does to one member.
+enum Verdict {
+    PassedOver,
+    NotANumber,
+    Score(f64),
+}
+
+impl AddRule {
+    fn judge(self, current: Option<f64>, score: f64) -> Verdict {
+        let Some(current) = current else {
+            return match self.present {
+                true => Verdict::PassedOver,
+                false => Verdict::Score(score),
+            };
+        };
+        if self.absent {
+            return Verdict::PassedOver;
+        }
+        let score = if self.increment {
+            score + current
+        } else {
+            score
+        };
+        if score.is_nan() {
+            Verdict::NotANumber
+        } else if self.less && score >= current || self.greater && score <= current {
+            Verdict::PassedOver
+        } else {
+            Verdict::Score(score)
+        }
+    }
+}
+
+/// Up to this many members, they are compared one by one instead of hashed.
+const COMPARED_MAX: usize = 256;
+
+/// The members of a packed or new sorted set while additions are merged in.
+struct Draftset<'p> {
+    members: Vec<Scored<'p>>,
+    /// Where each member stands, if there are many.
+    places: Option<HashMap<&'p [u8], usize>>,
+    /// The longest member that was added.
+    longest: usize,
+}
+
+impl<'p> Draftset<'p> {
+    fn new(known: impl Iterator<Item = Scored<'p>>, more: usize) -> Draftset<'p> {
+        let mut members = Vec::with_capacity(PACKED_LEN_USUAL);
+        members.extend(known);
+        let many = members.len() + more > COMPARED_MAX;
+        let places = many.then(|| {
+            let names = members.iter().enumerate();
+            names.map(|(i, (name, _))| (*name, i)).collect()
+        });
+        Draftset {
+            members,
+            places,
+            longest: 0,
+        }
+    }
+
+    fn find(&self, name: &[u8]) -> Option<usize> {
+        match &self.places {
+            Some(places) => places.get(name).copied(),
+            None => self.members.iter().position(|known| known.0 == name),
+        }
+    }
+
+    fn push(&mut self, name: &'p [u8], score: f64) {
+        if let Some(places) = &mut self.places
+            && let Slot::Vacant(place) = places.entry(name)
+        {
+            place.insert(self.members.len());
+        }
+        self.members.push((name, score));
+        self.longest = self.longest.max(name.len());
+    }
+
+    /// Drops the sign of a zero. The packed form has none, and a set that outgrows it was packed first.
+    fn forget_sign(&mut self, at: usize) {
+        self.members[at].1 += 0.0;
+    }
+}
+
+impl Change<'_, '_> {
+    /// Adds members to the sorted set at a place, one after another.
+    pub(in crate::store) fn add_scored(
+        &mut self,
+        place: &Place<'_>,
+        members: &[Scored<'_>],
+        rule: AddRule,
+    ) -> Result<Added, StoreError> {
+        let reader = self.writer.reader();
+        let old = match place.live() {
+            Some(here) => Some(ZsetForm::read(&reader, &here.blob)?),
+            None if rule.present => return Ok(Added::default()),
+            None => None,
+        };
+        match old {
+            Some(ZsetForm::Sorted(sorted)) => {
+                let added = self.add_to_sorted(sorted, members, rule)?;
+                if added.changed() {
+                    self.note_change(place.db, place.key);
+                }
+                Ok(added)
+            }
+            Some(ZsetForm::Packed(packed)) => {
+                if let [member] = members
+                    && let Some(added) = self.add_one_packed(place, packed, *member, rule)?
+                {
+                    return Ok(added);
+                }
+                let draft = Draftset::new(packed.iter(), members.len());
+                self.add_to_draft(place, draft, members, rule, Ttl::Keep)
+            }
+            None => {
+                let draft = Draftset::new(std::iter::empty(), members.len());
+                self.add_to_draft(place, draft, members, rule, Ttl::Clear)
+            }
+        }
+    }
+
+    fn add_to_sorted(
+        &mut self,
+        sorted: Sorted,
+        members: &[Scored<'_>],
+        rule: AddRule,
+    ) -> Result<Added, StoreError> {
+        let mut done = Added::default();
+        for &(name, score) in members {
+            self.writer.settle();
+            let reader = self.writer.reader();
+            let hash = reader.hasher.hash(name);
+            let here = sorted.find_hashed(&reader, hash, name);
+            let current = here.map(|(_, member)| member.score(&reader));
+            done.score = None;
+            match (rule.judge(current, score), here) {
+                (Verdict::PassedOver, _) => {}
+                (Verdict::NotANumber, _) => {
+                    done.not_a_number = true;
+                    return Ok(done);
+                }
+                (Verdict::Score(score), None) => {
+                    sorted.insert(&mut self.writer, (name, score), hash)?;
+                    done.added += 1;
+                    done.score = Some(score);
+                }
+                (Verdict::Score(score), Some(here)) => {
+                    if current != Some(score) {
+                        sorted.update(&mut self.writer, here, score)?;
+                        done.updated += 1;
+                    }
+                    done.score = Some(score);
+                }
+            }
+        }
+        Ok(done)
+    }
+
+    /// Adds one member to a packed set. `None`, and nothing done, if the set would be too large to stay packed.
+    fn add_one_packed(
+        &mut self,
+        place: &Place<'_>,
+        packed: PackedZset<'_>,
+        (name, score): Scored<'_>,
+        rule: AddRule,
+    ) -> Result<Option<Added>, StoreError> {
+        let (span, current) = packed.locate(name).unzip();
+        let mut done = Added::default();
+        match rule.judge(current, score) {
+            Verdict::PassedOver => {}
+            Verdict::NotANumber => done.not_a_number = true,
+            Verdict::Score(score) if current == Some(score) => done.score = Some(score),
+            Verdict::Score(score) => {
+                match span {
+                    Some(_) => done.updated = 1,
+                    None if fits(self.keyspace.settings(), packed.len() + 1, name.len()) => {
+                        done.added = 1;
+                    }
+                    None => return Ok(None),
+                }
+                done.score = Some(score);
+                let value = packed.with(span, (name, score));
+                self.put_value(
+                    place,
+                    (TypeCode::Zset, Encoding::Listpack),
+                    &value,
+                    Ttl::Keep,
+                )?;
+            }
+        }
+        Ok(Some(done))
+    }
+
+    fn add_to_draft<'p>(
+        &mut self,
+        place: &Place<'_>,
+        mut draft: Draftset<'p>,
+        members: &[Scored<'p>],
+        rule: AddRule,
+        ttl: Ttl,
+    ) -> Result<Added, StoreError> {
+        let mut done = Added::default();
+        for &(name, score) in members {
+            let here = draft.find(name);
+            let current = here.map(|i| draft.members[i].1);
+            done.score = None;
+            match (rule.judge(current, score), here) {
+                (Verdict::PassedOver, _) => {}
+                (Verdict::NotANumber, _) => {
+                    done.not_a_number = true;
+                    return Ok(done);
+                }
+                (Verdict::Score(score), None) => {
+                    draft.push(name, score);
+                    if fits(self.keyspace.settings(), draft.members.len(), draft.longest) {
+                        draft.forget_sign(draft.members.len() - 1);
+                    }
+                    done.added += 1;
+                    done.score = Some(score);
+                }
+                (Verdict::Score(score), Some(i)) => {
+                    if current != Some(score) {
+                        draft.members[i].1 = score;
+                        let len = draft.members.len();
+                        if done.added == 0 || fits(self.keyspace.settings(), len, draft.longest) {
+                            draft.forget_sign(i);
+                        }
+                        done.updated += 1;
+                    }
+                    done.score = Some(score);
+                }
+            }
+        }
+        if done.changed() {
+            let len = draft.members.len();
+            let settings = self.keyspace.settings();
+            // A packed set stays packed until a member is added, even if the limits have changed.
+            let packable = done.added == 0 || fits(settings, len, draft.longest);
+            sort(&mut draft.members);
+            self.put_members(place, &draft.members, packable, ttl)?;
+        }
+        Ok(done)
+    }
+}

@@ -1,0 +1,9 @@
+//! Sorted sets: packed while small; a table of members and a tree of their order when large.
+
+pub(in crate::store) mod add;
+mod check;
+pub(in crate::store) mod edit;
+pub(super) mod entry;
+pub(in crate::store) mod range;
+pub(in crate::store) mod read;
+pub(in crate::store) mod sorted;

@@ -1,0 +1,210 @@
+//! The large form of a sorted set: a table of its members, and a tree of their order. [`edit`](super::edit) has the layout.
+
+use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
+use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
+use crate::store::dash::hash::Hash;
+use crate::store::dash::layout::{NodeRef, Record};
+use crate::store::dash::table::{self, Found};
+use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::packed_zset::Scored;
+use crate::store::encoding::score::order_key;
+use crate::store::entry::{Encoding, TypeCode};
+use crate::store::error::StoreError;
+
+/// Bytes of the header of a large sorted set.
+pub(in crate::store) const ZSET_HEADER_BYTES: usize = 40;
+
+/// The tree of a sorted set: by score, then by member.
+pub(in crate::store) struct Ranks;
+
+impl Order for Ranks {
+    const KEYED: bool = true;
+    const UNIT: bool = true;
+
+    fn weight(_: u64) -> u64 {
+        1
+    }
+}
+
+/// The blob of a member.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Member(Blob);
+
+impl Member {
+    /// Reads the blob at byte offset `at`.
+    #[inline]
+    pub(in crate::store) fn read(reader: &Reader<'_>, at: u64) -> Member {
+        Member(Blob::read(reader, at))
+    }
+
+    /// The member's bytes.
+    #[inline]
+    pub(in crate::store) fn name<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
+        self.0.key(reader)
+    }
+
+    /// Its score.
+    #[inline]
+    pub(in crate::store) fn score(&self, reader: &Reader<'_>) -> f64 {
+        f64::from_bits(self.0.ttl_word().map_or(0, |at| reader.load(at)))
+    }
+
+    /// Both.
+    #[inline]
+    pub(in crate::store) fn scored<'a>(&self, reader: &Reader<'a>) -> Scored<'a> {
+        (self.name(reader), self.score(reader))
+    }
+
+    /// Writes a fresh one; its byte offset.
+    pub(super) fn write(
+        writer: &mut PoolWriter<'_, '_>,
+        (name, score): Scored<'_>,
+    ) -> Result<u64, StoreError> {
+        let draft = Draft {
+            code: TypeCode::String,
+            encoding: Encoding::Raw,
+            clock: 0,
+            ttl_at: Some(score.to_bits()),
+            key: name,
+            value: b"",
+        };
+        Ok(draft.write(writer)?.blob())
+    }
+}
+
+/// A large sorted set, known by its header.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Sorted {
+    pub(in crate::store) header: u64,
+}
+
+impl Sorted {
+    fn len_at(self) -> u64 {
+        self.header + 8
+    }
+
+    /// Number of members.
+    pub(in crate::store) fn len(self, reader: &Reader<'_>) -> u64 {
+        reader.load(self.len_at())
+    }
+
+    /// The root word of the table of members.
+    pub(in crate::store) fn root(self, reader: &Reader<'_>) -> NodeRef {
+        NodeRef::from_raw(reader.load(self.header))
+    }
+
+    /// The tree of their order.
+    pub(in crate::store) fn tree(self) -> Tree<Ranks> {
+        Tree::new(self.header + 32)
+    }
+
+    pub(super) fn find(self, reader: &Reader<'_>, member: &[u8]) -> Option<(Found, Member)> {
+        self.find_hashed(reader, reader.hasher.hash(member), member)
+    }
+
+    pub(super) fn find_hashed(
+        self,
+        reader: &Reader<'_>,
+        hash: Hash,
+        member: &[u8],
+    ) -> Option<(Found, Member)> {
+        let read = |record| Blob::of_key(reader, record, member);
+        let (found, blob) = table::find_by(reader, self.root(reader), hash, read)?;
+        Some((found, Member(blob)))
+    }
+
+    /// The place of a member with this score in the order, whether it is there or not.
+    pub(in crate::store) fn place(
+        self,
+        reader: &Reader<'_>,
+        (name, score): Scored<'_>,
+    ) -> Cursor<Ranks> {
+        self.tree().seek_key(reader, order_key(score), |member| {
+            Member::read(reader, member).name(reader) < name
+        })
+    }
+
+    /// A sorted set of these members, which are distinct and in order.
+    pub(super) fn of(
+        writer: &mut PoolWriter<'_, '_>,
+        members: &[Scored<'_>],
+    ) -> Result<Sorted, StoreError> {
+        let mut records = Vec::with_capacity(members.len());
+        let mut order = Build::<Ranks>::default();
+        for &(name, score) in members {
+            let at = Member::write(writer, (name, score))?;
+            records.push((writer.hasher.hash(name), Record::new(at, 0)));
+            let entry = LeafEntry {
+                a: order_key(score),
+                b: at,
+            };
+            order.push(writer, entry)?;
+        }
+        let tree = order.finish(writer)?;
+        let root = table::build(writer, records.into_iter())?;
+        let header = [root.raw(), members.len() as u64, 0, 0, tree];
+        Ok(Sorted {
+            header: writer.alloc_words(&header)?,
+        })
+    }
+
+    /// Adds a member that is not there.
+    pub(super) fn insert(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        (name, score): Scored<'_>,
+        hash: Hash,
+    ) -> Result<(), StoreError> {
+        let at = Member::write(writer, (name, score))?;
+        let reader = writer.reader();
+        let place = self.place(&reader, (name, score));
+        let entry = LeafEntry {
+            a: order_key(score),
+            b: at,
+        };
+        self.tree().insert(writer, &place, entry)?;
+        writer.store(self.len_at(), self.len(&reader) + 1)?;
+        table::insert(writer, self.header, hash, Record::new(at, 0))
+    }
+
+    /// Gives a member another score.
+    pub(super) fn update(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        (found, member): (Found, Member),
+        score: f64,
+    ) -> Result<(), StoreError> {
+        let reader = writer.reader();
+        let (name, old) = member.scored(&reader);
+        let entry = LeafEntry {
+            a: order_key(score),
+            b: found.record.blob(),
+        };
+        let mut here = self.place(&reader, (name, old));
+        let place = self.place(&reader, (name, score));
+        self.tree()
+            .relocate(writer, &mut here, &place, entry, |writer| {
+                self.place(&writer.reader(), (name, score))
+            })?;
+        match member.0.ttl_word() {
+            Some(at) => writer.publish(at, score.to_bits()),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes a member, which must not be the last one.
+    pub(super) fn remove(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        (found, member): (Found, Member),
+        here: &Cursor<Ranks>,
+    ) -> Result<(), StoreError> {
+        let reader = writer.reader();
+        let hash = writer.hasher.hash(member.name(&reader));
+        let left = self.len(&reader) - 1;
+        self.tree().remove(writer, here)?;
+        writer.store(self.len_at(), left)?;
+        table::remove(writer, self.header, &found, hash, left)?;
+        writer.free(found.record.blob())
+    }
+}
