@@ -15,8 +15,8 @@
 //! told in `eagle-server/docs/architecture.md`.
 //!
 //! Two things point up. The tables of commands and of data types are made of the rows and entries in `family`:
-//! `request/table.rs` is the one file that may import them. And commands
-//! start sources, which the node is given as [`SOURCES`].
+//! `request/table.rs` is the one file that may import them. And commands start sources, which the node is given as
+//! [`SOURCES`].
 
 pub mod family;
 mod gate;

@@ -2,8 +2,9 @@
 
 use super::args::Args;
 use super::errors::{self, CommandError};
+use super::table::TYPES;
 use crate::config::Manners;
-use eagle_core::store::{KeyInfo, ValueType, View, key_slot};
+use eagle_core::store::{KeyInfo, View, key_slot};
 use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
 
@@ -166,7 +167,10 @@ impl<'a> ScanOptions<'a> {
 
 /// Refuses a name that is not that of a type.
 pub fn check_kind(kind: &[u8]) -> Result<(), CommandError> {
-    if ValueType::all().any(|known| kind.eq_ignore_ascii_case(known.name().as_bytes())) {
+    if TYPES
+        .iter()
+        .any(|known| kind.eq_ignore_ascii_case(known.id.name().as_bytes()))
+    {
         return Ok(());
     }
     Err(CommandError::quoting(&[

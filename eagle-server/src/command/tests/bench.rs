@@ -11,7 +11,7 @@ use crate::persist::encoder::Spelling;
 use crate::persist::load::{self, LoadError};
 use crate::persist::rdb::{Format, LeftOut};
 use crate::persist::snapshot::{self, Form, Parts};
-use crate::propagation::parse_request;
+use crate::propagation::{filler, parse_request};
 use crate::session::{ClientInfo, Session};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
 use eagle_core::store::{Keyspace, PoolOptions};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The expiry that keys get, in the year 2100.
-pub const EXPIRY_MS: &str = "4102444800000";
+const EXPIRY_MS: &str = "4102444800000";
 
 /// A large value has this many elements of about this length.
 const LARGE_ELEMENTS: usize = 1000;
@@ -229,10 +229,11 @@ impl Server {
     }
 }
 
-/// The words of each request in `bytes`.
+/// The words of each request in `bytes`. Padding between requests is skipped.
 pub fn requests(mut bytes: &[u8]) -> Vec<Vec<&[u8]>> {
     let mut all = Vec::new();
     while !bytes.is_empty() {
+        bytes = &bytes[filler::padding(bytes).0..];
         let (argv, len) = parse_request(bytes).expect("a whole request");
         all.push(argv);
         bytes = &bytes[len..];

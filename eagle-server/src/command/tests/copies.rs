@@ -1,6 +1,6 @@
 //! Every way of copying a value gives an equal value, and a large value is copied in bounded pieces.
 
-use super::bench::{EXPIRY_MS, Sample, Server, bytes_of, error_of, is_error, items_of};
+use super::bench::{Sample, Server, bytes_of, error_of, is_error, items_of};
 use crate::cluster::SlotSet;
 use crate::command::request::table::TYPES;
 use crate::command::request::types::DataType;
@@ -55,8 +55,8 @@ fn different_values_have_different_digests() {
 fn restore_gives_the_value_of_dump() {
     assert_copies_are_equal(|source, target| {
         let at_ms = match source.run("PEXPIRETIME k") {
-            Reply::Integer(-1) => "0",
-            _ => EXPIRY_MS,
+            Reply::Integer(at_ms) => at_ms.max(0).to_string(),
+            other => panic!("{other:?}"),
         };
         let payload = source.dump();
         // The second RESTORE must replace the value, and not add to it.
