@@ -5,9 +5,9 @@
 //! Noting a word that is no name (a score, an option) does no harm.
 
 use crate::command::request::types::pieces::{Change, ELEMENT_BYTES, Pieces, STEP_BYTES};
-use crate::persist::aof::requests::Many;
 use eagle_core::store::{StoreError, View};
 use eagle_core::text::double::DoubleText;
+use eagle_persist::aof::requests::Many;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::marker::PhantomData;

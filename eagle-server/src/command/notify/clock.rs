@@ -7,7 +7,7 @@ use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::spec::{Flags, KeyFlags, Traits};
 use crate::command::request::table::Entry;
-use crate::config::EvictionPolicy;
+use eagle_base::config::EvictionPolicy;
 use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
 

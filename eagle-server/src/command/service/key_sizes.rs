@@ -4,10 +4,10 @@
 //! table that grows meanwhile may be counted twice.
 
 use crate::command::request::types;
-use crate::metrics::key_sizes::{Counts, add};
 use crate::node::{Node, unix_ms};
 use eagle_core::pmem::try_reading;
 use eagle_core::store::{Access, KeyInfo, SLOTS, View, Worker};
+use eagle_metrics::key_sizes::{Counts, add};
 use std::time::{Duration, Instant};
 
 /// How long one step of a count may take. The keyspace thread makes `hz` steps a second.

@@ -3,11 +3,11 @@
 
 use crate::command::request::table::TYPES;
 use crate::command::request::types;
-use crate::config::Config;
 use crate::node::Node;
-use crate::persist::rdb::{Format, Lack};
 use crate::repl::{Account, Omissions, Replica, limit_of};
+use eagle_base::config::Config;
 use eagle_core::store::{Access, KeyInfo, SLOTS, View};
+use eagle_rdb::{Format, Lack};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

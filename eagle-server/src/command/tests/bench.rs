@@ -1,20 +1,20 @@
 //! A node without sockets, a client of it, and the sample values of a type.
 
-use crate::acl::Acl;
 use crate::command::request::types::DataType;
 use crate::command::service::saving;
 use crate::command::{self, Batch, Flow, run};
-use crate::config::topic::{Permission, PoolLog};
-use crate::config::{Config, Live};
 use crate::node::{Node, Thread, unix_ms};
-use crate::persist::encoder::Spelling;
-use crate::persist::load::{self, LoadError};
-use crate::persist::rdb::{Format, LeftOut};
-use crate::persist::snapshot::{self, Form, Parts};
-use crate::propagation::{filler, parse_request};
 use crate::session::{ClientInfo, Session};
+use eagle_acl::Acl;
+use eagle_base::config::topic::{Permission, PoolLog};
+use eagle_base::config::{Config, Live};
+use eagle_base::propagation::{filler, parse_request};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
 use eagle_core::store::{Keyspace, PoolOptions};
+use eagle_persist::encoder::Spelling;
+use eagle_persist::load::{self, LoadError};
+use eagle_persist::snapshot::{self, Form, Parts};
+use eagle_rdb::{Format, LeftOut};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -5,11 +5,11 @@ use super::pieces::Elements;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
-use crate::config::{EventClasses, Manners};
-use crate::persist::rdb::array::ARRAY;
-use crate::persist::rdb::module_type::Coding;
 use crate::repl::Rule;
+use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{StoreError, ValueType, View};
+use eagle_rdb::array::ARRAY;
+use eagle_rdb::module_type::Coding;
 
 pub(in crate::command) const TYPE: DataType = DataType {
     id: ValueType::ARRAY,

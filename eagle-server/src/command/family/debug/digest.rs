@@ -6,7 +6,7 @@
 //! value were mixed. All this follows the server of the dialect, so both have the same digest for a value.
 
 use crate::command::request::types::{self, digest::Digest};
-use crate::config::Manners;
+use eagle_base::config::Manners;
 use eagle_core::store::{KeyInfo, StoreError, View};
 
 /// Mixes the value of a key into a digest.

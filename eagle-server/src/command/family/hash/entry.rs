@@ -6,12 +6,12 @@ use crate::command::family::members::Members;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
-use crate::config::{EventClasses, Manners};
-use crate::persist::rdb::module_type::Coding;
-use crate::persist::rdb::{Format, Lack};
 use crate::repl::{Replacement, Rule};
+use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{Encoding, StoreError, ValueType, View};
 use eagle_core::text::integer::parse_i64;
+use eagle_rdb::module_type::Coding;
+use eagle_rdb::{Format, Lack};
 
 pub(in crate::command) const TYPE: DataType = DataType {
     id: ValueType::HASH,

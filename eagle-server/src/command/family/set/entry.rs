@@ -7,9 +7,9 @@ use crate::command::request::context::Context;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
-use crate::config::{EventClasses, Manners};
-use crate::persist::rdb::module_type::Coding;
+use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{Encoding, KeyInfo, SetRef, StoreError, ValueType, View};
+use eagle_rdb::module_type::Coding;
 
 pub(in crate::command) const TYPE: DataType = DataType {
     id: ValueType::SET,

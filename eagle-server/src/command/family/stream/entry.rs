@@ -5,11 +5,11 @@ use super::pieces::Entries;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
-use crate::config::{EventClasses, Manners};
-use crate::persist::rdb::module_type::Coding;
-use crate::persist::rdb::{Lack, VERSION_MAX};
 use crate::repl::Rule;
+use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{StoreError, StreamId, ValueType, View};
+use eagle_rdb::module_type::Coding;
+use eagle_rdb::{Lack, VERSION_MAX};
 
 pub(in crate::command) const TYPE: DataType = DataType {
     id: ValueType::STREAM,

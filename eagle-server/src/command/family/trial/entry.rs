@@ -2,12 +2,12 @@
 
 use crate::command::request::types::pieces::{Change, GONE, Pieces};
 use crate::command::request::types::{DataType, Followers, Samples, stored_encoding};
-use crate::config::EventClasses;
-use crate::persist::rdb::module_type::{Budget, Codec, Coding};
-use crate::persist::rdb::{Lack, VERSION_MAX};
-use crate::propagation::request;
 use crate::repl::Rule;
+use eagle_base::config::EventClasses;
+use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, ValueType, View};
+use eagle_rdb::module_type::{Budget, Codec, Coding};
+use eagle_rdb::{Lack, VERSION_MAX};
 
 pub(in crate::command) const TYPE: DataType = DataType {
     id: ValueType::TRIAL,

@@ -12,12 +12,12 @@ use self::pieces::Pieces;
 use super::context::Context;
 use super::spec::{Categories, Command, Family};
 use super::table::{TYPES, table};
-use crate::config::{EventClasses, Manners};
-use crate::metrics::key_sizes;
-use crate::persist::rdb::module_type::{self, Coding, ModuleType};
-use crate::persist::rdb::{Format, Lack};
 use crate::repl::{self, Rule, Rules};
+use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{KeyInfo, StoreError, ValueType, View};
+use eagle_metrics::key_sizes;
+use eagle_rdb::module_type::{self, Coding, ModuleType};
+use eagle_rdb::{Format, Lack};
 use std::sync::LazyLock;
 
 /// One data type. Functions that get a database and a key are called for a value of this type, with its slot locked.

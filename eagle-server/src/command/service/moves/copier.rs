@@ -18,20 +18,20 @@ use super::Failure;
 use super::changes::Changes;
 use super::outgoing::Outgoing;
 use super::pause::LOCK_WAIT_MAX;
-use crate::cluster::SlotSet;
-use crate::cluster::migrate::SlotClaim;
 use crate::command::request::databases;
 use crate::command::request::keys::{self, KeyRef};
 use crate::command::request::spec::{KeyFlags, Scope};
 use crate::command::request::types;
 use crate::command::request::types::pieces::{Change, Pieces, STEP_BYTES};
 use crate::node::Node;
-use crate::persist::aof::requests::write_key;
-use crate::persist::rdb::{Format, VERSION_VALKEY};
-use crate::propagation::request;
+use eagle_base::propagation::request;
+use eagle_cluster::SlotSet;
+use eagle_cluster::migrate::SlotClaim;
 use eagle_core::store::{
     Access, DATABASES_MAX, KeyInfo, Passing, StoreError, ValueType, View, key_slot,
 };
+use eagle_persist::aof::requests::write_key;
+use eagle_rdb::{Format, VERSION_VALKEY};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Stale keys are sent before the walk goes on if their names take more than this.
