@@ -374,7 +374,8 @@ pub mod persist {
         }
 
         pub mod reader {
-            pub use eagle_rdb::reader::{Key, ReadError, Reader, Record};
+            pub use eagle_rdb::read_error::ReadError;
+            pub use eagle_rdb::reader::{Key, Reader, Record};
         }
 
         pub mod stream {

@@ -1,12 +1,12 @@
 //! Encoding the keys of a dataset for a file: as an RDB snapshot, or as requests that create them.
 
 use super::aof::requests;
-use eagle_core::store::{Encoding, KeyInfo, Kind, StoreError, View};
+use eagle_core::store::{Encoding, KeyInfo, StoreError, ValueType, View};
 use eagle_rdb::keyspace::write_value_for;
 use eagle_rdb::piece_writer::{self, Wrote};
 use eagle_rdb::pieces::{Budget, LOCKED};
 use eagle_rdb::writer::{self, RdbWriter, Use};
-use eagle_rdb::{Compression, Format, Lack, LeftOut, array, function};
+use eagle_rdb::{Compression, Format, Lack, LeftOut, function};
 use parking_lot::Mutex;
 use std::io::{self, Write};
 
@@ -98,9 +98,6 @@ impl Encoder {
                 PieceWriter::Requests(requests::PieceWriter::default()),
             ));
         }
-        if entry.kind() == Kind::Array && self.is_left_out(self.format.lack_of(array::ARRAY)) {
-            return Ok(None);
-        }
         let (writer, lack) =
             piece_writer::PieceWriter::begin(view, db, entry, self.format, self.compression)?;
         Ok((!self.is_left_out(lack)).then_some(PieceWriter::Rdb(writer)))
@@ -140,8 +137,9 @@ impl Encoder {
 pub(super) fn has_pieces(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Result<bool, StoreError> {
     Ok(match entry.encoding() {
         _ if !entry.may_be_large() => false,
+        _ if entry.value_type().kind().is_none() => true,
         Encoding::Listpack | Encoding::ListpackEx | Encoding::Intset => false,
-        _ if entry.kind() != Kind::String => true,
+        _ if entry.value_type() != ValueType::STRING => true,
         _ => view.string_len(db, entry.key())?.expect(LOCKED) > WHOLE_STRING_BYTES_MAX,
     })
 }

@@ -2,8 +2,9 @@
 
 use super::args::Args;
 use super::errors::{self, CommandError};
+use super::table::TYPES;
 use eagle_base::config::Manners;
-use eagle_core::store::{KeyInfo, Kind, View, key_slot};
+use eagle_core::store::{KeyInfo, View, key_slot};
 use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
 
@@ -146,7 +147,7 @@ impl<'a> ScanOptions<'a> {
         if !self.matches(entry.key()) {
             return;
         }
-        let kind = entry.kind().name().as_bytes();
+        let kind = entry.value_type().name().as_bytes();
         let is_wanted = self
             .kind
             .is_none_or(|wanted| kind.eq_ignore_ascii_case(wanted));
@@ -166,9 +167,9 @@ impl<'a> ScanOptions<'a> {
 
 /// Refuses a name that is not that of a type.
 pub fn check_kind(kind: &[u8]) -> Result<(), CommandError> {
-    if Kind::ALL
+    if TYPES
         .iter()
-        .any(|known| kind.eq_ignore_ascii_case(known.name().as_bytes()))
+        .any(|known| kind.eq_ignore_ascii_case(known.id.name().as_bytes()))
     {
         return Ok(());
     }

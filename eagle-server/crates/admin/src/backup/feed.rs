@@ -14,7 +14,8 @@ use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_core::store::key_slot;
 use eagle_persist::member_expiry;
-use eagle_rdb::reader::{Key, Reader, Record};
+use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, convert, dump, value};
 use std::fs::File;
@@ -55,8 +56,8 @@ pub struct Target<'a> {
     /// Some batch has selected a database other than 0. A batch may use a new connection, so each batch sends its own
     /// SELECT.
     has_selected: bool,
-    /// The type bytes of which a rehearsal has sent a sample.
-    sampled: Vec<u8>,
+    /// The type bytes and module types of which a rehearsal has sent a sample.
+    sampled: Vec<(u8, Option<&'static str>)>,
     batch: Writer,
     /// The requests in the batch.
     batched: Vec<Pending>,
@@ -134,7 +135,7 @@ impl<'a> Target<'a> {
     }
 
     /// The value of `key` as a payload of RESTORE, in a form that this server reads.
-    fn payload(&self, key: &Key<'_>) -> Result<Vec<u8>, Failure> {
+    fn payload(&self, key: &AnyKey<'_>) -> Result<Vec<u8>, Failure> {
         let payload = dump::seal([&[key.kind], key.encoded].concat());
         let Some(format) = self.format.filter(|format| !format.knows(key.kind)) else {
             return Ok(payload);
@@ -151,7 +152,7 @@ impl<'a> Target<'a> {
     }
 
     /// Lets the server check that it would accept `key`, without storing it.
-    fn rehearse(&mut self, key: &Key<'_>) -> Result<(), Failure> {
+    fn rehearse(&mut self, key: &AnyKey<'_>) -> Result<(), Failure> {
         let mut empty = Vec::new();
         value::write_string(&mut empty, b"", Compression::Off);
         self.add(
@@ -159,10 +160,14 @@ impl<'a> Target<'a> {
             &[b"RESTORE", &key.key, PAST_MS, &dump::seal(empty), b"ABSTTL"],
             REHEARSED,
         )?;
-        if self.sampled.contains(&key.kind) {
+        let form = match &key.value {
+            AnyValue::Redis(_) => (key.kind, None),
+            AnyValue::Module(value) => (key.kind, Some(value.of.codec.name)),
+        };
+        if self.sampled.contains(&form) {
             return Ok(());
         }
-        self.sampled.push(key.kind);
+        self.sampled.push(form);
         // A server does not parse the payload for a key that exists, so the sample gets another name in one of the
         // server's slots.
         let name = |number: u32| [&key.key[..], format!(":rehearsal-{number}").as_bytes()].concat();
@@ -250,7 +255,7 @@ impl<'t, 'a> Feed<'t, 'a> {
             let mut reader = Reader::begin(input, file.contents.bytes, true)
                 .map_err(|error| unreadable(&error))?;
             while let Some(taken) = reader
-                .next(|record| self.take(record, file))
+                .next_any(|record| self.take(record, file))
                 .map_err(|error| unreadable(&error))?
             {
                 taken?;
@@ -266,9 +271,9 @@ impl<'t, 'a> Feed<'t, 'a> {
         Ok(())
     }
 
-    fn take(&mut self, record: Record<'_>, file: &StoredFile) -> Result<(), Failure> {
+    fn take(&mut self, record: AnyRecord<'_>, file: &StoredFile) -> Result<(), Failure> {
         match record {
-            Record::Key(key) => {
+            AnyRecord::Key(key) => {
                 self.last_key = None;
                 if !file.slots.contains(key_slot(&key.key)) {
                     return Ok(());
@@ -281,12 +286,12 @@ impl<'t, 'a> Feed<'t, 'a> {
                 self.sent += 1;
                 self.last_key = Some((key.db, key.key.into_owned()));
             }
-            Record::Empty { .. } => self.last_key = None,
+            AnyRecord::Empty { .. } => self.last_key = None,
             // KeyDB stores the expiry times of fields in records after their hash.
-            Record::Note(name, field) if *name == *member_expiry::MEMBER => {
+            AnyRecord::Note(name, field) if *name == *member_expiry::MEMBER => {
                 self.field = field.into_owned()
             }
-            Record::Note(name, at_ms) if *name == *member_expiry::TIME => {
+            AnyRecord::Note(name, at_ms) if *name == *member_expiry::TIME => {
                 if let Some((db, key)) = &self.last_key {
                     let target = &mut self.targets[self.owners[usize::from(key_slot(key))]];
                     match self.mode {
@@ -305,12 +310,12 @@ impl<'t, 'a> Feed<'t, 'a> {
                     }
                 }
             }
-            Record::Note(..) | Record::Function(_) => {}
+            AnyRecord::Note(..) | AnyRecord::Function(_) => {}
         }
         Ok(())
     }
 
-    fn restore(&mut self, key: &Key<'_>) -> Result<(), Failure> {
+    fn restore(&mut self, key: &AnyKey<'_>) -> Result<(), Failure> {
         let name = &key.key[..];
         let target = &mut self.targets[self.owners[usize::from(key_slot(name))]];
         if self.mode == Mode::Rehearse {

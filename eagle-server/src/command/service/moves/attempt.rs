@@ -1,9 +1,10 @@
 //! One attempt to export slots: one connection to the target, from ESTABLISH to the grant.
 
-use super::copier::{Copier, STEP_BYTES};
+use super::copier::Copier;
 use super::link::{LOST, Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
 use super::{CAPABILITY, CONFIRMS, Failure, UNSAVED, pause, refusal, safety};
+use crate::command::request::types::pieces::STEP_BYTES;
 use crate::node::{Node, unix_ms};
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
