@@ -566,7 +566,6 @@ pub(super) const KNOWN: &[Known] = &[
         // Both servers choose the same key in one of eight rounds, so that all rounds agree once in 16 million runs.
         example: "SELECT 1 ; EVAL 'for _, key in ipairs(KEYS) do redis.call(\"RPUSH\", key, 1) end' \
             8 a<n> b<n> c<n> d<n> e<n> f<n> g<n> h<n> ; 3> BLPOP a<n> b<n> c<n> d<n> e<n> f<n> g<n> h<n> 0 ; SWAPDB 0 1",
-        ..REPLY
     },
     Known {
         name: "a caching client is told of its own flush after the reply",

@@ -23,6 +23,12 @@ pub struct Pace {
     work: Duration,
 }
 
+impl Default for Pace {
+    fn default() -> Pace {
+        Pace::new()
+    }
+}
+
 impl Pace {
     /// For the calling thread.
     pub fn new() -> Pace {
