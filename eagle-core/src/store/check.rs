@@ -23,6 +23,11 @@ use crate::pmem::{self, Offset, Pool};
 impl Keyspace {
     /// Checks the whole keyspace, with all slots locked. Meant for an idle server and for tests.
     pub fn check(&self) -> CheckReport {
+        self.check_blocks().0
+    }
+
+    /// Like [`Keyspace::check`], and also returns the offsets of the blocks that the roots reach.
+    pub(super) fn check_blocks(&self) -> (CheckReport, HashSet<u64>) {
         let guard = self.pin();
         let _locks = self.slots().lock(Access::All);
         let _trash: Vec<_> = (0..TRASH_LISTS).map(|list| self.lock_trash(list)).collect();
@@ -39,7 +44,7 @@ impl Keyspace {
             checker.reach(at, bytes);
         }
         checker.allocator();
-        checker.report
+        (checker.report, checker.reached)
     }
 }
 
@@ -218,6 +223,9 @@ impl Checker<'_> {
     /// The table's entry for the value in the block at `at`. Reports a type that is unknown, or not noted in the root
     /// area.
     fn type_of(&mut self, value_type: ValueType, at: u64) -> Option<&'static Type> {
+        if value_type.subtype().is_some() {
+            self.needs_layout(root::VERSION_EXTENDED, at);
+        }
         let root = self.pool.root().raw();
         let is_noted = |subtype| self.reader.load(root::subtype_at(root, subtype)) != 0;
         let found = types::find(value_type).filter(|_| value_type.subtype().is_none_or(is_noted));

@@ -59,6 +59,16 @@ impl Checker<'_> {
         true
     }
 
+    /// Reports the block at `at` if the pool's layout version would let in programs that misread the block.
+    pub(super) fn needs_layout(&mut self, version: u64, at: u64) {
+        let found = self.reader.load(self.pool.root().raw());
+        if found < version {
+            self.fault(format!(
+                "block {at:#x} needs layout version {version}, the pool has {found}"
+            ));
+        }
+    }
+
     /// Checks a large hash or set that an entry refers to.
     pub(super) fn collection(&mut self, header: u64) {
         if !self.reach(header, HEADER_BYTES as u64) {

@@ -14,18 +14,7 @@ impl Keyspace {
         guard: &Guard,
         version: u64,
     ) -> Result<(), OutOfSpace> {
-        let at = Offset::from_raw(self.root());
-        let is_raised = || self.pool().load_u64(at, Ordering::Acquire) >= version;
-        if is_raised() {
-            return Ok(());
-        }
-        let mut lane = self.lock_maker();
-        if !is_raised() {
-            let mut tx = self.pool().begin(&mut lane, guard);
-            tx.publish_u64(at, version)?;
-            tx.commit();
-        }
-        Ok(())
+        self.publish_alone(guard, self.root(), |old| old.max(version))
     }
 
     /// Notes in the root area that the pool has values of an extended type, in transactions of its own, unless that is
@@ -37,21 +26,41 @@ impl Keyspace {
         name: &str,
     ) -> Result<(), OutOfSpace> {
         let at = root::subtype_at(self.root(), subtype);
-        let (first_at, second_at) = (Offset::from_raw(at), Offset::from_raw(at + 8));
-        let is_noted = || self.pool().load_u64(first_at, Ordering::Acquire) != 0;
-        if is_noted() {
+        if self
+            .pool()
+            .load_u64(Offset::from_raw(at), Ordering::Acquire)
+            != 0
+        {
             return Ok(());
         }
+        let mut bytes = [0; SUBTYPE_NAME_BYTES];
+        bytes[..name.len()].copy_from_slice(name.as_bytes());
+        let words = u128::from_le_bytes(bytes);
         self.raise_layout(guard, VERSION_EXTENDED)?;
+        // The name counts once its first word is not zero, so that word comes last.
+        self.publish_alone(guard, at + 8, |_| (words >> 64) as u64)?;
+        self.publish_alone(guard, at, |_| words as u64)
+    }
+
+    /// Replaces the word at `at` by what `new` makes of it, in a transaction of its own, unless it stays the same.
+    fn publish_alone(
+        &self,
+        guard: &Guard,
+        at: u64,
+        new: impl Fn(u64) -> u64,
+    ) -> Result<(), OutOfSpace> {
+        let at = Offset::from_raw(at);
+        let changed = || {
+            let old = self.pool().load_u64(at, Ordering::Acquire);
+            Some(new(old)).filter(|word| *word != old)
+        };
+        if changed().is_none() {
+            return Ok(());
+        }
         let mut lane = self.lock_maker();
-        if !is_noted() {
-            let mut bytes = [0; SUBTYPE_NAME_BYTES];
-            bytes[..name.len()].copy_from_slice(name.as_bytes());
-            let words = u128::from_le_bytes(bytes);
+        if let Some(word) = changed() {
             let mut tx = self.pool().begin(&mut lane, guard);
-            tx.store_u64(second_at, (words >> 64) as u64)?;
-            // Other threads test the first word without the lock, so storing it must be the commit.
-            tx.publish_u64(first_at, words as u64)?;
+            tx.publish_u64(at, word)?;
             tx.commit();
         }
         Ok(())

@@ -7,8 +7,10 @@
 //!
 //! A short transaction is cut off at every such point, a long one at a sample spread over it (see [`points`]).
 //! After a fence nothing survives that does not survive before the next one as well, so those points add nothing.
+//!
+//! The [laws](super::laws) crash what is done to values of any type, and the main changes of each type.
 
-use super::super::{End, Ttl};
+use super::super::{End, Keyspace, Ttl, Worker};
 use super::lists::ListStep;
 use super::model::{Model, Op, exec, open};
 use super::streams::StreamOp;
@@ -17,7 +19,7 @@ use crate::pmem::Sim;
 use crate::pmem::sim::{FnMutPrefix, Image, Survivors};
 
 /// Stores of one transaction at which it is cut off, about.
-pub(super) const STORES_CUT: usize = 12;
+pub(in crate::store) const STORES_CUT: usize = 12;
 
 /// Points at which one transaction is cut off, at most.
 const POINTS_MAX: usize = 40;
@@ -25,7 +27,7 @@ const POINTS_MAX: usize = 40;
 /// The last points of a transaction, where it commits: all of them count.
 const POINTS_AT_END: usize = 8;
 
-pub(super) const NOW_MS: u64 = 1000;
+pub(in crate::store) const NOW_MS: u64 = 1000;
 
 /// Keeps random prefixes of the pending stores.
 #[derive(Debug)]
@@ -42,7 +44,7 @@ impl FnMutPrefix for Random {
 
 /// Opens what a crash left; which of the two states it holds. The log ring must be at the same side of the
 /// transaction; `record` is what that adds to it.
-pub(super) fn holds_after(
+pub(in crate::store) fn holds_after(
     sim: &Sim,
     image: Image,
     before: &Model,
@@ -74,7 +76,7 @@ pub(super) fn holds_after(
 /// Where to cut off what happens from `start` on: every candidate if they are few; otherwise one out of each of as
 /// many stretches of equal length as are allowed, picked at random within the stretch so that no regular pattern of
 /// fences hides from it, and all of the last.
-pub(super) fn points(sim: &Sim, start: usize, stores_cut: usize) -> Vec<usize> {
+pub(in crate::store) fn points(sim: &Sim, start: usize, stores_cut: usize) -> Vec<usize> {
     let stride = ((sim.points() - start) / stores_cut).max(1);
     let mut replay = sim.replay();
     let mut candidates = Vec::new();
@@ -109,7 +111,7 @@ pub(super) fn points(sim: &Sim, start: usize, stores_cut: usize) -> Vec<usize> {
 }
 
 /// Prepares, then crashes in `ops`; answers how many images were looked at.
-pub(super) fn crash(prepare: &[Op], ops: &[Op]) -> usize {
+pub(in crate::store) fn crash(prepare: &[Op], ops: &[Op]) -> usize {
     crash_with(prepare, ops, None)
 }
 
@@ -175,7 +177,47 @@ fn crash_with(prepare: &[Op], ops: &[Op], ring: Option<u64>) -> usize {
     images
 }
 
-pub(super) fn set(key: u8) -> Op {
+/// Prepares, then crashes in work that changes no value, such as that of the reaper.
+pub(super) fn crash_in_background(prepare: &[Op], work: impl FnOnce(&Keyspace, &mut Worker)) {
+    let sim = Sim::new(16 << 20, 2);
+    let mut model = Model::default();
+    let (keyspace, mut worker) = open(&sim);
+    for op in prepare {
+        exec(&keyspace, &mut worker, std::slice::from_ref(op), NOW_MS).unwrap();
+        model.apply(op, NOW_MS).unwrap();
+    }
+    let start = sim.points();
+    work(&keyspace, &mut worker);
+    drop((worker, keyspace));
+    let points = points(&sim, start, STORES_CUT);
+    let (mut replay, mut images) = (sim.replay(), 0);
+    loop {
+        let point = replay.point();
+        if points.binary_search(&point).is_ok() {
+            let context = format!("{prepare:?}, at point {}", point - start);
+            let survivors = match images % 2 {
+                0 => Survivors::Nothing,
+                _ => Survivors::Everything,
+            };
+            holds_after(&sim, replay.image(survivors), &model, &model, "", &context);
+            images += 1;
+        }
+        if !replay.step() {
+            break;
+        }
+    }
+    holds_after(
+        &sim,
+        replay.image(Survivors::Nothing),
+        &model,
+        &model,
+        "",
+        "at the end",
+    );
+    assert!(images > 0, "the work has stored nothing after {prepare:?}");
+}
+
+pub(in crate::store) fn set(key: u8) -> Op {
     Op::Set {
         db: 0,
         key,
@@ -184,11 +226,11 @@ pub(super) fn set(key: u8) -> Op {
     }
 }
 
-pub(super) fn keys(keys: std::ops::Range<u8>) -> Vec<Op> {
+pub(in crate::store) fn keys(keys: std::ops::Range<u8>) -> Vec<Op> {
     keys.map(set).collect()
 }
 
-pub(super) fn hash(key: u8, fields: std::ops::Range<u8>) -> Op {
+pub(in crate::store) fn hash(key: u8, fields: std::ops::Range<u8>) -> Op {
     Op::HashSet {
         db: 0,
         key,
@@ -258,8 +300,6 @@ fn expiries() {
 #[test]
 fn hashes_in_both_forms_and_between() {
     crash(&[], &[hash(1, 0..3)]);
-    crash(&[hash(1, 0..3)], &[hash(1, 2..5)]);
-    crash(&[hash(1, 0..6)], &[hash(1, 6..7)]);
     crash(&[], &[hash(1, 0..20)]);
     crash(&[hash(1, 0..20)], &[hash(1, 20..21)]);
     crash(&[hash(1, 0..27)], &[hash(1, 27..28)]);
@@ -289,7 +329,6 @@ fn hashes_in_both_forms_and_between() {
         }],
     );
     crash(&[hash(1, 0..20)], &[set(1)]);
-    crash(&[hash(1, 0..20)], &[Op::Remove { db: 0, key: 1 }]);
     crash(
         &[hash(1, 0..20)],
         &[Op::SetHash {
@@ -301,7 +340,7 @@ fn hashes_in_both_forms_and_between() {
     );
 }
 
-pub(super) fn list(step: ListStep) -> Op {
+pub(in crate::store) fn list(step: ListStep) -> Op {
     Op::List {
         db: 0,
         key: 1,
@@ -310,7 +349,7 @@ pub(super) fn list(step: ListStep) -> Op {
 }
 
 /// Adds so many elements of so many bytes.
-pub(super) fn push(end: End, count: u8, bytes: usize) -> Op {
+pub(in crate::store) fn push(end: End, count: u8, bytes: usize) -> Op {
     let element = |n| [&[n][..], &vec![b'v'; bytes]].concat();
     list(ListStep::Push(end, (0..count).map(element).collect()))
 }
@@ -330,8 +369,6 @@ fn lists_in_both_forms_and_between() {
     crash(&[], std::slice::from_ref(&packed));
     crash(&[], &[push(Head, 250, 100)]);
     for op in [
-        push(Head, 1, 20),
-        push(Tail, 30, 100),
         pop(Head, 1),
         pop(Tail, 10),
         list(ListStep::Set(3, b"x".to_vec())),
@@ -350,7 +387,6 @@ fn lists_in_both_forms_and_between() {
             list(ListStep::Set(20, b"x".to_vec())),
             list(ListStep::Insert(25, vec![b'x'; 5000])),
             list(ListStep::Trim(20, 5)),
-            Op::Remove { db: 0, key: 1 },
         ] {
             crash(prepare, &[op]);
         }
@@ -362,11 +398,11 @@ fn lists_in_both_forms_and_between() {
     }
 }
 
-pub(super) fn stream(op: StreamOp) -> Op {
+pub(in crate::store) fn stream(op: StreamOp) -> Op {
     Op::Stream { db: 0, key: 1, op }
 }
 
-pub(super) fn add(count: u8, len: usize) -> Op {
+pub(in crate::store) fn add(count: u8, len: usize) -> Op {
     let value = vec![b'v'; len];
     stream(StreamOp::Add {
         count,
@@ -438,24 +474,9 @@ fn groups_of_streams() {
         })],
     );
     crash(&prepare, &[stream(StreamOp::DestroyGroup { group: 0 })]);
-    crash(&prepare, &[Op::Remove { db: 0, key: 1 }]);
-    crash(
-        &prepare,
-        &[Op::Rename {
-            from: (0, 1),
-            to: (0, 2),
-        }],
-    );
-    crash(
-        &prepare,
-        &[Op::Copy {
-            from: (0, 1),
-            to: (1, 2),
-        }],
-    );
 }
 
-pub(super) fn members(key: u8, members: std::ops::Range<u8>) -> Op {
+pub(in crate::store) fn members(key: u8, members: std::ops::Range<u8>) -> Op {
     Op::SetAdd {
         db: 0,
         key,
@@ -463,7 +484,7 @@ pub(super) fn members(key: u8, members: std::ops::Range<u8>) -> Op {
     }
 }
 
-pub(super) fn without(key: u8, members: std::ops::Range<u8>) -> Op {
+pub(in crate::store) fn without(key: u8, members: std::ops::Range<u8>) -> Op {
     Op::SetRemove {
         db: 0,
         key,
@@ -473,10 +494,8 @@ pub(super) fn without(key: u8, members: std::ops::Range<u8>) -> Op {
 
 #[test]
 fn sets_in_both_forms_and_between() {
-    // Integers, then one that is wider, then too many, then one that is none.
+    // Integers, then a member that is none.
     crash(&[], &[members(1, 0..3)]);
-    crash(&[members(1, 0..3)], &[members(1, 40..41)]);
-    crash(&[members(1, 0..6)], &[members(1, 6..7)]);
     crash(&[members(1, 0..3)], &[members(1, 60..61)]);
     crash(&[], &[members(1, 30..60)]);
     // Tables: a new member, members there already, the step to another rung.
@@ -499,7 +518,7 @@ fn sets_in_both_forms_and_between() {
     );
 }
 
-pub(super) fn zadd(key: u8, members: std::ops::Range<u8>, salt: u8) -> Op {
+pub(in crate::store) fn zadd(key: u8, members: std::ops::Range<u8>, salt: u8) -> Op {
     let op = ZsetOp::Add { members, salt };
     Op::Zset { db: 0, key, op }
 }
@@ -508,15 +527,12 @@ pub(super) fn zadd(key: u8, members: std::ops::Range<u8>, salt: u8) -> Op {
 fn sorted_sets_in_both_forms_and_between() {
     let change = |op| Op::Zset { db: 0, key: 1, op };
     crash(&[], &[zadd(1, 0..3, 0)]);
-    crash(&[zadd(1, 0..3, 0)], &[zadd(1, 2..5, 1)]);
-    crash(&[zadd(1, 0..6, 0)], &[zadd(1, 6..7, 0)]);
     crash(&[], &[zadd(1, 0..70, 0)]);
     // Leaves that grow, split and are joined.
     for len in [11, 12, 28, 44, 60, 120] {
         crash(&[zadd(1, 0..len, 0)], &[zadd(1, len..len + 1, 0)]);
     }
     // Other scores: in place, elsewhere, and none changed.
-    crash(&[zadd(1, 0..70, 0)], &[zadd(1, 5..8, 3)]);
     crash(&[zadd(1, 0..70, 0)], &[zadd(1, 5..6, 100)]);
     crash(&[zadd(1, 0..70, 0)], &[zadd(1, 5..6, 0)]);
     // From one leaf to another, both half full, up and down; then within the transaction that moved it back.
@@ -539,7 +555,6 @@ fn sorted_sets_in_both_forms_and_between() {
         &[change(ZsetOp::Remove { members: 1..2 })],
     );
     crash(&[zadd(1, 0..20, 0)], &[set(1)]);
-    crash(&[zadd(1, 0..20, 0)], &[Op::Remove { db: 0, key: 1 }]);
     crash(
         &[zadd(1, 0..20, 0)],
         &[change(ZsetOp::Put {
@@ -564,24 +579,6 @@ fn sorted_sets_in_both_forms_and_between() {
             zadd(1, 0..30, 7),
         ],
     );
-}
-
-#[test]
-fn renaming_and_copying() {
-    for value in [
-        hash(1, 0..20),
-        hash(1, 0..3),
-        members(1, 30..60),
-        members(1, 0..3),
-        zadd(1, 0..70, 0),
-        set(1),
-    ] {
-        for to in [(0, 2), (0, 101), (1, 1)] {
-            let prepare = [value.clone(), hash(2, 0..10), set(101)];
-            crash(&prepare, &[Op::Rename { from: (0, 1), to }]);
-            crash(&prepare, &[Op::Copy { from: (0, 1), to }]);
-        }
-    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn field_op(key: u8, op: FieldOp) -> Op {
 }
 
 /// Fields that expire then, or `None` no more.
-pub(super) fn expire(key: u8, fields: std::ops::Range<u8>, ttl_at: Option<u64>) -> Op {
+pub(in crate::store) fn expire(key: u8, fields: std::ops::Range<u8>, ttl_at: Option<u64>) -> Op {
     field_op(key, FieldOp::Expire(fields, ttl_at, FieldRule::Any))
 }
 

@@ -6,18 +6,10 @@ use std::time::{Duration, Instant};
 use super::super::{
     DefragCursor, End, FieldTtl, Keyspace, PoolOptions, StoreError, StreamId, View, Worker,
 };
-use super::crash::{
-    NOW_MS, STORES_CUT, add, hash, holds_after, list, members, points, push, set, stream, without,
-    zadd,
-};
-use super::crash_fields::expire;
-use super::lists::ListStep;
-use super::model::{Model, Op, exec, op, open};
-use super::streams::StreamOp;
-use super::strings::Part;
+use super::crash::NOW_MS;
+use super::model::{Model, exec, op, open};
 use super::{Fixture, commit};
 use crate::pmem::Sim;
-use crate::pmem::sim::Survivors;
 use proptest::prelude::*;
 
 /// Goes through the keyspace from `cursor` to the end; how many blocks were moved.
@@ -34,100 +26,6 @@ pub(super) fn walk(keyspace: &Keyspace, worker: &mut Worker, cursor: DefragCurso
 /// Moves every block that can be moved; how many.
 pub(super) fn move_all(keyspace: &Keyspace, worker: &mut Worker) -> u64 {
     walk(keyspace, worker, DefragCursor::of_everything())
-}
-
-/// Large values of every kind.
-pub(super) fn values() -> Vec<Vec<Op>> {
-    use End::{Head, Tail};
-    let part = |part| Op::Part {
-        db: 0,
-        key: 1,
-        part,
-    };
-    let deliver = |consumer, from, count| {
-        stream(StreamOp::Deliver {
-            group: 0,
-            consumer,
-            from,
-            count,
-        })
-    };
-    vec![
-        vec![set(1), set(2), members(3, 0..3)],
-        vec![hash(1, 0..40)],
-        vec![members(1, 30..70), without(1, 30..45)],
-        vec![zadd(1, 0..130, 0), zadd(1, 3..9, 9)],
-        vec![hash(1, 0..4), expire(1, 1..3, Some(5000))],
-        vec![
-            hash(1, 0..30),
-            expire(1, 3..20, Some(5000)),
-            expire(1, 12..14, Some(7000)),
-        ],
-        vec![
-            push(Tail, 200, 100),
-            push(Tail, 200, 100),
-            push(Head, 3, 100),
-            list(ListStep::Set(20, vec![b'x'; 700])),
-        ],
-        vec![
-            part(Part::Write(0, vec![7; 300])),
-            part(Part::Write(900, vec![8; 3])),
-            part(Part::Append(vec![9; 84])),
-        ],
-        vec![
-            add(18, 10),
-            stream(StreamOp::CreateGroup { group: 0 }),
-            stream(StreamOp::CreateGroup { group: 1 }),
-            deliver(0, 0, 6),
-            deliver(1, 4, 9),
-        ],
-        vec![
-            add(3, 10),
-            stream(StreamOp::CreateGroup { group: 0 }),
-            deliver(0, 0, 1),
-        ],
-    ]
-}
-
-#[test]
-fn every_kind_of_value_can_be_moved_and_a_crash_is_harmless() {
-    let (mut images, mut blocks) = (0, 0);
-    for ops in values() {
-        let sim = Sim::new(16 << 20, 2);
-        let mut model = Model::default();
-        let (keyspace, mut worker) = open(&sim);
-        for op in &ops {
-            exec(&keyspace, &mut worker, std::slice::from_ref(op), NOW_MS).unwrap();
-            model.apply(op, NOW_MS).unwrap();
-        }
-        let start = sim.points();
-        let hits = move_all(&keyspace, &mut worker);
-        assert!(hits >= 2, "{hits} of {ops:?}");
-        blocks += hits;
-        assert_eq!(Model::of(&keyspace, &mut worker), model);
-        assert_eq!(keyspace.check().faults, Vec::<String>::new());
-        drop((worker, keyspace));
-        let points = points(&sim, start, STORES_CUT);
-        let mut replay = sim.replay();
-        loop {
-            let point = replay.point();
-            if points.binary_search(&point).is_ok() {
-                let context = format!("{ops:?} moved, at point {}", point - start);
-                let survivors = match images % 2 {
-                    0 => Survivors::Nothing,
-                    _ => Survivors::Everything,
-                };
-                let image = replay.image(survivors);
-                holds_after(&sim, image, &model, &model, "", &context);
-                images += 1;
-            }
-            if !replay.step() {
-                break;
-            }
-        }
-    }
-    println!("{blocks} blocks, {images} images");
-    assert!(images > 200, "{images}");
 }
 
 /// The entry's blob in the index of expiring fields was the old one once an entry had been moved.

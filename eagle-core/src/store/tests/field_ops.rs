@@ -8,11 +8,11 @@ use proptest::prelude::*;
 use super::super::{FieldRule, FieldTtl, HashField, StoreError, Ttl, View};
 
 /// Fields of a hash with their values and when they expire.
-pub(super) type Fields = BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>;
+pub(in crate::store) type Fields = BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>;
 
 /// A command on fields of one hash.
 #[derive(Clone, Debug)]
-pub(super) enum FieldOp {
+pub(in crate::store) enum FieldOp {
     /// Replaces what there is; every other field expires then.
     Load(Range<u8>, u64),
     Set(Range<u8>, Vec<u8>, FieldTtl),
@@ -21,12 +21,12 @@ pub(super) enum FieldOp {
     Lapse(Range<u8>),
 }
 
-pub(super) fn field_name(field: u8) -> Vec<u8> {
+pub(in crate::store) fn field_name(field: u8) -> Vec<u8> {
     format!("f{field}").into_bytes()
 }
 
 /// A field as it is loaded.
-pub(super) fn loaded(name: &[u8], ttl_at: Option<u64>) -> HashField<'_> {
+pub(in crate::store) fn loaded(name: &[u8], ttl_at: Option<u64>) -> HashField<'_> {
     HashField {
         name,
         value: b"loaded",
@@ -45,11 +45,16 @@ impl FieldOp {
     }
 
     /// Whether it replaces what the key holds, whatever that is.
-    pub(super) fn replaces(&self) -> bool {
+    pub(in crate::store) fn replaces(&self) -> bool {
         matches!(self, FieldOp::Load(..))
     }
 
-    pub(super) fn run(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
+    pub(in crate::store) fn run(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+    ) -> Result<(), StoreError> {
         let names: Vec<_> = self.fields().map(field_name).collect();
         let fields: Vec<_> = names.iter().map(Vec::as_slice).collect();
         match self {
@@ -70,7 +75,7 @@ impl FieldOp {
     }
 
     /// What it makes of a hash; `None` if there is none any more.
-    pub(super) fn apply(&self, old: Option<Fields>, now_ms: u64) -> Option<Fields> {
+    pub(in crate::store) fn apply(&self, old: Option<Fields>, now_ms: u64) -> Option<Fields> {
         let mut all = old.unwrap_or_default();
         for (i, field) in self.fields().enumerate() {
             let name = field_name(field);
@@ -111,7 +116,7 @@ impl FieldOp {
     }
 }
 
-pub(super) fn op() -> impl Strategy<Value = FieldOp> {
+pub(in crate::store) fn op() -> impl Strategy<Value = FieldOp> {
     let fields = || (0..40u8, 0..12u8).prop_map(|(first, count)| first..first + count);
     let value = prop::collection::vec(any::<u8>(), 0..30);
     prop_oneof![

@@ -21,7 +21,7 @@ fn push(f: &mut Fixture, key: &[u8], end: End, element: &[u8]) -> u64 {
 
 /// A change of one list.
 #[derive(Clone, Debug)]
-pub(super) enum ListStep {
+pub(in crate::store) enum ListStep {
     Push(End, Vec<Vec<u8>>),
     Pop(End, u8),
     Set(u16, Vec<u8>),
@@ -42,7 +42,7 @@ fn end() -> impl Strategy<Value = End> {
     prop_oneof![Just(End::Head), Just(End::Tail)]
 }
 
-pub(super) fn list_step() -> impl Strategy<Value = ListStep> {
+pub(in crate::store) fn list_step() -> impl Strategy<Value = ListStep> {
     prop_oneof![
         6 => (end(), prop::collection::vec(element(), 1..20)).prop_map(|(e, v)| ListStep::Push(e, v)),
         3 => (end(), 1u8..12).prop_map(|(e, n)| ListStep::Pop(e, n)),
@@ -55,7 +55,12 @@ pub(super) fn list_step() -> impl Strategy<Value = ListStep> {
 
 impl ListStep {
     /// Does it to the list at a key.
-    pub(super) fn run(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
+    pub(in crate::store) fn run(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+    ) -> Result<(), StoreError> {
         let len = view.list(db, key)?.map_or(0, |list| list.len() as usize);
         match self {
             ListStep::Push(end, values) => {
@@ -103,7 +108,7 @@ impl ListStep {
     }
 
     /// Does it to a deque.
-    pub(super) fn apply(&self, model: &mut VecDeque<Vec<u8>>) {
+    pub(in crate::store) fn apply(&self, model: &mut VecDeque<Vec<u8>>) {
         let len = model.len();
         match self {
             ListStep::Push(End::Head, values) => {

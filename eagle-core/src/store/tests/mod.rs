@@ -1,32 +1,36 @@
 //! Tests of the keyspace as its callers use it.
 
 mod basics;
-mod crash;
-mod crash_fields;
+pub(super) mod crash;
+pub(super) mod crash_fields;
 mod crash_strings;
 mod damage;
 mod defrag;
 mod defrag_inside;
-mod field_ops;
+mod extended;
+pub(super) mod field_ops;
 mod fields;
 mod hashes;
 mod instants;
 mod integers;
-mod lists;
-mod model;
+pub(super) mod laws;
+pub(super) mod lists;
+pub(super) mod model;
+mod model_steps;
 mod mutation;
 mod mutation_scenarios;
 mod paged;
+pub(super) mod plain;
 mod sets;
 mod sharing;
 mod snapshot;
 mod snapshot_model;
 mod staging;
-mod streams;
-mod strings;
+pub(super) mod streams;
+pub(super) mod strings;
 mod threads;
 mod walks;
-mod zsets;
+pub(super) mod zsets;
 
 use super::{Access, Keyspace, PoolOptions, View, Worker, key_slot};
 use crate::sync::Guard;

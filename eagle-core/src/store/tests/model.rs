@@ -1,24 +1,26 @@
-//! The keyspace against a plain model: random commands, transactions, rollbacks and restarts.
+//! A plain model of the keyspace, and commands that run on both.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::super::{
-    Access, DATABASES_MAX, KeyInfo, Keyspace, Kind, RingRecord, StoreError, StringForm, Text, Ttl,
-    View, Worker, key_slot,
+    Access, DATABASES_MAX, KeyInfo, Keyspace, RingRecord, StoreError, StringForm, Text, Ttl, View,
+    Worker, key_slot, types,
 };
-use super::field_ops::{self, FieldOp, Fields, field_name, loaded};
-use super::lists::{ListStep, list_step};
-use super::streams::{StreamModel, StreamOp, stream_op};
-use super::strings::{Part, part};
-use super::zsets::{self, ZsetOp};
-use crate::pmem::sim::Survivors;
+use super::field_ops::{FieldOp, Fields, field_name, loaded};
+use super::lists::ListStep;
+use super::plain::{AnyOp, AnyValue};
+use super::streams::{StreamModel, StreamOp};
+use super::strings::Part;
+use super::zsets::ZsetOp;
 use crate::pmem::{Pool, Sim};
 use proptest::prelude::*;
+use proptest::strategy::Union;
 
 /// A value of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Value {
+pub(in crate::store) enum Value {
     Text(Vec<u8>),
     Hash(Fields),
     Stream(StreamModel),
@@ -26,57 +28,40 @@ pub(super) enum Value {
     /// Members and the bits of their scores.
     Zset(BTreeMap<Vec<u8>, u64>),
     List(VecDeque<Vec<u8>>),
+    /// A value of a type whose model is in the type's own folder.
+    Plain(AnyValue),
 }
 
 impl Value {
     /// What a view finds at a key.
-    pub(super) fn of(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Value {
-        match entry.kind() {
-            Kind::Hash => {
-                let hash = view.hash(db, entry.key()).unwrap().unwrap();
-                let fields: BTreeMap<_, _> = hash
-                    .fields()
-                    .map(|field| (field.name.to_vec(), (field.value.to_vec(), field.ttl_at)))
-                    .collect();
-                assert_eq!(hash.len(), fields.len() as u64);
-                assert_eq!(hash.live_len(), hash.iter().count() as u64);
-                for (name, value) in hash.iter() {
-                    assert_eq!(hash.get(name), Some(value));
-                    assert_eq!(hash.ttl_at(name), Some(fields[name].1));
-                }
-                Value::Hash(fields)
-            }
-            Kind::List => {
-                let list = view.list(db, entry.key()).unwrap().unwrap();
-                Value::List(list.iter().map(<[u8]>::to_vec).collect())
-            }
-            Kind::Stream => {
-                let stream = view.stream(db, entry.key()).unwrap().unwrap();
-                Value::Stream(StreamModel::of(&stream))
-            }
-            Kind::Set => {
-                let set = view.set(db, entry.key()).unwrap().unwrap();
-                let members: BTreeSet<_> = set.iter().map(|member| member.to_vec()).collect();
-                assert_eq!(set.len(), members.len() as u64);
-                assert!(members.iter().all(|member| set.contains(member)));
-                Value::Set(members)
-            }
-            Kind::Zset => Value::Zset(zsets::contents(view, db, entry.key())),
-            _ => Value::Text(view.string(db, entry.key()).unwrap().unwrap().to_vec()),
+    pub(in crate::store) fn of(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Value {
+        (types::of(entry.value_type()).laws.read)(view, db, entry.key())
+    }
+
+    /// The length that the store should report.
+    pub(in crate::store) fn len(&self) -> u64 {
+        match self {
+            Value::Text(text) => text.len() as u64,
+            Value::Hash(fields) => fields.len() as u64,
+            Value::Stream(stream) => stream.len(),
+            Value::Set(members) => members.len() as u64,
+            Value::Zset(members) => members.len() as u64,
+            Value::List(elements) => elements.len() as u64,
+            Value::Plain(value) => value.len(),
         }
     }
 }
 
 /// What all databases should hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Model {
-    pub(super) databases: BTreeMap<(u8, Vec<u8>), (Value, Option<u64>)>,
-    pub(super) catalogue: Vec<u8>,
+pub(in crate::store) struct Model {
+    pub(in crate::store) databases: BTreeMap<(u8, Vec<u8>), (Value, Option<u64>)>,
+    pub(in crate::store) catalogue: Vec<u8>,
 }
 
 /// A command. Keys are numbers: the first hundred share a slot.
 #[derive(Clone, Debug)]
-pub(super) enum Op {
+pub(in crate::store) enum Op {
     Set {
         db: u8,
         key: u8,
@@ -156,6 +141,12 @@ pub(super) enum Op {
         key: u8,
         op: ZsetOp,
     },
+    /// An operation of a type whose model is in the type's own folder.
+    Plain {
+        db: u8,
+        key: u8,
+        op: Arc<dyn AnyOp>,
+    },
     Rename {
         from: (u8, u8),
         to: (u8, u8),
@@ -181,7 +172,7 @@ pub(super) enum Op {
     },
 }
 
-pub(super) fn key_name(key: u8) -> Vec<u8> {
+pub(in crate::store) fn key_name(key: u8) -> Vec<u8> {
     if key < 100 {
         format!("{{t}}{key}").into_bytes()
     } else {
@@ -204,7 +195,7 @@ fn member_names(members: &std::ops::Range<u8>) -> Vec<Vec<u8>> {
 
 impl Op {
     /// The slots the command works on; `None` for all.
-    pub(super) fn slots(&self) -> Option<Vec<u16>> {
+    pub(in crate::store) fn slots(&self) -> Option<Vec<u16>> {
         let keys = match self {
             Op::Set { key, .. }
             | Op::SetInt { key, .. }
@@ -221,6 +212,7 @@ impl Op {
             | Op::SetRemove { key, .. }
             | Op::SetSet { key, .. }
             | Op::Zset { key, .. }
+            | Op::Plain { key, .. }
             | Op::FlushSlot { key, .. } => vec![*key],
             Op::Rename { from, to } | Op::Copy { from, to } => vec![from.1, to.1],
             Op::FlushDb { .. } | Op::FlushAll | Op::Catalogue { .. } | Op::Swap { .. } => {
@@ -237,7 +229,7 @@ impl Op {
     }
 
     /// Runs the command in a view.
-    pub(super) fn run(&self, view: &mut View<'_>) -> Result<(), StoreError> {
+    pub(in crate::store) fn run(&self, view: &mut View<'_>) -> Result<(), StoreError> {
         let names =
             |fields: &std::ops::Range<u8>| fields.clone().map(field_name).collect::<Vec<_>>();
         match self {
@@ -303,6 +295,7 @@ impl Op {
                 view.set_set(*db, &key_name(*key), &members, *ttl)
             }
             Op::Zset { db, key, op } => op.run(view, *db, &key_name(*key)),
+            Op::Plain { db, key, op } => op.run_in(view, *db, &key_name(*key)),
             Op::Rename { from, to } => view
                 .rename(from.0, &key_name(from.1), to.0, &key_name(to.1))
                 .map(drop),
@@ -320,7 +313,7 @@ impl Op {
 
 impl Model {
     /// Runs a command on the model.
-    pub(super) fn apply(&mut self, op: &Op, now_ms: u64) -> Result<(), StoreError> {
+    pub(in crate::store) fn apply(&mut self, op: &Op, now_ms: u64) -> Result<(), StoreError> {
         let all = &mut self.databases;
         let live = |all: &BTreeMap<_, (Value, Option<u64>)>, at: &(u8, Vec<u8>)| {
             all.get(at)
@@ -430,6 +423,14 @@ impl Model {
                 let (mut list, ttl) = match live(all, &at) {
                     Some((Value::List(list), ttl)) => (list, ttl),
                     Some(_) => return Err(StoreError::WrongType),
+                    // These steps do not call the store unless there is a list, so an expired key stays.
+                    None if matches!(
+                        step,
+                        ListStep::Set(..) | ListStep::Insert(..) | ListStep::Trim(..)
+                    ) =>
+                    {
+                        return Ok(());
+                    }
                     None => (VecDeque::new(), None),
                 };
                 step.apply(&mut list);
@@ -521,6 +522,14 @@ impl Model {
                     None => drop(all.remove(&at)),
                 }
             }
+            Op::Plain { db, key, op } => {
+                let at = place((*db, *key));
+                let (old, ttl) = live(all, &at).unzip();
+                match op.apply_to(old)? {
+                    Some(new) => drop(all.insert(at, (new, ttl.flatten()))),
+                    None => drop(all.remove(&at)),
+                }
+            }
             Op::Rename { from, to } | Op::Copy { from, to } => {
                 let (from, to) = (place(*from), place(*to));
                 if from != to {
@@ -560,7 +569,7 @@ impl Model {
     }
 
     /// Removes keys and fields whose time has come.
-    pub(super) fn expire(&mut self, now_ms: u64) {
+    pub(in crate::store) fn expire(&mut self, now_ms: u64) {
         let live = |at: &Option<u64>| at.is_none_or(|at| now_ms <= at);
         self.databases.retain(|_, (value, ttl)| {
             if let Value::Hash(hash) = value {
@@ -571,7 +580,7 @@ impl Model {
     }
 
     /// What the keyspace holds. Expired keys that are still there are included.
-    pub(super) fn of(keyspace: &Keyspace, worker: &mut Worker) -> Model {
+    pub(in crate::store) fn of(keyspace: &Keyspace, worker: &mut Worker) -> Model {
         let guard = keyspace.pin();
         let view = keyspace.view(worker, &guard, Access::All, 0);
         let mut model = Model {
@@ -594,29 +603,26 @@ impl Model {
 }
 
 /// A keyspace on a simulated medium.
-pub(super) fn open(sim: &Sim) -> (Keyspace, Worker) {
+pub(in crate::store) fn open(sim: &Sim) -> (Keyspace, Worker) {
     let (pool, _) = Pool::simulated(sim).expect("opens");
     let keyspace = Keyspace::on(pool).expect("opens");
-    keyspace
-        .settings()
-        .hash_packed_entries_max
-        .store(6, Relaxed);
-    keyspace.settings().hash_packed_value_max.store(20, Relaxed);
-    keyspace
-        .settings()
-        .stream_node_entries_max
-        .store(5, Relaxed);
-    keyspace.settings().set_intset_entries_max.store(6, Relaxed);
-    keyspace
-        .settings()
-        .zset_packed_entries_max
-        .store(6, Relaxed);
+    lower_thresholds(&keyspace);
     let worker = keyspace.worker();
     (keyspace, worker)
 }
 
+/// Makes small values take the forms of large ones.
+pub(in crate::store) fn lower_thresholds(keyspace: &Keyspace) {
+    let settings = keyspace.settings();
+    settings.hash_packed_entries_max.store(6, Relaxed);
+    settings.hash_packed_value_max.store(20, Relaxed);
+    settings.stream_node_entries_max.store(5, Relaxed);
+    settings.set_intset_entries_max.store(6, Relaxed);
+    settings.zset_packed_entries_max.store(6, Relaxed);
+}
+
 /// Runs commands as one transaction.
-pub(super) fn exec(
+pub(in crate::store) fn exec(
     keyspace: &Keyspace,
     worker: &mut Worker,
     ops: &[Op],
@@ -627,7 +633,7 @@ pub(super) fn exec(
 }
 
 /// The same, adding `body` to the log ring.
-pub(super) fn exec_logged(
+pub(in crate::store) fn exec_logged(
     keyspace: &Keyspace,
     worker: &mut Worker,
     ops: &[Op],
@@ -656,20 +662,7 @@ pub(super) fn exec_logged(
     Ok(())
 }
 
-#[derive(Clone, Debug)]
-enum Step {
-    One(Op),
-    /// A transaction; committed or dropped.
-    Exec(Vec<Op>, bool),
-    /// Part of a transaction undone.
-    Savepoint(Vec<Op>, Vec<Op>, Vec<Op>),
-    Tick(u16),
-    Expire,
-    Reap,
-    Restart,
-}
-
-fn bytes() -> impl Strategy<Value = Vec<u8>> {
+pub(in crate::store) fn bytes() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         3 => prop::collection::vec(any::<u8>(), 0..30),
         2 => any::<i16>().prop_map(|n| n.to_string().into_bytes()),
@@ -677,7 +670,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn ttl() -> impl Strategy<Value = Ttl> {
+pub(in crate::store) fn ttl() -> impl Strategy<Value = Ttl> {
     prop_oneof![
         Just(Ttl::Keep),
         Just(Ttl::Clear),
@@ -685,28 +678,20 @@ fn ttl() -> impl Strategy<Value = Ttl> {
     ]
 }
 
-pub(super) fn op() -> impl Strategy<Value = Op> {
+/// Any command: of any type of the table, or on keys of any type.
+pub(in crate::store) fn op() -> impl Strategy<Value = Op> {
     let db = || 0..3u8;
-    let key = || prop_oneof![0..40u8, 98..104u8];
-    let place = move || (db(), key());
-    let fields = || (0..40u8, 0..12u8).prop_map(|(first, count)| first..first + count);
-    let members = || (20..70u8, 0..12u8).prop_map(|(first, count)| first..first + count);
+    let place = move || (db(), prop_oneof![0..40u8, 98..104u8]);
+    // Each type has four keys, and shares half of them with the next type.
+    let of_types = types::TABLE.iter().zip(0u8..).map(|(entry, number)| {
+        let op = entry.laws.op;
+        (db(), 2 * number..2 * number + 4).prop_flat_map(move |(db, key)| op(db, key))
+    });
     prop_oneof![
+        80 => Union::new(of_types),
         8 => (place(), bytes(), ttl()).prop_map(|((db, key), value, ttl)| Op::Set { db, key, value, ttl }),
-        2 => (place(), any::<i64>()).prop_map(|((db, key), value)| Op::SetInt { db, key, value }),
-        8 => (db(), 8..14u8, part()).prop_map(|(db, key, part)| Op::Part { db, key, part }),
         6 => place().prop_map(|(db, key)| Op::Remove { db, key }),
         3 => (place(), prop::option::of(1000..3000u64)).prop_map(|((db, key), at_ms)| Op::SetTtl { db, key, at_ms }),
-        8 => (db(), 0..5u8, fields(), bytes()).prop_map(|(db, key, fields, value)| Op::HashSet { db, key, fields, value }),
-        6 => (db(), 0..5u8, fields()).prop_map(|(db, key, fields)| Op::HashRemove { db, key, fields }),
-        1 => (place(), fields(), ttl()).prop_map(|((db, key), fields, ttl)| Op::SetHash { db, key, fields, ttl }),
-        16 => (db(), 0..5u8, field_ops::op()).prop_map(|(db, key, op)| Op::Field { db, key, op }),
-        8 => (db(), 5..8u8, stream_op()).prop_map(|(db, key, op)| Op::Stream { db, key, op }),
-        8 => (db(), 4..9u8, list_step()).prop_map(|(db, key, step)| Op::List { db, key, step }),
-        8 => (db(), 0..7u8, members()).prop_map(|(db, key, members)| Op::SetAdd { db, key, members }),
-        6 => (db(), 0..7u8, members()).prop_map(|(db, key, members)| Op::SetRemove { db, key, members }),
-        1 => (place(), members(), ttl()).prop_map(|((db, key), members, ttl)| Op::SetSet { db, key, members, ttl }),
-        8 => (db(), 3..8u8, zsets::op()).prop_map(|(db, key, op)| Op::Zset { db, key, op }),
         2 => (place(), place()).prop_map(|(from, to)| Op::Rename { from, to }),
         2 => (place(), place()).prop_map(|(from, to)| Op::Copy { from, to }),
         1 => db().prop_map(|db| Op::FlushDb { db }),
@@ -715,85 +700,4 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
         1 => place().prop_map(|(db, key)| Op::FlushSlot { db, key }),
         1 => (db(), db()).prop_map(|(a, b)| Op::Swap { a, b }),
     ]
-}
-
-fn step() -> impl Strategy<Value = Step> {
-    let ops = || prop::collection::vec(op(), 1..6);
-    prop_oneof![
-        20 => op().prop_map(Step::One),
-        4 => (ops(), any::<bool>()).prop_map(|(ops, commit)| Step::Exec(ops, commit)),
-        2 => (ops(), ops(), ops()).prop_map(|(a, b, c)| Step::Savepoint(a, b, c)),
-        1 => (1..200u16).prop_map(Step::Tick),
-        1 => Just(Step::Expire),
-        1 => Just(Step::Reap),
-        1 => Just(Step::Restart),
-    ]
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 200, ..ProptestConfig::default() })]
-
-    #[test]
-    fn behaves_like_a_map(steps in prop::collection::vec(step(), 1..120)) {
-        let mut sim = Sim::new(32 << 20, 4);
-        let (mut keyspace, mut worker) = open(&sim);
-        let mut model = Model::default();
-        let mut now_ms = 1000;
-        for step in steps {
-            match step {
-                Step::One(op) => {
-                    let result = exec(&keyspace, &mut worker, std::slice::from_ref(&op), now_ms);
-                    prop_assert_eq!(result, model.apply(&op, now_ms));
-                }
-                Step::Exec(ops, commit) => {
-                    let guard = keyspace.pin();
-                    let mut view = keyspace.view(&mut worker, &guard, Access::All, now_ms);
-                    let mut after = model.clone();
-                    for op in &ops {
-                        prop_assert_eq!(op.run(&mut view), after.apply(op, now_ms));
-                    }
-                    if commit {
-                        view.commit();
-                        model = after;
-                    }
-                }
-                Step::Savepoint(first, undone, last) => {
-                    let guard = keyspace.pin();
-                    let mut view = keyspace.view(&mut worker, &guard, Access::All, now_ms);
-                    for op in &first {
-                        prop_assert_eq!(op.run(&mut view), model.apply(op, now_ms));
-                    }
-                    let savepoint = view.savepoint();
-                    for op in &undone {
-                        let _ = op.run(&mut view);
-                    }
-                    view.rollback_to(savepoint);
-                    for op in &last {
-                        prop_assert_eq!(op.run(&mut view), model.apply(op, now_ms));
-                    }
-                    view.commit();
-                }
-                Step::Tick(ms) => now_ms += u64::from(ms),
-                Step::Expire => {
-                    keyspace.expire_step(&mut worker, now_ms, 1000, &mut super::commit);
-                    keyspace.expire_fields_step(&mut worker, now_ms, 100_000, &mut super::commit);
-                    model.expire(now_ms);
-                }
-                Step::Reap => {
-                    keyspace.reap_step(&mut worker, 20);
-                }
-                Step::Restart => {
-                    drop(worker);
-                    drop(keyspace);
-                    let mut replay = sim.replay();
-                    while replay.step() {}
-                    sim = sim.after_crash(replay.image(Survivors::Nothing));
-                    (keyspace, worker) = open(&sim);
-                }
-            }
-        }
-        prop_assert_eq!(&Model::of(&keyspace, &mut worker), &model);
-        let report = keyspace.check();
-        prop_assert_eq!(report.faults, Vec::<String>::new());
-    }
 }

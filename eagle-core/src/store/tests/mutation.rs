@@ -39,7 +39,7 @@ use crate::pmem::sim::{FnMutPrefix, Image, Muted, Part, Place, Survivors};
 const FENCES_BEHIND: usize = 14;
 const FENCES_AT_END: usize = 12;
 
-/// Scenarios in which a mutant is looked for, at most: those in which it changes anything.
+/// Scenarios in which a listed mutant is looked for, at most: those in which it changes anything.
 const SCENARIOS_MAX: usize = 10;
 
 /// Scenarios that are run to find those, at most.
@@ -354,7 +354,23 @@ fn look_for_every_step() {
         let stride = scenes.len().div_ceil(RUNS_MAX);
         let mut differing = 0;
         let mut is_noticed = false;
-        for &(number, event) in scenes.iter().step_by(stride) {
+        let text = source_line(*place);
+        let is = |file: &str, listed: Part, line: &str| {
+            place.0.ends_with(file) && *part == listed && *line == text
+        };
+        let listed = excuses
+            .iter()
+            .position(|entry| is(entry.0, entry.1, entry.2));
+        let sample = scenes.iter().step_by(stride);
+        let sample_len = sample.len();
+        let others = scenes.iter().enumerate().filter(|(at, _)| at % stride != 0);
+        for (run, &(number, event)) in sample.chain(others.map(|(_, scene)| scene)).enumerate() {
+            // A mutant is missed only if no scenario notices it, so new scenarios cannot push the one that does out of
+            // the sample.
+            let would_be_missed = differing > 0 && listed.is_none();
+            if !would_be_missed && (run >= sample_len || differing >= SCENARIOS_MAX) {
+                break;
+            }
             let scenario = &scenarios[number];
             let Some((sim, start)) = quietly(|| scenario.run(muted)) else {
                 is_noticed = true;
@@ -367,17 +383,10 @@ fn look_for_every_step() {
             differing += 1;
             let points = Scenario::points(&sim, start, event);
             is_noticed = quietly(|| scenario.crash(&sim, &points, LINES_MAX, &images)).is_none();
-            if is_noticed || differing == SCENARIOS_MAX {
+            if is_noticed {
                 break;
             }
         }
-        let text = source_line(*place);
-        let is = |file: &str, listed: Part, line: &str| {
-            place.0.ends_with(file) && *part == listed && *line == text
-        };
-        let listed = excuses
-            .iter()
-            .position(|entry| is(entry.0, entry.1, entry.2));
         let shown = format!("{part:?} of {}:{}: {text}", place.0, place.1);
         match () {
             () if is_noticed => noticed += 1,

@@ -1,10 +1,9 @@
 //! What is done to which state, for the search of [`mutation`](super::mutation): so much that every step of the store layer
 //! that a transaction can be asked for comes up, where it can be told from its neighbours.
 
-use super::super::{End, Ttl};
+use super::super::{End, Ttl, types};
 use super::crash::{add, hash, keys, list, members, push, set, stream, without, zadd};
 use super::crash_fields::expire;
-use super::defrag_inside::values;
 use super::lists::ListStep;
 use super::model::Op;
 use super::mutation::{Scenario, Work};
@@ -56,9 +55,6 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         key: 1,
         fields,
     };
-    one("packed hash", &[hash(1, 0..3)], &[hash(1, 2..5)]);
-    one("hash grows", &[hash(1, 0..6)], &[hash(1, 6..7)]);
-    one("large hash", &[hash(1, 0..20)], &[hash(1, 18..24)]);
     one("fields removed", &[hash(1, 0..20)], &[drop_fields(3..6)]);
     one("hash emptied", &[hash(1, 0..20)], &[drop_fields(0..20)]);
     one("hash removed", &[hash(1, 0..20)], &[remove(1)]);
@@ -123,7 +119,6 @@ pub(super) fn scenarios() -> Vec<Scenario> {
     one("long string made anew", &long, &[part(Bytes::Invert)]);
     one("long string removed", &long, &[remove(1)]);
     one("long string twice", &long, &[write(13, 10), append(40)]);
-    one("string becomes long", &[set(1)], &[write(120, 40)]);
     let pop = |end, count| list(ListStep::Pop(end, count));
     let packed = [push(Tail, 10, 20)];
     let many = [
@@ -131,12 +126,7 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         push(Tail, 200, 100),
         push(Head, 3, 100),
     ];
-    for op in [
-        push(Head, 1, 20),
-        push(Tail, 30, 100),
-        pop(Head, 1),
-        list(ListStep::Set(3, b"x".to_vec())),
-    ] {
+    for op in [pop(Head, 1), list(ListStep::Set(3, b"x".to_vec()))] {
         one("packed list", &packed, &[op]);
     }
     for op in [
@@ -211,9 +201,6 @@ pub(super) fn scenarios() -> Vec<Scenario> {
     ] {
         one("groups", &groups, &[op]);
     }
-    one("intset", &[members(1, 0..3)], &[members(1, 40..41)]);
-    one("set grows", &[members(1, 0..6)], &[members(1, 6..7)]);
-    one("large set", &[members(1, 30..60)], &[members(1, 55..64)]);
     one(
         "members removed",
         &[members(1, 30..60)],
@@ -221,12 +208,6 @@ pub(super) fn scenarios() -> Vec<Scenario> {
     );
     one("set emptied", &[members(1, 30..60)], &[without(1, 30..60)]);
     let zset = |op| Op::Zset { db: 0, key: 1, op };
-    one(
-        "packed sorted set",
-        &[zadd(1, 0..3, 0)],
-        &[zadd(1, 2..5, 1)],
-    );
-    one("sorted set grows", &[zadd(1, 0..6, 0)], &[zadd(1, 6..7, 0)]);
     // Takes the large form without a member more, as SORT has it; with a time to live, and among others.
     let unpack = zset(ZsetOp::Unpack);
     let timed = [zadd(1, 0..6, 0), ttl(Some(7000))];
@@ -249,7 +230,6 @@ pub(super) fn scenarios() -> Vec<Scenario> {
             &[zadd(1, len..len + 2, 0)],
         );
     }
-    one("scores change", &[zadd(1, 0..70, 0)], &[zadd(1, 5..8, 3)]);
     let halves = [zadd(1, 0..20, 0), zadd(1, 20..130, 0)];
     for (member, salt) in [(5, 100), (3, 5)] {
         one(
@@ -396,8 +376,20 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         at_ms: Some(5000),
     }));
     all.push(Scenario::new("expired", &due, Work::Expire));
-    for ops in values() {
-        all.push(Scenario::new("moved", &ops, Work::Defrag));
+    for entry in types::TABLE {
+        for (prepare, ops) in (entry.laws.changes)() {
+            all.push(Scenario::new(entry.name, &prepare, Work::Ops(ops)));
+        }
+        for value in (entry.laws.values)() {
+            let copy = Op::Copy {
+                from: (0, 1),
+                to: (0, 2),
+            };
+            let removed = [value.clone(), vec![remove(1)]].concat();
+            all.push(Scenario::new("copied", &value, Work::Ops(vec![copy])));
+            all.push(Scenario::new("moved", &value, Work::Defrag));
+            all.push(Scenario::new("reaped", &removed, Work::Reap(1)));
+        }
     }
     let mut trash = [
         keys(2..40),

@@ -18,7 +18,7 @@ fn key(number: usize) -> Vec<u8> {
 }
 
 /// A paged keyspace with 8 MB of strings.
-fn filled() -> Option<(Fixture, TempDir)> {
+pub(super) fn filled() -> Option<(Fixture, TempDir)> {
     let folder = tempfile::tempdir().unwrap();
     let options = PoolOptions {
         path: Some(folder.path().join("pool")),
@@ -43,7 +43,7 @@ fn pager(store: &Fixture) -> Pager<'_> {
     store.keyspace.pager().unwrap()
 }
 
-fn sweep_to(store: &Fixture, bytes_max: u64) {
+pub(super) fn sweep_to(store: &Fixture, bytes_max: u64) {
     store.keyspace.sync().unwrap();
     while pager(store).resident_bytes() > bytes_max {
         pager(store).sweep_step(bytes_max, || ());
@@ -51,7 +51,7 @@ fn sweep_to(store: &Fixture, bytes_max: u64) {
 }
 
 /// Reads what a command lacks, as a server does. Returns how often it would have stepped aside.
-fn rounds(store: &Fixture, key: &[u8], need: &Need<'_>) -> usize {
+pub(super) fn rounds(store: &Fixture, key: &[u8], need: &Need<'_>) -> usize {
     let keyspace = &store.keyspace;
     let fetches = |_: &usize| {
         let mut lacking = Lacking::default();

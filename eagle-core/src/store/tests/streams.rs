@@ -13,7 +13,7 @@ use super::Fixture;
 
 /// What a stream should hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct StreamModel {
+pub(in crate::store) struct StreamModel {
     entries: BTreeMap<StreamId, Vec<Vec<u8>>>,
     last: StreamId,
     first: StreamId,
@@ -33,7 +33,7 @@ struct GroupModel {
 
 /// A change of a stream. Groups and consumers are numbers; entries are counted from the first one.
 #[derive(Clone, Debug)]
-pub(super) enum StreamOp {
+pub(in crate::store) enum StreamOp {
     /// Adds entries, each so much after the last one; they differ in their field names now and then.
     Add {
         count: u8,
@@ -75,6 +75,10 @@ pub(super) enum StreamOp {
         group: u8,
         consumer: u8,
     },
+    /// Makes a group keep its pendings in the order of delivery too.
+    Order {
+        group: u8,
+    },
 }
 
 fn name(number: u8) -> Vec<u8> {
@@ -101,7 +105,10 @@ fn after(last: StreamId, step_ms: u8) -> StreamId {
     }
 }
 
-const DELIVERED_MS: u64 = 777;
+/// When an entry is delivered once more: in another order than that of the ids, and with ties.
+fn delivered_ms(id: StreamId, deliveries: u64) -> u64 {
+    777 + (7 * (id.ms + id.seq) + 3 * deliveries) % 11
+}
 
 impl StreamOp {
     fn makes(&self) -> bool {
@@ -110,7 +117,12 @@ impl StreamOp {
     }
 
     /// Runs the change in a view.
-    pub(super) fn run(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
+    pub(in crate::store) fn run(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+    ) -> Result<(), StoreError> {
         view.edit_stream(db, key, self.makes(), |stream| self.edit(stream))
             .map(drop)
     }
@@ -187,7 +199,13 @@ impl StreamOp {
                 stream.see_consumer(&consumer, 6)?;
                 for id in ids {
                     let deliveries = group.pending(id).map_or(0, |pending| pending.deliveries);
-                    stream.set_pending(&group, &consumer, id, DELIVERED_MS, deliveries + 1)?;
+                    stream.set_pending(
+                        &group,
+                        &consumer,
+                        id,
+                        delivered_ms(id, deliveries),
+                        deliveries + 1,
+                    )?;
                     stream.set_group(&group, id, None)?;
                 }
             }
@@ -208,12 +226,18 @@ impl StreamOp {
                     stream.delete_consumer(&group, &consumer)?;
                 }
             }
+            StreamOp::Order { group } => {
+                if let Some(group) = stream.stream().group(&name(*group)) {
+                    let order = stream.order_by_delivery(&group)?;
+                    assert_eq!(order.iter().count() as u64, group.pending_len());
+                }
+            }
         }
         Ok(())
     }
 
     /// Runs the change on the model; `None`: there is no stream.
-    pub(super) fn apply(&self, model: Option<StreamModel>) -> Option<StreamModel> {
+    pub(in crate::store) fn apply(&self, model: Option<StreamModel>) -> Option<StreamModel> {
         let made = self.makes().then(StreamModel::default);
         let mut model = model.or(made)?;
         let ids = |model: &StreamModel, from: u8, count: u8| -> Vec<StreamId> {
@@ -282,7 +306,11 @@ impl StreamOp {
                     group.consumers.insert(consumer.clone(), 6);
                     for id in ids {
                         let deliveries = group.pendings.get(&id).map_or(0, |pending| pending.1);
-                        let pending = (DELIVERED_MS, deliveries + 1, consumer.clone());
+                        let pending = (
+                            delivered_ms(id, deliveries),
+                            deliveries + 1,
+                            consumer.clone(),
+                        );
                         group.pendings.insert(id, pending);
                         (group.last, group.read) = (id, None);
                     }
@@ -302,14 +330,20 @@ impl StreamOp {
                     group.pendings.retain(|_, pending| pending.2 != consumer);
                 }
             }
+            // The order follows from the pendings, and a copy of the stream is made without it.
+            StreamOp::Order { .. } => {}
         }
         Some(model)
     }
 }
 
 impl StreamModel {
+    pub(super) fn len(&self) -> u64 {
+        self.entries.len() as u64
+    }
+
     /// What a stream holds; all ways to read it must agree.
-    pub(super) fn of(stream: &StreamRef<'_>) -> StreamModel {
+    pub(in crate::store) fn of(stream: &StreamRef<'_>) -> StreamModel {
         let owned = |entry: super::super::StreamEntry<'_>| {
             let fields = entry
                 .fields
@@ -346,6 +380,17 @@ impl StreamModel {
                 })
                 .collect();
             assert_eq!(group.pending_len(), pendings.len() as u64);
+            if let Some(order) = group.delivery_order() {
+                let mut expected: Vec<_> = pendings
+                    .iter()
+                    .map(|(id, pending)| (pending.0, *id))
+                    .collect();
+                expected.sort_unstable();
+                let found = order
+                    .iter()
+                    .map(|pending| (pending.delivered_ms, pending.id));
+                assert_eq!(found.collect::<Vec<_>>(), expected);
+            }
             assert_eq!(
                 group.last_pending().map(|pending| pending.id),
                 pendings.keys().next_back().copied()
@@ -385,7 +430,7 @@ impl StreamModel {
 }
 
 /// Any change of a stream.
-pub(super) fn stream_op() -> impl Strategy<Value = StreamOp> {
+pub(in crate::store) fn stream_op() -> impl Strategy<Value = StreamOp> {
     let number = || any::<u8>();
     let few = || 0..6u8;
     prop_oneof![
@@ -397,6 +442,7 @@ pub(super) fn stream_op() -> impl Strategy<Value = StreamOp> {
         1 => few().prop_map(|step_ms| StreamOp::SetIds { step_ms }),
         2 => number().prop_map(|group| StreamOp::CreateGroup { group }),
         1 => number().prop_map(|group| StreamOp::DestroyGroup { group }),
+        2 => number().prop_map(|group| StreamOp::Order { group }),
         6 => (number(), number(), 0..40u8, few())
             .prop_map(|(group, consumer, from, count)| StreamOp::Deliver { group, consumer, from, count }),
         4 => (number(), few(), few()).prop_map(|(group, from, count)| StreamOp::Acknowledge { group, from, count }),

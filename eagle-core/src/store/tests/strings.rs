@@ -281,14 +281,14 @@ fn readers_beside_a_writer() {
 
 /// A change of a part of a string.
 #[derive(Clone, Debug)]
-pub(super) enum Part {
+pub(in crate::store) enum Part {
     Write(u16, Vec<u8>),
     Append(Vec<u8>),
     /// Its bits inverted: a string made of itself.
     Invert,
 }
 
-pub(super) fn part() -> impl Strategy<Value = Part> {
+pub(in crate::store) fn part() -> impl Strategy<Value = Part> {
     let bytes = || {
         prop_oneof![
             1 => Just(Vec::new()),
@@ -306,7 +306,12 @@ pub(super) fn part() -> impl Strategy<Value = Part> {
 
 impl Part {
     /// Does it to the string at a key.
-    pub(super) fn run(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
+    pub(in crate::store) fn run(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+    ) -> Result<(), StoreError> {
         let len = view.string_len(db, key)?.unwrap_or(0);
         let (at, bytes) = match self {
             Part::Write(at, bytes) => (u64::from(*at), bytes),
@@ -332,7 +337,7 @@ impl Part {
     }
 
     /// Does it to a vector.
-    pub(super) fn apply(&self, model: &mut Vec<u8>) {
+    pub(in crate::store) fn apply(&self, model: &mut Vec<u8>) {
         match self {
             Part::Write(at, bytes) => patch(model, usize::from(*at), bytes),
             Part::Append(bytes) => model.extend_from_slice(bytes),

@@ -13,7 +13,7 @@ use super::Fixture;
 
 /// A change of one sorted set. Members are numbers; their scores follow from the salt, with many ties.
 #[derive(Clone, Debug)]
-pub(super) enum ZsetOp {
+pub(in crate::store) enum ZsetOp {
     Add { members: Range<u8>, salt: u8 },
     Remove { members: Range<u8> },
     RemoveRanks { ranks: Range<u8> },
@@ -54,18 +54,23 @@ fn in_order(zset: &BTreeMap<Vec<u8>, u64>) -> Vec<(Vec<u8>, f64)> {
 }
 
 impl ZsetOp {
-    pub(super) fn ttl(&self) -> Ttl {
+    pub(in crate::store) fn ttl(&self) -> Ttl {
         match self {
             ZsetOp::Put { ttl, .. } => *ttl,
             _ => Ttl::Keep,
         }
     }
 
-    pub(super) fn replaces(&self) -> bool {
+    pub(in crate::store) fn replaces(&self) -> bool {
         matches!(self, ZsetOp::Put { .. })
     }
 
-    pub(super) fn run(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
+    pub(in crate::store) fn run(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+    ) -> Result<(), StoreError> {
         match self {
             ZsetOp::Add { members, salt } => {
                 let members = scored(members, *salt);
@@ -90,7 +95,7 @@ impl ZsetOp {
     }
 
     /// What the operation makes of a sorted set.
-    pub(super) fn apply(
+    pub(in crate::store) fn apply(
         &self,
         old: Option<BTreeMap<Vec<u8>, u64>>,
     ) -> Option<BTreeMap<Vec<u8>, u64>> {
@@ -121,7 +126,7 @@ impl ZsetOp {
     }
 }
 
-pub(super) fn op() -> impl Strategy<Value = ZsetOp> {
+pub(in crate::store) fn op() -> impl Strategy<Value = ZsetOp> {
     let members = || (0..60u8, 1..80u8).prop_map(|(first, count)| first..first + count);
     let ttl = prop_oneof![
         Just(Ttl::Keep),
@@ -138,7 +143,7 @@ pub(super) fn op() -> impl Strategy<Value = ZsetOp> {
 }
 
 /// All members and scores, read in all ways there are.
-pub(super) fn contents(view: &View<'_>, db: u8, key: &[u8]) -> BTreeMap<Vec<u8>, u64> {
+pub(in crate::store) fn contents(view: &View<'_>, db: u8, key: &[u8]) -> BTreeMap<Vec<u8>, u64> {
     let zset = view.zset(db, key).unwrap().unwrap();
     let members: Vec<_> = zset.iter().collect();
     assert_eq!(zset.len(), members.len() as u64);

@@ -71,6 +71,9 @@ pub(super) struct Type {
     /// Looks at a bounded number of the blocks of a part, and moves those that the mover wants. Returns the position at
     /// which the part goes on; `None` at its end.
     pub(super) defragment: fn(&mut View<'_>, &mut Mover<'_>, Step<'_>) -> Option<u64>,
+    /// The type's operations and plain model, with which the tests hold it to the laws of all types.
+    #[cfg(test)]
+    pub(super) laws: super::tests::laws::Subject,
 }
 
 /// The entry of a type; `None` if this build has no such type.

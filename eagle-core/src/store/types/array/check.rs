@@ -5,6 +5,7 @@ use super::{ByIndex, COUNT_AT, HEADER_BYTES};
 use crate::store::btree;
 use crate::store::checker::{Checker, TreeWalk};
 use crate::store::dash::Words;
+use crate::store::root::VERSION_ARRAYS;
 use crate::store::trash::{MARK_AT, SPARSE_MARK};
 
 impl Checker<'_> {
@@ -14,6 +15,7 @@ impl Checker<'_> {
         if !self.reach(header, HEADER_BYTES) {
             return false;
         }
+        self.needs_layout(VERSION_ARRAYS, header);
         let reader = self.reader;
         if reader.load(header + MARK_AT) != SPARSE_MARK {
             self.fault(format!("block {header:#x} is no array"));

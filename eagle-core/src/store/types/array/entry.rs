@@ -29,6 +29,8 @@ pub(in crate::store) const TYPE: Type = Type {
         };
         referred_step(view, mover, array.tree(), step.part.position)
     },
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 fn array<'a>(reader: &Reader<'a>, blob: &Blob) -> ArrayRef<'a> {

@@ -15,6 +15,8 @@ mod check;
 mod chunk;
 mod edit;
 pub(super) mod entry;
+#[cfg(test)]
+pub(super) mod laws;
 mod read;
 mod view;
 

@@ -34,6 +34,8 @@ pub(in crate::store) const TYPE: Type = Type {
     check_trashed: |checker, header| checker.trashed_collection(header),
     parts: 2,
     defragment,
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 /// The large hash in a blob, if its fields may expire.

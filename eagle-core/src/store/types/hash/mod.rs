@@ -5,6 +5,8 @@ pub(in crate::store) mod edit;
 pub(super) mod entry;
 pub(in crate::store) mod expiry;
 mod lapse;
+#[cfg(test)]
+pub(super) mod laws;
 mod merge;
 pub(in crate::store) mod read;
 pub(in crate::store) mod timed_table;

@@ -28,6 +28,8 @@ pub(in crate::store) const TYPE: Type = Type {
     check_trashed: |checker, header| checker.list(header, false),
     parts: 2,
     defragment,
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 fn list<'a>(reader: &Reader<'a>, blob: &Blob) -> ListRef<'a> {

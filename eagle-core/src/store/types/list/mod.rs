@@ -21,6 +21,8 @@ pub(in crate::store) mod chunk;
 pub(in crate::store) mod edit;
 mod ends;
 pub(super) mod entry;
+#[cfg(test)]
+pub(super) mod laws;
 pub(in crate::store) mod read;
 mod view;
 

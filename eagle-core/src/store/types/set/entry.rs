@@ -35,6 +35,8 @@ pub(in crate::store) const TYPE: Type = Type {
             change.move_member(step.header, record)
         })
     },
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 fn check(checker: &mut Checker<'_>, blob: &Blob) {

@@ -3,5 +3,7 @@
 pub mod algebra;
 pub(in crate::store) mod edit;
 pub(super) mod entry;
+#[cfg(test)]
+pub(super) mod laws;
 pub(in crate::store) mod read;
 mod view;

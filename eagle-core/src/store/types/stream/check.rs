@@ -15,6 +15,7 @@ use crate::store::btree::{self, LeafEntry};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, verify};
+use crate::store::root::VERSION_ARRAYS;
 
 impl Checker<'_> {
     /// A stream that an entry refers to.
@@ -179,6 +180,7 @@ impl Checker<'_> {
     fn deliveries(&mut self, at: u64, whole: bool) -> Option<Vec<LeafEntry>> {
         let reader = self.reader;
         let root = reader.load(Deliveries::of(&reader, at)?.root_at());
+        self.needs_layout(VERSION_ARRAYS, at);
         let mut found = TreeWalk {
             checker: self,
             entries: Vec::new(),

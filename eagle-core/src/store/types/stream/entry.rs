@@ -22,6 +22,8 @@ pub(in crate::store) const TYPE: Type = Type {
     check_trashed: |checker, at| checker.trashed_stream(at),
     parts: defrag::FIRST_PARTS,
     defragment: defrag::step,
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 /// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, and

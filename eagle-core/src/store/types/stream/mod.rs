@@ -34,6 +34,8 @@ mod group;
 mod id;
 pub(in crate::store) mod image;
 pub(in crate::store) mod index;
+#[cfg(test)]
+pub(super) mod laws;
 pub(in crate::store) mod node;
 pub(in crate::store) mod order;
 mod read;

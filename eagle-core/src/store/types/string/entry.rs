@@ -32,6 +32,8 @@ pub(in crate::store) const TYPE: Type = Type {
     check_trashed: |checker, header| checker.large_string(header, false),
     parts: 1,
     defragment,
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 fn check(checker: &mut Checker<'_>, blob: &Blob) {

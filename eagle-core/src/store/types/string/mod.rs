@@ -9,6 +9,8 @@ mod combine;
 pub(in crate::store) mod edit;
 pub(super) mod entry;
 pub(in crate::store) mod large;
+#[cfg(test)]
+pub(super) mod laws;
 pub(in crate::store) mod read;
 pub(in crate::store) mod view;
 

@@ -4,6 +4,8 @@
 //! A single short record is packed. Otherwise the header's first word is the root of a tree with an entry for each
 //! record: `a` is its length, `b` its block. Readers hold the slot's lock.
 
+#[cfg(test)]
+pub(super) mod laws;
 mod view;
 
 use super::extended::{Body, alloc_header};
@@ -57,6 +59,8 @@ pub(super) const TYPE: Type = Type {
     defragment: |view, mover, step| {
         referred_step(view, mover, tree(step.header), step.part.position)
     },
+    #[cfg(test)]
+    laws: laws::SUBJECT,
 };
 
 /// The order of the records: by position.

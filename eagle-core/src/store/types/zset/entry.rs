@@ -37,6 +37,8 @@ pub(in crate::store) const TYPE: Type = Type {
     check_trashed: |checker, header| checker.sorted(header, header + 24, None),
     parts: 2,
     defragment,
+    #[cfg(test)]
+    laws: super::laws::SUBJECT,
 };
 
 fn bytes(reader: &Reader<'_>, blob: &Blob, samples: usize) -> u64 {

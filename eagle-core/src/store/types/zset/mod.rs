@@ -4,6 +4,8 @@ pub(in crate::store) mod add;
 mod check;
 pub(in crate::store) mod edit;
 pub(super) mod entry;
+#[cfg(test)]
+pub(super) mod laws;
 pub(in crate::store) mod range;
 pub(in crate::store) mod read;
 pub(in crate::store) mod sorted;
