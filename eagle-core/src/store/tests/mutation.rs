@@ -55,7 +55,11 @@ const LINE_BYTES: u64 = 64;
 const LINES_MAX: usize = 8;
 
 /// Steps whose absence nobody notices yet, and which are not yet shown to be harmless: file, part, text of the line.
-const OPEN: &[(&str, Part, &str)] = &[];
+#[rustfmt::skip]
+const OPEN: &[(&str, Part, &str)] = &[
+    // The flush matters once the reaper moves the group's cursor, which takes hundreds of consumers. No scenario has them.
+    ("stream/order.rs", Part::Flush, "writer.store_apart(self.group + PART_AT, Part::Group.code())?;"),
+];
 
 /// Steps that change what a crash leaves, but not what is made of it: file, part, text of the line, why.
 #[rustfmt::skip]

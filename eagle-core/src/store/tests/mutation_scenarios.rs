@@ -423,6 +423,13 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         ];
         all.push(Scenario::new("sorted set reaped", &prepare, Work::Reap(1)));
     }
+    // More chunks than one step frees, most of them holes.
+    let huge = [write(0, 300), write(17_000, 3), remove(1)];
+    all.push(Scenario::new(
+        "string reaped in steps",
+        &huge,
+        Work::Reap(1),
+    ));
     let slot = Op::FlushSlot { db: 0, key: 70 };
     all.push(Scenario::new(
         "slot reaped",

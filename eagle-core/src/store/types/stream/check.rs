@@ -179,7 +179,14 @@ impl Checker<'_> {
     /// The entries of a group's order of deliveries, if the block is a group that has one.
     fn deliveries(&mut self, at: u64, whole: bool) -> Option<Vec<LeafEntry>> {
         let reader = self.reader;
-        let root = reader.load(Deliveries::of(&reader, at)?.root_at());
+        let Some(order) = Deliveries::of(&reader, at) else {
+            // Without the tree, its root word is the cursor at which the reaper will begin.
+            if whole && reader.load(at + TABLE_CURSOR_AT) != 0 {
+                self.fault(format!("group {at:#x} is in use, but has a trash cursor"));
+            }
+            return None;
+        };
+        let root = reader.load(order.root_at());
         self.needs_layout(VERSION_ARRAYS, at);
         let mut found = TreeWalk {
             checker: self,

@@ -75,7 +75,28 @@ fn changes() -> Vec<Transition> {
         group: 0,
         consumer: 1,
     });
+    // Groups that lie side by side: the two words that ordering stores share a cache line in only some of them.
+    let one_pending = |group| {
+        stream(StreamOp::Deliver {
+            group,
+            consumer: 0,
+            from: 0,
+            count: 1,
+        })
+    };
+    let three = || {
+        vec![
+            group(0),
+            group(1),
+            group(2),
+            add(1, 10),
+            one_pending(1),
+            one_pending(2),
+        ]
+    };
     vec![
+        (three(), vec![stream(StreamOp::Order { group: 1 })]),
+        (three(), vec![stream(StreamOp::Order { group: 2 })]),
         (vec![], vec![add(7, 10)]),
         (vec![group(0)], vec![order()]),
         (groups(), vec![order()]),
