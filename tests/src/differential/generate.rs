@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::coverage::{command_of, upper_words};
+use super::closing::audit;
 use super::docs::{Argument, Documented, Kind};
 use super::grammar::ADMINISTERING;
 use super::known::KNOWN;
@@ -47,7 +47,7 @@ static CLOSED_PORT: LazyLock<Port> = LazyLock::new(Port::claim);
 pub struct Generator {
     pub(super) rng: SmallRng,
     /// The documented commands that may be generated from their syntax.
-    documented: Arc<[Documented]>,
+    pub(super) documented: Arc<[Documented]>,
     /// How many keys the present command's last list of keys had, and how many the next one must have, if their
     /// number came before.
     keys_named: usize,
@@ -58,7 +58,7 @@ pub struct Generator {
     later: Vec<&'static Rule>,
     families: Families,
     /// The rules used for most commands.
-    theme: Vec<&'static Rule>,
+    pub(super) theme: Vec<&'static Rule>,
     /// Some connections have another user than the run.
     are_limited: bool,
     /// The steps that must come next.
@@ -120,32 +120,6 @@ impl Generator {
         steps.extend(generated.filter(|step| self.families.admit(&self.documented, step)));
         if self.one_in(2) {
             self.join(&mut steps);
-        }
-        steps.extend(audit());
-        steps
-    }
-
-    /// A sequence with one step for each of these commands, picked from ordinary sequences. It lacks a command that
-    /// is never generated.
-    pub fn sequence_of(&mut self, mut names: Vec<String>) -> Vec<Step> {
-        const SEARCHED_SEQUENCES: usize = 500;
-        const SEARCHED_STEPS: usize = 400;
-        let mut steps = Vec::new();
-        for _ in 0..SEARCHED_SEQUENCES {
-            if names.is_empty() {
-                break;
-            }
-            self.theme.clear();
-            for step in self.sequence(SEARCHED_STEPS) {
-                let command = command_of(&self.documented, &upper_words(&step));
-                let at =
-                    command.and_then(|command| names.iter().position(|name| *name == command.name));
-                // A key that expires needs the step after it.
-                if let Some(at) = at.filter(|_| !step.expires) {
-                    names.swap_remove(at);
-                    steps.push(Step::of(step.connection, step.args, step.compare));
-                }
-            }
         }
         steps.extend(audit());
         steps
@@ -818,23 +792,4 @@ impl Generator {
     pub(super) fn pick<T: Copy>(&mut self, pool: &[T]) -> T {
         *pool.choose(&mut self.rng).expect("no pool is empty")
     }
-}
-
-/// The final questions of a sequence: a digest of the whole keyspace, and properties of each key that the digest does
-/// not cover.
-fn audit() -> Vec<Step> {
-    let ask = |words: &[&str], compare| Step::new(AUDITOR, words, compare);
-    let mut steps = vec![ask(&["DEBUG", "DIGEST"], Compare::Exact)];
-    for db in DATABASES {
-        steps.push(ask(&["SELECT", db], Compare::Exact));
-        let mut words = vec!["DEBUG", "DIGEST-VALUE"];
-        words.extend(KEYS);
-        steps.push(ask(&words, Compare::Exact));
-        steps.push(ask(&["KEYS", "*"], Compare::Unordered));
-        for &key in KEYS {
-            steps.push(ask(&["OBJECT", "ENCODING", key], Compare::Exact));
-            steps.push(ask(&["PTTL", key], Compare::Time(2000)));
-        }
-    }
-    steps
 }

@@ -13,6 +13,7 @@
 //!   lua       scripts that work inside Lua
 //!   script    commands inside scripts and functions
 //!   generate  generates steps from all of these
+//!   closing   the final questions of a sequence, and the commands that a run has missed
 //!   writes    writes only, for one server whose copies are compared
 //!   spoil     commands that are almost valid
 //!   payloads  values dumped by the reference server
@@ -30,6 +31,7 @@
 //!   tally     counts what a run has compared, excused, left out and dropped
 //! ```
 
+mod closing;
 mod cluster;
 mod compare;
 mod coverage;

@@ -174,7 +174,7 @@ impl<'p> Pass<'p> {
         outcome.only_queued += usize::from(ran.is_empty());
         for index in ran {
             match found.known.iter().any(|(_, step)| step == index) {
-                true => outcome.excused += 1,
+                true => outcome.excused.push(self.steps[*index].clone()),
                 false => outcome.compared.push(self.steps[*index].clone()),
             }
         }

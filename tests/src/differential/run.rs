@@ -184,8 +184,8 @@ pub struct Outcome {
     pub(super) compared: Vec<Step>,
     /// The number of steps that both servers queued for a transaction that never ran.
     pub(super) only_queued: usize,
-    /// The number of steps whose replies differed in a known way, without other effects.
-    pub(super) excused: usize,
+    /// The steps whose replies differed in a known way, without other effects.
+    pub(super) excused: Vec<Step>,
     /// The number of steps that the sequence went on without.
     pub(super) left_out: usize,
     /// The number of steps that were never reached.

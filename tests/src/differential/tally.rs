@@ -12,7 +12,8 @@ use super::{Coverage, Outcome, Reference, Step};
 #[derive(Debug)]
 pub struct Tally {
     table: Arc<[Documented]>,
-    /// The commands that both servers ran, with the same replies.
+    /// The commands that both servers ran, with the same replies or with the two that a rule names. Some, such as
+    /// MODULE LIST, always differ.
     coverage: Coverage,
     generated: usize,
     compared: usize,
@@ -44,10 +45,11 @@ impl Tally {
     /// Adds a sequence.
     pub fn add(&mut self, steps: &[Step], outcome: &Outcome) {
         self.coverage.add(&self.table, &outcome.compared);
+        self.coverage.add(&self.table, &outcome.excused);
         self.generated += steps.len();
         self.compared += outcome.compared.len();
         self.only_queued += outcome.only_queued;
-        self.excused += outcome.excused;
+        self.excused += outcome.excused.len();
         self.left_out += outcome.left_out;
         self.dropped += outcome.dropped;
         for name in &outcome.fired {
