@@ -7,6 +7,7 @@ use crate::config::kind::ValueSyntax;
 use crate::config::special::EventLetters;
 use eagle_core::resp::Reply;
 use eagle_core::store::ValueType;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The first request of the first sample: a write that fails on a key of another type.
 fn first_write(of: &DataType) -> &'static str {
@@ -195,6 +196,9 @@ fn writes_notify_in_the_class_of_their_type() {
 fn a_key_is_announced_as_new_once() {
     let (mut server, mut listener) = listened_server();
     server.run("CONFIG SET notify-keyspace-events En");
+    // A whole server does this when the directive changes.
+    let settings = server.node.keyspace.settings();
+    settings.note_created.store(true, Relaxed);
     for of in TYPES {
         server.build(&Sample::small(of).next().unwrap());
         assert_eq!(listener.messages().len(), 1, "{:?}", of.id);

@@ -33,7 +33,10 @@ pub(in crate::command) const TYPE: DataType = DataType {
     pieces: Members::<Fields>::begin,
     followers: Followers {
         lack: |format| (!format.keeps_field_expiry()).then_some(Lack::FieldExpiry),
-        is_affected: |view, db, key| matches!(view.hash(db, key), Ok(Some(hash)) if hash.expiring_len() > 0),
+        is_affected: |view, db, key| {
+            let hash = view.hash(db, key).ok().flatten();
+            hash.is_some_and(|hash| hash.first_expiry().is_some())
+        },
         rule,
     },
     #[cfg(test)]
