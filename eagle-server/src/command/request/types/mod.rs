@@ -41,14 +41,16 @@ pub(in crate::command) struct DataType {
     pub coding: Coding,
     /// Redis's number for the type, with which the digest of a value begins.
     pub digest_number: u32,
-    /// Adds a value to a digest.
-    pub digest: fn(&mut Digest, &View<'_>, u8, &[u8], &Manners) -> Result<(), StoreError>,
+    pub digest: DigestValue,
     /// Begins to send a large value to the target of a slot migration.
     pub pieces: fn() -> Box<dyn Pieces>,
     pub followers: Followers,
     #[cfg(test)]
     pub samples: Samples,
 }
+
+/// Adds the value at a database and key to a digest, as the server of a dialect does.
+type DigestValue = fn(&mut Digest, &View<'_>, u8, &[u8], &Manners) -> Result<(), StoreError>;
 
 /// What a Redis or Valkey replica gets of a type, by the RDB format that the replica reads.
 pub(in crate::command) struct Followers {
