@@ -15,6 +15,7 @@ use crate::store::btree::{self, LeafEntry};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, verify};
+use crate::store::root::VERSION_ARRAYS;
 
 impl Checker<'_> {
     /// A stream that an entry refers to.
@@ -178,7 +179,15 @@ impl Checker<'_> {
     /// The entries of a group's order of deliveries, if the block is a group that has one.
     fn deliveries(&mut self, at: u64, whole: bool) -> Option<Vec<LeafEntry>> {
         let reader = self.reader;
-        let root = reader.load(Deliveries::of(&reader, at)?.root_at());
+        let Some(order) = Deliveries::of(&reader, at) else {
+            // Without the tree, its root word is the cursor at which the reaper will begin.
+            if whole && reader.load(at + TABLE_CURSOR_AT) != 0 {
+                self.fault(format!("group {at:#x} is in use, but has a trash cursor"));
+            }
+            return None;
+        };
+        let root = reader.load(order.root_at());
+        self.needs_layout(VERSION_ARRAYS, at);
         let mut found = TreeWalk {
             checker: self,
             entries: Vec::new(),
