@@ -2,7 +2,7 @@
 //!
 //! Such a replica logs an unknown command and continues, with other data than its primary has. In a transaction it drops
 //! the whole transaction, and with `propagation-error-behavior panic` it exits. So it gets another request instead, of
-//! exactly the [same length](crate::propagation::filler): every node must count the same offsets, for WAIT, PSYNC and
+//! exactly the [same length](eagle_base::propagation::filler): every node must count the same offsets, for WAIT, PSYNC and
 //! failover.
 //!
 //! | in the stream | a replica that lacks it gets |
@@ -13,9 +13,9 @@
 //!
 //! A replica that loses data in this way is [not a full copy](super::omissions).
 
-use crate::persist::rdb::{Format, Lack, LeftOut, VERSION_VALKEY, convert};
-use crate::propagation::filler::{padded_request, stand_in};
-use crate::propagation::{parse_request, request};
+use eagle_base::propagation::filler::{padded_request, stand_in};
+use eagle_base::propagation::{parse_request, request};
+use eagle_rdb::{Format, Lack, LeftOut, VERSION_VALKEY, convert};
 use std::sync::OnceLock;
 
 /// A request has no form of the same length that the replica can take. The replica needs a full synchronisation.

@@ -3,8 +3,8 @@
 use super::bench::{Sample, Server, bytes_of, is_error, items_of, texts_of};
 use crate::command::request::table::{TYPES, table};
 use crate::command::request::types::DataType;
-use crate::config::kind::ValueSyntax;
-use crate::config::special::EventLetters;
+use eagle_base::config::kind::ValueSyntax;
+use eagle_base::config::special::EventLetters;
 use eagle_core::resp::Reply;
 use eagle_core::store::ValueType;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,18 +1,18 @@
 //! Every way of copying a value gives an equal value, and a large value is copied in bounded pieces.
 
 use super::bench::{Sample, Server, bytes_of, error_of, is_error, items_of};
-use crate::cluster::SlotSet;
 use crate::command::request::table::TYPES;
 use crate::command::request::types::DataType;
 use crate::command::service::moves::{Copier, Outgoing};
-use crate::persist::encoder::Spelling;
-use crate::persist::rdb::module_fields::FieldWriter;
-use crate::persist::rdb::module_type::{Budget, Coding};
-use crate::persist::rdb::module_value::AnyValue;
-use crate::persist::rdb::reader::{AnyRecord, Reader};
-use crate::persist::rdb::{Compression, Format, VERSION, VERSION_MAX, VERSION_VALKEY, dump};
+use eagle_cluster::SlotSet;
 use eagle_core::resp::Reply;
 use eagle_core::store::{Access, key_slot};
+use eagle_persist::encoder::Spelling;
+use eagle_rdb::module_fields::FieldWriter;
+use eagle_rdb::module_type::{Budget, Coding};
+use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::reader::{AnyRecord, Reader};
+use eagle_rdb::{Compression, Format, VERSION, VERSION_MAX, VERSION_VALKEY, dump};
 use std::collections::HashMap;
 
 /// Builds each sample value on one server, and has `copy` bring it to another one, which begins without the key.

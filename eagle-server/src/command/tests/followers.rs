@@ -3,14 +3,14 @@
 use super::bench::{Sample, Server, requests};
 use crate::command::request::table::{Lookup, TYPES, table};
 use crate::command::request::types::DataType;
-use crate::persist::encoder::Spelling;
-use crate::persist::rdb::reader::{AnyRecord, Reader};
-use crate::persist::rdb::{
+use crate::repl::Recoder;
+use eagle_core::store::Access;
+use eagle_persist::encoder::Spelling;
+use eagle_rdb::reader::{AnyRecord, Reader};
+use eagle_rdb::{
     Format, Lack, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY, convert,
     dump,
 };
-use crate::repl::Recoder;
-use eagle_core::store::Access;
 
 /// All formats that a replica may be taken to read.
 fn formats() -> [Format; 5] {

@@ -5,11 +5,11 @@
 //! followed here. The target gets it with the last piece.
 
 use crate::command::request::types::pieces::{Change, ELEMENT_BYTES, GONE, Pieces, STEP_BYTES};
-use crate::persist::aof::requests::Many;
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, View};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::integer::parse_u64_lenient;
+use eagle_persist::aof::requests::Many;
 use itoa::Buffer;
 
 /// How much of an array was sent, and what is known about the array after the changes so far.

@@ -1,7 +1,7 @@
 //! Moving a large hash in pieces.
 
 use crate::command::family::members::{Collection, Following, Member, SCAN_COUNT, Value};
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{Encoding, HashRef, StoreError, View};
 
 pub(super) struct Fields;

@@ -5,9 +5,9 @@
 
 use crate::command::request::args::parse_integer;
 use crate::command::request::types::pieces::{Change, ELEMENT_BYTES, GONE, Pieces, STEP_BYTES};
-use crate::persist::aof::requests::Many;
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, View};
+use eagle_persist::aof::requests::Many;
 
 /// The first `sent` elements were sent, and `rest` elements follow them.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Moving a long stream in pieces, by ID. Its trimming and its groups are sent with the last piece.
 
 use crate::command::request::types::pieces::{Change, GONE, Pieces, STEP_BYTES};
-use crate::persist::aof::requests::{id_text, write_stream_state};
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, StreamId, StreamRef, View};
+use eagle_persist::aof::requests::{id_text, write_stream_state};
 
 #[derive(Default)]
 pub(super) struct Entries {

@@ -1,7 +1,7 @@
 //! Moving a long string in pieces, by offset. APPEND, SETRANGE and SETBIT are followed meanwhile.
 
 use crate::command::request::types::pieces::{Change, GONE, Pieces};
-use crate::propagation::request;
+use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, View};
 
 /// Bytes of a string in one piece. A string of one piece is stored in one block on the target too.

@@ -6,10 +6,10 @@ use crate::command::family::members::Members;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
-use crate::config::{EventClasses, Manners};
-use crate::persist::rdb::module_type::Coding;
+use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{Encoding, StoreError, ValueType, View};
 use eagle_core::text::double::{DoubleForm, DoubleText};
+use eagle_rdb::module_type::Coding;
 
 pub(in crate::command) const TYPE: DataType = DataType {
     id: ValueType::ZSET,

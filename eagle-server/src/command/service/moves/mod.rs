@@ -1,4 +1,4 @@
-//! The work of [atomic slot migration](crate::cluster::moves).
+//! The work of [atomic slot migration](eagle_cluster::moves).
 //!
 //! ```text
 //!   watch      one thread: starts the others, ends jobs that cannot go on, has copies deleted
@@ -37,8 +37,8 @@ pub use watch::{restore, watch};
 #[cfg(test)]
 pub(in crate::command) use {copier::Copier, outgoing::Outgoing};
 
-use crate::cluster::moves::Job;
 use crate::node::Node;
+use eagle_cluster::moves::Job;
 use std::time::{Duration, Instant};
 
 /// Why an attempt has ended early.
