@@ -124,6 +124,8 @@ def main() -> None:
     gc.disable()
     lists = Lists.read(HERE)
     present = list_interface(describe(options.manifest_path, TARGETS), ROOTS, lists.released)
+    # The features of the tests are on, but no user's build has the trial type.
+    present = {line for line in present if "::trial" not in line.lower() and "_trial(" not in line}
     if options.command == "list":
         print(text_of(present), end="")
     elif faults := run(options.command, lists, present):

@@ -1,6 +1,6 @@
 //! Reads the output of `cargo test`: which tests have failed, with which messages, and whether they may run once more.
 //!
-//! A test may run again only if each of its panics was a [timeout](crate::timeout), and none of its servers has crashed.
+//! A test may run again only if each of its panics was a [timeout], and none of its servers has crashed.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,7 @@
 
 use super::Fixture;
 use crate::store::{Keyspace, Lacking, Need, Pager, PoolOptions, StringForm, Ttl};
+use std::io::Write;
 use tempfile::TempDir;
 
 const KEYS: usize = 8000;
@@ -26,7 +27,13 @@ pub(super) fn filled() -> Option<(Fixture, TempDir)> {
     };
     let mut store = Fixture::on(Keyspace::open(&options).unwrap().0);
     (0..KEYS).for_each(|number| set(&mut store, number));
-    store.keyspace.set_paging(true).then_some(())?;
+    if !store.keyspace.set_paging(true) {
+        // As `skip` of the harness, which the core's unit tests do not link.
+        let reason = "the temporary directory is not on a disk, so a pool there cannot be paged";
+        assert!(std::env::var("CI").as_deref() != Ok("true"), "{reason}");
+        let _ = writeln!(std::io::stderr(), "[skipped] tests of paging: {reason}");
+        return None;
+    }
     while !pager(&store).check_step() {}
     Some((store, folder))
 }
