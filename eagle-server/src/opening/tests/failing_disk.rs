@@ -115,7 +115,7 @@ fn a_rewrite_mends_only_what_failed_before_it() {
         client.call(&[b"SET", &number.to_be_bytes(), b"value"]);
     }
     node.config
-        .update(|config| config.debug.rdb_key_save_delay = 1000);
+        .update(|config| config.debug.rdb_key_save_delay = 15_000);
     let log = &node.append_log;
     let config = node.config.snapshot();
     assert!(crate::command::append_log::in_background(&node, &config).unwrap());
@@ -125,6 +125,8 @@ fn a_rewrite_mends_only_what_failed_before_it() {
     });
     record.fail(Some(Fault::Syncs(Errno::IO)));
     set_key(&mut client, b"1").unwrap();
+    // The sync of each second might come only after the rewrite.
+    log.sync_soon();
     wait(&node, "the sync", || log.is_failing());
     record.fail(None);
     assert!(log.is_rewriting());
