@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the fastest binary: once with counters, which train.sh runs, and again with what they have counted (profile-guided
-# optimisation). It is target/optimised/eagledb, and takes three times as long as a release build.
+# optimisation), both with link-time optimisation. It is target/optimised/eagledb, and takes four times as long as a release build.
 #
 # usage: eagle-server/package/optimise.sh [--check]     (--check only says whether the tools are there)
 #   LLVM_PROFDATA  the program that merges the counts. Its LLVM must be the compiler's
@@ -36,6 +36,7 @@ build() {
     --features "${FEATURES:-}"
 }
 
+export CARGO_PROFILE_RELEASE_LTO=${CARGO_PROFILE_RELEASE_LTO:-fat}
 built=$target/$host/release/eagledb out=$target/optimised
 rm -rf "$out"
 mkdir -p "$out/counts"

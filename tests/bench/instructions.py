@@ -11,7 +11,7 @@ usage: instructions.py EAGLEDB_BINARY [--requests 20000] [--keys 100000] [--case
 
 With --cluster each server is a cluster of one node, which routes every key; where there are several they have a tag.
 Needs valgrind, redis-server and redis-benchmark. --profile keeps callgrind's files, to be read with
-callgrind_annotate (build with debug symbols). --check fails if a target is missed.
+callgrind_annotate (for source lines, build with CARGO_PROFILE_RELEASE_DEBUG=line-tables-only). --check fails if a target is missed.
 """
 
 import argparse
