@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the fastest binary: once with counters, which train.sh runs, and again with what they have counted (profile-guided
-# optimisation), both with link-time optimisation. It is target/optimised/eagledb, and takes four times as long as a release build.
+# optimisation), both with link-time optimisation. It is target/optimised/eagledb, and takes several times as long as a release build.
 #
 # usage: eagle-server/package/optimise.sh [--check]     (--check only says whether the tools are there)
 #   LLVM_PROFDATA  the program that merges the counts. Its LLVM must be the compiler's

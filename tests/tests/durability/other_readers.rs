@@ -278,7 +278,9 @@ fn a_payload_without_room_for_an_older_form_costs_one_snapshot() {
 
 #[test]
 fn migrate_finds_the_form_that_redis_7_0_takes_or_names_what_it_lacks() {
-    let (source, target) = (Launch::eagledb().start(), Launch::redis().start());
+    // Each worker keeps its own connections for MIGRATE, and on a busy machine a client may move to another worker.
+    let source = Launch::eagledb().option("worker-threads", "1").start();
+    let target = Launch::redis().start();
     let mut client = source.client();
     let port = target.port().to_string();
     // The second time, the connection knows what is refused.
