@@ -22,7 +22,7 @@ SHAPES = """
     impl From<Point> for Shape { fn from(point: Point) -> Self { Self::Dot(point) } }
     pub trait Paint { fn paint(&self); fn dry(&self) {} }
     pub const fn origin() -> Point { Point { x: 0, y: 0 } }
-    mod ink { pub struct Ink(*const u8); }
+    mod ink { pub struct Ink { _raw: *const u8 } }
 """
 FIRST = f"pub mod shapes {{ {SHAPES} }} pub use shapes::Options;"
 # All is in a private module of the inner crate now, beside a type that the outer one does not export. One type is renamed, and
@@ -51,7 +51,7 @@ PLANTED = [
     ("fn dry(&self) {}", "fn dry(&self);", "Paint gains dry"),
     ("length: u8", "length: u8, width: u8", "Shape::Line { length: u8 }"),
     ("SIDE: u16", "SIDE: u32", "Canvas::SIDE: u16"),
-    ("pub fn draw", "pub(crate) fn draw", "Canvas::draw<S>"),
+    ("pub fn draw", "#[cfg(any())] pub fn draw", "Canvas::draw<S>"),
     ("pub const fn", "pub fn", "const-fn eagle_outer::shapes::origin"),
     ("fn paint(&self)", "fn paint(&mut self)", "Paint::paint(&self)"),
     ("pub size: usize", "pub size: usize, _shared: std::rc::Rc<u8>", "Options: Send"),
@@ -100,7 +100,7 @@ def interfaces() -> list[set[str]]:
             if f"{name}_inner" in sources:
                 manifest += f'[dependencies]\neagle_{name}_inner.path = "../{name}_inner"\n'
             (top / name / "src").mkdir(parents=True)
-            (top / name / "src/lib.rs").write_text("#![allow(dead_code)]\n" + source.replace("eagle_inner", f"eagle_{name}_inner"))
+            (top / name / "src/lib.rs").write_text(source.replace("eagle_inner", f"eagle_{name}_inner"))
             (top / name / "Cargo.toml").write_text(manifest)
         workspace = describe(top / "Cargo.toml", ["--offline", "--target-dir", str(top / "target")])
     roots = ("eagle_first", "eagle_moved", "eagle_broken")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the fastest binary: once with counters, which train.sh runs, and again with what they have counted (profile-guided
-# optimisation), both with link-time optimisation. It is target/optimised/eagledb, and takes several times as long as a release build.
+# optimisation), both with fat link-time optimisation. It is target/optimised/eagledb, and takes several times as long as a release build.
 #
 # usage: eagle-server/package/optimise.sh [--check]     (--check only says whether the tools are there)
 #   LLVM_PROFDATA  the program that merges the counts. Its LLVM must be the compiler's
@@ -36,7 +36,7 @@ build() {
     --features "${FEATURES:-}"
 }
 
-export CARGO_PROFILE_RELEASE_LTO=${CARGO_PROFILE_RELEASE_LTO:-fat}
+export CARGO_PROFILE_RELEASE_LTO=${CARGO_PROFILE_RELEASE_LTO:-fat} CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
 built=$target/$host/release/eagledb out=$target/optimised
 rm -rf "$out"
 mkdir -p "$out/counts"

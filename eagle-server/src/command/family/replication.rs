@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// How long PSYNC waits for the commands that are running.
+/// How long a request for a partial resynchronisation waits for the commands that are running.
 const TRANSACTION_WAIT_MAX: Duration = Duration::from_millis(100);
 
 pub const FAMILY: Family = Family {
@@ -115,7 +115,9 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     if let Some((id, offset)) = offset {
         // A transaction may have disconnected this replica, and may still run. As in Redis, its writes count against the
         // backlog. If it takes longer, the replica continues before those writes, which is just as safe.
-        drop(cx.node.keyspace.try_lock(Access::All, TRANSACTION_WAIT_MAX));
+        if !id.starts_with(b"?") {
+            drop(cx.node.keyspace.try_lock(Access::All, TRANSACTION_WAIT_MAX));
+        }
         let earlier = replicas.accounts.find(&offer.name(&info));
         if earlier
             .as_ref()

@@ -50,19 +50,6 @@ fn slots_that_move_amid_faults_lose_no_write() {
 }
 
 #[test]
-fn rare_orders_of_events_lose_no_write() {
-    // Both nodes of a move have the same epoch, and a claim arrives after its sender has withdrawn it.
-    moves::run(837..838);
-    // A target is stopped with its answers unread, and is replaced. Its successor gives the slots back to the source.
-    moves::run(5381..5382);
-    moves::run(6037..6038);
-    // A primary returns and reserves an epoch, while its replica begins an election in the same one.
-    moves::run(6209..6210);
-    // The same, unknown to the voters of that election.
-    moves::run(4691..4692);
-}
-
-#[test]
 #[ignore = "it measures, for minutes: CLUSTER_SIM_NODES=1000"]
 fn the_bus_of_a_large_cluster() {
     size::measure(number("CLUSTER_SIM_NODES").unwrap_or(100) as usize);

@@ -425,3 +425,28 @@ fn a_primary_whose_last_slot_has_moved_counts_as_a_voter_until_it_knows() {
     bench.say(1, &ping());
     assert!(bench.state.poll_majority(round), "two voters of three");
 }
+
+#[test]
+fn an_election_is_void_if_the_primary_pings_in_its_epoch() {
+    let is_elected = |primary_pings: bool| {
+        let mut bench = replica();
+        copy_up_to(&mut bench, 5);
+        bench.say(0, &Body::Fail(id(b'b')));
+        assert!(sent(&bench.pass(100, &[0, 2])).contains(&Body::AuthRequest));
+        let epoch = bench.state.epochs().0;
+        for peer in &mut bench.peers {
+            peer.header.current_epoch = epoch;
+        }
+        if primary_pings {
+            bench.say(1, &ping());
+        }
+        bench.say(0, &Body::AuthAck);
+        bench.say(2, &Body::AuthAck);
+        bench.state.my_claim().0
+    };
+    assert!(is_elected(false));
+    assert!(
+        !is_elected(true),
+        "the primary may have reserved that epoch"
+    );
+}

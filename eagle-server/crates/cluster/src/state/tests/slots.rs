@@ -279,3 +279,15 @@ fn only_what_this_node_claims_is_saved_before_the_next_tick() {
     assert_eq!(set_slot([b"node", me.as_bytes()], false), Some(true));
     assert_eq!(set_slot([b"node", b.as_bytes()], false), None);
 }
+
+#[test]
+fn a_claim_that_its_sender_has_withdrawn_in_a_later_epoch_takes_no_slot() {
+    let owner_after_claim_in = |epoch: u64| {
+        let mut bench = Bench::new(&[header(b'a', 9, 100..200), header(b'b', 3, 200..300)]);
+        bench.peers[0].header = header(b'a', epoch, 100..201);
+        bench.say(0, &ping());
+        bench.owner(200)
+    };
+    assert_eq!(owner_after_claim_in(9), Some(id(b'a')));
+    assert_eq!(owner_after_claim_in(5), Some(id(b'b')));
+}
