@@ -92,6 +92,11 @@ impl Tx<'_> {
 
     /// Makes the transaction permanent. Cannot fail.
     pub fn commit(mut self) {
+        self.commit_in_place();
+    }
+
+    /// Like [`Tx::commit`], and leaves an empty transaction.
+    pub(crate) fn commit_in_place(&mut self) {
         let medium = self.medium();
         if self.publish.is_some_and(|word| !self.decides(word)) {
             self.settle();
@@ -133,12 +138,17 @@ impl Tx<'_> {
     /// Makes the transaction permanent together with a record of the log ring, if there is a ring. Returns the ring's
     /// head after the record. Cannot fail; waits while a reader of the ring holds what would be overwritten.
     pub fn commit_logged(mut self, record: &RingRecord<'_>) -> Option<u64> {
+        self.commit_logged_in_place(record)
+    }
+
+    /// Like [`Tx::commit_logged`], and leaves an empty transaction.
+    pub(crate) fn commit_logged_in_place(&mut self, record: &RingRecord<'_>) -> Option<u64> {
         let medium = self.medium();
         if self.is_empty() {
             return self.pool.ring_append(record);
         }
         let Some(mut append) = self.pool.ring().begin(medium, record) else {
-            self.commit();
+            self.commit_in_place();
             return None;
         };
         append.write(record);

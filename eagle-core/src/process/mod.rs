@@ -3,6 +3,7 @@
 mod bus_error;
 mod hangup;
 mod heap;
+mod receiver;
 mod reclaim;
 mod sender;
 mod signals;
@@ -12,6 +13,7 @@ pub mod title;
 pub use bus_error::report_bus_errors;
 pub use hangup::hung_up;
 pub use heap::give_back_heap;
+pub use receiver::{Receiver, receive};
 pub(crate) use reclaim::Reclaim;
 pub use sender::{MESSAGES_MAX, Sender};
 pub use signals::Signals;

@@ -23,12 +23,8 @@ pub struct Sender {
 impl Sender {
     /// Fails if the kernel is older than 6.1, or forbids io_uring as it does in many containers.
     pub fn new() -> io::Result<Sender> {
-        let ring = IoUring::builder()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .build(MESSAGES_MAX as u32)?;
         Ok(Sender {
-            ring,
+            ring: new_ring()?,
             bytes: Vec::new(),
             ends: Vec::with_capacity(MESSAGES_MAX),
             taken: Vec::with_capacity(MESSAGES_MAX),
@@ -78,24 +74,43 @@ impl Sender {
 
     /// Has the kernel send, and returns when it is done with all messages.
     fn finish(&mut self) -> io::Result<()> {
-        let mut open = self.taken.len();
-        while open > 0 {
-            match self.ring.submit_and_wait(open) {
-                Ok(_) => {}
-                Err(error)
-                    if matches!(
-                        error.raw_os_error(),
-                        Some(libc::EINTR | libc::EAGAIN | libc::EBUSY)
-                    ) => {}
-                Err(error) => return Err(error),
-            }
-            for sent in self.ring.completion() {
-                self.taken[sent.user_data() as usize] = sent.result().max(0) as usize;
-                open -= 1;
-            }
-        }
-        Ok(())
+        wait_for_all(&mut self.ring, self.taken.len(), |index, count| {
+            self.taken[index] = count;
+        })
     }
+}
+
+/// A ring for [`MESSAGES_MAX`] operations of the calling thread.
+pub(super) fn new_ring() -> io::Result<IoUring> {
+    IoUring::builder()
+        .setup_single_issuer()
+        .setup_defer_taskrun()
+        .build(MESSAGES_MAX as u32)
+}
+
+/// Submits the `open` operations that are queued, and waits for their ends. `ended` gets the index of each, and its
+/// number of bytes: zero if the operation has failed.
+pub(super) fn wait_for_all(
+    ring: &mut IoUring,
+    mut open: usize,
+    mut ended: impl FnMut(usize, usize),
+) -> io::Result<()> {
+    while open > 0 {
+        match ring.submit_and_wait(open) {
+            Ok(_) => {}
+            Err(error)
+                if matches!(
+                    error.raw_os_error(),
+                    Some(libc::EINTR | libc::EAGAIN | libc::EBUSY)
+                ) => {}
+            Err(error) => return Err(error),
+        }
+        for end in ring.completion() {
+            ended(end.user_data() as usize, end.result().max(0) as usize);
+            open -= 1;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

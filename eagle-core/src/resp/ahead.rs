@@ -2,7 +2,7 @@
 //!
 //! A client that pipelines has sent many requests by the time the first one runs. The memory that they need is
 //! prefetched for all of them together, so all are looked at first; what was found then need not be parsed again. This
-//! handles the usual form of a request: an array of a few short words. The first request that is anything else, or
+//! handles the usual form of a request: an array of a few words of less than a megabyte. The first request that is anything else, or
 //! incomplete, is left to the [parser](super::Parser), with everything after it.
 
 use super::argv::{Argv, Span};
@@ -160,6 +160,16 @@ impl Ahead {
         Some(request.bytes)
     }
 
+    /// The words and the length of a request that is not taken yet: the next one if `nth` is zero. `buf` begins where
+    /// that request does.
+    #[inline]
+    pub fn waiting<'a>(&'a self, nth: usize, buf: &'a [u8]) -> Option<(Argv<'a>, usize)> {
+        let (request, before) = self.requests.get(..=self.taken + nth)?.split_last()?;
+        let first = before.last().map_or(0, |before| before.words_end);
+        let words = &self.words[first..request.words_end];
+        Some((Argv::new(buf, words), request.bytes))
+    }
+
     /// The words of the request taken last, which starts at the start of `buf`.
     #[inline]
     pub fn argv<'a>(&'a self, buf: &'a [u8]) -> Argv<'a> {
@@ -240,6 +250,26 @@ mod tests {
         assert_eq!(ahead.find(&long, 1, &LIMITS), 0);
     }
 
+    #[test]
+    fn long_words_are_found_up_to_six_digits() {
+        let limits = Limits {
+            bulk_bytes_max: usize::MAX,
+            ..LIMITS
+        };
+        for len in [999, 1000, 12_345, 999_999, 1_000_000] {
+            let head = format!("*2\r\n$4\r\nECHO\r\n${len}\r\n");
+            let input = [head.as_bytes(), &vec![b'7'; len], b"\r\n"].concat();
+            let mut ahead = Ahead::default();
+            for cut in (0..head.len() + 2).chain([input.len() - 1]) {
+                assert_eq!(ahead.find(&input[..cut], 1, &limits), 0, "{len} {cut}");
+            }
+            ahead.find(&input, 1, &limits);
+            let found = ahead.waiting(0, &input);
+            let found = found.map(|(words, bytes)| (words[1].len(), bytes));
+            assert_eq!(found, (len < 1_000_000).then_some((len, input.len())));
+        }
+    }
+
     proptest! {
         /// The parser finds everything that is found here, word by word.
         #[test]
@@ -261,11 +291,13 @@ mod tests {
             let (mut ahead, mut parser) = (Ahead::default(), Parser::new());
             ahead.find(&input, usize::MAX, &LIMITS);
             let mut rest = &input[..];
-            while let Some(bytes) = ahead.take() {
+            while let Some((waiting, _)) = ahead.waiting(0, rest) {
+                let waiting: Vec<Vec<u8>> = waiting.iter().map(<[u8]>::to_vec).collect();
+                let bytes = ahead.take().unwrap();
                 let step = parser.next(rest, &LIMITS);
                 prop_assert_eq!(step, Ok(Step::Command { consumed: bytes }));
                 let (found, parsed) = (ahead.argv(rest), parser.argv(rest));
-                prop_assert!(found.iter().eq(parsed.iter()));
+                prop_assert!(found.iter().eq(parsed.iter()) && found.iter().eq(&waiting));
                 rest = &rest[bytes..];
             }
         }

@@ -386,7 +386,7 @@ pub(super) fn short_array_head(bytes: &[u8]) -> Option<(usize, usize)> {
     }
 }
 
-/// The length of the line `$<length>`, and that length, if it has up to three digits.
+/// The length of the line `$<length>`, and that length, if it has up to six digits.
 #[inline]
 pub(super) fn short_bulk_head(bytes: &[u8]) -> Option<(usize, usize)> {
     let digit = |byte: u8| usize::from(byte - b'0');
@@ -404,8 +404,20 @@ pub(super) fn short_bulk_head(bytes: &[u8]) -> Option<(usize, usize)> {
             _,
             ..,
         ] => Some((6, digit(*a) * 100 + digit(*b) * 10 + digit(*c))),
+        [b'$', b'1'..=b'9', ..] => longer_bulk_head(bytes),
         _ => None,
     }
+}
+
+/// The same for a line that begins with `$` and a digit other than zero, and has no short form.
+fn longer_bulk_head(bytes: &[u8]) -> Option<(usize, usize)> {
+    const DIGITS_MAX: usize = 6;
+    let digits = bytes[1..].iter().take(DIGITS_MAX);
+    let digits = digits.take_while(|byte| byte.is_ascii_digit());
+    let (count, len) = digits.fold((0, 0), |(count, len), byte| {
+        (count + 1, len * 10 + usize::from(byte - b'0'))
+    });
+    matches!(bytes[1 + count..], [b'\r', _, ..]).then_some((count + 3, len))
 }
 
 fn digit(byte: u8) -> i64 {

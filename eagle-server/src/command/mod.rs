@@ -28,6 +28,7 @@ mod service;
 mod source;
 
 pub use gate::released::{counted, run_queued};
+pub(crate) use gate::run_with;
 pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
 pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
 pub(crate) use notify::lost_slots::ServedSlots;
@@ -39,6 +40,7 @@ pub use request::permission::{
     catalogue as acl_catalogue, check_user as check_permission, may_access_channel,
     may_read_any_key, note_denial, note_unknown_certificate, script_reason,
 };
+pub(crate) use request::series::Series;
 pub use request::table::{Entry, Lookup, Table, is_declared, rename, table};
 pub(crate) use request::types::register as register_types;
 pub use request::{forwarding, spec};

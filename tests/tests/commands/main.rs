@@ -37,6 +37,7 @@ mod script_dialects;
 mod script_threads;
 mod scripting;
 mod secrets;
+mod series;
 mod server_commands;
 mod subscribers;
 mod threads;

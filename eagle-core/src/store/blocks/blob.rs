@@ -147,6 +147,13 @@ impl Blob {
         }
     }
 
+    /// About how long the entry is that begins with this word; any length if it has the wide header.
+    #[inline]
+    pub(in crate::store) fn bytes_by_header(header: u64) -> u64 {
+        let words = 1 + u64::from(header & ROOM != 0);
+        8 * words + (header >> 32 & KEY_NARROW_MAX as u64) + (header >> 44)
+    }
+
     /// Whether the entry that begins with this word has its value in blocks of its own.
     #[inline]
     pub(in crate::store) fn refers_on(header: u64) -> bool {

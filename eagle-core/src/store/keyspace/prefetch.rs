@@ -11,6 +11,7 @@
 //!   3  node              -> control words and fingerprints of both home buckets
 //!   4  fingerprints      -> records
 //!   5  record            -> blob; for a key that will be changed, also the allocation bit of the blob's block
+//!   6  blob's header     -> the rest of the blob, up to a limit
 //! ```
 //!
 //! A large hash, set or sorted set has a table of its own. Its members are prefetched the same way from step 2 on,
@@ -40,6 +41,11 @@ pub const PREFETCH_MAX: usize = 16;
 /// Smaller collections are mostly in the cache anyway, and their members are not prefetched.
 const MEMBERS_MIN: u64 = 2048;
 
+/// The most bytes of a blob that are prefetched. The processor notices by itself that a longer one is read in order.
+const BLOB_BYTES_MAX: u64 = 512;
+
+const CACHE_LINE_BYTES: u64 = 64;
+
 /// What the keys are prefetched for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Intent {
@@ -68,6 +74,20 @@ impl Chain {
             at,
             node: NodeRef::EMPTY,
             records: [0; 2],
+        }
+    }
+
+    /// Prefetches the rest of the first candidate's blob, whose first cache line has been prefetched.
+    fn prefetch_rest(&self, reader: &Reader<'_>) {
+        if self.records[0] == 0 {
+            return;
+        }
+        let at = Record::from_raw(reader.load(self.records[0])).blob();
+        let end = at + Blob::bytes_by_header(reader.load(at & !7)).min(BLOB_BYTES_MAX);
+        let mut line = (at | (CACHE_LINE_BYTES - 1)) + 1;
+        while line < end {
+            reader.prefetch(line);
+            line += CACHE_LINE_BYTES;
         }
     }
 
@@ -147,6 +167,9 @@ impl Keyspace {
         }
         // A small collection is replaced as a whole when a member changes.
         follow(&reader, &mut chains, intent);
+        if intent == Intent::Read || !members.is_empty() {
+            chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
+        }
         if !members.is_empty() {
             self.prefetch_members(&reader, &chains, &members, intent);
         }
@@ -167,6 +190,9 @@ impl Keyspace {
             chains.push(Chain::new(key.hash(), at));
         }
         follow(&reader, &mut chains, intent);
+        if intent == Intent::Read {
+            chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
+        }
     }
 
     /// Prefetches the next keys of a row whenever all that were prefetched have been looked up.

@@ -4,8 +4,8 @@ use smallvec::SmallVec;
 
 use super::View;
 use crate::pmem::RingRecord;
-use crate::store::blocks::WriterState;
-use crate::store::change::notes::{Lapsed, RareNotes, Readied};
+use crate::store::blocks::{Pending, WriterState};
+use crate::store::change::notes::{Lapsed, Notes, RareNotes, Readied};
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::locks::Locks;
 use crate::sync::WriteGuard;
@@ -34,16 +34,22 @@ impl<'a> View<'a> {
         self.commit_in_place(record)
     }
 
-    /// Like [`View::commit_locked`] for a view that cannot be moved. It has no locks afterwards and must not be used
-    /// again.
+    /// Like [`View::commit_locked`] for a view that cannot be moved. It has no locks afterwards, and must not be used
+    /// again before [`View::renew`].
     pub fn commit_in_place(&mut self, record: Option<&RingRecord<'_>>) -> Committed<'a> {
         let (mut ring_head, mut kept) = (None, None);
-        match (self.state.take(), record) {
-            (Some(WriterState { tx, mut odd, .. }), record) => {
+        let changes_names = self.changes_names();
+        match (&mut self.state, record) {
+            (
+                Some(WriterState {
+                    tx, odd, pending, ..
+                }),
+                record,
+            ) => {
                 if self.stays_closed && odd.is_empty() {
-                    self.locks.write_all(&mut odd);
+                    self.locks.write_all(odd);
                 }
-                let uncounted = (self.changes_names() && !self.locks.are_of_section())
+                let uncounted = (changes_names && !self.locks.are_of_section())
                     .then(|| self.keyspace.uncounted_commits().begin(self.trash_list));
                 // If readers are not kept out, the change is a single store.
                 let is_change = odd.is_empty();
@@ -51,15 +57,16 @@ impl<'a> View<'a> {
                     self.locks.begin_change();
                 }
                 match record {
-                    Some(record) => ring_head = tx.commit_logged(record),
-                    None => tx.commit(),
+                    Some(record) => ring_head = tx.commit_logged_in_place(record),
+                    None => tx.commit_in_place(),
                 }
+                *pending = Pending::NONE;
                 if is_change {
                     self.locks.end_change();
                 }
                 match self.stays_closed {
-                    true => kept = Some(Box::new(odd)),
-                    false => drop(odd),
+                    true => kept = Some(Box::new(std::mem::take(odd))),
+                    false => odd.clear(),
                 }
                 self.settle_books();
                 drop(uncounted);
@@ -74,6 +81,25 @@ impl<'a> View<'a> {
             ring_head,
             _locks: self.locks.take(),
         }
+    }
+
+    /// Makes a new view of one that has committed in place, or has only read without locks. This costs less than
+    /// beginning another.
+    #[inline]
+    pub fn renew(&mut self, locks: Locks<'a>) {
+        assert!(!self.locks.any(), "the view has ended");
+        if let Some(state) = &mut self.state {
+            state.later = false;
+            state.tx.use_reserve(false);
+            self.start = Some(state.tx.savepoint());
+        }
+        (self.locks, self.trash) = (locks, None);
+        self.notes = Notes::default();
+        self.met_expired.set(false);
+        self.saw_expired.set(false);
+        *self.met.get_mut() = None;
+        self.row.set(&[]);
+        (self.known, self.seen, self.stays_closed) = (None, None, false);
     }
 
     /// Whether the commit creates or removes keys.

@@ -14,4 +14,5 @@ mod young_script;
 
 pub use ahead::{changes_keys, named_at, only_reads};
 pub use perform::run;
+pub(crate) use perform::run_with;
 pub use slot_usage::follow_slot_stats;

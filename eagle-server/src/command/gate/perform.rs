@@ -9,11 +9,13 @@ use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors;
 use crate::command::request::namespace as names;
+use crate::command::request::series::Series;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::route::execute::execute;
 use crate::command::route::forward;
 use crate::command::run::batch::{Batch, refuse};
+use crate::command::run::series;
 use crate::session::{ReplyMode, Session};
 use eagle_cluster::Namespace;
 use eagle_cluster::proxy::is_outage;
@@ -22,6 +24,17 @@ use smallvec::SmallVec;
 
 /// Runs one request; its reply goes to `out`.
 pub fn run(batch: &mut Batch<'_>, session: &mut Session, out: &mut Writer, argv: &[&[u8]]) -> Flow {
+    run_with(batch, session, out, argv, None)
+}
+
+/// Runs one request, and as many of its `series` as can run with it. Returns the flow of the last one that has run.
+pub(crate) fn run_with(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    argv: &[&[u8]],
+    series: Option<&Series<'_>>,
+) -> Flow {
     if session.reply != ReplyMode::On && session.import.is_some() {
         return importing::run(batch, session, out, argv);
     }
@@ -35,7 +48,8 @@ pub fn run(batch: &mut Batch<'_>, session: &mut Session, out: &mut Writer, argv:
             None => run_kept(batch, session, out, entry, argv),
         };
     }
-    let request = Request::read(&batch.thread.node, &mut batch.known, entry, argv);
+    let mut request = Request::read(&batch.thread.node, &mut batch.known, entry, argv);
+    request.series = series.filter(|series| series::may_begin(batch, session, &request, series));
     perform(batch, session, out, &request)
 }
 

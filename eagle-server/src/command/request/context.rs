@@ -119,6 +119,15 @@ impl Context<'_> {
         }
     }
 
+    /// Whether there is nothing to commit or to report, as after most commands that only read.
+    #[inline]
+    pub(in crate::command) fn is_quiet(&self) -> bool {
+        self.view.is_untouched()
+            && self.events.is_empty()
+            && self.effects.is_empty()
+            && self.stream.is_empty()
+    }
+
     /// Whether what ends at this time has no time left. What comes from a primary always has: it says itself when it goes.
     /// The same holds in `import-mode`.
     pub fn is_past(&self, at_ms: u64) -> bool {

@@ -7,6 +7,7 @@
 //! need not know that it is one. Likewise, a request that runs a script has the flags that the script declares.
 
 use super::keys::{self, Slots};
+use super::series::Series;
 use super::spec::{Flags, KeyFlags, Scope};
 use super::table::Entry;
 use super::traits::Traits;
@@ -21,6 +22,8 @@ pub(in crate::command) struct Request<'r> {
     pub entry: &'static Entry,
     /// All words, the command's name included. Keys are named as they are kept.
     pub argv: &'r [&'r [u8]],
+    /// The like requests behind it, which may run with it.
+    pub series: Option<&'r Series<'r>>,
     flags: Flags,
     traits: Traits,
     keys: Keys<'r>,
@@ -104,6 +107,7 @@ impl<'r> Request<'r> {
         Request {
             entry,
             argv,
+            series: None,
             flags,
             traits,
             keys: Keys::Queue(queue),
@@ -115,6 +119,7 @@ impl<'r> Request<'r> {
         Request {
             entry,
             argv,
+            series: None,
             flags: entry.command.flags,
             traits: entry.traits,
             keys,

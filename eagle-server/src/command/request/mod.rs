@@ -23,6 +23,7 @@ pub(in crate::command) mod namespace;
 pub(in crate::command) mod permission;
 pub(in crate::command) mod sample;
 pub(in crate::command) mod scan;
+pub(in crate::command) mod series;
 pub mod spec;
 pub(in crate::command) mod syntax;
 pub(in crate::command) mod table;

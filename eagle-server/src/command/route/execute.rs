@@ -131,7 +131,10 @@ fn attempt(
         }
     }
     let flow = execute_locked(batch, session, out, request, plan, locked, is_again)?;
-    if let Some(unlocked) = unlocked {
+    // A series begins only after it has made the same check.
+    if let Some(unlocked) =
+        unlocked.filter(|_| request.series.is_none_or(|series| series.ran() == 0))
+    {
         unlocked.end(out, request, &flow)?;
     }
     Ok(flow)

@@ -27,7 +27,7 @@ pub struct Batch<'a> {
     pub guard: &'a Guard,
     pub config: Snapshot,
     /// The version of the configuration, read before `config` was.
-    config_version: u64,
+    pub(super) config_version: u64,
     pub now_ms: u64,
     /// When the previous command ended.
     pub clock: Moment,

@@ -8,6 +8,7 @@ use super::invoke::{Unwound, invoke_first};
 use super::lock::{Locked, PUT_OFF, Plan, SlotLocks};
 use super::pause::pause;
 use super::section;
+use super::series::{self, Held};
 use super::serve::serve;
 use crate::command::notify::deliver::deliver;
 use crate::command::notify::end::{DeferredEvents, end};
@@ -37,10 +38,29 @@ pub(in crate::command) fn execute_locked<'b>(
         return Ok(flow);
     }
     let (mut worker, _right_of_way, mut section) = (locked.worker, locked.right_of_way, None);
-    let locks = match locked.locks {
-        SlotLocks::Own(locks) => locks,
-        SlotLocks::Section(own) => section.insert(own).lend(),
+    let (locks, lender) = match locked.locks {
+        SlotLocks::Own(locks) => (locks, None),
+        SlotLocks::Section(own) => {
+            let lender = &**section.insert(own);
+            (lender.lend(), Some(lender))
+        }
     };
+    // A request that runs again has other locks than the next one needs.
+    let series = request
+        .series
+        .filter(|_| matches!(plan, Plan::LockFree | Plan::Slot(_)));
+    let series = series.map(|series| {
+        series::lend(series, batch);
+        let is_run = lender.is_some() || batch.section.is_some();
+        let slot = request.only_slot().filter(|_| is_run);
+        (
+            series,
+            Held {
+                slot,
+                section: lender,
+            },
+        )
+    });
     let is_shared = !is_lock_free && locks.are_shared();
     if is_shared {
         thread.stats.shared_changes.add(1);
@@ -59,11 +79,17 @@ pub(in crate::command) fn execute_locked<'b>(
         if is_lock_free && request.may_have_several_keys() {
             cx.view.note_seen(&thread.seen);
         }
-        let ended = invoke_first(cx, request, is_lock_free || is_shared);
+        let mut ended = invoke_first(cx, request, is_lock_free || is_shared);
+        if let (Some((series, held)), Ok(Flow::Done), None) = (series, &ended, cx.again) {
+            ended = Ok(series::go_on(cx, series, request, held, mark));
+        }
         cx.replies_later = matches!(ended, Ok(Flow::Later(_)));
         (ended, cx.again)
     });
     drop(worker);
+    if let Some((series, _)) = series {
+        series::give_back(series, batch);
+    }
     let flow = match (ended, again) {
         (Ok(flow), None) => flow,
         (Ok(_), Some(again)) => return Err(again),
@@ -183,12 +209,7 @@ pub(super) fn in_context<'a, T>(
     let reply_at = cx.out.mark();
     let result = work(&mut cx);
     batch.clock = cx.clock;
-    // Most commands that only read have nothing to commit or to report.
-    let is_quiet = cx.view.is_untouched()
-        && cx.events.is_empty()
-        && cx.effects.is_empty()
-        && cx.stream.is_empty();
-    if !is_quiet {
+    if !cx.is_quiet() {
         let deferred = end(&mut cx, reply_at);
         return (result, deferred);
     }

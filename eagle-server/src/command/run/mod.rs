@@ -17,5 +17,6 @@ pub(in crate::command) mod script;
 mod script_calls;
 mod script_slots;
 mod section;
+pub(in crate::command) mod series;
 pub(in crate::command) mod serve;
 pub(in crate::command) mod transaction;

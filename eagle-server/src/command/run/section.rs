@@ -16,6 +16,7 @@
 use super::batch::Batch;
 use super::lock::{Plan, SlotLocks};
 use crate::command::request::Request;
+use crate::command::request::series::Series;
 use eagle_core::store::{Access, Worker};
 use std::time::Duration;
 
@@ -37,10 +38,15 @@ fn only_slot(request: &Request<'_>, plan: &Plan) -> Option<u16> {
     }
 }
 
-/// Whether the request after this one concerns the same slot.
+/// Whether the request after this one, or after its series, concerns the same slot.
 #[inline]
 pub(super) fn goes_on(batch: &Batch<'_>, slot: Option<u16>, request: &Request<'_>) -> bool {
-    slot.is_some_and(|slot| batch.known.goes_on(slot, last_word(request)))
+    slot.is_some_and(|slot| {
+        let of_series = request.series.and_then(Series::last_word);
+        batch
+            .known
+            .goes_on(slot, of_series.unwrap_or(last_word(request)))
+    })
 }
 
 /// The word by which the requests in a read buffer are told apart.

@@ -1,9 +1,12 @@
 //! A connection between two turns. It holds no thread-local state, so any thread can serve it next.
 
+use crate::command::Batch;
 use crate::net::accept::admitted::Admitted;
 use crate::net::connection::replies::Replies;
-use crate::net::connection::requests::Requests;
-use crate::net::connection::state::Connection;
+use crate::net::connection::requests::{Named, Requests};
+use crate::net::connection::sizes::make_room;
+use crate::net::connection::state::{Connection, count_read};
+use crate::net::workers::reactor::READ_BYTES;
 use crate::node::Thread;
 use crate::session::ClientInfo;
 use bytes::BytesMut;
@@ -65,7 +68,6 @@ impl Idle {
             out: self.out,
             replies,
             held_for: self.held_for,
-            has_wiped: false,
             tls: self.tls,
             credit: self.credit,
         }
@@ -73,6 +75,47 @@ impl Idle {
 
     pub(in crate::net) fn info(&self) -> &ClientInfo {
         &self.session.info
+    }
+
+    pub(in crate::net) fn db(&self) -> u8 {
+        self.session.db
+    }
+
+    pub(in crate::net) fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// The read buffer.
+    pub(in crate::net) fn input(&self) -> &[u8] {
+        &self.input
+    }
+
+    /// The read buffer, to append to it.
+    pub(in crate::net) fn input_mut(&mut self) -> &mut BytesMut {
+        &mut self.input
+    }
+
+    /// Makes room in the read buffer for one read. Returns how many bytes fit.
+    pub(in crate::net) fn make_room(&mut self) -> usize {
+        // The requests found so far must be found again together with those that arrive.
+        self.requests.forget_ahead();
+        make_room(&mut self.input, &mut self.input_size, READ_BYTES)
+    }
+
+    pub(in crate::net) fn count_read(&self, thread: &Thread, bytes: usize) {
+        count_read(thread, self.info(), bytes);
+    }
+
+    /// See [`Requests::find_only`]. `None` unless the key is stored under that name in `db`.
+    pub(in crate::net) fn find_only_request(
+        &mut self,
+        batch: &Batch<'_>,
+        db: u8,
+    ) -> Option<Named<'_>> {
+        if self.session.db != db || self.session.namespace().is_some() {
+            return None;
+        }
+        self.requests.find_only(batch, &self.session, &self.input)
     }
 
     /// Whether replies wait to be sent.

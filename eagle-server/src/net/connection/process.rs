@@ -52,7 +52,9 @@ impl Connection {
 
     /// Runs the requests in the read buffer. Sets `done` to the number of bytes that need not be kept.
     fn process_requests(&mut self, batch: &mut Batch<'_>, done: &mut usize) -> Progress {
-        for _ in 0..BATCH_MAX {
+        let mut count = 0;
+        while count < BATCH_MAX {
+            count += 1;
             batch.follow_config();
             // A client that was reported as killed must not run anything more.
             if self.session.info.is_killed() {
@@ -62,7 +64,7 @@ impl Connection {
                 return Progress::OutputFull;
             }
             let input = &self.input[*done..];
-            let consumed = match self.requests.next(batch, &self.session, input) {
+            let mut consumed = match self.requests.next(batch, &self.session, input) {
                 Ok(Step::Command { consumed }) => consumed,
                 Ok(Step::Blank { consumed }) => {
                     *done += consumed;
@@ -81,7 +83,12 @@ impl Connection {
                 }
             };
             let authenticated = self.session.authenticated;
-            let flow = self.run_request(batch, *done);
+            let (flow, in_series) = self.run_request(batch, *done, consumed);
+            // The rest of this round concerns the last request that has run.
+            for _ in 0..in_series {
+                *done += std::mem::replace(&mut consumed, self.requests.skip());
+            }
+            count += in_series;
             if let Flow::Paused(hold) = flow {
                 batch.counted = None;
                 self.requests.put_back(consumed);
@@ -108,9 +115,10 @@ impl Connection {
         Progress::Yield
     }
 
-    /// Runs the present request, which begins at `start` in the read buffer.
+    /// Runs the present request, which has `bytes` from `start` on in the read buffer. Returns the flow of the last
+    /// request that has run, and how many requests have run after the present one, as its series.
     #[inline(always)]
-    fn run_request(&mut self, batch: &mut Batch<'_>, start: usize) -> Flow {
+    fn run_request(&mut self, batch: &mut Batch<'_>, start: usize, bytes: usize) -> (Flow, usize) {
         let words = self.requests.argv(&self.input[start..]);
         // Initialising unused elements costs time too, so there are arrays of two sizes.
         let (mut few, mut some, many);
@@ -127,7 +135,10 @@ impl Connection {
         self.out.set_bytes_max(self.output_bytes_left(batch));
         self.session.handover.offer();
         batch.take_over_section(argv.last().copied().unwrap_or_default());
-        command::run(batch, &mut self.session, &mut self.out, argv)
+        let series = self.requests.series(argv[0], &self.input[start + bytes..]);
+        let (session, out) = (&mut self.session, &mut self.out);
+        let flow = command::run_with(batch, session, out, argv, series.as_ref());
+        (flow, series.map_or(0, |series| series.ran()))
     }
 
     /// After a request has run, wipes its bytes or hands them over, if the command has asked for that. Returns where
@@ -137,7 +148,6 @@ impl Connection {
         let end = start + consumed;
         if self.session.forget_redacted() {
             self.input[start..end].zeroize();
-            self.has_wiped = true;
         }
         let Some(taker) = self.session.handover.end() else {
             return end;

@@ -1,7 +1,7 @@
 //! The requests in a connection's read buffer.
 //!
 //! ```text
-//!            +--> Ahead: complete short requests, many at once; their keys are prefetched together
+//!            +--> Ahead: complete requests, many at once; their keys are prefetched together
 //!   buffer --+
 //!            +--> Parser: any other request, also one that is still arriving
 //! ```
@@ -10,7 +10,7 @@
 //! again. Only the parser keeps state from one read to the next: its progress in an incomplete request, or a complete
 //! one that could not run yet.
 
-use crate::command::{self, Batch};
+use crate::command::{self, Batch, Series};
 use crate::session::Session;
 use eagle_core::resp::{Ahead, Argv, Limits, Parser, ProtocolError, Step};
 use eagle_core::store::{Intent, PREFETCH_MAX};
@@ -21,6 +21,9 @@ const ARGUMENTS_MAX: usize = 1024 * 1024;
 pub(in crate::net) const ARGUMENTS_INLINE: usize = 32;
 /// Most requests have no more arguments than this.
 pub(in crate::net) const ARGUMENTS_FEW: usize = 6;
+
+/// The name of a request, its key, and the member that it names.
+pub(in crate::net) type Named<'i> = (&'i [u8], &'i [u8], Option<&'i [u8]>);
 
 pub(in crate::net) struct Requests {
     parser: Parser,
@@ -118,6 +121,39 @@ impl Requests {
         } else {
             self.parser.argv(input)
         }
+    }
+
+    /// The series that the present request begins, which is called `name`. `input` begins where that request ends.
+    #[inline]
+    pub(in crate::net) fn series<'a>(&'a self, name: &[u8], input: &'a [u8]) -> Option<Series<'a>> {
+        Series::behind(&self.ahead, name, input)
+    }
+
+    /// Makes the next request, which has run in a series, the present one. Returns its length.
+    #[inline]
+    pub(in crate::net) fn skip(&mut self) -> usize {
+        self.ahead
+            .take()
+            .expect("a series has only requests that were found ahead")
+    }
+
+    /// If `input` is exactly one request, and that names a key: its name, its key, and the member that it names.
+    /// [`Requests::next`] then need not find the request again.
+    pub(in crate::net) fn find_only<'i>(
+        &mut self,
+        batch: &Batch<'_>,
+        session: &Session,
+        input: &'i [u8],
+    ) -> Option<Named<'i>> {
+        if self.parsed.is_some() || self.parser.is_mid_request() {
+            return None;
+        }
+        self.ahead.find(input, 1, &limits(batch, session));
+        let first = self.ahead.waiting(0, input);
+        if first.is_none_or(|(_, bytes)| bytes != input.len()) {
+            self.ahead.clear();
+        }
+        self.ahead.named(input, command::named_at).next()
     }
 
     /// Puts back the present request, of `consumed` bytes, which cannot run yet: `next` will return it again.

@@ -49,12 +49,9 @@ impl Connection {
         event
     }
 
-    /// Makes room for `needed` more bytes, at least for one read.
-    pub(in crate::net) fn make_room(&mut self, needed: usize) {
-        if self.input.capacity() - self.input.len() < needed.min(READ_BYTES / 2) {
-            self.input.reserve(needed.max(READ_BYTES));
-            self.input_size = self.input.capacity();
-        }
+    /// Makes room for `needed` more bytes, at least for one read. Returns how many bytes fit.
+    pub(in crate::net) fn make_room(&mut self, needed: usize) -> usize {
+        make_room(&mut self.input, &mut self.input_size, needed)
     }
 
     pub(in crate::net) fn note_sizes(&self) {
@@ -146,6 +143,16 @@ impl Connection {
         self.thread.node.clients.end_unbuilt(info, waiting);
         self.session.closing = true;
     }
+}
+
+/// [`Connection::make_room`] for a read buffer, and the record of its size.
+#[inline]
+pub(super) fn make_room(input: &mut BytesMut, size: &mut usize, needed: usize) -> usize {
+    if input.capacity() - input.len() < needed.min(READ_BYTES / 2) {
+        input.reserve(needed.max(READ_BYTES));
+        *size = input.capacity();
+    }
+    input.capacity() - input.len()
 }
 
 fn query_buffer_limit(config: &Config) -> usize {

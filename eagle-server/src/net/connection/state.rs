@@ -18,7 +18,7 @@ use crate::net::connection::replies::Replies;
 use crate::net::connection::requests::Requests;
 use crate::node::Thread;
 use crate::repl::Feed;
-use crate::session::Alert;
+use crate::session::{Alert, ClientInfo};
 use bytes::BytesMut;
 use eagle_core::resp::Writer;
 use eagle_tls::Records;
@@ -49,8 +49,6 @@ pub(in crate::net) struct Connection {
     /// While the connection is parked: `out` is held until the disk has the replication stream up to this position. 0
     /// if it is not held.
     pub(in crate::net) held_for: u64,
-    /// A request with secrets was wiped from `input`. Code that holds another copy of the bytes must wipe that too.
-    pub(in crate::net) has_wiped: bool,
     /// Set for a TLS client. All that is read from its socket or written to it must go through this.
     pub(in crate::net) tls: Option<Arc<Records>>,
     /// Grows with each turn served while parked, and falls each time the connection needs a task: see
@@ -98,6 +96,13 @@ pub(in crate::net) fn poll_read<S: AsyncRead + Unpin, T>(
         Ok(count @ 1..) => Event::Read(count),
         Ok(0) | Err(_) => Event::Ended,
     })
+}
+
+/// Counts one read of a client's socket.
+pub(in crate::net) fn count_read(thread: &Thread, client: &ClientInfo, bytes: usize) {
+    thread.stats.net_input_bytes.add(bytes as u64);
+    client.bytes_in.add(bytes as u64);
+    thread.stats.reads_processed.add(1);
 }
 
 /// Why [`Connection::process`] stopped.
@@ -155,9 +160,7 @@ impl Connection {
     }
 
     pub(in crate::net) fn count_read(&self, bytes: usize) {
-        self.thread.stats.net_input_bytes.add(bytes as u64);
-        self.session.info.bytes_in.add(bytes as u64);
-        self.thread.stats.reads_processed.add(1);
+        count_read(&self.thread, &self.session.info, bytes);
     }
 
     /// Appends the messages in the client's outbox to the replies so far.

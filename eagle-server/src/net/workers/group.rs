@@ -23,7 +23,7 @@
 //! 4. While `ready` has entries, the bell has rung or the worker is working through them (`is_attended`).
 //! 5. The locks of places and lists are held only briefly, and no other lock is taken under them.
 
-use crate::net::connection::idle::Detached;
+use crate::net::connection::idle::{Detached, Idle};
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -76,6 +76,8 @@ pub(in crate::net) struct Visit {
 pub(in crate::net) enum Cause {
     /// Bytes have arrived.
     Bytes,
+    /// Bytes have arrived, and all of them are in the read buffer.
+    Received,
     /// The client has an [`Alert`](crate::session::Alert).
     Alert,
     /// Any of the above, the end of the stream, or unsent replies.
@@ -102,6 +104,16 @@ impl Place {
         let mut state = self.0.lock();
         state.is_wanted = state.connection.is_none();
         state.connection.take()
+    }
+
+    /// Takes the connection out if it is there and `is_wanted`. Unlike [`Place::take`], a failure causes no visit.
+    #[inline]
+    pub(in crate::net) fn take_if(
+        &self,
+        is_wanted: impl FnOnce(&Idle) -> bool,
+    ) -> Option<Detached> {
+        let connection = &mut self.0.lock().connection;
+        connection.take_if(|connection| is_wanted(&connection.idle))
     }
 
     /// Puts the connection back.
@@ -245,6 +257,21 @@ impl Group {
         let visit = lists.ready.pop_front();
         lists.is_attended = visit.is_some();
         visit
+    }
+
+    /// Moves the worker's next visits, at most `count_max`, into `visits`. The worker must return them at once, by
+    /// [`Group::put_next`].
+    pub(in crate::net) fn take_next(&self, count_max: usize, visits: &mut Vec<Visit>) {
+        let ready = &mut self.lists.lock().ready;
+        visits.extend(ready.drain(..ready.len().min(count_max)));
+    }
+
+    /// Makes `visits` the next ones, and empties the list.
+    pub(in crate::net) fn put_next(&self, visits: &mut Vec<Visit>) {
+        let ready = &mut self.lists.lock().ready;
+        for visit in visits.drain(..).rev() {
+            ready.push_front(visit);
+        }
     }
 
     /// Notes that a connection has replies to send. Returns the number of such connections.

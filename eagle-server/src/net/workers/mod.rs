@@ -5,6 +5,7 @@ pub(super) mod group;
 pub(super) mod heartbeat;
 pub(super) mod parked;
 pub(super) mod reactor;
+pub(super) mod receiving;
 pub(super) mod seat;
 pub(super) mod sending;
 pub(super) mod team;

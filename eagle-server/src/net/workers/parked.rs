@@ -4,12 +4,14 @@ use crate::command::Batch;
 use crate::net::connection::state::{Connection, Progress, UnfinishedWork};
 use crate::net::connection::task::CREDIT_MAX;
 use crate::net::workers::group::{Cause, Place, Visit};
-use crate::net::workers::reactor::{READ_BYTES, Room};
+use crate::net::workers::reactor::{READ_BYTES, READ_BYTES_MAX};
 use crate::session::Alert;
 use eagle_base::config::Config;
+use eagle_core::process::receive;
 use eagle_tls::{RECORD_BYTES_MAX, Records, Wire};
 use socket2::Socket;
 use std::io::{self, Read};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use zeroize::Zeroize;
@@ -43,15 +45,27 @@ impl Connection {
         batch: &mut Batch<'_>,
         socket: &Socket,
         visit: &Visit,
-        room: &Room,
     ) -> Served {
         match visit.cause {
-            Cause::Bytes => self.serve_requests(batch, socket, false, room),
-            Cause::Alert => self.serve_alerts(batch, socket, &visit.place, room),
-            Cause::Unknown => match self.serve_alerts(batch, socket, &visit.place, room) {
-                Served::Idle => self.serve_requests(batch, socket, true, room),
-                other => other,
-            },
+            Cause::Bytes => self.serve_requests(batch, socket, false),
+            Cause::Received => {
+                self.credit = CREDIT_MAX.min(self.credit + 1);
+                self.serve_input(batch, socket)
+            }
+            Cause::Alert => self.serve_alerts(batch, socket, &visit.place),
+            Cause::Unknown => self.serve_all(batch, socket, &visit.place),
+        }
+    }
+
+    /// Handles the client's alert, the requests that were received before the visit, and those that arrive.
+    fn serve_all(&mut self, batch: &mut Batch<'_>, socket: &Socket, place: &Arc<Place>) -> Served {
+        let mut served = self.serve_alerts(batch, socket, place);
+        if served == Served::Idle && !self.input.is_empty() && !self.has_stepped_aside() {
+            served = self.serve_input(batch, socket);
+        }
+        match served {
+            Served::Idle => self.serve_requests(batch, socket, true),
+            other => other,
         }
     }
 
@@ -75,11 +89,10 @@ impl Connection {
         batch: &mut Batch<'_>,
         socket: &Socket,
         place: &Arc<Place>,
-        room: &Room,
     ) -> Served {
         match self.serve_alert(socket, place) {
             Served::Idle if self.has_stepped_aside() && !self.session.info.waits_for_disk() => {
-                self.serve_input(batch, socket, room)
+                self.serve_input(batch, socket)
             }
             served => served,
         }
@@ -113,21 +126,20 @@ impl Connection {
         batch: &mut Batch<'_>,
         socket: &Socket,
         may_have_ended: bool,
-        room: &Room,
     ) -> Served {
         for _ in 0..READS_MAX {
-            let count = match self.read_now(socket, room) {
-                Ok(count) if count > 0 => count,
+            let is_short = match self.read_now(socket) {
+                Ok((count, room)) if count > 0 => count < room,
                 // Nothing to read after all.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Served::Idle,
                 Ok(_) | Err(_) => return Served::Ended,
             };
-            if self.serve_input(batch, socket, room) != Served::Idle {
+            if self.serve_input(batch, socket) != Served::Idle {
                 return Served::Unfinished;
             }
             // If the read returned less than it could, the socket is empty: `epoll` will report what comes next.
             let is_drained = match &self.tls {
-                None => count < READ_BYTES,
+                None => is_short,
                 Some(records) => records.is_drained(),
             };
             if is_drained && !may_have_ended {
@@ -140,15 +152,10 @@ impl Connection {
 
     /// Runs the requests in the read buffer, and replies.
     #[inline(always)]
-    fn serve_input(&mut self, batch: &mut Batch<'_>, socket: &Socket, room: &Room) -> Served {
+    fn serve_input(&mut self, batch: &mut Batch<'_>, socket: &Socket) -> Served {
         self.collect_mail();
         batch.renew();
         let progress = self.process_in(batch);
-        if std::mem::take(&mut self.has_wiped) {
-            let mut bytes = room.take();
-            bytes.as_mut_slice().zeroize();
-            room.set(bytes);
-        }
         match progress {
             Progress::Drained { room } if room <= READ_BYTES => {}
             Progress::OnDisk(_) if self.input.len() <= WAITING_BYTES_MAX => {}
@@ -176,21 +183,17 @@ impl Connection {
         Served::Idle
     }
 
-    /// Reads what has arrived. Returns the number of bytes.
+    /// Reads what has arrived. Returns the number of bytes, and the most that there was room for.
     #[inline]
-    fn read_now(&mut self, mut socket: &Socket, room: &Room) -> io::Result<usize> {
+    fn read_now(&mut self, socket: &Socket) -> io::Result<(usize, usize)> {
+        self.requests.forget_ahead();
         if let Some(records) = self.tls.clone() {
-            return self.decrypt_now(socket, &records);
+            return Ok((self.decrypt_now(socket, &records)?, RECORD_BYTES_MAX));
         }
-        let mut bytes = room.take();
-        let read = socket.read(&mut bytes);
-        if let Ok(count) = read {
-            self.make_room(READ_BYTES);
-            self.input.extend_from_slice(&bytes[..count]);
-            self.count_read(count);
-        }
-        room.set(bytes);
-        read
+        let room = self.make_room(READ_BYTES).min(READ_BYTES_MAX);
+        let count = receive(socket.as_fd(), &mut self.input, room)?;
+        self.count_read(count);
+        Ok((count, room))
     }
 
     /// Like `read_now`, for a TLS client. No decrypted bytes stay in `records`.
@@ -283,12 +286,11 @@ impl Connection {
                 break;
             };
             self.input.extend_from_slice(&bytes[..count]);
+            // The request may hold a password.
+            bytes[..count].zeroize();
             self.thread.stats.net_input_bytes.add(count as u64);
             self.session.info.bytes_in.add(count as u64);
             let progress = self.process();
-            if std::mem::take(&mut self.has_wiped) {
-                bytes.zeroize();
-            }
             self.replies.push(&mut self.out);
             self.thread.send_stream();
             self.replies.send_now(&mut socket);

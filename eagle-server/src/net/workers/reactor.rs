@@ -21,7 +21,8 @@
 //!    connection a task.
 //! 2. The runtime watches the group in the same way. So the reactor does not wait before it has seen all sockets that are
 //!    ready.
-//! 3. Replies are [sent together](crate::net::workers::sending), once all sockets that were ready have been served.
+//! 3. Requests are [received together](crate::net::workers::receiving) if several sockets are ready. Replies are
+//!    [sent together](crate::net::workers::sending), once all sockets that were ready have been served.
 //! 4. No `RefCell` of the reactor is borrowed while a connection is served: if that runs a slow script, the script's
 //!    hook serves the other connections meanwhile.
 
@@ -32,6 +33,7 @@ use crate::net::connection::state::Connection;
 use crate::net::connection::task::{self, Leave};
 use crate::net::workers::group::{Cause, EVENTS_MAX, Group, Place, Visit};
 use crate::net::workers::parked::Served;
+use crate::net::workers::receiving::Receiving;
 use crate::net::workers::seat::Seat;
 use crate::net::workers::sending::Sending;
 use crate::node::{Parked, Thread};
@@ -57,25 +59,24 @@ const LOOKS_MAX: usize = 8;
 /// The most visits after one poll. Other threads may keep queuing more.
 const VISITS_MAX: usize = 2 * EVENTS_MAX;
 
-/// The most bytes of one read.
+/// The bytes that a read buffer has room for at first.
 pub(in crate::net) const READ_BYTES: usize = 16 * 1024;
+
+/// The most bytes of one read of a parked connection, whose buffer has grown.
+pub(in crate::net) const READ_BYTES_MAX: usize = 256 * 1024;
 
 pub(in crate::net) struct Reactor {
     this: Weak<Reactor>,
     pub(in crate::net) thread: Rc<Thread>,
     pub(in crate::net) seat: Rc<Seat>,
     group: AsyncFd<Arc<Group>>,
-    /// The buffer for reading requests.
-    room: Room,
+    pub(in crate::net) receiving: Receiving,
     /// An empty queue of replies, which is lent to each connection for its visit.
     replies: Cell<Option<Replies>>,
     pub(in crate::net) sending: Sending,
     /// Has one permit, so the thread's TLS handshakes take turns and do not hold up the reactor.
     pub(in crate::net) handshakes: Semaphore,
 }
-
-/// The buffer for one read. It is taken out only during the read.
-pub(in crate::net) type Room = Cell<Vec<u8>>;
 
 impl Reactor {
     /// Registers a group with the caller's tokio runtime.
@@ -98,7 +99,7 @@ impl Reactor {
             thread,
             seat,
             group,
-            room: Cell::new(vec![0; READ_BYTES]),
+            receiving: Receiving::new(),
             replies: Cell::new(None),
             sending: Sending::new(),
             handshakes: Semaphore::new(1),
@@ -144,12 +145,17 @@ impl Reactor {
         let guard = node.keyspace.pin();
         let mut batch = Batch::new(&self.thread, &guard);
         batch.has_several = are_several;
-        let mut visits = 0;
-        while visits < VISITS_MAX
-            && let Some(visit) = group.next()
-        {
+        let (mut visits, mut looked_at) = (0, 0);
+        while visits < VISITS_MAX {
+            if are_several && visits == looked_at {
+                batch.end_passed_on();
+                looked_at += self.receive_ahead(&mut batch);
+            }
+            let Some(visit) = group.next() else {
+                break;
+            };
             visits += 1;
-            if visit.cause != Cause::Bytes {
+            if !matches!(visit.cause, Cause::Bytes | Cause::Received) {
                 batch.end_passed_on();
             }
             if visit.cause == Cause::Unknown {
@@ -177,7 +183,7 @@ impl Reactor {
         let mut connection = idle.attach(self.thread.clone(), self.empty_replies());
         // A panic in a command must end only its own connection, as in a task, and not all of the thread.
         let served = catch_unwind(AssertUnwindSafe(|| {
-            connection.serve_parked(batch, &socket, visit, &self.room)
+            connection.serve_parked(batch, &socket, visit)
         }));
         match served {
             Ok(Served::Idle) if connection.can_detach() => {

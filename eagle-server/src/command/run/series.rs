@@ -1,0 +1,246 @@
+//! Running a [series](Series): requests for the same command that follow each other in a read buffer, each with one key.
+//!
+//! The first request takes the whole way through gates, route and locks. The gates would say the same of the others, so
+//! these run at once in the first one's context, and only what can differ from request to request is checked again.
+//! Reads also share the view. Each write has its own lock and its own commit, as if it had come alone.
+//!
+//! A series never waits, redirects or repeats. It ends before the first request that would need any of this, and that
+//! request takes the whole way.
+
+use super::invoke::invoke_first;
+use crate::command::notify::end::end;
+use crate::command::request::Request;
+use crate::command::request::context::{Context, Flow};
+use crate::command::request::keys;
+use crate::command::request::series::{Series, is_named};
+use crate::command::request::spec::{Flags, Scope, Traits};
+use crate::command::run::batch::Batch;
+use crate::command::run::routing;
+use crate::command::service::headroom;
+use crate::node::{Node, unix_ms};
+use crate::session::{ReplyMode, Session};
+use eagle_core::resp::Mark;
+use eagle_core::store::{Access, HashedKey, Locks, Section};
+use std::time::Duration;
+
+/// A request with more words ends a series.
+const WORDS_MAX: usize = 24;
+
+/// With this many bytes of replies, the connection decides whether more requests run.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// The locks that the first request has left to the others.
+#[derive(Clone, Copy)]
+pub(super) struct Held<'a, 'b> {
+    /// The slot that stays locked, if the requests are a [run](super::section).
+    pub slot: Option<u16>,
+    /// The section that locks the slot for writing.
+    pub section: Option<&'a Section<'b>>,
+}
+
+/// Takes the parts of the batch that the series needs while a context has the batch.
+#[inline]
+pub(super) fn lend(series: &Series<'_>, batch: &mut Batch<'_>) {
+    std::mem::swap(&mut *series.known.borrow_mut(), &mut batch.known);
+    series.config_version.set(batch.config_version);
+}
+
+/// Returns them. Later requests must not run at an earlier time than those of the series.
+#[inline]
+pub(super) fn give_back(series: &Series<'_>, batch: &mut Batch<'_>) {
+    std::mem::swap(&mut *series.known.borrow_mut(), &mut batch.known);
+    batch.now_ms = batch.now_ms.max(series.now_ms.get());
+}
+
+/// Whether a request may begin a series: the gates and the route depend on nothing but its command and its slot. Call it
+/// before the request is routed.
+#[inline(never)]
+pub(in crate::command) fn may_begin(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+    series: &Series<'_>,
+) -> bool {
+    let (node, entry) = (&*batch.thread.node, request.entry);
+    series.topology_version.set(topology_version(node));
+    let fits = match entry.command.scope {
+        Scope::LockFree => entry.has(Flags::READONLY),
+        Scope::Keys => entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING),
+        Scope::Patterns | Scope::All => false,
+    };
+    fits && request.only_key().is_some()
+        && (entry.is(Traits::OF_VALUES) || entry.has(Flags::FAST))
+        && entry.parent.is_none()
+        && session.reply == ReplyMode::On
+        && !(session.asking || session.imports || session.is_primary)
+        && session.demand.is_none()
+        && session.order.under_way() == 0
+        && !is_observed(node, session)
+        && !node.tap.is_open()
+        && !node.paging.is_on()
+        && !(node.cluster.is_some() && routing::is_on(&batch.config, session))
+}
+
+/// Runs the requests that follow `first`, which has run in `cx` and is not yet committed; its reply starts at
+/// `reply_at`. The caller ends the last request, and gets its flow.
+#[inline(never)]
+pub(super) fn go_on<'a>(
+    cx: &mut Context<'a>,
+    series: &'a Series<'a>,
+    first: &Request<'_>,
+    held: Held<'a, '_>,
+    mut reply_at: Mark,
+) -> Flow {
+    let (entry, name) = (first.entry, first.argv[0]);
+    let writes = entry.has(Flags::WRITE);
+    let known = &mut *series.known.borrow_mut();
+    let mut words = [&[][..]; WORDS_MAX];
+    loop {
+        let Some((next, bytes)) = series.next() else {
+            break;
+        };
+        let Some(argv) = words.get_mut(..next.len()) else {
+            break;
+        };
+        for (place, word) in argv.iter_mut().zip(next.iter()) {
+            *place = word;
+        }
+        let is_like = is_named(argv[0], name) && entry.command.accepts(argv.len());
+        let Some(key) = keys::only(entry, argv).filter(|_| is_like) else {
+            break;
+        };
+        let Some(key) = known.take(key) else {
+            break;
+        };
+        // A run has one slot, and begins only with a request that takes the whole way.
+        let fits_run = match held.slot {
+            Some(slot) => slot == key.slot(),
+            None => !known.goes_on(key.slot(), argv[argv.len() - 1]),
+        };
+        let is_ready = match writes {
+            true => fits_run && begin_write(cx, &key, held, reply_at),
+            false => fits_run && cx.is_quiet(),
+        };
+        // A write has its lock by now, so a slot that is settled stays so. A read checks again afterwards.
+        if !is_ready || !is_undisturbed(cx, series) || !is_settled(cx, key.slot()) {
+            break;
+        }
+        cx.now_ms = cx.node.expiry_clock.not_before(cx.now_ms);
+        cx.view.set_now_ms(cx.now_ms);
+        cx.view.know(key);
+        reply_at = cx.out.mark();
+        let request = Request::with_key(entry, argv, Some(key));
+        let ended = invoke_first(cx, &request, true);
+        let holds = cx.again.take().is_none() && (writes || has_same_topology(cx, series));
+        let (Ok(flow), true) = (ended, holds) else {
+            forget_attempt(cx, reply_at);
+            break;
+        };
+        series.note_ran(bytes);
+        if !matches!(flow, Flow::Done) {
+            series.now_ms.set(cx.now_ms);
+            return flow;
+        }
+    }
+    series.now_ms.set(cx.now_ms);
+    Flow::Done
+}
+
+/// Commits the last write, whose reply starts at `reply_at`, and locks `key` for the next. Returns whether the next one
+/// may run.
+#[inline]
+fn begin_write<'a>(
+    cx: &mut Context<'a>,
+    key: &HashedKey<'_>,
+    held: Held<'a, '_>,
+    reply_at: Mark,
+) -> bool {
+    let (node, keyspace) = (cx.node, &cx.node.keyspace);
+    // Blocked clients are served before the next request runs, and only the caller can do that.
+    if held.section.is_some() && keyspace.awaited().covers(key.key()) {
+        return false;
+    }
+    let deferred = end(cx, reply_at);
+    debug_assert!(deferred.is_none(), "a write has its slot locked");
+    let locks = match held.section {
+        _ if !cx.ready.is_empty() || !has_room(cx) => None,
+        Some(section) => Some(section.lend()),
+        None => keyspace.try_lock_key(key, Duration::ZERO),
+    };
+    let is_locked = locks.is_some();
+    if locks.as_ref().is_some_and(Locks::are_shared) {
+        cx.thread.stats.shared_changes.add(1);
+    }
+    cx.view
+        .renew(locks.unwrap_or_else(|| keyspace.lock(Access::LockFree)));
+    let is_logged = node.keeps_stream();
+    cx.effects.begin(is_logged);
+    cx.stream.begin(is_logged);
+    if held.section.is_none() && keyspace.may_expire(cx.db()) {
+        cx.now_ms = unix_ms();
+    }
+    is_locked
+        && !keyspace.awaited().covers(key.key())
+        && !keyspace.snapshot_is_on()
+        && !node.slots_in_transfer.any()
+        && !node.following.is_replica()
+        && !node.saving.is_troubled()
+}
+
+/// Whether a write needs nothing evicted first.
+#[inline]
+fn has_room(cx: &Context<'_>) -> bool {
+    let (node, bytes_max) = (cx.node, cx.config.memory.maxmemory);
+    bytes_max == 0
+        || node.bounded_bytes() <= bytes_max
+            && node.keyspace.headroom().free >= headroom::target(node)
+}
+
+/// Whether nothing has happened since the first request that the gates or the connection must act on.
+#[inline]
+fn is_undisturbed(cx: &Context<'_>, series: &Series<'_>) -> bool {
+    let (node, client) = (cx.node, &*cx.session.info);
+    node.config.shared().version() == series.config_version.get()
+        && has_same_topology(cx, series)
+        && node.pause.current(cx.now_ms).is_none()
+        && !is_observed(node, cx.session)
+        && !client.is_killed()
+        && client.outbox.bytes() == 0
+        && cx.out.len() < REPLY_BYTES_MAX
+        && !cx.out.has_overflowed()
+        && !cx.session.closing
+}
+
+/// Whether each request must be checked against ACL rules, or shown to other clients.
+#[inline]
+fn is_observed(node: &Node, session: &Session) -> bool {
+    !session.user.is_unrestricted() || node.tracking.any() || node.monitors.any()
+}
+
+/// Whether no slot has begun to move since before the first request was routed.
+#[inline]
+fn has_same_topology(cx: &Context<'_>, series: &Series<'_>) -> bool {
+    topology_version(cx.node) == series.topology_version.get()
+}
+
+#[inline]
+fn topology_version(node: &Node) -> Option<u64> {
+    Some(node.cluster.as_deref()?.shared_topology().version())
+}
+
+#[inline]
+fn is_settled(cx: &Context<'_>, slot: u16) -> bool {
+    let cluster = cx.node.cluster.as_deref();
+    cluster.is_none_or(|cluster| cx.thread.topology(cluster).is_settled(slot))
+}
+
+/// Removes the last traces of a request that must take the whole way. Its changes are undone already.
+#[cold]
+fn forget_attempt(cx: &mut Context<'_>, reply_at: Mark) {
+    cx.out.truncate(reply_at);
+    if !cx.view.may_write() {
+        // The next attempt finds the same expired keys, and raises the same events.
+        cx.view.renew(cx.node.keyspace.lock(Access::LockFree));
+        *cx.events = Default::default();
+    }
+}
