@@ -145,7 +145,7 @@ impl Group {
     }
 
     /// The records whose fingerprint is `fingerprint`, as a bit set; unused records may be among them.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn candidates<W: Words>(self, words: &W, ctl: u64, fingerprint: u8) -> u32 {
         match self.shape {
             Shape::Small => bytes_equal(ctl, fingerprint) >> 1,
@@ -164,7 +164,7 @@ impl Group {
     /// was never, or is not yet, in use: the word was there while the bit was set.
     ///
     /// The loop ends: each turn means that a writer has published another record here.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record<W: Words>(self, words: &W, i: u32) -> Option<Record> {
         let mut word = words.load(self.record_at(i));
         loop {

@@ -22,7 +22,8 @@
 //! 2. The runtime watches the group in the same way. So the reactor does not wait before it has seen all sockets that are
 //!    ready.
 //! 3. Requests are [received together](crate::net::workers::receiving) if several sockets are ready. Replies are
-//!    [sent together](crate::net::workers::sending), once all sockets that were ready have been served.
+//!    [sent together](crate::net::workers::sending), once all sockets that were ready have been served, or
+//!    the first reply has waited too long.
 //! 4. No `RefCell` of the reactor is borrowed while a connection is served: if that runs a slow script, the script's
 //!    hook serves the other connections meanwhile.
 
@@ -58,6 +59,10 @@ const LOOKS_MAX: usize = 8;
 
 /// The most visits after one poll. Other threads may keep queuing more.
 const VISITS_MAX: usize = 2 * EVENTS_MAX;
+
+/// How long a reply waits for those of other connections. If all replies of deep pipelines left at the end, the clients
+/// and the thread would work in turns, and the thread would never look busy enough to be given help.
+const REPLY_WAIT_NS_MAX: u64 = 200_000;
 
 /// The bytes that a read buffer has room for at first.
 pub(in crate::net) const READ_BYTES: usize = 16 * 1024;
@@ -146,6 +151,8 @@ impl Reactor {
         let mut batch = Batch::new(&self.thread, &guard);
         batch.has_several = are_several;
         let (mut visits, mut looked_at) = (0, 0);
+        // When the first of the replies that wait was complete.
+        let mut answered_at = None;
         while visits < VISITS_MAX {
             if are_several && visits == looked_at {
                 batch.end_passed_on();
@@ -162,9 +169,16 @@ impl Reactor {
                 // The connection's request may have arrived after the poll.
                 node.following.catch_up();
             }
-            if self.visit(&mut batch, &visit) && group.note_answered(visit.place) >= MESSAGES_MAX {
+            if !self.visit(&mut batch, &visit) {
+                continue;
+            }
+            let waited_ns = batch
+                .clock
+                .nanos_since(*answered_at.get_or_insert(batch.clock));
+            if group.note_answered(visit.place) >= MESSAGES_MAX || waited_ns >= REPLY_WAIT_NS_MAX {
                 batch.end_passed_on();
                 self.send_replies();
+                answered_at = None;
             }
         }
         batch.end_passed_on();

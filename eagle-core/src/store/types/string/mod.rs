@@ -49,7 +49,7 @@ impl<'a> StringShape<'a> {
     }
 
     /// The string in an entry's blob.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn read(
         reader: &Reader<'a>,
         blob: &Blob,
