@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Figures of EagleDB beside other servers, measured in turns in one run: redis-server, or those that --redis names, as often as
-there are some (--redis valkey=valkey-server --redis redis=redis-server).
+"""Figures of EagleDB beside other servers, measured in turns in one run: Redis 8.8 and Valkey 9.1, or those that --redis names, as
+often as there are some (--redis valkey=valkey-server --redis redis=redis-server).
 
 Where time is involved both servers are loaded one after the other, several times over, so that a drift of the
 machine hits both, and only ratios count. Parts:
@@ -34,7 +34,8 @@ import subprocess
 import sys
 import time
 
-from servers import Server
+import memory
+from servers import Server, peers
 from throughput import cluster, throughput
 
 PARTS = ["throughput", "cluster", "memory", "restart", "snapshot", "counts", "speed", "crashes"]
@@ -62,41 +63,17 @@ class Verdicts:
         return f"  {sign} {target}"
 
 
-# Name, most bytes for each, how many (options), and the command that stores one.
-DATA = [
-    ("strings, 16-byte key, 8-byte value", 55, lambda o: o.large, b"SET key:%012d v%07d"),
-    ("strings, 16-byte key, 16-byte value", 60, lambda o: o.large, b"SET key:%012d val:%012d"),
-    ("strings, 16-byte key, 64-byte value", 115, lambda o: o.large, b"SET key:%012d v%063d"),
-    ("strings, 16-byte key, 1-KiB value", 1110, lambda o: o.large // 5, b"SET key:%012d x%01023d"),
-    ("hashes of 5 small fields", 120, lambda o: o.keys, b"HSET key:%012d f1 %d f2 %d f3 %d f4 %d f5 %d"),
-    ("members of one zset", 70, lambda o: o.keys, b"ZADD zset %d member:%d"),
-    ("fields of one hash", 60, lambda o: o.keys, b"HSET hash field:%d %d"),
-    ("members of one set", 40, lambda o: o.keys, b"SADD set member:%d"),
-    ("elements of one list", 21, lambda o: o.keys, b"RPUSH list element:%d"),
-    ("entries of one stream", 26, lambda o: o.keys, b"XADD stream %d-1 field %d"),
-]
-
-
-def memory(servers, options, verdicts):
-    """Bytes per key or element, each kind of data alone in the server: used_memory of both (for EagleDB that is pool bytes
-    all in), the pages in which that lies, and what redis-server grows by in resident memory."""
-    print(f"\n{'bytes per key or element':<36} {'eagledb':>8} {'pages':>8} {'redis':>8} {'ratio':>6} {'redis resident':>15}")
-    for name, target, counted, form in DATA:
-        if not re.search(options.cases, name):
-            continue
-        count, costs = counted(options), []
-        for server in servers:
-            server.renew()
-            resident, before = server.resident_bytes(), server.info("memory")
-            server.fill(form, count)
-            after, grown = server.info("memory"), server.resident_bytes() - resident
-            of = lambda field, after=after, before=before, count=count: (int(after[field]) - int(before[field])) / count
-            costs.append((of("used_memory"), of("allocator_active"), grown / count))
-            server.renew()
-        (ours, pages, _), (theirs, _, resident) = costs
-        verdict = verdicts.judge(f"bytes, {name}", ours, target)
-        print(f"{name:<36} {ours:>8.1f} {pages:>8.1f} {theirs:>8.1f} {ours / theirs:>6.2f} {resident:>15.1f}{verdict}",
-              flush=True)
+def bytes_for_each(servers, options, verdicts):
+    """Bytes per key or element, each kind of data alone in the server: used_memory of all (for EagleDB that is pool bytes
+    all in), the pages in which that lies, and what the better peer grows by in resident memory."""
+    print(f"\n{'bytes per key or element':<40} {'eagledb':>8} {'pages':>8} {'peer':>8} {'ratio':>6} {'peer resident':>15}")
+    for row in memory.measure(servers, options.cases, options.keys, options.large):
+        ours, *others = row.costs.values()
+        if others:
+            best = min(others, key=lambda cost: cost.used)
+            verdict = verdicts.judge(f"bytes, {row.name}", ours.used, row.target)
+            print(f"{row.name:<40} {ours.used:>8.1f} {ours.pages:>8.1f} {best.used:>8.1f} {ours.used / best.used:>6.2f} "
+                  f"{best.resident:>15.1f}{verdict}", flush=True)
 
 
 def restart(options, verdicts):
@@ -281,7 +258,7 @@ def main():
     parser.add_argument("--short", action="store_true", help="changes the defaults of --parts, --rounds and --requests")
     parser.add_argument("--build", action="store_true", help="only build what is needed")
     parser.add_argument("--redis", action="append", metavar="[NAME=]PROGRAM",
-                        help="what to compare with; memory and snapshot compare with the first")
+                        help="what to compare with; snapshot compares with the first")
     words = sys.argv[1:]
     own = words.index("--") if "--" in words else len(words)
     if parser.parse_args(words[:own]).short:
@@ -304,7 +281,7 @@ def main():
         return
     verdicts = Verdicts()
     eagledb = Server("eagledb", [os.path.abspath(options.binary), *options.arguments], options.port, options.dir)
-    named = [other.split("=", 1) if "=" in other else ("redis", other) for other in options.redis or ["redis-server"]]
+    named = [other.split("=", 1) if "=" in other else (os.path.basename(other), other) for other in options.redis or peers()]
     others = [Server(name, [program], options.port + 1 + number, options.dir) for number, (name, program) in enumerate(named)]
     servers = [eagledb, *others]
     began = time.monotonic()
@@ -315,7 +292,7 @@ def main():
         if "throughput" in parts:
             throughput(servers, options, verdicts)
         if "memory" in parts:
-            memory(servers[:2], options, verdicts)
+            bytes_for_each(servers, options, verdicts)
         if "snapshot" in parts:
             snapshot(servers[:2], options, verdicts)
         for server in servers:

@@ -2,6 +2,7 @@
 
 import multiprocessing
 import os
+import random
 import selectors
 import shutil
 import signal
@@ -9,6 +10,7 @@ import socket
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
@@ -17,6 +19,28 @@ SUBSCRIBERS = 10
 
 # Requests of a batch that a server is filled with; two are under way at a time.
 BATCH = 2000
+
+
+def peers() -> list[str]:
+    """NAME=PROGRAM of Redis 8.8 and Valkey 9.1, which redis-tests/peers.sh fetches if they are missing."""
+    return [peer("redis", "--redis-8.8"), peer("valkey")]
+
+
+def peer(name: str, *arguments: str) -> str:
+    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "redis-tests", "peers.sh")
+    directory = subprocess.run([script, *arguments], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    return f"{name}={directory}/{name}-server"
+
+
+def free_ports() -> Iterator[int]:
+    """Ports that nobody listens on, below those that the kernel gives to clients."""
+    for port in random.sample(range(10_000, 17_000), 1000):
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port))
+            except OSError:
+                continue
+        yield port
 
 
 class Server:
@@ -103,12 +127,9 @@ class Server:
             self.subscribers = None
 
     def cpu_seconds(self):
-        """Processor time of all threads there are, to the nanosecond."""
-        total, tasks = 0, f"/proc/{self.process.pid}/task"
-        for task in os.listdir(tasks):
-            with open(f"{tasks}/{task}/schedstat") as schedstat:
-                total += int(schedstat.read().split()[0])
-        return total / 1e9
+        """Processor time of all threads, those that have ended too, to the nanosecond."""
+        # The ID that clock_getcpuclockid(3) gives for the process.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
 
     def resident_bytes(self):
         with open(f"/proc/{self.process.pid}/statm") as statm:

@@ -1,0 +1,1 @@
+"""The cases of table.py, and the tools that send and measure them."""

@@ -1,0 +1,197 @@
+"""Loads the data of a case into all servers at once, and then measures the servers in turns with the same requests."""
+
+import contextlib
+import signal
+import statistics
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from servers import Server
+
+from .model import CannotRun, Case, Data, Traffic, once
+from .sender import Sender, write_plan
+
+ROUNDS = 2
+# The warm-up's length, as a share of the measurement's.
+WARM_UP = 0.2
+# Where one pipeline costs more seconds than this, only as many clients send as can be served in the time of the measurement.
+HEAVY_PIPELINE = 0.0005
+PRELOAD_BYTES, PRELOAD_REQUESTS = 256 << 10, 1000
+
+
+@dataclass
+class Sample:
+    requests: int = 0
+    # Seconds of the server's processor time, and of the clock.
+    cpu: float = 0
+    seconds: float = 0
+    empty_replies: int = 0
+
+    def add(self, other: "Sample") -> None:
+        self.requests += other.requests
+        self.cpu += other.cpu
+        self.seconds += other.seconds
+        self.empty_replies += other.empty_replies
+
+
+@dataclass
+class Result:
+    case: Case
+    samples: dict[str, Sample] = field(default_factory=dict)
+    # The reasons of the servers that have no sample.
+    failures: dict[str, str] = field(default_factory=dict)
+    clients: int = 0
+    # The share of lookups that found their key, in the first server that has a sample.
+    hit_rate: float | None = None
+    # Seconds of the run that went into the case, with the loading of its data.
+    took: float = 0
+
+
+def settled_cpu(server: Server) -> float:
+    """The kernel brings a thread's time up to date when the thread goes to sleep, which takes a moment after its last reply."""
+    time.sleep(0.0003)
+    return server.cpu_seconds()
+
+
+def children_cpu(server: Server) -> float:
+    """Waits for the end of a snapshot, and returns the processor time of all child processes that have ended."""
+    while server.info("persistence")["rdb_bgsave_in_progress"] != "0":
+        time.sleep(0.01)
+    cpu = server.info("cpu")
+    return float(cpu["used_cpu_sys_children"]) + float(cpu["used_cpu_user_children"])
+
+
+def lookups(server: Server) -> tuple[int, int]:
+    stats = server.info("stats")
+    return int(stats["keyspace_hits"]), int(stats["keyspace_misses"])
+
+
+class Bench:
+    def __init__(self, servers: Sequence[Server], directory: Path, profiles: Path | None) -> None:
+        self.servers, self.plan, self.profiles = servers, directory / "plan", profiles
+        # The servers that do not have the current data, with the reasons.
+        self.unloaded: dict[str, str] = {}
+
+    def in_parallel(self, work: Callable[[Server], object], failures: dict[str, str]) -> None:
+        """Does the work for each server that has not failed yet."""
+        def attempt(server: Server) -> None:
+            try:
+                work(server)
+            except CannotRun as reason:
+                failures[server.name] = str(reason)
+
+        with ThreadPoolExecutor(len(self.servers)) as pool:
+            list(pool.map(attempt, [server for server in self.servers if server.name not in failures]))
+
+    def preload(self, traffic: Traffic, failures: dict[str, str]) -> None:
+        depth = max(1, min(PRELOAD_REQUESTS, (traffic.requests or 0) // traffic.clients, int(PRELOAD_BYTES / traffic.mean_bytes())))
+        write_plan(self.plan, [replace(traffic, pipeline=depth)])
+
+        def send(server: Server) -> None:
+            with contextlib.closing(Sender(server.port, self.plan)) as sender:
+                sender.send(traffic.requests or 0, traffic.clients)
+
+        self.in_parallel(send, failures)
+
+    def load(self, data: Data) -> None:
+        """Starts all servers anew, since one that was emptied keeps memory, statistics and settings from before."""
+        self.unloaded = {}
+        self.in_parallel(Server.renew, self.unloaded)
+        if data.config:
+            self.preload(once(*(f"CONFIG SET {key} '{value}'" for key, value in data.config)), self.unloaded)
+        for traffic in data.preloads:
+            self.preload(traffic, self.unloaded)
+        time.sleep(data.pause)
+
+    def measure(self, case: Case, seconds: float) -> Result:
+        """Measures each server for about so many seconds on average."""
+        result = Result(case, failures=dict(self.unloaded))
+        if case.once_after:
+            self.preload(once(*case.once_after), result.failures)
+        write_plan(self.plan, [case.traffic, *case.others])
+        senders: dict[Server, Sender] = {}
+        try:
+            self.in_parallel(lambda server: senders.update({server: Sender(server.port, self.plan)}), result.failures)
+            turns = Turns({server: senders[server] for server in self.servers if server in senders}, result)
+            rounds, requests = (1, 1) if case.once_after is not None else turns.warm_up(seconds)
+            before = {server: lookups(server) for server in turns.senders}
+            with self.profiling(case):
+                for number in range(rounds):
+                    for name, sample in turns.send(requests, backwards=number % 2 == 1).items():
+                        result.samples.setdefault(name, Sample()).add(sample)
+            result.samples = {name: sample for name, sample in result.samples.items() if name not in result.failures}
+            if server := next(iter(turns.senders), None):
+                hits, misses = (now - then for now, then in zip(lookups(server), before[server]))
+                result.hit_rate = hits / (hits + misses) if hits + misses > 0 else None
+        finally:
+            for sender in senders.values():
+                sender.close()
+        return result
+
+    @contextlib.contextmanager
+    def profiling(self, case: Case) -> Iterator[None]:
+        """Has perf record the first server, if profiles are wanted."""
+        if not self.profiles:
+            yield
+            return
+        output = self.profiles / f"{case.name}.perf"
+        perf = subprocess.Popen(["perf", "record", "-q", "-e", "cpu-clock", "-g", "-o", output, "-p", str(self.servers[0].process.pid)])
+        try:
+            yield
+        finally:
+            perf.send_signal(signal.SIGINT)
+            perf.wait()
+            print(f"perf report --no-children -i {output}")
+
+
+class Turns:
+    """The servers of one case, which get the same requests one after the other. A server that fails drops out."""
+
+    def __init__(self, senders: dict[Server, Sender], result: Result) -> None:
+        self.senders, self.result, self.sent = senders, result, 0
+        result.clients = 1
+
+    def send(self, requests: int, backwards: bool = False) -> dict[str, Sample]:
+        samples = {}
+        forks = self.result.case.traffic.commands[0].name == "BGSAVE"
+        for server, sender in list(self.senders.items())[::-1 if backwards else 1]:
+            try:
+                before = (children_cpu(server) if forks else 0) + server.cpu_seconds()
+                seconds, empty = sender.send(requests, self.result.clients)
+                after = (children_cpu(server) if forks else 0) + settled_cpu(server)
+                samples[server.name] = Sample(requests, after - before, seconds, empty)
+            except (CannotRun, OSError) as reason:
+                self.result.failures[server.name] = str(reason)
+                del self.senders[server]
+        self.sent += requests
+        return samples
+
+    def mean(self, requests: int, of: Callable[[Sample], float]) -> float:
+        return statistics.fmean([of(sample) for sample in self.send(requests).values()] or [1])
+
+    def warm_up(self, seconds: float) -> tuple[int, int]:
+        """Finds how many clients send, and returns the number of rounds and the requests of each."""
+        traffic = self.result.case.traffic
+        depth, bound = traffic.pipeline, traffic.requests or 1 << 62
+
+        def whole_pipelines(requests: float, most: float) -> int:
+            return max(1, int(min(max(requests, self.result.clients * depth), most)) // depth) * depth
+
+        cost = self.mean(depth, lambda sample: sample.cpu)
+        if cost > seconds:
+            return 1, depth
+        # The first pipeline may have compiled a script or touched new memory.
+        cost = statistics.fmean([self.mean(depth, lambda sample: sample.cpu) for _ in range(len(traffic.commands[:3]))])
+        self.result.clients = min(traffic.clients, max(1, int(seconds / cost))) if cost > HEAVY_PIPELINE else traffic.clients
+        requests = whole_pipelines(0, bound / 10)
+        took = self.mean(requests, lambda sample: sample.seconds)
+        if took < seconds * WARM_UP / 2:
+            requests = whole_pipelines(requests * seconds * WARM_UP / took, bound / 10)
+            took = self.mean(requests, lambda sample: sample.seconds)
+        wanted = requests * seconds / took
+        rounds = ROUNDS if wanted >= ROUNDS * self.result.clients * depth else 1
+        return rounds, whole_pipelines(wanted / rounds, (bound - self.sent) / rounds)
