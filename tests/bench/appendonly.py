@@ -13,7 +13,7 @@ import os
 import statistics
 import subprocess
 
-from servers import Server, load
+from servers import Server, load, redis_8_8
 
 POLICIES = {"off": ["--appendonly", "no"]} | {
     policy: ["--appendonly", "yes", "--appendfsync", policy, "--auto-aof-rewrite-percentage", "0"]
@@ -40,11 +40,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--peers", nargs="*", default=["redis-server"], help="programs that it is measured beside")
+    parser.add_argument("--peers", nargs="*", help="programs that it is measured beside; by default Redis 8.8")
     parser.add_argument("--dir", help="where the servers' folders are made")
     parser.add_argument("--port", type=int, default=17821)
     options = parser.parse_args()
-    programs = {"eagledb": os.path.abspath(options.binary)} | {os.path.basename(peer): peer for peer in options.peers}
+    peers = [redis_8_8().split("=", 1)[1]] if options.peers is None else options.peers
+    programs = {"eagledb": os.path.abspath(options.binary)} | {os.path.basename(peer): peer for peer in peers}
     cases = [(name, policy) for name in programs for policy in POLICIES]
     rates = {(*case, pipeline): [] for case in cases for pipeline in REQUESTS}
     waited = {name: [] for name in programs}

@@ -21,6 +21,8 @@ class Shape:
     fewer: int = 1
     # The bytes are given for each of so many elements of a key.
     elements: int = 1
+    # How often the command is sent for each key.
+    passes: int = 1
 
 
 def repeated(form: bytes, count: int) -> bytes:
@@ -45,11 +47,14 @@ SHAPES = [
     Shape("sets of 5 strings", b"SADD key:%012d " + repeated(b"tag-#", 5), fewer=2),
     Shape("sets of 100 strings, per member", b"SADD key:%012d " + repeated(b"member:#", 100), fewer=50, elements=100),
     Shape("sets of 100 small numbers, per member", b"SADD key:%012d " + repeated(b"#", 100), fewer=50, elements=100),
-    Shape("sets of 80 19-digit numbers, per member", b"SADD key:%012d " + repeated(b"#34567890123456789", 80), fewer=50, elements=80),
+    Shape("sets of 80 64-bit numbers, per member", b"SADD key:%012d " + repeated(b"#34567890123456789", 80), fewer=50, elements=80),
+    # The last of these numbers do not fit a signed integer of 64 bits.
+    Shape("sets of 90 19-digit numbers, per member", b"SADD key:%012d " + repeated(b"#34567890123456789", 90), fewer=50, elements=90),
     Shape("members of one set", b"SADD set member:%d", 40),
     Shape("19-digit numbers of one set", b"SADD set 1%018d"),
     Shape("lists of 3 short elements", b"RPUSH key:%012d " + repeated(b"element:#", 3), fewer=2),
     Shape("lists of 64 short elements, per element", b"RPUSH key:%012d " + repeated(b"element:#", 64), fewer=20, elements=64),
+    Shape("lists of 64 single pushes, per element", b"RPUSH key:%012d element:10", fewer=50, elements=64, passes=64),
     Shape("elements of one list", b"RPUSH list element:%d", 21),
     Shape("200-byte elements of one list", b"RPUSH list e%0199d", fewer=4),
     Shape("zsets of 10 members", b"ZADD key:%012d " + repeated(b"# member:#", 10), fewer=5),
@@ -88,7 +93,8 @@ def cost_of(server: Server, shape: Shape, count: int) -> Cost | None:
     if server.call(shape.form.split()[0].decode()).startswith(b"-ERR unknown"):
         return None
     resident, before = server.resident_bytes(), server.info("memory")
-    server.fill(shape.form, count)
+    for _ in range(shape.passes):
+        server.fill(shape.form, count)
     after, grown = server.info("memory"), server.resident_bytes() - resident
     server.renew()
     used, pages = (int(after[field]) - int(before[field]) for field in ("used_memory", "allocator_active"))

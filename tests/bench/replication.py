@@ -8,7 +8,7 @@
 
 usage: replication.py [--parts sync,stream,failover,restart] [--rounds 3] [--scale 1] EAGLEDB_BINARY [NAME=BINARY ...]
 
-Others than EagleDB default to redis=redis-server. Only ratios of one run mean something; the processor should be free.
+Others than EagleDB default to Redis 8.8. Only ratios of one run mean something; the processor should be free.
 """
 
 import argparse
@@ -19,7 +19,7 @@ import subprocess
 import threading
 import time
 
-from servers import Server, load
+from servers import Server, load, redis_8_8
 
 PARTS = ["sync", "stream", "failover", "restart"]
 NODE_TIMEOUT_MS = 2000
@@ -178,14 +178,14 @@ def restart(name, binary, options):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary")
-    parser.add_argument("others", nargs="*", default=["redis=redis-server"], metavar="NAME=BINARY")
+    parser.add_argument("others", nargs="*", metavar="NAME=BINARY")
     parser.add_argument("--parts", default=",".join(PARTS))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=int, default=1, help="makes all data so many times smaller")
     parser.add_argument("--dir", help="where the servers' folders are made")
     parser.add_argument("--port", type=int, default=17811)
     options = parser.parse_args()
-    servers = {"eagledb": os.path.abspath(options.binary)} | dict(other.split("=", 1) for other in options.others)
+    servers = {"eagledb": os.path.abspath(options.binary)} | dict(other.split("=", 1) for other in options.others or [redis_8_8()])
     for part in options.parts.split(","):
         if part not in PARTS:
             raise SystemExit(f"no such part: {part}")

@@ -23,7 +23,11 @@ BATCH = 2000
 
 def peers() -> list[str]:
     """NAME=PROGRAM of Redis 8.8 and Valkey 9.1, which redis-tests/peers.sh fetches if they are missing."""
-    return [peer("redis", "--redis-8.8"), peer("valkey")]
+    return [redis_8_8(), peer("valkey")]
+
+
+def redis_8_8() -> str:
+    return peer("redis", "--redis-8.8")
 
 
 def peer(name: str, *arguments: str) -> str:

@@ -40,7 +40,7 @@ MEMORY_KEYS, MEMORY_KEYS_FULL = 300_000, 1_000_000
 
 def read_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("binaries", nargs="*", metavar="[NAME=]EAGLEDB", help="may have arguments: 'fixed=eagledb --worker-assignment fixed'")
+    parser.add_argument("binaries", nargs="*", metavar="[NAME=]EAGLEDB", help="may have arguments, in the same word")
     parser.add_argument("--peer", action="append", metavar="NAME=PROGRAM", help="instead of Redis 8.8 and Valkey 9.1; may be repeated")
     parser.add_argument("--no-peers", action="store_true")
     parser.add_argument("--cases", default="", metavar="REGEX", help="only the cases and shapes of data whose names match")

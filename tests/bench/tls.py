@@ -18,7 +18,7 @@ import subprocess
 import tempfile
 import time
 
-from servers import Server, load
+from servers import Server, load, redis_8_8
 
 KEYS = 100_000
 KINDS = {"ECDSA P-256": "ec -pkeyopt ec_paramgen_curve:P-256", "RSA 2048": "rsa:2048"}
@@ -126,14 +126,14 @@ def measure_all(servers, files, options):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary")
-    parser.add_argument("others", nargs="*", default=["redis=redis-server"])
+    parser.add_argument("others", nargs="*", help="NAME=PROGRAM; by default Redis 8.8")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=int, default=1, help="divides all counts, for a trial")
     parser.add_argument("--port", type=int, default=17881)
     options = parser.parse_args()
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    programs = [("EagleDB", options.binary), *(other.split("=", 1) for other in options.others)]
+    programs = [("EagleDB", options.binary), *(other.split("=", 1) for other in options.others or [redis_8_8()])]
     with tempfile.TemporaryDirectory() as folder:
         files = {kind: make_certificate(folder, kind) for kind in KINDS}
         first = next(iter(files.values()))

@@ -104,10 +104,12 @@ script = SCRIPTS.call
 
 
 def case(name: str, *lines: str | Command, load: tuple[Traffic, ...] = (), pipeline: int = 1, keys: int = USERS, size: int = 32,
-         clients: int = 50, workers: Traffic | None = None) -> Case:
+         clients: int = 50, workers: Traffic | None = None, passes: int = 0) -> Case:
+    """The data is that of `load`, and of so many passes of the case's own commands over its keys."""
     traffic = Traffic(commands(*lines), clients, pipeline, keys=keys, sizes=(size, size))
     others = (replace(workers, role=Role.BLOCKED),) if workers else ()
-    return Case(f"app-{name}", APPLICATIONS, traffic, Data(load + SCRIPTS.loading(traffic)), others)
+    used = (each_key(keys, *lines, passes=passes),) if passes else ()
+    return Case(f"app-{name}", APPLICATIONS, traffic, Data(load + SCRIPTS.loading(traffic) + used), others)
 
 
 def queues() -> list[Case]:
@@ -141,14 +143,16 @@ def limiters() -> list[Case]:
               "EXPIRE limit:__same__ 60", "EXEC")
     bucket = script(TOKEN_BUCKET, "limit:__key__", "10", "100", "__now__")
     return [
-        case("limiter-incr-expire", "INCR limit:__key__", "EXPIRE limit:__same__ 60", pipeline=2, keys=2000),
-        case("limiter-incr-expire-multi", "MULTI", "INCR limit:__key__", "EXPIRE limit:__same__ 60 NX", "EXEC", pipeline=4, keys=2000),
-        case("limiter-sorted-set-window", *window, pipeline=len(window), keys=500),
-        case("limiter-lua-fixed-window", script(FIXED_WINDOW, "limit:__key__", "60000"), keys=2000),
-        case("limiter-lua-sliding-window", script(SLIDING_WINDOW, "limit:__key__", "__now__", "60000", "100", "__serial__"), keys=500),
-        case("limiter-lua-token-bucket", bucket, keys=2000),
-        case("limiter-lua-token-bucket-pipeline-16", bucket, keys=2000, pipeline=16),
-        case("limiter-lua-cell-rate", script(CELL_RATE, "limit:__key__", "0.5", "100"), keys=2000),
+        case("limiter-incr-expire", "INCR limit:__key__", "EXPIRE limit:__same__ 60", pipeline=2, keys=2000, passes=1),
+        case("limiter-incr-expire-multi", "MULTI", "INCR limit:__key__", "EXPIRE limit:__same__ 60 NX", "EXEC", pipeline=4,
+             keys=2000, passes=1),
+        case("limiter-sorted-set-window", *window, pipeline=len(window), keys=500, passes=10),
+        case("limiter-lua-fixed-window", script(FIXED_WINDOW, "limit:__key__", "60000"), keys=2000, passes=1),
+        case("limiter-lua-sliding-window", script(SLIDING_WINDOW, "limit:__key__", "__now__", "60000", "100", "__serial__"),
+             keys=500, passes=10),
+        case("limiter-lua-token-bucket", bucket, keys=2000, passes=1),
+        case("limiter-lua-token-bucket-pipeline-16", bucket, keys=2000, pipeline=16, passes=1),
+        case("limiter-lua-cell-rate", script(CELL_RATE, "limit:__key__", "0.5", "100"), keys=2000, passes=1),
     ]
 
 
@@ -185,7 +189,7 @@ def rankings() -> list[Case]:
 
 
 def order(items: int) -> Packable:
-    return {"id": 1234567, "version": 1, "paid": True, "customer": {"name": "Ada Example", "mail": "ada@example.com", "tags": ["new", "eu"]},
+    return {"id": 1234567, "version": 1, "paid": True, "customer": {"name": "Ada Example", "mail": "ada@example.com", "tags": ["eu"]},
             "items": [{"sku": f"article-{number}", "price": 9.5 + number, "quantity": 1 + number % 3} for number in range(items)]}
 
 

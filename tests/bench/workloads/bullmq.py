@@ -15,6 +15,7 @@ from dataclasses import replace
 from .model import APPLICATIONS, WORK, Case, Command, Data, Traffic, command, once
 
 VERSION = "5.81.5"
+CLIENTS = 10
 QUEUE = "bull:q__client__:"
 TOKEN = "0b6a3f0e-5c1d-4a52-9d57-3f1c2b7e8a90:1"
 PAYLOAD = json.dumps({"to": "user__cycle__@example.com", "template": "welcome", "locale": "en", "variables": {"plan": "team", "seats": 12}})
@@ -49,7 +50,8 @@ def scripts() -> dict[str, str]:
     archive = WORK / f"bullmq-{VERSION}.tgz"
     if not archive.exists():
         WORK.mkdir(exist_ok=True)
-        subprocess.run(["npm", "pack", "--silent", "--ignore-scripts", f"bullmq@{VERSION}"], cwd=WORK, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["npm", "pack", "--silent", "--ignore-scripts", f"bullmq@{VERSION}"], cwd=WORK, check=True,
+                       stdout=subprocess.DEVNULL)
     found = {}
     with tarfile.open(archive) as package:
         for member in package:
@@ -88,6 +90,10 @@ def take(limiter: Packable = None) -> Command:
     return call("moveToActive", f"{WORKER_KEYS} marker", QUEUE, "__now__", options)
 
 
+def cycle(*steps: Command, pipeline: int = 1) -> Traffic:
+    return Traffic(steps, CLIENTS, pipeline)
+
+
 def cases() -> list[Case]:
     standard = add("addStandardJob", "wait paused meta id completed delayed active events marker")
     prioritized = add("addPrioritizedJob", "marker meta id prioritized delayed completed active events pc", priority=3)
@@ -96,20 +102,20 @@ def cases() -> list[Case]:
     extend = call("extendLock", "__cycle__:lock stalled", TOKEN, "30000", "__cycle__")
     counts = call("getCounts", ".", "active", "completed", "delayed", "failed", "paused", "prioritized", "wait", "waiting-children")
     traffic = {
-        "add": Traffic((standard,)),
-        "add-bulk": Traffic((standard,), clients=10, pipeline=50),
-        "add-delayed": Traffic((delayed,)),
-        "add-prioritized": Traffic((prioritized,)),
-        "process": Traffic((standard, take(), finish(0))),
-        "process-keep-10": Traffic((standard, take(), finish(10))),
-        "process-prioritized": Traffic((prioritized, take(), finish(0))),
-        "process-rate-limited": Traffic((standard, take({"max": 1_000_000, "duration": 1000}), finish(0))),
-        "process-with-progress": Traffic((standard, take(), progress, extend, finish(0))),
-        "process-failing": Traffic((standard, take(), finish(100, "failed", "failedReason", "the mail server refused"))),
-        "add-and-count": Traffic((standard, counts)),
+        "add": cycle(standard),
+        "add-bulk": cycle(standard, pipeline=50),
+        "add-delayed": cycle(delayed),
+        "add-prioritized": cycle(prioritized),
+        "process": cycle(standard, take(), finish(0)),
+        "process-keep-10": cycle(standard, take(), finish(10)),
+        "process-prioritized": cycle(prioritized, take(), finish(0)),
+        "process-rate-limited": cycle(standard, take({"max": 1_000_000, "duration": 1000}), finish(0)),
+        "process-with-progress": cycle(standard, take(), progress, extend, finish(0)),
+        "process-failing": cycle(standard, take(), finish(100, "failed", "failedReason", "the mail server refused")),
+        "add-and-count": cycle(standard, counts),
     }
     by_digest = {digest(script).encode(): script for script in scripts().values()}
-    meta = replace(once(f"HSET {QUEUE}meta opts.maxLenEvents 10000 version bullmq:{VERSION}"), clients=50, requests=50)
+    meta = replace(once(f"HSET {QUEUE}meta opts.maxLenEvents 10000 version bullmq:{VERSION}"), clients=CLIENTS, requests=CLIENTS)
 
     def data(clients: Traffic) -> Data:
         return Data((once(*(command("SCRIPT LOAD", by_digest[each.words[1]]) for each in clients.commands)), meta))

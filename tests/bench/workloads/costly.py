@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from .model import COSTLY, Case, Data, Role, Traffic, commands, each_key, once
 
-KEYS = 200_000
+KEYS = 220_000
 
 
 def case(name: str, line: str, *preloads: Traffic, pipeline: int = 1, clients: int = 50, keys: int = KEYS, size: int = 32) -> Case:

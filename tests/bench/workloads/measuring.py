@@ -21,6 +21,7 @@ WARM_UP = 0.2
 # Where one pipeline costs more seconds than this, only as many clients send as can be served in the time of the measurement.
 HEAVY_PIPELINE = 0.0005
 PRELOAD_BYTES, PRELOAD_REQUESTS = 256 << 10, 1000
+REST_LOOKS, REST_SECONDS = 30, 0.01
 
 
 @dataclass
@@ -106,6 +107,16 @@ class Bench:
         for traffic in data.preloads:
             self.preload(traffic, self.unloaded)
         time.sleep(data.pause)
+        self.await_rest()
+
+    def await_rest(self) -> None:
+        """Waits a short while for work that the servers do in the background after a load."""
+        loaded = [server for server in self.servers if server.name not in self.unloaded]
+        for _ in range(REST_LOOKS):
+            before = sum(server.cpu_seconds() for server in loaded)
+            time.sleep(REST_SECONDS)
+            if sum(server.cpu_seconds() for server in loaded) - before < REST_SECONDS / 5:
+                return
 
     def measure(self, case: Case, seconds: float) -> Result:
         """Measures each server for about so many seconds on average."""
@@ -174,18 +185,24 @@ class Turns:
         return statistics.fmean([of(sample) for sample in self.send(requests).values()] or [1])
 
     def warm_up(self, seconds: float) -> tuple[int, int]:
-        """Finds how many clients send, and returns the number of rounds and the requests of each."""
+        """Finds how many clients send, and returns the number of rounds and the requests of each.
+
+        Where one pipeline takes about as long as a measurement, the second one is the measurement, and no round follows."""
         traffic = self.result.case.traffic
         depth, bound = traffic.pipeline, traffic.requests or 1 << 62
 
         def whole_pipelines(requests: float, most: float) -> int:
             return max(1, int(min(max(requests, self.result.clients * depth), most)) // depth) * depth
 
+        # The first pipelines may compile a script or touch new memory, so the cheapest of several counts.
         cost = self.mean(depth, lambda sample: sample.cpu)
-        if cost > seconds:
-            return 1, depth
-        # The first pipeline may have compiled a script or touched new memory.
-        cost = statistics.fmean([self.mean(depth, lambda sample: sample.cpu) for _ in range(len(traffic.commands[:3]))])
+        samples = self.send(depth)
+        cost = min(cost, statistics.fmean([sample.cpu for sample in samples.values()] or [0]))
+        if cost > seconds / 2:
+            self.result.samples = samples
+            return 0, 0
+        if HEAVY_PIPELINE < cost < seconds / 10:
+            cost = min(cost, *(self.mean(depth, lambda sample: sample.cpu) for _ in range(2)))
         self.result.clients = min(traffic.clients, max(1, int(seconds / cost))) if cost > HEAVY_PIPELINE else traffic.clients
         requests = whole_pipelines(0, bound / 10)
         took = self.mean(requests, lambda sample: sample.seconds)

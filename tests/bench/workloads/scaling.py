@@ -8,7 +8,9 @@ from dataclasses import replace
 
 from .model import Case, Command, Traffic
 
-MOST_REQUESTS, MOST_WORDS, MOST_BYTES = 200_000, 1_500_000, 48 << 20
+# Redis doubles its table at 131,072 keys, and has finished rehashing by this number.
+MOST_REQUESTS = 220_000
+MOST_WORDS, MOST_BYTES = 1_500_000, 48 << 20
 # Where a preload passes over its keys many times, so many keys remain, and each gets fewer elements.
 FEW_KEYS = 1000
 

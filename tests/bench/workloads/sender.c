@@ -19,7 +19,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define PATIENCE_MS 120000
+#define PATIENCE_MS 60000
 /* Clients that are not counted have received everything when nothing has come for so long. */
 #define QUIET_MS 3
 /* Random values start at one of so many places of the random bytes. */

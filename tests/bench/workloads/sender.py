@@ -71,7 +71,7 @@ class Sender:
         word, _, rest = self.output.readline().decode(errors="replace").strip().partition(" ")
         if word not in ("ready", "done"):
             self.close()
-            raise CannotRun(rest[:120] or "the sender ended")
+            raise CannotRun(rest.partition(", with args")[0][:120] or "the sender ended")
         return rest
 
     def send(self, requests: int, clients: int) -> tuple[float, int]:

@@ -36,8 +36,8 @@ IDEMPOTENT = {"SET", "SETEX", "HSET", "HSETEX", "HMSET", "SADD", "ZADD", "SETBIT
 # A run of minutes passes over a range up to this size several times, and so mostly meets keys that exist.
 REVISITED_KEYS = 10_000_001
 CREATING = IDEMPOTENT | {"INCR", "INCRBY", "INCRBYFLOAT", "LPUSH", "RPUSH", "XADD"}
-# Every server is started with these.
-AT_START = {"save", "enable-debug-command"}
+# Every server starts with the values that the cases give these directives.
+AT_START = {"save", "enable-debug-command", "rdbchecksum"}
 
 
 def suites() -> dict[str, Suite]:
@@ -157,6 +157,7 @@ def case_of(name: str, suite: Suite) -> Case:
     pause = max((int(each.words[2]) / 1000 for each in bulk.commands if each.name == "HPEXPIRE"), default=0) if bulk else 0
     once_after = None
     if database.get("rdb_checks", {}).get("operation") == "load":
+        # The request loads a snapshot into an empty server.
         once_after = commands("SAVE", "FLUSHALL SYNC")
     elif traffic.requests == 1:
         once_after = ()
