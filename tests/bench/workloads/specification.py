@@ -146,6 +146,7 @@ def case_of(name: str, suite: Suite) -> Case:
     if "dataset" in database:
         raise CannotRun("its data is a snapshot on the internet, not a part of the package")
     traffic, others, preparations = clients_of(suite)
+    bulk: Traffic | None
     if "preload_tool" in database:
         bulk = as_preload(memtier.parse(database["preload_tool"]["arguments"]).traffic)
     else:
