@@ -1,4 +1,4 @@
-//! Process-level functions: signals, sockets, errors of syncs, the heap, and the title that `ps` shows.
+//! Process-level functions: signals, sockets, errors of syncs, the heap, processor time, and the title that `ps` shows.
 
 mod bus_error;
 mod hangup;
@@ -8,6 +8,7 @@ mod sender;
 mod signals;
 mod sync_errors;
 pub mod title;
+pub mod usage;
 
 pub use bus_error::report_bus_errors;
 pub use hangup::hung_up;

@@ -392,6 +392,8 @@ impl<'a> StringValue<'a> {
 /// A key, and what is known about its value without reading it.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyInfo<'a> {
+    /// Byte offset of the entry's blob.
+    pub(super) blob_at: u64,
     pub(super) key: &'a [u8],
     pub(super) value_type: ValueType,
     pub(super) encoding: Encoding,

@@ -1,5 +1,6 @@
 //! Synchronisation primitives of the storage engine: atomics that loom can replace, the sequence lock of a slot, the
-//! biased lock, epoch-based reclamation, and the time spent waiting for locks.
+//! biased lock, epoch-based reclamation, and the time spent waiting for locks. Prefetching and the choice of vector
+//! instructions are here too.
 //!
 //! This module imports nothing from the crate. With `--cfg loom`, only what the models need is compiled. (The epochs
 //! of crossbeam are not modelled; they are trusted.)
@@ -8,12 +9,14 @@ mod bias;
 mod prefetch;
 pub mod primitive;
 mod slot_seq;
+mod vectors;
 #[cfg(not(loom))]
 pub mod waiting;
 
 pub use bias::Bias;
 pub use prefetch::prefetch;
 pub use slot_seq::{ReadStamp, SlotSeq, WriteGuard};
+pub(crate) use vectors::vectorised;
 
 #[cfg(not(loom))]
 pub use crossbeam_epoch::{Guard, pin};

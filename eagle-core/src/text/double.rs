@@ -6,11 +6,11 @@
 
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::Double;
-use std::io::Write;
 
 use super::c_float::CFloat;
 use super::grisu;
 use super::integer::TrimC;
+use super::rounded::seventeen_digits;
 
 /// Parses a score or an increment. Refuses `nan`, any white space, and numbers that are too large, or so small that
 /// they would become 0.
@@ -93,9 +93,7 @@ impl DoubleForm {
         const WHOLE_MAX: f64 = (1u64 << 62) as f64;
         match self {
             DoubleForm::Long => DoubleText::new(value),
-            DoubleForm::Short
-                if value == value.trunc() && (1.0..=WHOLE_MAX).contains(&value.abs()) =>
-            {
+            DoubleForm::Short if (1.0..=WHOLE_MAX).contains(&value.abs()) && is_whole(value) => {
                 let mut text = DoubleText::EMPTY;
                 text.push(itoa::Buffer::new().format(value as i64).as_bytes());
                 text
@@ -103,6 +101,11 @@ impl DoubleForm {
             DoubleForm::Short => DoubleText::short(value),
         }
     }
+}
+
+/// Whether a number within the range of `i64` is whole. On x86-64, `trunc` would call a function.
+fn is_whole(value: f64) -> bool {
+    value as i64 as f64 == value
 }
 
 /// The text of a double.
@@ -132,8 +135,8 @@ impl DoubleText {
             });
         } else if value.is_infinite() {
             text.push(if value < 0.0 { b"-inf" } else { b"inf" });
-        } else if value == value.trunc()
-            && value.abs() < 1e17
+        } else if value.abs() < 1e17
+            && is_whole(value)
             && !(value == 0.0 && value.is_sign_negative())
         {
             // Most scores are whole numbers. Below 10^17 these have no other digits.
@@ -184,18 +187,9 @@ impl DoubleText {
 
     /// The rules of `%g`: use an exponent if it is below -4 or not below the precision, and omit trailing zeros.
     fn push_general(&mut self, value: f64) {
-        let mut scratch = [0u8; 32];
-        let mut free = &mut scratch[..];
-        write!(free, "{:.16e}", value.abs()).expect("17 digits and an exponent fit 32 bytes");
-        let written = 32 - free.len();
-        // d.dddddddddddddddde[-]x
-        let mut digits = [0u8; 17];
-        digits[0] = scratch[0];
-        digits[1..].copy_from_slice(&scratch[2..18]);
-        let exponent: i32 = std::str::from_utf8(&scratch[19..written])
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .expect("`e` is followed by an integer");
+        let (digits, exponent) = seventeen_digits(value.abs());
+        let mut buffer = itoa::Buffer::new();
+        let digits = buffer.format(digits).as_bytes();
         let kept = digits
             .iter()
             .rposition(|&digit| digit != b'0')

@@ -41,6 +41,15 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
         } else if let Some((after_star, tried)) = retry {
             p = after_star;
             t = tried + 1;
+            // A try can only start at the byte that follows the star, if that stands for itself.
+            if let (Case::Sensitive, Some(first)) = (case, pattern.get(p..=p))
+                && is_literal(first)
+            {
+                let Some(skipped) = text[t..].iter().position(|byte| *byte == first[0]) else {
+                    return false;
+                };
+                t += skipped;
+            }
             retry = Some((p, t));
         } else {
             return false;
@@ -60,6 +69,7 @@ pub fn is_literal(pattern: &[u8]) -> bool {
 }
 
 /// Matches one byte with the element at the start of `pattern`. Returns the element's length.
+#[inline]
 fn element(pattern: &[u8], byte: u8, case: Case) -> Option<usize> {
     let (len, matched) = match pattern {
         [] => return None,

@@ -69,6 +69,11 @@ fn scale_for(exponent: i32) -> (Binary, i32) {
 
 /// The digits of a finite number greater than zero.
 pub(super) fn decimal(value: f64) -> Decimal {
+    decimal_by(value, cut)
+}
+
+#[inline]
+fn decimal_by(value: f64, cut: impl Fn(u128, u128, u128, u128) -> Decimal) -> Decimal {
     const HIDDEN_BIT: u64 = 1 << 52;
     let bits = value.to_bits();
     let (significand, exponent) = match (bits >> 52) as i32 {
@@ -96,24 +101,82 @@ pub(super) fn decimal(value: f64) -> Decimal {
 
 /// Cuts as many digits off `top` as leave it within `width`, then lowers the last one while that brings it nearer to
 /// the value, which is `to_value` below `top`. All are counted in parts of `one`.
-fn cut(mut top: u128, mut width: u128, mut to_value: u128, one: u128) -> Decimal {
-    let mut exponent = 9;
-    let mut unit = one * 1_000_000_000;
-    while top % unit > width || (exponent < 0 && top % unit == width) {
-        if exponent > 0 {
-            unit /= 10;
-        } else {
-            (top, width, to_value) = (10 * top, 10 * width, 10 * to_value);
+fn cut(top: u128, mut width: u128, mut to_value: u128, one: u128) -> Decimal {
+    // `one` is a power of two, and `top` has at most 32 bits before the point. So no long number is ever divided.
+    let shift = one.trailing_zeros();
+    let (mut digits, mut below) = ((top >> shift) as u64, top & (one - 1));
+    let (mut exponent, mut unit) = (0, one);
+    if below <= width {
+        while exponent < 9 && below + u128::from(digits % 10) * unit <= width {
+            below += u128::from(digits % 10) * unit;
+            (digits, unit, exponent) = (digits / 10, 10 * unit, exponent + 1);
         }
-        exponent -= 1;
+    } else {
+        // These are less than `one`, which is at most 2^60, so ten times as much fits a word.
+        let (mut rest, mut room, mask) = (below as u64, width as u64, one as u64 - 1);
+        while rest >= room {
+            digits = 10 * digits + ((10 * rest) >> shift);
+            (rest, room, to_value) = ((10 * rest) & mask, 10 * room, 10 * to_value);
+            exponent -= 1;
+        }
+        (below, width) = (rest.into(), room.into());
     }
-    let (mut digits, mut below) = (top / unit, top % unit);
     while below + unit <= width && (below + unit).abs_diff(to_value) < below.abs_diff(to_value) {
         digits -= 1;
         below += unit;
     }
-    Decimal {
-        digits: digits as u64,
-        exponent,
+    Decimal { digits, exponent }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The plain form of [`cut`].
+    fn cut_by_dividing(mut top: u128, mut width: u128, mut to_value: u128, one: u128) -> Decimal {
+        let mut exponent = 9;
+        let mut unit = one * 1_000_000_000;
+        while top % unit > width || (exponent < 0 && top % unit == width) {
+            if exponent > 0 {
+                unit /= 10;
+            } else {
+                (top, width, to_value) = (10 * top, 10 * width, 10 * to_value);
+            }
+            exponent -= 1;
+        }
+        let (mut digits, mut below) = (top / unit, top % unit);
+        while below + unit <= width && (below + unit).abs_diff(to_value) < below.abs_diff(to_value)
+        {
+            digits -= 1;
+            below += unit;
+        }
+        Decimal {
+            digits: digits as u64,
+            exponent,
+        }
+    }
+
+    #[test]
+    fn digits_are_cut_as_by_dividing() {
+        let mut state = 1u64;
+        for round in 0..20_000 {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            let few_digits =
+                ((state >> 32 >> (round % 30)) + 1) as f64 * 10f64.powi(round % 60 - 30);
+            let any = f64::from_bits(state >> 1 >> (round % 7 / 6 * (round % 60)));
+            for value in [few_digits, any]
+                .into_iter()
+                .filter(|value| value.is_finite() && *value > 0.0)
+            {
+                let (fast, plain) = (decimal(value), decimal_by(value, cut_by_dividing));
+                assert_eq!(
+                    (fast.digits, fast.exponent),
+                    (plain.digits, plain.exponent),
+                    "{value:e}"
+                );
+            }
+        }
     }
 }

@@ -12,6 +12,7 @@ pub mod long_double;
 pub mod memory_size;
 pub mod misleading;
 pub mod plain;
+mod rounded;
 pub(crate) mod same;
 pub mod split_args;
 pub mod unix_time;

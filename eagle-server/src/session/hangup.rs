@@ -23,3 +23,12 @@ pub fn hung_up(clients: &[Arc<ClientInfo>]) -> impl Iterator<Item = &Arc<ClientI
     let ended = process::hung_up(&sockets);
     ended.into_iter().map(|at| &clients[at])
 }
+
+/// Leaves out the clients that have closed their side, except `own`, whose request is being answered.
+pub(crate) fn without_gone(mut clients: Vec<Arc<ClientInfo>>, own: u64) -> Vec<Arc<ClientInfo>> {
+    if clients.iter().any(|client| client.id != own) {
+        let gone: Vec<u64> = hung_up(&clients).map(|client| client.id).collect();
+        clients.retain(|client| client.id == own || !gone.contains(&client.id));
+    }
+    clients
+}

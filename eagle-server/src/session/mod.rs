@@ -19,6 +19,7 @@ mod watch_elsewhere;
 pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waiter, timed_out};
 pub use caching::{Caching, CachingFlags};
 pub use handover::{Handover, Taker, Words};
+pub(crate) use hangup::without_gone;
 pub use hangup::{has_hung_up, hung_up};
 pub use lock_wait::LockWait;
 pub use memory::ClientMemory;

@@ -1,7 +1,7 @@
 //! All connected clients, as CLIENT LIST, CLIENT KILL and INFO see them.
 
 use super::caching::Caching;
-use super::hangup::hung_up;
+use super::hangup::{hung_up, without_gone};
 use super::memory::{ClientMemory, Share};
 use super::outbox::Outbox;
 use super::subscriptions::Subscriptions;
@@ -578,12 +578,30 @@ impl Registry {
     /// Like `Registry::all`, without clients that have disconnected unnoticed by their threads. `own`, whose
     /// request is being answered, is always included.
     pub fn present(&self, own: u64) -> Vec<Arc<ClientInfo>> {
-        let mut clients = self.all();
-        let gone: Vec<u64> = hung_up(&clients).map(|client| client.id).collect();
-        if !gone.is_empty() {
-            clients.retain(|client| client.id == own || !gone.contains(&client.id));
-        }
-        clients
+        without_gone(self.all(), own)
+    }
+
+    /// The clients for which `is_wanted` holds, in order of their ids. `is_wanted` must not use the registry.
+    pub(crate) fn all_if(&self, is_wanted: impl Fn(&ClientInfo) -> bool) -> Vec<Arc<ClientInfo>> {
+        let clients = self.clients.read();
+        let wanted = clients.values().filter(|client| is_wanted(client));
+        wanted.cloned().collect()
+    }
+
+    /// The clients with these ids, in this order.
+    pub(crate) fn find_all(&self, ids: &[u64]) -> Vec<Arc<ClientInfo>> {
+        let clients = self.clients.read();
+        let named = ids.iter().filter_map(|id| clients.get(id));
+        named.cloned().collect()
+    }
+
+    /// The sum of a figure of all clients.
+    pub(crate) fn sum(&self, figure: impl Fn(&ClientInfo) -> usize) -> usize {
+        self.clients
+            .read()
+            .values()
+            .map(|client| figure(client))
+            .sum()
     }
 
     /// All clients in order of their ids, which is the order of their arrival.

@@ -1,6 +1,6 @@
 //! Dense registers: six bits each, the first one in the low bits of the first byte.
 
-use super::REGISTERS;
+use super::{REGISTERS, Registers};
 
 const REGISTER_BITS: usize = 6;
 const REGISTER_MAX: u16 = (1 << REGISTER_BITS) - 1;
@@ -31,6 +31,36 @@ pub(super) fn set(body: &mut [u8], register: usize, value: u8) {
     // The last register ends at the end of its byte.
     if let Some(byte) = body.get_mut(at + 1) {
         *byte = high;
+    }
+}
+
+/// Raises each of `registers` to the value of the same register in `body`. Three bytes hold four registers.
+#[inline(always)]
+pub(super) fn merge_into(body: &[u8], registers: &mut Registers) {
+    let fours = registers.as_chunks_mut::<4>().0.iter_mut();
+    for (four, &[a, b, c]) in fours.zip(body.as_chunks().0) {
+        let values = [
+            a & 63,
+            (a >> 6 | b << 2) & 63,
+            (b >> 4 | c << 4) & 63,
+            c >> 2,
+        ];
+        for (register, value) in four.iter_mut().zip(values) {
+            *register = value.max(*register);
+        }
+    }
+}
+
+/// Sets all registers.
+#[inline(always)]
+pub(super) fn set_all(body: &mut [u8], registers: &Registers) {
+    let threes = body.as_chunks_mut().0.iter_mut();
+    for (three, &[a, b, c, d]) in threes.zip(registers.as_chunks().0) {
+        *three = [
+            a & 63 | b << 6,
+            (b & 63) >> 2 | c << 4,
+            (c & 63) >> 4 | d << 2,
+        ];
     }
 }
 

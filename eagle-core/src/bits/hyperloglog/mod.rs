@@ -15,6 +15,8 @@ mod estimate;
 mod murmur;
 mod sparse;
 
+use crate::sync::vectorised;
+
 /// Number of registers.
 pub const REGISTERS: usize = 1 << INDEX_BITS;
 
@@ -97,9 +99,11 @@ impl<B: AsRef<[u8]>> HyperLogLog<B> {
     pub fn merge_into(&self, registers: &mut Registers) -> Result<(), Corrupt> {
         match self.form() {
             Form::Dense => {
-                for (at, register) in registers.iter_mut().enumerate() {
-                    *register = dense::get(self.body(), at).max(*register);
-                }
+                let body = self.body();
+                vectorised(
+                    #[inline(always)]
+                    || dense::merge_into(body, registers),
+                );
                 Ok(())
             }
             Form::Sparse => sparse::runs(self.body(), |range, value| {
@@ -131,11 +135,36 @@ impl<B: AsRef<[u8]>> HyperLogLog<B> {
 
 /// The estimate for these registers.
 pub fn count(registers: &Registers) -> u64 {
-    let mut histogram = [0; 64];
+    estimate::estimate(&vectorised(
+        #[inline(always)]
+        || histogram(registers),
+    ))
+}
+
+/// How many registers have each value.
+///
+/// The registers have only about twenty different values. A pass with vector instructions for each of these is faster
+/// than one pass that increments a counter in memory for each register.
+#[inline(always)]
+fn histogram(registers: &Registers) -> [u32; 64] {
+    /// With so many counters side by side, a byte is enough for each.
+    const LANES: usize = 128;
+    const { assert!(REGISTERS / LANES <= u8::MAX as usize) };
+    let (mut low, mut high) = (63, 0);
     for register in registers {
-        histogram[usize::from(register & 63)] += 1;
+        (low, high) = (low.min(register & 63), high.max(register & 63));
     }
-    estimate::estimate(&histogram)
+    let mut histogram = [0; 64];
+    for value in low..=high {
+        let mut counts = [0u8; LANES];
+        for row in registers.as_chunks::<LANES>().0 {
+            for (count, register) in counts.iter_mut().zip(row) {
+                *count = count.wrapping_add(u8::from(register & 63 == value));
+            }
+        }
+        histogram[usize::from(value)] = counts.iter().map(|count| u32::from(*count)).sum();
+    }
+    histogram
 }
 
 /// The register of an element, and the value to which the element raises it.
@@ -236,14 +265,38 @@ impl HyperLogLog<Vec<u8>> {
         self.bytes.truncate(HEADER_BYTES);
         self.bytes.resize(DENSE_BYTES, 0);
         self.bytes[4] = 0;
+        self.set_dense(&registers);
+        Ok(())
+    }
+
+    fn set_dense(&mut self, registers: &Registers) {
         let body = &mut self.bytes[HEADER_BYTES..];
-        for (at, value) in registers
-            .iter()
-            .enumerate()
-            .filter(|(_, value)| **value > 0)
-        {
-            dense::set(body, at, *value);
+        vectorised(
+            #[inline(always)]
+            || dense::set_all(body, registers),
+        );
+    }
+
+    /// Raises each register to the value of the same one in `registers`. The result is that of
+    /// [`raise`](HyperLogLog::raise) for one after the other.
+    pub fn raise_all(
+        &mut self,
+        registers: &Registers,
+        sparse_bytes_max: usize,
+    ) -> Result<(), Corrupt> {
+        if self.form() == Form::Sparse {
+            let own = self.registers()?;
+            let mut higher = (0..REGISTERS).filter(|at| registers[*at] > own[*at]);
+            while self.form() == Form::Sparse {
+                let Some(at) = higher.next() else {
+                    return Ok(());
+                };
+                self.raise(at, registers[at], sparse_bytes_max)?;
+            }
         }
+        let mut merged = *registers;
+        self.merge_into(&mut merged)?;
+        self.set_dense(&merged);
         Ok(())
     }
 
@@ -343,6 +396,47 @@ mod tests {
         hll.make_dense().unwrap();
         assert_eq!((hll.cached(), hll.form()), (Some(101), Form::Dense));
         assert_eq!(hll.as_bytes().len(), 12304);
+    }
+
+    #[test]
+    fn all_registers_at_once_agree_with_single_ones_with_any_instructions() {
+        for (step, values) in [(37, 64), (11, 19), (1, 1)] {
+            let registers: Registers = std::array::from_fn(|at| (at * step % 251 % values) as u8);
+            let (mut body, mut counts) = (vec![0; dense::BYTES], [0; 64]);
+            for (at, value) in registers.iter().enumerate() {
+                dense::set(&mut body, at, *value);
+                counts[usize::from(*value)] += 1;
+            }
+            assert_eq!(histogram(&registers), counts);
+            assert_eq!(count(&registers), estimate::estimate(&counts));
+
+            let (mut portable, mut chosen) = (vec![0xff; dense::BYTES], of(0..1, 0));
+            dense::set_all(&mut portable, &registers);
+            chosen.set_dense(&registers);
+            assert!(portable == body && chosen.body() == body);
+
+            let other: Registers = std::array::from_fn(|at| (at % 23) as u8);
+            let expected: Registers = std::array::from_fn(|at| other[at].max(registers[at]));
+            let mut merged = [other; 2];
+            dense::merge_into(&body, &mut merged[0]);
+            chosen.merge_into(&mut merged[1]).unwrap();
+            assert!(merged == [expected; 2]);
+        }
+    }
+
+    #[test]
+    fn raising_all_registers_gives_the_bytes_of_raising_each() {
+        for (own, added, sparse_max) in [(0, 50, 3000), (40, 90, 3000), (40, 900, 500), (70, 90, 0)]
+        {
+            let registers = of(20..added, 0).registers().unwrap();
+            let mut at_once = of(0..own, sparse_max);
+            let mut singly = at_once.clone();
+            at_once.raise_all(&registers, sparse_max).unwrap();
+            for at in (0..REGISTERS).filter(|at| registers[*at] > 0) {
+                singly.raise(at, registers[at], sparse_max).unwrap();
+            }
+            assert!(at_once.as_bytes() == singly.as_bytes(), "{own} {added}");
+        }
     }
 
     proptest! {

@@ -296,12 +296,14 @@ impl Blob {
 }
 
 /// Describes the entry of a record to callers.
+#[inline]
 pub(in crate::store) fn entry_of<'a>(
     reader: &Reader<'a>,
     record: Record,
     blob: &Blob,
 ) -> KeyInfo<'a> {
     KeyInfo {
+        blob_at: blob.at,
         key: blob.key(reader),
         value_type: blob.value_type(reader),
         encoding: match blob.code() {

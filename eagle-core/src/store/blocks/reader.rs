@@ -96,6 +96,16 @@ impl Words for Reader<'_> {
     }
 
     #[inline]
+    fn has_live_runs(&self) -> bool {
+        !self.pending.is_some()
+    }
+
+    #[inline]
+    fn will_load(&self, at: u64) {
+        self.prefetch(at);
+    }
+
+    #[inline]
     fn key_is(&self, record: Record, key: &[u8]) -> bool {
         Blob::of(self, record).key_is(self, key)
     }
@@ -108,6 +118,12 @@ impl Words for Reader<'_> {
     fn will_read(&self, records: impl Iterator<Item = Record>) {
         if self.pool.is_paging() {
             records.for_each(|record| self.pool.read_head(Offset::from_raw(record.blob())));
+            return;
+        }
+        for record in records {
+            // The header and a short key may reach into the next line.
+            self.prefetch(record.blob());
+            self.prefetch(record.blob() + 32);
         }
     }
 }

@@ -171,6 +171,38 @@ impl<O: Order> Cursor<O> {
         }
     }
 
+    /// Goes over at most `count` entries of one leaf, forwards or backwards, and visits them. Unless the tree ends
+    /// there, it visits at least one. `count` must not be zero.
+    #[inline]
+    pub(crate) fn take_some<W: Words>(
+        &mut self,
+        words: &W,
+        count: usize,
+        backwards: bool,
+        mut visit: impl FnMut(LeafEntry),
+    ) {
+        let has_more = if backwards {
+            self.prev(words)
+        } else {
+            self.settle(words)
+        };
+        let Some(step) = self.path.last_mut().filter(|_| has_more) else {
+            return;
+        };
+        leaf::look(words, step.node, |leaf| {
+            let visit = |index| visit(leaf.at(index).entry());
+            if backwards {
+                let end = leaf.len().min(step.index + 1);
+                step.index = end.saturating_sub(count);
+                (step.index..end).rev().for_each(visit);
+            } else {
+                let start = step.index;
+                step.index = leaf.len().min(start + count);
+                (start..step.index).for_each(visit);
+            }
+        });
+    }
+
     /// Goes over the entry behind the cursor; whether there was one.
     pub(crate) fn next<W: Words>(&mut self, words: &W) -> bool {
         if !self.settle(words) {

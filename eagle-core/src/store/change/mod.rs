@@ -254,6 +254,9 @@ impl<'a> Change<'_, 'a> {
     fn count(&mut self, place: &Place<'_>, keys: i32, expires: i32) -> Result<Counts, StoreError> {
         let at = place.slot_at + 8;
         let counts = Counts::from_raw(self.writer.load(at)).plus(keys, expires);
+        if keys > 0 && counts.keys == 1 {
+            self.keyspace.totals(place.db).mark_filled(place.slot);
+        }
         if keys != 0 || expires != 0 {
             self.writer.store_apart(at, counts.raw())?;
             self.notes.deltas.push(Delta {

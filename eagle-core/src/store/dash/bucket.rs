@@ -166,17 +166,55 @@ impl Group {
     /// The loop ends: each turn means that a writer has published another record here.
     #[inline]
     pub(crate) fn record<W: Words>(self, words: &W, i: u32) -> Option<Record> {
-        let mut word = words.load(self.record_at(i));
+        self.record_by(|word| words.load(self.at + 8 * u64::from(word)), i)
+    }
+
+    /// The same, where `load` loads a word of the group by its index.
+    #[inline]
+    fn record_by(self, load: impl Fn(u32) -> u64, i: u32) -> Option<Record> {
+        let place = self.shape.record_word(i);
+        let mut word = load(place);
         loop {
-            if self.shape.allocated(self.ctl(words)) & 1 << i == 0 {
+            if self.shape.allocated(load(0)) & 1 << i == 0 {
                 return None;
             }
-            let again = words.load(self.record_at(i));
+            let again = load(place);
             if again == word {
                 return Some(Record::from_raw(word));
             }
             word = again;
         }
+    }
+
+    /// Reads the records whose bits are in `set` like [`Group::record`], into `found`. Returns those in use.
+    #[inline]
+    pub(crate) fn records<'f, W: Words>(
+        self,
+        words: &W,
+        mut set: u32,
+        found: &'f mut [Record; BUCKET_RECORDS as usize],
+    ) -> &'f [Record] {
+        let numbers = std::iter::from_fn(move || {
+            let i = (set != 0).then(|| set.trailing_zeros())?;
+            set &= set - 1;
+            Some(i)
+        });
+        let mut len = 0;
+        let keep = |record| {
+            found[len] = record;
+            len += 1;
+        };
+        if words.has_live_runs() {
+            words.run(self.at, self.shape.words(), |run| {
+                let load = |word: u32| run[word as usize].load(Ordering::Acquire);
+                numbers
+                    .filter_map(|i| self.record_by(load, i))
+                    .for_each(keep);
+            });
+        } else {
+            numbers.filter_map(|i| self.record(words, i)).for_each(keep);
+        }
+        &found[..len]
     }
 
     /// Fingerprint of record `i`.

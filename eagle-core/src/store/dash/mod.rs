@@ -70,6 +70,14 @@ pub(crate) trait Words {
         read(&words)
     }
 
+    /// Whether [`Words::run`] may be used for any words, and shows what other threads store meanwhile.
+    fn has_live_runs(&self) -> bool {
+        false
+    }
+
+    /// A hint that the cache line at `at` is about to be read. Any offset is allowed.
+    fn will_load(&self, _at: u64) {}
+
     /// Whether the blob of a record carries `key`.
     fn key_is(&self, record: Record, key: &[u8]) -> bool;
 

@@ -157,6 +157,27 @@ pub(crate) fn records_of<W: Words>(
     });
 }
 
+/// Prefetches what look-ups of these hashes in one table read. Each step is taken for all of them before the next one.
+#[cfg(not(loom))]
+pub(crate) fn prefetch<W: Words>(
+    words: &W,
+    root: NodeRef,
+    hashes: impl Iterator<Item = Hash> + Clone,
+) {
+    let nodes = hashes.map(|hash| (node_of(words, root, hash), hash));
+    for (node, hash) in nodes.clone() {
+        headers_of(node, hash, &mut |at| words.will_load(at));
+    }
+    let mut records = smallvec::SmallVec::<[u64; 32]>::new();
+    for (node, hash) in nodes {
+        records_of(words, node, hash, &mut |at| {
+            words.will_load(at);
+            records.push(at);
+        });
+    }
+    words.will_read(records.iter().map(|at| Record::from_raw(words.load(*at))));
+}
+
 /// The groups of a node that may hold `hash`; none if the node has no records.
 #[inline]
 fn each_group(node: NodeRef, hash: Hash, mut visit: impl FnMut(Group, Which)) {

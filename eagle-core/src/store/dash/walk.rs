@@ -1,6 +1,6 @@
 //! Walking a table: all records, a SCAN step, a random record, and taking a table apart.
 
-use super::bucket::{Group, Shape, Which};
+use super::bucket::{BUCKET_BYTES, BUCKET_RECORDS, Group, Shape, Which};
 use super::hash::{Hash, POSITION_BITS};
 use super::layout::{Form, NodeRef, Record};
 use super::table::{Homes, bucket};
@@ -39,19 +39,36 @@ fn visit_group<W: Words>(
     let set = which.map_or(group.shape.allocated(ctl), |which| {
         which.select(group.shape, ctl)
     });
-    words.will_read(records(words, group, set).filter(|record| is_read(*record)));
-    records(words, group, set).for_each(visit);
+    let mut found = [Record::from_raw(0); BUCKET_RECORDS as usize];
+    let records = group.records(words, set, &mut found).iter().copied();
+    words.will_read(records.clone().filter(|record| is_read(*record)));
+    records.for_each(visit);
 }
 
-/// The records of a group whose bits are in `set`, as far as they are still in use.
+/// Prefetches the bucket that is `ahead` buckets behind the one at `at`, if that is still in the node.
 #[inline]
-fn records<W: Words>(words: &W, group: Group, mut set: u32) -> impl Iterator<Item = Record> {
-    let numbers = std::iter::from_fn(move || {
-        let i = (set != 0).then(|| set.trailing_zeros())?;
-        set &= set - 1;
-        Some(i)
-    });
-    numbers.filter_map(move |i| group.record(words, i))
+fn prefetch_bucket<W: Words>(words: &W, node: NodeRef, at: u64, ahead: u64) {
+    let at = at + ahead * BUCKET_BYTES;
+    if matches!(node.form(), Form::Buckets { log2 } if at < node.at() + (BUCKET_BYTES << log2)) {
+        prefetch_lines(words, at, BUCKET_BYTES);
+    }
+}
+
+#[inline]
+fn prefetch_lines<W: Words>(words: &W, at: u64, bytes: u64) {
+    (0..bytes / 64).for_each(|line| words.will_load(at + 64 * line));
+}
+
+/// Prefetches what a walk of a table reads first. `root` may be out of date.
+#[inline]
+pub(crate) fn prefetch_start<W: Words>(words: &W, root: NodeRef) {
+    let bytes = match root.form() {
+        Form::Empty => 0,
+        Form::Small | Form::Directory => 64,
+        Form::Medium => 128,
+        Form::Buckets { log2 } => BUCKET_BYTES << log2.min(1),
+    };
+    prefetch_lines(words, root.at(), bytes);
 }
 
 /// Calls `visit` with every record, in hash order of the buckets; stops early when it answers `false`.
@@ -70,6 +87,7 @@ pub(crate) fn for_each_reading<W: Words>(
     let mut node_visit = |node: NodeRef| {
         for group in groups(node) {
             if more {
+                prefetch_bucket(words, node, group.at, 2);
                 visit_group(words, group, None, &is_read, &mut |record| {
                     more = more && visit(record)
                 });
@@ -103,28 +121,44 @@ pub(crate) fn scan<W: Words>(
     position: u64,
     visit: &mut impl FnMut(Record),
 ) -> Option<u64> {
-    let node = match root.form() {
-        Form::Directory => NodeRef::from_raw(
-            words.load(root.word_at(Hash::from_raw(position << (64 - POSITION_BITS)))),
-        ),
-        _ => root,
-    };
+    let node = node_at(words, root, position);
     if node.form() == Form::Empty {
         return None;
     }
     let homes = Homes::of(node, position);
+    prefetch_bucket(words, node, homes.native.at, 2);
     let native = homes.foreign.map(|_| Which::Native);
     visit_group(words, homes.native, native, |_| true, visit);
     if let Some(next) = homes.foreign {
         visit_group(words, next, Some(Which::Foreign), |_| true, visit);
     }
-    let bits = match node.form() {
-        Form::Buckets { log2 } => node.depth() + log2,
-        _ => 0,
-    };
-    let shift = POSITION_BITS - bits;
+    let shift = POSITION_BITS - bucket_bits(node);
     let next = ((position >> shift) + 1) << shift;
     (next >> POSITION_BITS == 0).then_some(next)
+}
+
+/// Whether a step of [`scan`] at `position` may visit records from before it: the table has shrunk, and `position` lies
+/// inside a bucket.
+pub(crate) fn may_repeat<W: Words>(words: &W, root: NodeRef, position: u64) -> bool {
+    position.trailing_zeros() < POSITION_BITS - bucket_bits(node_at(words, root, position))
+}
+
+/// The node of records that `position` belongs to.
+fn node_at<W: Words>(words: &W, root: NodeRef, position: u64) -> NodeRef {
+    match root.form() {
+        Form::Directory => NodeRef::from_raw(
+            words.load(root.word_at(Hash::from_raw(position << (64 - POSITION_BITS)))),
+        ),
+        _ => root,
+    }
+}
+
+/// The number of upper bits that the positions of one bucket of a node share.
+fn bucket_bits(node: NodeRef) -> u32 {
+    match node.form() {
+        Form::Buckets { log2 } => node.depth() + log2,
+        _ => 0,
+    }
 }
 
 /// A record drawn uniformly; `None` if the table is empty.

@@ -12,6 +12,7 @@
 
 use super::varint;
 use crate::store::entry::HashField;
+use crate::text::same::is_same;
 
 /// A packed hash whose fields may expire.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +60,7 @@ impl<'a> PackedTimed<'a> {
 
     /// A field, its time come or not.
     pub(crate) fn find(&self, name: &[u8]) -> Option<HashField<'a>> {
-        self.iter().find(|field| field.name == name)
+        self.iter().find(|field| is_same(field.name, name))
     }
 
     /// Whether the bytes are a packed hash and nothing else.
@@ -83,6 +84,7 @@ pub(crate) struct PackedTimedIter<'a> {
 impl<'a> Iterator for PackedTimedIter<'a> {
     type Item = HashField<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<HashField<'a>> {
         let mut rest = self.rest;
         let name = varint::take_bytes(&mut rest)?;

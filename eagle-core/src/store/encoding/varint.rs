@@ -1,6 +1,7 @@
 //! Numbers of seven bits a byte, low bits first; the top bit says that more follow.
 
 /// Appends a number.
+#[inline]
 pub(crate) fn push(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -17,6 +18,14 @@ pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {
         *bytes = rest;
         return Some(u64::from(first));
     }
+    let (value, rest) = take_long(first, rest)?;
+    *bytes = rest;
+    Some(value)
+}
+
+/// The number that begins with `first` and goes on in `rest`, and the bytes behind it.
+#[inline(never)]
+fn take_long(first: u8, rest: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = u64::from(first & 0x7f);
     for (i, &byte) in rest.iter().enumerate().take(9) {
         let shift = 7 * (i as u32 + 1);
@@ -26,14 +35,14 @@ pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {
             return None;
         }
         if byte < 0x80 {
-            *bytes = &rest[i + 1..];
-            return Some(value);
+            return Some((value, &rest[i + 1..]));
         }
     }
     None
 }
 
 /// Appends a length and the bytes.
+#[inline]
 pub(crate) fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     push(out, bytes.len() as u64);
     out.extend_from_slice(bytes);

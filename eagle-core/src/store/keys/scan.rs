@@ -8,16 +8,19 @@
 //!
 //! So the server keeps no state for it, and tables may grow or shrink meanwhile. It fits 31 bits because some clients
 //! read it into a C `int`, `redis-cli --cluster import` among them.
+//!
+//! Nearly every blob that a walk reads is a cache miss. So blobs are prefetched when their records are found, and are
+//! visited only after further records have been found.
 
+use std::cell::RefCell;
 use std::ops::Range;
 
 use crate::pmem::Passing;
-use crate::store::blocks::{Blob, Reader, entry_of};
+use crate::store::blocks::{Blob, Reader, entry_of, has_ttl};
 use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::{Words, walk};
 use crate::store::entry::KeyInfo;
-use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::view::View;
 use crate::store::{SLOTS, root};
 
@@ -26,6 +29,25 @@ const CURSOR_BITS: u32 = 17;
 
 /// The lower bits, which it has not: a call ends only at a position where they are zero.
 const FINE_BITS: u32 = POSITION_BITS - CURSOR_BITS;
+
+/// The newest records of a walk, whose blobs may still be on their way into the cache.
+const AWAITED: usize = 24;
+
+/// How many slots ahead a walk prefetches tables.
+const SLOTS_AHEAD: u16 = 2;
+
+/// Records that a walk has found and not visited yet. The view's pin keeps their blobs.
+struct Found(RefCell<Vec<Record>>);
+
+impl Found {
+    fn new() -> Found {
+        Found(RefCell::new(Vec::with_capacity(4 * AWAITED)))
+    }
+
+    fn len(&self) -> usize {
+        self.0.borrow().len()
+    }
+}
 
 impl<'a> View<'a> {
     /// Whether reading the whole value at `key` takes long: a large collection or a long string.
@@ -79,18 +101,19 @@ impl<'a> View<'a> {
             cursor >> CURSOR_BITS,
             (cursor & ((1 << CURSOR_BITS) - 1)) << FINE_BITS,
         );
-        let mut visited = 0;
+        let (_passing, found, mut visited) = (Passing::begin(), Found::new(), 0);
         while slot < slots.end {
             let filled = self.next_filled(db, slot as u16);
             let Some(filled) = filled.filter(|filled| u64::from(*filled) < slots.end) else {
-                return 0;
+                slot = slots.end;
+                break;
             };
             if u64::from(filled) != slot {
                 (slot, position) = (u64::from(filled), 0);
             }
-            let (records, next) = self.scan_step(db, filled, position);
-            visited += records.len();
-            self.visit(&records, visit);
+            let (records, next) = self.scan_step(db, filled, position, &found);
+            visited += records;
+            self.visit(&found, AWAITED, visit);
             (slot, position) = match next {
                 Some(next) => (slot, next),
                 None => (slot + 1, 0),
@@ -99,6 +122,7 @@ impl<'a> View<'a> {
                 break;
             }
         }
+        self.visit(&found, 0, visit);
         if slot < slots.end {
             slot << CURSOR_BITS | position >> FINE_BITS
         } else {
@@ -117,28 +141,42 @@ impl<'a> View<'a> {
         visit: &mut dyn FnMut(&KeyInfo<'a>, bool),
     ) -> Option<u64> {
         let mut position = position & ((1 << POSITION_BITS) - 1);
-        let mut visited = 0;
+        let (_passing, found, mut visited) = (Passing::begin(), Found::new(), 0);
         loop {
-            let (records, next) = self.scan_step(db, slot, position);
-            visited += records.len();
-            self.visit(&records, visit);
-            position = next?;
-            if visited >= count.max(1) {
-                return Some(position);
+            let (records, next) = self.scan_step(db, slot, position, &found);
+            visited += records;
+            match next {
+                Some(next) if visited < count.max(1) => position = next,
+                _ => {
+                    self.visit(&found, 0, visit);
+                    return next;
+                }
             }
+            self.visit(&found, AWAITED, visit);
         }
     }
 
-    /// The records of one bucket, and the position after it.
-    fn scan_step(&self, db: u8, slot: u16, position: u64) -> (Vec<Record>, Option<u64>) {
-        let _passing = Passing::begin();
-        let (found, _) = self.read(slot, |reader| {
-            let mut records = Vec::new();
+    /// Adds the records of one bucket to `found`. Returns their number, and the position after the bucket.
+    fn scan_step(&self, db: u8, slot: u16, position: u64, found: &Found) -> (usize, Option<u64>) {
+        let before = found.len();
+        let (next, _) = self.read(slot, |reader| {
+            let mut records = found.0.borrow_mut();
+            records.truncate(before);
+            if position == 0 {
+                self.prefetch_later_table(reader, db, slot);
+            }
             let table = self.table(reader, db, slot);
-            let next = walk::scan(reader, table, position, &mut |record| records.push(record));
-            (records, next)
+            walk::scan(reader, table, position, &mut |record| records.push(record))
         });
-        found
+        (found.len() - before, next)
+    }
+
+    /// Prefetches the table that a walk reaches soon after that of `slot`.
+    fn prefetch_later_table(&self, reader: &Reader<'a>, db: u8, slot: u16) {
+        let later = slot + SLOTS_AHEAD;
+        if usize::from(later) < SLOTS && !self.keyspace().is_paging() {
+            walk::prefetch_start(reader, self.table(reader, db, later));
+        }
     }
 
     /// Visits at most `keys_max` keys of one slot.
@@ -149,35 +187,40 @@ impl<'a> View<'a> {
         keys_max: usize,
         visit: &mut dyn FnMut(&KeyInfo<'a>),
     ) {
-        let _passing = Passing::begin();
-        let (records, _) = self.read(slot, |reader| {
-            let mut records = Vec::new();
+        let (_passing, found) = (Passing::begin(), Found::new());
+        self.read(slot, |reader| {
+            let mut records = found.0.borrow_mut();
+            records.clear();
             walk::for_each(reader, self.table(reader, db, slot), &mut |record| {
-                if !self.is_expired(&self.entry(reader, record)) {
+                if !has_ttl(record) || !self.is_expired(&self.entry(reader, record)) {
                     records.push(record);
                 }
                 records.len() < keys_max
             });
             records.truncate(keys_max);
-            records
         });
-        self.visit(&records, &mut |entry, is_live| {
-            if is_live {
-                visit(entry);
-            }
-        });
+        self.visit(&found, 0, &mut only_live(visit));
     }
 
     /// Visits every key of `db` (`KEYS`, snapshots), slot by slot.
     pub fn for_each(&self, db: u8, visit: &mut dyn FnMut(&KeyInfo<'a>)) {
-        let mut slot = 0;
+        let (_passing, found) = (Passing::begin(), Found::new());
+        let (mut slot, visit) = (0, &mut only_live(visit));
         while let Some(filled) = self.next_filled(db, slot) {
-            self.slot_keys(db, filled, usize::MAX, visit);
+            let before = found.len();
+            self.read(filled, |reader| {
+                let mut records = found.0.borrow_mut();
+                records.truncate(before);
+                self.prefetch_later_table(reader, db, filled);
+                walk::for_each(reader, self.table(reader, db, filled), &mut |record| {
+                    records.push(record);
+                    true
+                });
+            });
+            self.visit(&found, AWAITED, visit);
             slot = filled + 1;
-            if usize::from(slot) == SLOTS {
-                break;
-            }
         }
+        self.visit(&found, 0, visit);
     }
 
     /// The first slot from `slot` on that holds keys of `db`, and is not hidden.
@@ -185,17 +228,13 @@ impl<'a> View<'a> {
         let reader = self.reader();
         let array = self.keyspace().array(&reader, db)?;
         let mut slot = usize::from(slot);
-        // The sums do not include this view's own changes.
-        let trust_sums = self.dirty() == 0;
+        // The marks do not include all of this view's own changes.
+        let totals = (self.dirty() == 0).then(|| self.keyspace().totals(db));
         while slot < SLOTS {
-            let at = slot as u16;
-            if trust_sums
-                && slot.is_multiple_of(GROUP_SLOTS)
-                && self.keyspace().totals(db).group_keys(at) == 0
-            {
-                slot += GROUP_SLOTS;
-                continue;
+            if let Some(totals) = totals {
+                slot = totals.next_marked(slot)?;
             }
+            let at = slot as u16;
             if self.keyspace().is_hidden(at) {
                 slot += 1;
                 continue;
@@ -225,6 +264,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether an entry has expired.
+    #[inline]
     pub(in crate::store) fn is_expired(&self, entry: &KeyInfo<'a>) -> bool {
         let is_expired = entry.ttl_at().is_some_and(|at| self.now_ms() > at);
         if is_expired {
@@ -233,12 +273,33 @@ impl<'a> View<'a> {
         is_expired
     }
 
-    /// Visits the entries of records, with whether each is alive.
-    fn visit(&self, records: &[Record], visit: &mut dyn FnMut(&KeyInfo<'a>, bool)) {
-        let (_passing, reader) = (Passing::begin(), self.reader());
-        for &record in records {
-            let entry = self.entry(&reader, record);
+    /// Visits the entries that were found, with whether each is alive. The last `kept` ones are left for later.
+    #[inline]
+    fn visit(
+        &self,
+        found: &Found,
+        kept: usize,
+        visit: &mut (impl FnMut(&KeyInfo<'a>, bool) + ?Sized),
+    ) {
+        let (reader, mut records) = (self.reader(), found.0.borrow_mut());
+        let due = records.len().saturating_sub(kept);
+        for (i, &record) in records[..due].iter().enumerate() {
+            // In a large table, the lines that were prefetched first have left the cache again.
+            if let Some(later) = records.get(i + AWAITED) {
+                reader.prefetch(later.blob());
+            }
+            let entry = entry_of(&reader, record, &Blob::read(&reader, record.blob()));
             visit(&entry, !self.is_expired(&entry));
+        }
+        records.drain(..due);
+    }
+}
+
+/// Passes on the entries that are alive.
+fn only_live<'a>(visit: &mut dyn FnMut(&KeyInfo<'a>)) -> impl FnMut(&KeyInfo<'a>, bool) {
+    |entry, is_live| {
+        if is_live {
+            visit(entry);
         }
     }
 }

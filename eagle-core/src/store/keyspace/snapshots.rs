@@ -13,7 +13,7 @@ use super::Keyspace;
 use crate::pmem::Passing;
 use crate::store::blocks::{Blob, Pending, Reader, entry_of};
 use crate::store::dash::hash::{Hash, POSITION_BITS};
-use crate::store::dash::layout::NodeRef;
+use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::{Words, walk};
 use crate::store::entry::KeyInfo;
 use crate::store::{DATABASES_MAX, SLOTS, root};
@@ -238,14 +238,26 @@ impl SnapshotRun {
         let array = self.arrays[usize::from(db)];
         if array != 0 {
             let table = NodeRef::from_raw(reader.load(root::slot_at(array, slot)));
-            let (mut entries, mut large) = (Vec::new(), Vec::new());
+            if position == 0 && usize::from(slot) + 1 < SLOTS && !keyspace.is_paging() {
+                let later = reader.load(root::slot_at(array, slot + 1));
+                walk::prefetch_start(&reader, NodeRef::from_raw(later));
+            }
+            // All blobs are prefetched before the first one is read.
+            let mut records = SmallVec::<[Record; 64]>::new();
+            next = walk::scan(&reader, table, position, &mut |record| records.push(record));
+            if let Some(next) = next.filter(|_| !keyspace.is_paging()) {
+                // The blobs of the next bucket arrive while those of this one are encoded.
+                walk::scan(&reader, table, next, &mut |_| ());
+            }
+            let (mut entries, mut large) = (Vec::with_capacity(records.len()), Vec::new());
             let shard = self.saved(slot).lock();
             let saved = shard.get(&(slot, db));
-            next = walk::scan(&reader, table, position, &mut |record| {
+            // After a table has shrunk, the scan shows keys again that the walk has passed.
+            let may_repeat = walk::may_repeat(&reader, table, position);
+            for &record in &records {
                 let blob = Blob::read(&reader, record.blob());
                 let key = blob.key(&reader);
-                // After a table has shrunk, the scan shows keys again that the walk has passed.
-                let is_passed = keyspace.hasher().hash(key).position() < position;
+                let is_passed = may_repeat && keyspace.hasher().hash(key).position() < position;
                 if !is_passed && saved.is_none_or(|saved| !saved.contains(key)) {
                     let entry = entry_of(&reader, record, &blob);
                     match entry.may_be_large() {
@@ -253,7 +265,7 @@ impl SnapshotRun {
                         false => entries.push(entry),
                     }
                 }
-            });
+            }
             // The sink may wait.
             drop(shard);
             let cut = self.at_cut(keyspace, guard, slot, pending);

@@ -1,8 +1,12 @@
 //! Volatile sums of the slots' counts: for DBSIZE, and to skip slots without keys or without expiring ones.
 //!
-//! Besides the sum of a database there is one for each group of 128 slots, so that SCAN, RANDOMKEY and the expiry
-//! cycle pass over empty regions quickly. The sums are updated after a commit, so they may lag behind transactions
-//! that are committing at this moment.
+//! Besides the sum of a database there is one for each group of 128 slots, so that eviction and the expiry cycle pass
+//! over empty regions quickly. The sums are updated after a commit, so they may lag behind transactions that are
+//! committing at this moment.
+//!
+//! SCAN, KEYS and RANDOMKEY use a bit for each slot. It is set before the slot's first key becomes visible, and cleared
+//! after the removal of its last key is committed, both with the slot locked. A change that is undone may leave the bit
+//! of an empty slot set.
 
 use std::array;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -22,6 +26,8 @@ pub(in crate::store) struct Totals {
     group_expires: [AtomicU64; GROUPS],
     /// Unix milliseconds before which no field of a hash in the group expires.
     group_fields_due: [AtomicU64; GROUPS],
+    /// A bit for each slot that may have keys.
+    filled: [AtomicU64; SLOTS / 64],
 }
 
 /// Whether anything expires. Every command reads it, and only changes of expiring keys write it, so it has a cache
@@ -52,6 +58,7 @@ impl Totals {
             group_keys: array::from_fn(|_| AtomicU64::new(0)),
             group_expires: array::from_fn(|_| AtomicU64::new(0)),
             group_fields_due: array::from_fn(|_| AtomicU64::new(0)),
+            filled: array::from_fn(|_| AtomicU64::new(0)),
         }
     }
 
@@ -64,6 +71,9 @@ impl Totals {
     #[inline]
     pub(in crate::store) fn change(&self, slot: u16, keys: i64, expires: i64) {
         let group = usize::from(slot) / GROUP_SLOTS;
+        if keys > 0 {
+            self.mark_filled(slot);
+        }
         if keys != 0 {
             self.keys.fetch_add(keys as u64, Relaxed);
             self.group_keys[group].fetch_add(keys as u64, Relaxed);
@@ -72,6 +82,32 @@ impl Totals {
             self.expiring.keys.fetch_add(expires as u64, Relaxed);
             self.group_expires[group].fetch_add(expires as u64, Relaxed);
         }
+    }
+
+    /// Notes that a slot has keys, or is about to get one.
+    #[inline]
+    pub(in crate::store) fn mark_filled(&self, slot: u16) {
+        let (word, bit) = (&self.filled[usize::from(slot / 64)], 1 << (slot % 64));
+        if word.load(Relaxed) & bit == 0 {
+            word.fetch_or(bit, Relaxed);
+        }
+    }
+
+    /// Notes that a slot has no keys. The caller has locked it exclusively.
+    pub(in crate::store) fn mark_empty(&self, slot: u16) {
+        self.filled[usize::from(slot / 64)].fetch_and(!(1 << (slot % 64)), Relaxed);
+    }
+
+    /// The first slot from `slot` on that may have keys.
+    #[inline]
+    pub(in crate::store) fn next_marked(&self, slot: usize) -> Option<usize> {
+        let mut index = slot / 64;
+        let mut bits = self.filled.get(index)?.load(Relaxed) & u64::MAX << (slot % 64);
+        while bits == 0 {
+            index += 1;
+            bits = self.filled.get(index)?.load(Relaxed);
+        }
+        Some(64 * index + bits.trailing_zeros() as usize)
     }
 
     /// Keys.

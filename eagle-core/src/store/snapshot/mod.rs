@@ -58,6 +58,13 @@ pub trait SnapshotSink: TakeKeys {
     /// takes the rest.
     fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>);
 
+    /// Receives several keys of one slot, each like [`SnapshotSink::key`].
+    fn keys(&self, view: &View<'_>, db: u8, entries: &[KeyInfo<'_>]) {
+        for entry in entries {
+            self.key(view, db, entry);
+        }
+    }
+
     /// Like [`SnapshotSink::key`] for a key that may be large, but takes only as much as it can in a short time.
     /// Returns whether the sink has the whole key now. If not, one of the two is called for it again, perhaps by another
     /// thread. The value does not change until then, but its blocks may move.
@@ -77,10 +84,7 @@ pub trait SnapshotSink: TakeKeys {
 
 impl<S: SnapshotSink> TakeKeys for S {
     fn take_keys(&self, cut: &SlotAtCut<'_>, db: u8, entries: &[KeyInfo<'_>]) {
-        let view = View::at_cut(cut);
-        for entry in entries {
-            self.key(&view, db, entry);
-        }
+        self.keys(&View::at_cut(cut), db, entries);
     }
 
     fn take_part(&self, cut: &SlotAtCut<'_>, db: u8, key: &[u8], part: Part) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::super::{Encoding, Kind, StoreError, StringForm, Ttl, View};
+use super::super::{Encoding, FieldRule, Kind, StoreError, StringForm, Ttl, View};
 use super::Fixture;
 
 fn field(i: u32) -> Vec<u8> {
@@ -271,4 +271,31 @@ fn one_slot_can_be_flushed() {
     assert_eq!(f.run(|view| view.flush_slot(0, slot)), Ok(0));
     assert_eq!((f.keyspace.slot_len(0, slot), f.keyspace.len(0)), (0, 1));
     f.check();
+}
+
+#[test]
+fn a_finder_finds_fields_in_any_order() {
+    for (len, expires) in [(12, false), (12, true), (600, false)] {
+        let mut f = Fixture::new();
+        hset(&mut f, b"h", 0..len);
+        if expires {
+            for (i, at_ms) in [(3, 1500), (7, 9000)] {
+                let rule = FieldRule::Any;
+                f.one(b"h", |view| {
+                    view.hash_expire(0, b"h", &[&field(i)], Some(at_ms), rule)
+                })
+                .unwrap();
+            }
+        }
+        f.now_ms = 2000;
+        let view = f.all();
+        let hash = view.hash(0, b"h").unwrap().unwrap();
+        let (mut values, mut times) = (hash.finder(), hash.finder());
+        // Every field, and two that are missing, follows every other one.
+        for name in (0..14 * 14).flat_map(|pair| [field(pair / 14), field(pair % 14)]) {
+            assert_eq!(values.get(&name), hash.get(&name));
+            assert_eq!(times.ttl_at(&name), hash.ttl_at(&name));
+        }
+        assert_eq!(values.get(&field(3)).is_none(), expires);
+    }
 }

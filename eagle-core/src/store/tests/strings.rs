@@ -393,3 +393,24 @@ proptest! {
         f.check();
     }
 }
+
+#[test]
+fn a_part_has_the_bytes_of_its_range_in_every_form() {
+    let mut f = Fixture::new();
+    let mut view = f.all();
+    view.set_int(0, b"int", -1234, Ttl::Clear).unwrap();
+    view.write_string(0, b"short", 3, b"abc").unwrap();
+    // Chunks of zeros lie between the two ends. The last write is held back until the commit.
+    for (at, bytes) in [(0, &b"first"[..]), (300, b"last"), (2, b"R")] {
+        view.write_string(0, b"long", at, bytes).unwrap();
+    }
+    for key in [&b"int"[..], b"short", b"long"] {
+        let bytes = whole(&view, key);
+        for (start, len) in [(0, 64), (1, 2), (60, 10), (128, 64), (256, 64), (400, 8)] {
+            let expected: Vec<u8> = bytes.iter().copied().skip(start).take(len).collect();
+            let range = start as u64..(start + len) as u64;
+            let part = view.with_string(0, key, |string| string.part(range).into_owned());
+            assert_eq!(part.unwrap(), Some(expected));
+        }
+    }
+}

@@ -207,3 +207,43 @@ fn samples_are_of_all_keys_alike() {
     assert!(distinct.len() > 9000, "{}", distinct.len());
     view.sample(0, Among::Volatile, 5, &mut random, |_| panic!("none"));
 }
+
+#[test]
+fn walks_skip_exactly_the_slots_without_keys() {
+    /// Checks that only the slots of these keys are marked in a database, and that walks find the keys.
+    fn has(f: &mut Fixture, db: u8, keys: &[&str]) {
+        let totals = f.keyspace.totals(db);
+        let marked =
+            std::iter::successors(totals.next_marked(0), |slot| totals.next_marked(slot + 1));
+        let slots = keys.iter().map(|key| usize::from(key_slot(key.as_bytes())));
+        assert_eq!(marked.collect::<HashSet<_>>(), slots.collect());
+        let (view, mut scanned, mut listed) = (f.free(), 0, 0);
+        assert_eq!(view.scan(db, 0, 10, &mut |_, _| scanned += 1), 0);
+        view.for_each(db, &mut |_| listed += 1);
+        assert_eq!([scanned, listed], [keys.len(); 2]);
+    }
+    let mut f = Fixture::new();
+    ["a", "{a}2", "b", "c"]
+        .iter()
+        .for_each(|key| set(&mut f, key));
+    f.one(b"a", |view| view.remove(0, b"a")).unwrap();
+    f.one(b"b", |view| view.remove(0, b"b")).unwrap();
+    has(&mut f, 0, &["{a}2", "c"]);
+
+    // Removed and created again in one transaction; and a removal that is undone.
+    f.one(b"c", |view| {
+        view.remove(0, b"c").unwrap();
+        view.set_string(0, b"c", b"v", StringForm::Auto, Ttl::Clear)
+    })
+    .unwrap();
+    f.all().remove(0, b"{a}2").unwrap();
+    has(&mut f, 0, &["{a}2", "c"]);
+
+    f.run(|view| view.swap_db(0, 1)).unwrap();
+    has(&mut f, 0, &[]);
+    has(&mut f, 1, &["{a}2", "c"]);
+    f.run(|view| view.flush_slot(1, key_slot(b"c"))).unwrap();
+    has(&mut f, 1, &["{a}2"]);
+    f.run(|view| view.flush_db(1)).unwrap();
+    has(&mut f, 1, &[]);
+}

@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use proptest::prelude::*;
 
 use super::super::{
-    AddRule, Added, Encoding, LexBound, LexRange, RemovedMembers, ScoreRange, StoreError, Ttl, View,
+    AddRule, Added, Encoding, LexBound, LexRange, RemovedMembers, SOUGHT_MAX, ScoreRange,
+    StoreError, Ttl, View,
 };
 use super::Fixture;
 
@@ -400,4 +401,37 @@ fn a_large_sorted_set_is_compact() {
         "{} bytes a member",
         bytes / u64::from(MEMBERS)
     );
+}
+
+#[test]
+fn members_are_found_together_and_read_in_order_at_any_size() {
+    for len in [20, 300, 2500] {
+        let mut f = Fixture::new();
+        let members: Vec<_> = (0..len)
+            .map(|i| (format!("m{i}").into_bytes(), f64::from(i)))
+            .collect();
+        let members = borrowed(&members);
+        f.one(b"z", |view| view.set_zset(0, b"z", &members, Ttl::Clear))
+            .unwrap();
+        let view = f.all();
+        let zset = view.zset(0, b"z").unwrap().unwrap();
+        for some in members.chunks(SOUGHT_MAX - 1) {
+            let names = some.iter().map(|(name, _)| *name).chain([&b"missing"[..]]);
+            let sought: Vec<_> = names.map(|name| (name, view.member_hash(name))).collect();
+            let expected = std::array::from_fn(|i| some.get(i).map(|(_, score)| *score));
+            assert_eq!(zset.scores(&sought), expected);
+        }
+        for start in (0..members.len()).step_by(members.len() / 20) {
+            let end = members.len().min(start + 131);
+            let (ranks, expected) = (
+                start as u64..end as u64,
+                members[start..end].iter().copied(),
+            );
+            assert!(zset.range(ranks.clone(), false).eq(expected.clone()));
+            let mut backwards = zset.range(ranks, true);
+            assert_eq!(backwards.next(), Some(members[end - 1]));
+            assert_eq!(backwards.len(), end - start - 1);
+            assert!(backwards.eq(expected.rev().skip(1)));
+        }
+    }
 }

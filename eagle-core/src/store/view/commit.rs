@@ -6,8 +6,10 @@ use super::View;
 use crate::pmem::RingRecord;
 use crate::store::blocks::WriterState;
 use crate::store::change::notes::{Lapsed, RareNotes, Readied};
+use crate::store::dash::Words;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::locks::Locks;
+use crate::store::root;
 use crate::sync::WriteGuard;
 
 impl<'a> View<'a> {
@@ -90,9 +92,22 @@ impl<'a> View<'a> {
             self.keyspace
                 .totals(delta.db)
                 .change(delta.slot, delta.keys, delta.expires);
+            if delta.keys < 0 {
+                self.unmark_if_empty(delta.db, delta.slot);
+            }
         }
         if let Some(rare) = self.notes.rare() {
             self.settle_rare_books(rare);
+        }
+    }
+
+    /// Lets walks skip a slot that has lost its last key.
+    fn unmark_if_empty(&self, db: u8, slot: u16) {
+        let reader = self.reader();
+        let array = self.keyspace.array(&reader, db);
+        let is_empty = array.is_none_or(|array| reader.load(root::slot_at(array, slot)) == 0);
+        if is_empty && self.locks.are_exclusive() && self.locks.covers(slot) {
+            self.keyspace.totals(db).mark_empty(slot);
         }
     }
 

@@ -50,6 +50,11 @@ impl Distribution {
         counts[bucket_of(nanos.clamp(1, NANOS_MAX))].add(1);
     }
 
+    /// Whether any call was counted.
+    pub(super) fn is_used(&self) -> bool {
+        self.0.get().is_some()
+    }
+
     #[cold]
     fn make(&self) -> &[Counter] {
         self.0
@@ -61,6 +66,8 @@ impl Distribution {
 #[derive(Clone, Default, Debug)]
 pub struct Latencies {
     counts: Vec<u64>,
+    /// The sum of each [`PARTS`] counts in a row.
+    row_totals: [u64; BUCKETS / PARTS],
     total: u64,
 }
 
@@ -72,11 +79,16 @@ impl Latencies {
         };
         let before = before.and_then(|before| before.0.get());
         self.counts.resize(BUCKETS, 0);
-        for (index, (sum, count)) in self.counts.iter_mut().zip(counts).enumerate() {
-            let count = count.since(before.map(|before| &before[index]));
-            *sum += count;
-            self.total += count;
+        let sums = self.counts.iter_mut().zip(counts);
+        match before {
+            None => sums.for_each(|(sum, count)| *sum += count.value()),
+            Some(before) => sums
+                .zip(before)
+                .for_each(|((sum, count), before)| *sum += count.since(Some(before))),
         }
+        let rows = self.counts.as_chunks::<PARTS>().0;
+        self.row_totals = std::array::from_fn(|row| rows[row].iter().sum());
+        self.total = self.row_totals.iter().sum();
     }
 
     /// The number of calls.
@@ -88,12 +100,18 @@ impl Latencies {
     pub fn percentile(&self, percentile: f64) -> u64 {
         let share = percentile.min(100.0) / 100.0;
         let wanted = ((share * self.total as f64 + 0.5) as u64).max(1);
-        let mut seen = 0;
-        let reached = self.counts.iter().position(|count| {
+        let (mut seen, mut first) = (0, 0);
+        for total in self.row_totals {
+            if seen + total >= wanted {
+                break;
+            }
+            (seen, first) = (seen + total, first + PARTS);
+        }
+        let reached = self.counts.iter().skip(first).position(|count| {
             seen += count;
             seen >= wanted
         });
-        reached.map_or(0, longest)
+        reached.map_or(0, |index| longest(first + index))
     }
 
     /// For LATENCY HISTOGRAM: each power-of-two limit at which the cumulative count rises, as (microseconds, calls so

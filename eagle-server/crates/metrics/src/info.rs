@@ -14,7 +14,11 @@ pub struct Report {
 impl Report {
     /// Starts a section. Sections are separated by an empty line.
     pub fn section(&mut self, title: &str) {
-        if !self.text.is_empty() {
+        /// Enough for the default sections.
+        const USUAL_BYTES: usize = 6 << 10;
+        if self.text.is_empty() {
+            self.text.reserve(USUAL_BYTES);
+        } else {
             self.text.extend_from_slice(b"\r\n");
         }
         self.line(format_args!("# {title}"));
@@ -22,7 +26,21 @@ impl Report {
 
     /// Adds a `name:value` line. The value must not contain line breaks.
     pub fn field(&mut self, name: &str, value: impl Display) {
-        self.line(format_args!("{name}:{value}"));
+        self.text.extend_from_slice(name.as_bytes());
+        self.text.push(b':');
+        self.line(format_args!("{value}"));
+    }
+
+    /// Adds several fields whose values are integers. This is much faster than formatting them.
+    pub fn integers<V: itoa::Integer>(&mut self, fields: &[(&str, V)]) {
+        let mut digits = itoa::Buffer::new();
+        for (name, value) in fields {
+            self.text.extend_from_slice(name.as_bytes());
+            self.text.push(b':');
+            self.text
+                .extend_from_slice(digits.format(*value).as_bytes());
+            self.text.extend_from_slice(b"\r\n");
+        }
     }
 
     /// Adds several fields of one type.
@@ -56,13 +74,14 @@ impl Report {
 
     /// Adds a `latency_percentiles_usec_` line.
     pub fn percentiles(&mut self, name: &str, latencies: &Latencies, percentiles: &[f64]) {
-        let mut values = String::new();
-        for percentile in percentiles {
-            let comma = if values.is_empty() { "" } else { "," };
-            let us = latencies.percentile(*percentile) as f64 / 1000.0;
-            values += &format!("{comma}p{percentile}={us:.3}");
+        let _ = write!(self.text, "latency_percentiles_usec_{name}:");
+        for (index, percentile) in percentiles.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
+            let nanos = latencies.percentile(*percentile);
+            let (us, rest) = (nanos / 1000, nanos % 1000);
+            let _ = write!(self.text, "{comma}p{percentile}={us}.{rest:03}");
         }
-        self.line(format_args!("latency_percentiles_usec_{name}:{values}"));
+        self.text.extend_from_slice(b"\r\n");
     }
 
     /// The reply. It is not always valid text, because of the error codes.
@@ -71,7 +90,8 @@ impl Report {
     }
 
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        let _ = write!(self.text, "{line}\r\n");
+        let _ = self.text.write_fmt(line);
+        self.text.extend_from_slice(b"\r\n");
     }
 }
 
@@ -86,6 +106,7 @@ mod tests {
         let mut report = Report::default();
         report.section("Server");
         report.field("a", 1);
+        report.integers(&[("b", -20), ("c", 0)]);
         report.section("Commandstats");
         let totals = CommandTotals {
             calls: 3,
@@ -99,7 +120,7 @@ mod tests {
         report.error(b"A:B#\r\n\xff", 1);
         assert_eq!(
             report.into_text().as_bstr(),
-            b"# Server\r\na:1\r\n\r\n# Commandstats\r\n\
+            b"# Server\r\na:1\r\nb:-20\r\nc:0\r\n\r\n# Commandstats\r\n\
              cmdstat_get:calls=3,usec=10,usec_per_call=3.33,rejected_calls=1,failed_calls=2\r\n\
              errorstat_ERR:count=4\r\nerrorstat_A_B___\xff:count=1\r\n"
                 .as_bstr()

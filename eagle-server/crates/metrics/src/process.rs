@@ -1,9 +1,14 @@
 //! Memory and CPU time of this process, from the kernel.
 //!
-//! Everything is read from `/proc`. Values that cannot be read are shown as zero: an incomplete report is better than
-//! none.
+//! INFO asks for these at each call, so no file is opened where a system call or an open file tells the same. Values
+//! that cannot be read are shown as zero: an incomplete report is better than none.
 
 use super::cgroup::{self, number_behind};
+use eagle_core::process::usage;
+use parking_lot::Mutex;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// CPU time used so far.
@@ -18,19 +23,53 @@ pub struct CpuTimes {
 
 /// CPU time of all threads.
 pub fn cpu_times() -> CpuTimes {
-    times_in("/proc/self/stat")
+    let (user, system) = usage::own_times();
+    let (children_user, children_system) = usage::children_times();
+    CpuTimes {
+        user,
+        system,
+        children_user,
+        children_system,
+    }
 }
 
 /// CPU time of the process's first thread.
 pub fn main_thread_times() -> CpuTimes {
-    times_in(&format!("/proc/self/task/{}/stat", std::process::id()))
+    /// Only `/proc` divides another thread's time into user and system time, in ticks of this length.
+    const TICK: Duration = Duration::from_millis(10);
+    /// The thread's run time when its file was last read, and the times in the file.
+    static LAST: Mutex<Option<(Duration, CpuTimes)>> = Mutex::new(None);
+    let (mut last, run_time) = (LAST.lock(), usage::main_thread_time());
+    match (*last, run_time) {
+        (Some((then, times)), Some(now)) if now < then + TICK => times,
+        _ => {
+            let times = times_in(&format!("/proc/self/task/{}/stat", std::process::id()));
+            *last = run_time.zip(times);
+            times.unwrap_or_default()
+        }
+    }
 }
 
 /// Resident memory of this process in bytes, including mapped files.
 pub fn resident_bytes() -> u64 {
-    let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = text.split(' ').nth(1).and_then(|word| word.parse().ok());
-    pages.unwrap_or(0) * rustix::param::page_size() as u64
+    resident_pages().unwrap_or(0) * rustix::param::page_size() as u64
+}
+
+fn resident_pages() -> Option<u64> {
+    /// The kernel makes the text anew for each read from its start.
+    static FILE: OnceLock<File> = OnceLock::new();
+    if FILE.get().is_none() {
+        // If another thread was faster, its file will do.
+        let _ = FILE.set(File::open("/proc/self/statm").ok()?);
+    }
+    let mut text = [0; 64];
+    let len = FILE.get()?.read_at(&mut text, 0).ok()?;
+    str::from_utf8(&text[..len])
+        .ok()?
+        .split(' ')
+        .nth(1)?
+        .parse()
+        .ok()
 }
 
 /// Memory of this machine in bytes.
@@ -46,9 +85,9 @@ pub fn available_bytes() -> Option<u64> {
     Some(cgroup::available_bytes().map_or(machine, |left| left.min(machine)))
 }
 
-fn times_in(path: &str) -> CpuTimes {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
-    parse_times(&text, rustix::param::clock_ticks_per_second()).unwrap_or_default()
+fn times_in(path: &str) -> Option<CpuTimes> {
+    let text = std::fs::read_to_string(path).ok()?;
+    parse_times(&text, rustix::param::clock_ticks_per_second())
 }
 
 /// Parses a line of `/proc/*/stat`. The process's name, in parentheses, may contain anything.
@@ -85,6 +124,15 @@ mod tests {
         assert_eq!(times.children_system, Duration::from_millis(10));
         assert_eq!(parse_times("7 (a) S 1", 100), None);
         assert_eq!(parse_times("", 100), None);
+    }
+
+    #[test]
+    fn resident_memory_follows_a_change_at_once() {
+        const BYTES: u64 = 64 << 20;
+        let before = resident_bytes();
+        let block = std::hint::black_box(vec![1u8; BYTES as usize]);
+        assert!(resident_bytes() > before + BYTES / 2);
+        drop(block);
     }
 
     #[test]

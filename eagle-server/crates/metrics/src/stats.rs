@@ -203,6 +203,22 @@ impl Stats {
             .sum()
     }
 
+    /// The table indexes of the commands of which anything was counted since the start, ascending.
+    pub fn used_commands(&self) -> Vec<usize> {
+        let is_used = |counters: &CommandCounters| {
+            let counts =
+                counters.calls.value() | counters.rejected.value() | counters.failed.value();
+            counts > 0 || counters.latencies.is_used()
+        };
+        let workers = self.workers.read();
+        let by_any = |id: &usize| {
+            workers
+                .iter()
+                .any(|worker| is_used(&worker.now.commands[*id]))
+        };
+        (0..self.commands).filter(by_any).collect()
+    }
+
     /// The counters of the command with table index `id`.
     pub fn command(&self, id: usize) -> CommandTotals {
         let mut totals = CommandTotals::default();
@@ -267,6 +283,7 @@ mod tests {
         b.commands[1].record(1000);
         a.keyspace_hits.add(3);
         b.keyspace_hits.add(4);
+        assert_eq!(stats.used_commands(), [1]);
         assert_eq!(stats.command(1).calls, 2);
         assert_eq!(stats.command(1).nanos, 6000);
         assert_eq!(stats.sum(|worker| &worker.keyspace_hits), 7);

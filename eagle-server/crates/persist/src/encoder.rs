@@ -2,7 +2,7 @@
 
 use super::aof::requests;
 use eagle_core::store::{Encoding, KeyInfo, StoreError, ValueType, View};
-use eagle_rdb::keyspace::write_value_for;
+use eagle_rdb::keyspace::{write_text, write_value_for};
 use eagle_rdb::piece_writer::{self, Wrote};
 use eagle_rdb::pieces::{Budget, LOCKED};
 use eagle_rdb::writer::{self, RdbWriter, Use};
@@ -70,9 +70,13 @@ impl Encoder {
             requests::write_key(buffer, view, db, entry)?;
             return Ok(Some([&[], buffer]));
         }
-        let lack = write_value_for(buffer, view, db, entry, self.format, self.compression)?;
-        if self.is_left_out(lack) {
-            return Ok(None);
+        if let Some(text) = view.text_of(entry) {
+            write_text(buffer, text, self.compression);
+        } else {
+            let lack = write_value_for(buffer, view, db, entry, self.format, self.compression)?;
+            if self.is_left_out(lack) {
+                return Ok(None);
+            }
         }
         let (kind, end) = (buffer[0], buffer.len());
         writer::write_key_head(

@@ -39,12 +39,14 @@ const MEMORY_BYTES_MAX: usize = 12 << 20;
 /// At most this many unfinished values may keep their last pieces outside the spool.
 const TAILS_MAX: usize = 4;
 
-/// The capacity that [`BUFFER`] keeps between two keys.
+/// The capacity that [`BUFFER`] and [`RECORDS`] keep between two uses.
 const BUFFER_BYTES_MAX: usize = 512 << 10;
 
 thread_local! {
     /// The buffer for a key that this thread encodes in one piece.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    /// The records of the small keys of one bucket, which join the backlog together.
+    static RECORDS: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
 /// The receiver of one snapshot's keys.
@@ -159,6 +161,35 @@ impl Sink {
             }
             Ok(())
         })
+    }
+
+    /// Encodes keys that are not large, and adds them to the backlog in one step.
+    fn take_small(
+        &self,
+        view: &View<'_>,
+        db: u8,
+        entries: &[KeyInfo<'_>],
+    ) -> Result<(), StoreError> {
+        let (mut buffer, mut records) = (BUFFER.take(), RECORDS.take());
+        for entry in entries {
+            buffer.clear();
+            let last_use = self.last_use(entry);
+            if let Some([head, body]) =
+                self.encoder.whole(&mut buffer, view, db, entry, last_use)?
+            {
+                records.extend_from_slice(head);
+                records.extend_from_slice(body);
+            }
+        }
+        if !records.is_empty() {
+            self.add(db, |backlog| backlog.tail.extend_from_slice(&records));
+        }
+        BUFFER.set(buffer);
+        if records.capacity() <= BUFFER_BYTES_MAX {
+            records.clear();
+            RECORDS.set(records);
+        }
+        Ok(())
     }
 
     fn take_pieces(
@@ -276,6 +307,16 @@ impl SnapshotSink for Sink {
 
     fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
         self.take(view, db, entry, false);
+    }
+
+    fn keys(&self, view: &View<'_>, db: u8, entries: &[KeyInfo<'_>]) {
+        if !self.form.parts.data || entries.iter().any(KeyInfo::may_be_large) {
+            return entries.iter().for_each(|entry| self.key(view, db, entry));
+        }
+        if let Err(error) = self.take_small(view, db, entries) {
+            self.finished.lock().error.get_or_insert(error);
+        }
+        self.progress.keys.fetch_add(entries.len() as u64, Relaxed);
     }
 
     fn piece(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {

@@ -17,7 +17,7 @@ use super::module_type::ModuleType;
 use super::string::Compression;
 use super::value::{self, FieldValue, HashForm, Value};
 use super::zset::Scored;
-use super::{Format, Lack, VERSION_ACTIVE, module_value, timed_hash};
+use super::{Format, Lack, VERSION_ACTIVE, lzf, module_value, timed_hash};
 
 /// Appends the type byte and value of `entry`, a key of `db` whose slot is locked. Nothing is left out, and the
 /// type byte is the oldest one that allows this.
@@ -114,6 +114,17 @@ pub fn write_value_for(
         }
     }
     Ok(lack.or_else(|| format.lack_of(out[start])))
+}
+
+/// Appends the type byte and value of a string for a snapshot. Every format has strings. Unlike a DUMP payload, the
+/// bytes need not be those of Redis, so a string in which a sample finds no repeats is not compressed.
+pub fn write_text(out: &mut Vec<u8>, text: Text<'_>, mut compression: Compression) {
+    let mut digits = Buffer::new();
+    let bytes = text.as_bytes(&mut digits);
+    if compression == Compression::Lzf && !lzf::may_shrink(bytes) {
+        compression = Compression::Off;
+    }
+    value::write_string(out, bytes, compression);
 }
 
 /// Reserves memory for `count` elements, estimated from the first ones. Growing by doubling might copy a long buffer

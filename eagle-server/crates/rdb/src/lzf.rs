@@ -109,13 +109,50 @@ pub fn compress(out: &mut Vec<u8>, mut input: impl Plain, bytes_max: usize) -> O
 /// output, so the results for the pieces of a string can be concatenated into a compressed form of the whole string.
 pub(super) fn compress_piece(out: &mut Vec<u8>, input: &[u8]) {
     let start = out.len();
-    if compress(out, input, input.len()).is_none() {
+    if !may_shrink(input) || compress(out, input, input.len()).is_none() {
         out.truncate(start);
         for literals in input.chunks(LITERALS_MAX) {
             out.push(literals.len() as u8 - 1);
             out.extend_from_slice(literals);
         }
     }
+}
+
+/// Whether `input` is worth compressing, judged by a sample: whether any four bytes come again within reach.
+///
+/// The longer nothing is found, the more bytes are skipped, as in LZ4. So compressed or encrypted data cost a small part
+/// of a compression, and other data a few steps.
+pub(super) fn may_shrink(input: &[u8]) -> bool {
+    const PLACES_BITS: u32 = 10;
+    /// The step grows by one after so many samples, and begins again at one after [`STEP_MAX`].
+    const SAMPLES_PER_STEP: usize = 32;
+    const STEP_MAX: usize = 32;
+    /// For shorter input the sample would take as long as the compression.
+    const SAMPLED_BYTES_MIN: usize = 128;
+    if input.len() < SAMPLED_BYTES_MIN {
+        return true;
+    }
+    let four = |at: usize| {
+        input
+            .get(at..)?
+            .first_chunk()
+            .copied()
+            .map(u32::from_le_bytes)
+    };
+    // The low bits of the last position of each hash.
+    let mut places = [0u16; 1 << PLACES_BITS];
+    let (mut position, mut samples) = (1, 0);
+    while let Some(here) = four(position) {
+        let place = &mut places[(here.wrapping_mul(0x9e37_79b1) >> (32 - PLACES_BITS)) as usize];
+        let distance = usize::from((position as u16).wrapping_sub(*place));
+        *place = position as u16;
+        if four(position - distance) == Some(here) && (1..=DISTANCE_MAX).contains(&distance) {
+            return true;
+        }
+        position += 1 + samples / SAMPLES_PER_STEP % STEP_MAX;
+        samples += 1;
+    }
+    false
 }
 
 fn compress_with(
@@ -135,27 +172,27 @@ fn compress_with(
     let mut position = 0;
     while input_len - position >= MATCH_BYTES_MIN {
         let (bytes, start) = input.around(position);
+        // Before this position, the slice has all that a step looks at.
+        let end = match start + bytes.len() {
+            end if end == input_len => end - (MATCH_BYTES_MIN - 1),
+            end => end - AHEAD + 1,
+        };
+        let found = recent.find(bytes, start, position..end);
+        let literals_end = found.map_or(end, |(at, _)| at);
+        out.push_literals(&bytes[position - start..literals_end - start])?;
+        position = literals_end;
+        let Some((_, earlier)) = found else {
+            continue;
+        };
         let here = &bytes[position - start..];
-        let found = recent.exchange(here, position).map(|earlier| {
-            let left = input_len - position;
-            let len = match_len(&bytes[earlier - start..], here, left);
-            (position - earlier, len)
-        });
-        match found.filter(|&(_, len)| len >= MATCH_BYTES_MIN) {
-            None => {
-                out.push_literal(here[0])?;
-                position += 1;
-            }
-            Some((distance, len)) => {
-                out.push_match(distance, len)?;
-                position += len;
-                if input_len - position < MATCH_BYTES_MIN {
-                    break;
-                }
-                for inside in len - 2..len {
-                    recent.exchange(&here[inside..], position - len + inside);
-                }
-            }
+        let len = match_len(&bytes[earlier - start..], here, input_len - position);
+        out.push_match(position - earlier, len)?;
+        position += len;
+        if input_len - position < MATCH_BYTES_MIN {
+            break;
+        }
+        for inside in len - 2..len {
+            recent.exchange(&here[inside..], position - len + inside);
         }
     }
     let (bytes, start) = input.around(position);
@@ -240,17 +277,34 @@ impl Recent {
         Some(())
     }
 
+    /// Records one of `positions` after the other, until a match begins at one. Returns that position, and the earlier
+    /// one. `bytes` is the input from `start` on.
+    fn find(
+        &mut self,
+        bytes: &[u8],
+        start: usize,
+        positions: Range<usize>,
+    ) -> Option<(usize, usize)> {
+        let threes = bytes[positions.start - start..].array_windows::<MATCH_BYTES_MIN>();
+        positions.zip(threes).find_map(|(position, three)| {
+            let earlier = self.exchange(three, position)?;
+            bytes[earlier - start..]
+                .starts_with(three)
+                .then_some((position, earlier))
+        })
+    }
+
     /// Records `position` under the hash of the first three bytes of `here`, the input at that position. Returns the
     /// previous position with the same hash, if a match can refer to it.
+    #[inline]
     fn exchange(&mut self, here: &[u8], position: usize) -> Option<usize> {
         let &[a, b, c] = here.first_chunk()?;
         let three = u32::from_be_bytes([0, a, b, c]);
         let hash = (three >> 8).wrapping_sub(three.wrapping_mul(5)) as usize % HASHES;
         let noted = self.base + position as u32;
-        let earlier = std::mem::replace(&mut self.positions[hash], noted).checked_sub(self.base);
-        earlier
-            .map(|earlier| earlier as usize)
-            .filter(|&earlier| earlier > 0 && position - earlier <= DISTANCE_MAX)
+        let distance = (noted - std::mem::replace(&mut self.positions[hash], noted)) as usize;
+        // One comparison, which is mostly false: it excludes earlier inputs and position 0 too.
+        (distance < position.min(DISTANCE_MAX + 1)).then(|| position - distance)
     }
 }
 
@@ -264,8 +318,11 @@ fn match_len(earlier: &[u8], here: &[u8], left: usize) -> usize {
     } else {
         sparing.max(MATCH_BYTES_MIN)
     };
-    let pairs = earlier.iter().zip(here);
-    pairs.take(len_max).take_while(|(a, b)| a == b).count()
+    let here = &here[..len_max.min(here.len())];
+    let words = earlier.as_chunks::<8>().0.iter().zip(here.as_chunks().0);
+    let whole = 8 * words.take_while(|(a, b)| a == b).count();
+    let pairs = earlier[whole..].iter().zip(&here[whole..]);
+    whole + pairs.take_while(|(a, b)| a == b).count()
 }
 
 /// The output of compression.
@@ -286,24 +343,29 @@ impl Output<'_> {
         self.bytes.len() - self.start
     }
 
-    fn push_literal(&mut self, byte: u8) -> Option<()> {
-        // The first literal of a run also needs room for the control byte.
-        let is_reckoned_in = self.literals == 0;
-        if self.len() + usize::from(is_reckoned_in) >= self.bytes_max {
+    fn push_literals(&mut self, bytes: &[u8]) -> Option<()> {
+        // Each run that begins needs a control byte.
+        let runs = |literals: usize| literals.div_ceil(LITERALS_MAX);
+        let controls = runs(self.literals + bytes.len()) - runs(self.literals);
+        if self.len() + controls + bytes.len() > self.bytes_max {
             return None;
         }
-        self.append(byte);
+        self.append(bytes);
         Some(())
     }
 
-    fn append(&mut self, byte: u8) {
-        if self.literals == 0 {
-            self.bytes.push(0);
-        }
-        self.bytes.push(byte);
-        self.literals += 1;
-        if self.literals == LITERALS_MAX {
-            self.end_run();
+    fn append(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            if self.literals == 0 {
+                self.bytes.push(0);
+            }
+            let (run, rest) = bytes.split_at(bytes.len().min(LITERALS_MAX - self.literals));
+            self.bytes.extend_from_slice(run);
+            self.literals += run.len();
+            if self.literals == LITERALS_MAX {
+                self.end_run();
+            }
+            bytes = rest;
         }
     }
 
@@ -339,7 +401,7 @@ impl Output<'_> {
         if self.len() + usize::from(is_reckoned_in) + 3 > self.bytes_max {
             return None;
         }
-        rest.iter().for_each(|&byte| self.append(byte));
+        self.append(rest);
         self.end_run();
         Some(())
     }
@@ -473,6 +535,28 @@ mod tests {
         assert_eq!(decompress(&packed, 100_000).unwrap(), long);
         let distinct: Vec<u8> = (0..=255).collect();
         assert_eq!(compressed(&distinct, distinct.len() - 4), None);
+    }
+
+    #[test]
+    fn a_sample_tells_noise_from_data_that_repeat() {
+        let mut state = 1u64;
+        let mut byte = || {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            (state >> 56) as u8
+        };
+        let noise: Vec<u8> = (0..200_000).map(|_| byte()).collect();
+        for len in [128, 1000, 70_000, 200_000] {
+            assert!(!may_shrink(&noise[..len]), "{len}");
+            let padded = [&noise[..len], &vec![0; len / 8][..]].concat();
+            assert!(may_shrink(&padded), "{len} and zeros");
+        }
+        for period in [100, 333, 1000, 5000] {
+            assert!(may_shrink(&noise[..period].repeat(4)), "period {period}");
+        }
+        let numbers: String = (0..100).map(|n| format!("id={},", n * 7919)).collect();
+        assert!(may_shrink(numbers.as_bytes()));
     }
 
     proptest! {

@@ -139,11 +139,11 @@ fn write_packed(out: &mut Vec<u8>, plain: impl lzf::Plain) -> bool {
         return false;
     }
     let packed = start + HEAD_BYTES_MAX..out.len();
-    let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
-    write_packed_head(&mut head, packed.len() as u64, len as u64);
-    let end = start + head.len() + packed.len();
-    out[start..][..head.len()].copy_from_slice(&head);
-    out.copy_within(packed, start + head.len());
+    write_packed_head(out, packed.len() as u64, len as u64);
+    let head_len = out.len() - packed.end;
+    let end = start + head_len + packed.len();
+    out.copy_within(packed.end.., start);
+    out.copy_within(packed, start + head_len);
     out.truncate(end);
     true
 }

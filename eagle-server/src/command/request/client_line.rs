@@ -3,7 +3,6 @@
 use super::table::table;
 use crate::session::{CachingFlags, ClientInfo};
 use eagle_base::config::Manners;
-use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The letters of the field `flags`.
@@ -62,32 +61,25 @@ pub(in crate::command) fn describe_without(
     manners: &Manners,
     text: &mut String,
 ) {
-    let _ = write!(
-        text,
-        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={}",
-        client.id,
-        client.addr,
-        client.laddr,
-        client.fd,
-        client.name(),
-        now_ms.saturating_sub(client.connected_at_ms) / 1000,
-        now_ms.saturating_sub(client.last_active_ms()) / 1000,
-        flags(client),
-    );
+    number(text, "id=", client.id);
+    word(text, " addr=", &client.addr);
+    word(text, " laddr=", &client.laddr);
+    number(text, " fd=", client.fd);
+    word(text, " name=", &client.name());
+    let seconds_since = |then_ms: u64| now_ms.saturating_sub(then_ms) / 1000;
+    number(text, " age=", seconds_since(client.connected_at_ms));
+    number(text, " idle=", seconds_since(client.last_active_ms()));
+    word(text, " flags=", &flags(client));
     if manners.client_line_has_totals {
-        let _ = write!(text, " capa={}", capabilities(client));
+        word(text, " capa=", capabilities(client));
     }
-    let _ = write!(
-        text,
-        " db={} sub={} psub={} ssub={} multi={}",
-        client.db(),
-        client.subscriptions.channels(),
-        client.subscriptions.patterns(),
-        client.subscriptions.shard_channels(),
-        client.multi(),
-    );
+    number(text, " db=", client.db());
+    number(text, " sub=", client.subscriptions.channels());
+    number(text, " psub=", client.subscriptions.patterns());
+    number(text, " ssub=", client.subscriptions.shard_channels());
+    number(text, " multi=", client.multi());
     if manners.client_line_has_watch_and_library {
-        let _ = write!(text, " watch={}", client.watching());
+        number(text, " watch=", client.watching());
     }
     write_buffers(running_bytes, client, text);
     let command = client
@@ -97,13 +89,14 @@ pub(in crate::command) fn describe_without(
         true => client.caching.redirect() as i64,
         false => -1,
     };
-    let user = client.user_name();
-    let user = String::from_utf8_lossy(&user);
-    let _ = write!(
+    word(text, " cmd=", command);
+    word(
         text,
-        " cmd={command} user={user} redir={redir} resp={}",
-        client.resp()
+        " user=",
+        &String::from_utf8_lossy(&client.user_name()),
     );
+    number(text, " redir=", redir);
+    number(text, " resp=", client.resp());
     write_later_fields(client, manners, text);
     text.push('\n');
 }
@@ -119,34 +112,43 @@ fn write_buffers(running_bytes: usize, client: &ClientInfo, text: &mut String) {
     let listed = client.counted_bytes();
     let blocks = listed.div_ceil(BLOCK_BYTES);
     let output = client.waiting_bytes().saturating_sub(listed);
+    number(text, " qbuf=", query);
+    number(text, " qbuf-free=", room);
     // `argv-mem` is 0 because arguments are not copied out of the read buffer.
-    let _ = write!(
-        text,
-        " qbuf={query} qbuf-free={room} argv-mem=0 multi-mem={} rbs=1024 rbp=0 obl={output} oll={blocks} omem={listed} \
-         tot-mem={} events={}",
-        client.multi_bytes(),
-        client.memory_bytes(),
-        if output > 0 { "rw" } else { "r" },
-    );
+    number(text, " argv-mem=0 multi-mem=", client.multi_bytes());
+    number(text, " rbs=1024 rbp=0 obl=", output);
+    number(text, " oll=", blocks);
+    number(text, " omem=", listed);
+    number(text, " tot-mem=", client.memory_bytes());
+    word(text, " events=", if output > 0 { "rw" } else { "r" });
 }
 
 fn write_later_fields(client: &ClientInfo, manners: &Manners, text: &mut String) {
     // Clients for 7.0 never set these, so they do not see them.
     let (library, version) = client.library();
     if manners.client_line_has_watch_and_library || !library.is_empty() || !version.is_empty() {
-        let _ = write!(text, " lib-name={library} lib-ver={version}");
+        word(text, " lib-name=", &library);
+        word(text, " lib-ver=", &version);
     }
     if manners.client_line_has_thread {
         // As in a Redis without I/O threads: the thread that runs a request has read it.
         text.push_str(" io-thread=0");
     }
     if manners.client_line_has_totals {
-        let _ = write!(
-            text,
-            " tot-net-in={} tot-net-out={} tot-cmds={}",
-            client.bytes_in.value(),
-            client.bytes_out.value(),
-            client.commands.value(),
-        );
+        number(text, " tot-net-in=", client.bytes_in.value());
+        number(text, " tot-net-out=", client.bytes_out.value());
+        number(text, " tot-cmds=", client.commands.value());
     }
+}
+
+/// Appends a label and a value. With `write!`, a list of many clients takes twice as long.
+#[inline(always)]
+fn word(text: &mut String, label: &str, value: &str) {
+    text.push_str(label);
+    text.push_str(value);
+}
+
+#[inline(always)]
+fn number(text: &mut String, label: &str, value: impl itoa::Integer) {
+    word(text, label, itoa::Buffer::new().format(value));
 }

@@ -83,17 +83,27 @@ impl<'a> HashForm<'a> {
     }
 
     /// The fields of a packed hash.
-    fn packed_fields(&self) -> Vec<HashField<'a>> {
+    pub(super) fn packed_fields(&self) -> Vec<HashField<'a>> {
+        // The length is bounded because it may be damaged.
+        let room = |len: usize| Vec::with_capacity(len.min(1 << 10));
+        let mut fields;
         match self {
-            HashForm::Packed(packed) => packed.iter().map(untimed).collect(),
-            HashForm::PackedTimed(packed) => packed.iter().collect(),
-            HashForm::Table(_) | HashForm::Timed(_) => Vec::new(),
+            HashForm::Packed(packed) => {
+                fields = room(packed.len());
+                fields.extend(packed.iter().map(untimed));
+            }
+            HashForm::PackedTimed(packed) => {
+                fields = room(packed.len());
+                fields.extend(packed.iter());
+            }
+            HashForm::Table(_) | HashForm::Timed(_) => fields = Vec::new(),
         }
+        fields
     }
 }
 
 /// A field that does not expire.
-fn untimed<'p>((name, value): Pair<'p>) -> HashField<'p> {
+pub(super) fn untimed<'p>((name, value): Pair<'p>) -> HashField<'p> {
     HashField {
         name,
         value,

@@ -8,6 +8,7 @@ use crate::store::dash::WordsMut;
 use crate::store::entry::{Encoding, HashField, Ttl, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::member_table::{MemberTable, Removal};
+use crate::text::same::is_same;
 
 /// Which fields get the new expiry (HEXPIRE NX, XX, GT, LT).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,16 +96,8 @@ impl Change<'_, '_> {
         };
         let reader = self.writer.reader();
         match HashForm::read(&reader, &here.blob)? {
-            HashForm::Packed(packed) => {
-                let fields = packed.iter().map(|(name, value)| HashField {
-                    name,
-                    value,
-                    ttl_at: None,
-                });
-                self.expire_packed(place, fields.collect(), names, expiry)
-            }
-            HashForm::PackedTimed(packed) => {
-                self.expire_packed(place, packed.iter().collect(), names, expiry)
+            form @ (HashForm::Packed(_) | HashForm::PackedTimed(_)) => {
+                self.expire_packed(place, form.packed_fields(), names, expiry)
             }
             HashForm::Table(table) => self.expire_table(place, table, names, expiry),
             HashForm::Timed(table) => self.expire_timed(place, table, names, expiry),
@@ -119,14 +112,19 @@ impl Change<'_, '_> {
         expiry: NewExpiry,
     ) -> Result<Vec<FieldChange>, StoreError> {
         let mut changes = Vec::with_capacity(names.len());
+        // Clients mostly name fields in the order in which they set them, so each search begins at the last hit.
+        let mut from = 0;
         for name in names {
-            let here = fields.iter().position(|field| field.name == *name);
+            let here = (from..fields.len())
+                .chain(0..from)
+                .find(|i| is_same(fields[*i].name, name));
             let change = here.map_or(FieldChange::Absent, |i| expiry.judge(&fields[i]));
             match (change, here) {
                 (FieldChange::Done, Some(i)) => fields[i].ttl_at = expiry.ttl_at,
                 (FieldChange::Deleted, Some(i)) => drop(fields.remove(i)),
                 _ => {}
             }
+            from = here.unwrap_or(from);
             changes.push(change);
         }
         let changed =

@@ -19,6 +19,7 @@ impl Change<'_, '_> {
     ) -> Result<usize, StoreError> {
         let (reader, now_ms) = (self.writer.reader(), self.now_ms);
         match HashForm::read(&reader, &here.blob)? {
+            form if form.due(&reader).is_none_or(|due| now_ms <= due) => Ok(0),
             HashForm::PackedTimed(packed) => self.lapse_packed(
                 place,
                 packed.iter().partition(|field: &HashField<'_>| {

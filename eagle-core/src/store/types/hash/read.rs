@@ -1,6 +1,6 @@
 //! Reading a hash.
 
-use super::edit::HashForm;
+use super::edit::{HashForm, untimed};
 use super::timed_table;
 use crate::store::blocks::Reader;
 use crate::store::dash::layout::Record;
@@ -9,6 +9,7 @@ use crate::store::encoding::packed_timed::PackedTimedIter;
 use crate::store::entry::{Encoding, HashField};
 use crate::store::member_table::pair;
 use crate::store::view::key_ref::{self, KeyRef};
+use crate::text::same::is_same;
 
 /// A hash as a view sees it. Expired fields read as absent, except where noted.
 ///
@@ -94,13 +95,27 @@ impl<'v, 'a> HashRef<'v, 'a> {
     /// The value of `field`. If it has expired, the view notes that
     /// ([`View::take_met`](crate::store::View::take_met)).
     pub fn get(&self, field: &[u8]) -> Option<&'a [u8]> {
-        match self.find(field)? {
+        self.live_value(field, self.find(field)?)
+    }
+
+    #[inline]
+    fn live_value(&self, field: &[u8], found: (&'a [u8], Option<u64>)) -> Option<&'a [u8]> {
+        match found {
             (value, None) => Some(value),
             (value, Some(at)) if self.at.view.now_ms() <= at => Some(value),
             _ => {
                 self.at.view.note_met_field(self.at.db, self.at.key, field);
                 None
             }
+        }
+    }
+
+    /// Prepares to look up several fields.
+    pub fn finder(&self) -> FieldFinder<'v, 'a> {
+        let is_packed = matches!(self.form, HashForm::Packed(_) | HashForm::PackedTimed(_));
+        FieldFinder {
+            hash: *self,
+            rest: is_packed.then(|| self.fields()),
         }
     }
 
@@ -111,7 +126,10 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// When `field` expires (Unix milliseconds); `Some(None)` if it does not, `None` if there is no such field.
     pub fn ttl_at(&self, field: &[u8]) -> Option<Option<u64>> {
-        let (_, ttl_at) = self.find(field)?;
+        self.live_ttl(self.find(field)?.1)
+    }
+
+    fn live_ttl(&self, ttl_at: Option<u64>) -> Option<Option<u64>> {
         ttl_at
             .is_none_or(|at| self.at.view.now_ms() <= at)
             .then_some(ttl_at)
@@ -227,6 +245,42 @@ impl<'v, 'a> HashRef<'v, 'a> {
     }
 }
 
+/// Looks up fields of one hash, one after the other.
+///
+/// Clients mostly name fields in the order in which they set them. So in a packed hash each search begins behind the last
+/// hit, and all of them together mostly read the hash once.
+pub struct FieldFinder<'v, 'a> {
+    hash: HashRef<'v, 'a>,
+    /// The fields behind the last hit, if the hash is packed.
+    rest: Option<FieldIter<'a>>,
+}
+
+impl<'a> FieldFinder<'_, 'a> {
+    /// Like [`HashRef::get`].
+    pub fn get(&mut self, field: &[u8]) -> Option<&'a [u8]> {
+        let found = self.find(field)?;
+        self.hash.live_value(field, found)
+    }
+
+    /// Like [`HashRef::ttl_at`].
+    pub fn ttl_at(&mut self, field: &[u8]) -> Option<Option<u64>> {
+        let (_, ttl_at) = self.find(field)?;
+        self.hash.live_ttl(ttl_at)
+    }
+
+    fn find(&mut self, name: &[u8]) -> Option<(&'a [u8], Option<u64>)> {
+        let Some(rest) = &mut self.rest else {
+            return self.hash.find(name);
+        };
+        let behind = rest.left;
+        let field = rest.seek(name, 0).or_else(|| {
+            *rest = self.hash.fields();
+            rest.seek(name, behind)
+        })?;
+        Some((field.value, field.ttl_at))
+    }
+}
+
 /// Iterator over the fields and values of a hash.
 pub struct HashIter<'a>(Inner<'a>);
 
@@ -280,17 +334,31 @@ enum Fields<'a> {
     },
 }
 
+impl<'a> FieldIter<'a> {
+    /// Goes over the fields of a packed hash until one has this name, or only `left` are left.
+    fn seek(&mut self, name: &[u8], left: usize) -> Option<HashField<'a>> {
+        let (count, mut passed) = (self.left.saturating_sub(left), 0);
+        let is_it = |field: &HashField<'a>| {
+            passed += 1;
+            is_same(field.name, name)
+        };
+        let found = match &mut self.fields {
+            Fields::Packed(pairs) => pairs.take(count).map(untimed).find(is_it),
+            Fields::PackedTimed(fields) => fields.take(count).find(is_it),
+            Fields::Table { .. } => None,
+        };
+        self.left -= passed;
+        found
+    }
+}
+
 impl<'a> Iterator for FieldIter<'a> {
     type Item = HashField<'a>;
 
     fn next(&mut self) -> Option<HashField<'a>> {
         self.left = self.left.saturating_sub(1);
         match &mut self.fields {
-            Fields::Packed(pairs) => pairs.next().map(|(name, value)| HashField {
-                name,
-                value,
-                ttl_at: None,
-            }),
+            Fields::Packed(pairs) => pairs.next().map(untimed),
             Fields::PackedTimed(fields) => fields.next(),
             Fields::Table { reader, records } => records
                 .next()

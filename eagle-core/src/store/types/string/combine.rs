@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::large::{CHUNK_BYTES, Large, chunks};
+use crate::bits::bitmap;
 use crate::store::change::{Change, Place};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
@@ -28,7 +29,7 @@ impl Change<'_, '_> {
             content.clear();
             make(range.clone(), &mut content);
             content.resize((range.end - range.start) as usize, 0);
-            directory.push(match content.iter().any(|byte| *byte != 0) {
+            directory.push(match bitmap::first_other(&content, 0).is_some() {
                 true => {
                     let chunk = self.writer.alloc(content.len().next_multiple_of(8))?;
                     self.writer.fill(chunk, &content);

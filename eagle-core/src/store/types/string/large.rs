@@ -144,6 +144,24 @@ impl Large {
         }
     }
 
+    /// The bytes of a range that the string reaches, if they lie in one piece. The caller has locked the slot.
+    pub(in crate::store) fn slice<'a>(
+        self,
+        reader: &Reader<'a>,
+        range: &Range<u64>,
+    ) -> Option<&'a [u8]> {
+        let (start, len) = (range.start % CHUNK_BYTES, range.end - range.start);
+        if start + len > CHUNK_BYTES {
+            return None;
+        }
+        let at = match self.chunk(reader, range.start / CHUNK_BYTES) {
+            0 => return Some(&ZEROS[..len as usize]),
+            chunk => chunk + start,
+        };
+        let is_settled = reader.pending.within(at..at + len).is_none();
+        is_settled.then(|| reader.bytes(at, len as usize))
+    }
+
     /// Copies out a range that the string reaches. The caller has locked the slot.
     pub(in crate::store) fn copy_out(self, reader: &Reader<'_>, range: Range<u64>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity((range.end - range.start) as usize);

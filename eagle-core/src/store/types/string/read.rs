@@ -1,5 +1,6 @@
 //! Reading a string, or parts of it.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use super::StringShape;
@@ -54,6 +55,24 @@ impl<'a> StringRead<'_, 'a> {
                 visit(Piece::Bytes(&bytes[start..end]));
             }
             StringShape::Large(large) => large.pieces(self.reader, range, visit),
+        }
+    }
+
+    /// The bytes of a range, as far as the string reaches. They are copied only if they do not lie in one piece.
+    pub fn part(&self, range: Range<u64>) -> Cow<'_, [u8]> {
+        let len = self.len();
+        let range = range.start.min(len)..range.end.min(len);
+        let places = range.start as usize..range.end as usize;
+        match self.shape {
+            _ if range.is_empty() => Cow::Borrowed(&[]),
+            StringShape::Text(Text::Bytes(bytes)) => Cow::Borrowed(&bytes[places]),
+            StringShape::Text(text) => text.as_bytes(&mut itoa::Buffer::new())[places]
+                .to_vec()
+                .into(),
+            StringShape::Large(large) => match large.slice(self.reader, &range) {
+                Some(bytes) => Cow::Borrowed(bytes),
+                None => large.copy_out(self.reader, range).into(),
+            },
         }
     }
 

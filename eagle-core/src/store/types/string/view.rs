@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::StringShape;
 use super::large::LARGE_STRING_BYTES_MIN;
 use super::read::{StringRead, WINDOW_BYTES};
-use crate::store::blocks::entry_of;
-use crate::store::entry::{Encoding, StringForm, StringValue, Text, Ttl};
+use crate::store::blocks::{Blob, entry_of};
+use crate::store::entry::{Encoding, KeyInfo, StringForm, StringValue, Text, Ttl};
 use crate::store::error::StoreError;
 use crate::store::locks::Locks;
 use crate::store::view::{SlotHeld, View};
@@ -21,6 +21,23 @@ pub struct StringWindow {
     pub len: u64,
     /// Whether the string exists and is `raw` already.
     pub is_raw: bool,
+}
+
+/// A string from which another one is made. It is valid until the view changes something. The default is empty.
+#[derive(Clone, Copy, Debug)]
+pub struct StringSource<'a> {
+    shape: StringShape<'a>,
+    /// Its length.
+    pub bytes: u64,
+}
+
+impl Default for StringSource<'_> {
+    fn default() -> Self {
+        StringSource {
+            shape: StringShape::EMPTY,
+            bytes: 0,
+        }
+    }
 }
 
 /// Appends a range of the new string, which is made from the given ones.
@@ -140,6 +157,16 @@ impl<'a> View<'a> {
         Ok(shape.map(|shape| read(&StringRead { reader, shape })))
     }
 
+    /// The string of an entry that this view has found with its slot locked, and has not changed since. Returns `None`
+    /// for another type, and for a string in chunks.
+    pub fn text_of(&self, entry: &KeyInfo<'_>) -> Option<Text<'a>> {
+        let reader = self.reader();
+        match StringShape::read(&reader, &Blob::read(&reader, entry.blob_at)) {
+            Ok(StringShape::Text(text)) if self.locks.any() => Some(text),
+            _ => None,
+        }
+    }
+
     /// Length of the string at `key`.
     pub fn string_len(&self, db: u8, key: &[u8]) -> Result<Option<u64>, StoreError> {
         let slot = self.slot_of(key);
@@ -226,19 +253,41 @@ impl<'a> View<'a> {
         ttl: Ttl,
         make: MakePart<'_, 'a>,
     ) -> Result<(), StoreError> {
+        let source = |source: &&[u8]| Ok(self.string_source(db, source)?.unwrap_or_default());
+        let sources: Result<Vec<_>, StoreError> = sources.iter().map(source).collect();
+        self.make_string_of(db, key, &sources?, len, ttl, make)
+    }
+
+    /// The string at `key`, as a source for [`View::make_string_of`].
+    pub fn string_source(
+        &self,
+        db: u8,
+        key: &[u8],
+    ) -> Result<Option<StringSource<'a>>, StoreError> {
         assert!(self.may_write(), "sources are read with their slots locked");
-        let shape = |source: &&[u8]| {
-            let shape = self.held_shape(db, source)?;
-            Ok(shape.unwrap_or(StringShape::EMPTY))
-        };
-        let shapes: Vec<StringShape<'a>> = sources
-            .iter()
-            .map(shape)
-            .collect::<Result<_, StoreError>>()?;
+        let reader = &self.reader();
+        Ok(self.held_shape(db, key)?.map(|shape| StringSource {
+            shape,
+            bytes: StringRead { reader, shape }.len(),
+        }))
+    }
+
+    /// Like [`View::make_string`], for sources that have been looked up.
+    pub fn make_string_of(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        sources: &[StringSource<'a>],
+        len: u64,
+        ttl: Ttl,
+        make: MakePart<'_, 'a>,
+    ) -> Result<(), StoreError> {
         self.change(|change| {
             let place = change.place(db, key);
             let reader = &change.writer.reader();
-            let reads = shapes.iter().map(|&shape| StringRead { reader, shape });
+            let reads = sources
+                .iter()
+                .map(|&StringSource { shape, .. }| StringRead { reader, shape });
             let strings: Vec<StringRead<'_, 'a>> = reads.collect();
             let mut make = |range, bytes: &mut Vec<u8>| make(&strings, range, bytes);
             if len < LARGE_STRING_BYTES_MIN {

@@ -6,6 +6,7 @@ pub(in crate::store) mod edit;
 pub(super) mod entry;
 #[cfg(test)]
 pub(super) mod laws;
+mod ordered;
 pub(in crate::store) mod range;
 pub(in crate::store) mod read;
 pub(in crate::store) mod sorted;

@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use super::add::{AddRule, Added};
 use super::edit::{RemovedMembers, ZsetForm};
+use super::ordered::Ordered;
 use super::range::{LexRange, ScoreRange};
-use super::sorted::{Member, Ranks};
+use super::sorted::Member;
 use crate::store::blocks::Reader;
-use crate::store::btree::Cursor;
 use crate::store::change::Contents;
-use crate::store::dash::hash::POSITION_BITS;
+use crate::store::dash::hash::{Hash, POSITION_BITS};
 use crate::store::dash::walk;
 use crate::store::encoding::PackedIf;
 use crate::store::encoding::packed_zset::Scored;
@@ -33,7 +33,20 @@ pub struct ZsetRef<'v, 'a> {
     stamp: Option<ReadStamp>,
 }
 
+/// The most members that [`ZsetRef::scores`] looks up together.
+pub const SOUGHT_MAX: usize = 16;
+
+/// The hash of a member's name, which is the same in all sorted sets of a keyspace.
+#[derive(Clone, Copy, Debug)]
+pub struct MemberHash(pub(super) Hash);
+
 impl<'a> View<'a> {
+    /// Hashes a member for [`ZsetRef::scores`].
+    #[inline]
+    pub fn member_hash(&self, member: &[u8]) -> MemberHash {
+        MemberHash(self.keyspace().hasher().hash(member))
+    }
+
     /// The sorted set at `key`.
     pub fn zset<'v>(
         &'v self,
@@ -203,6 +216,15 @@ impl<'a> ZsetRef<'_, 'a> {
         self.read(None, |reader, form| form.score(reader, member))
     }
 
+    /// The scores of at most [`SOUGHT_MAX`] members, in their order. In a large set their cache misses overlap.
+    pub fn scores(&self, members: &[(&[u8], MemberHash)]) -> [Option<f64>; SOUGHT_MAX] {
+        assert!(members.len() <= SOUGHT_MAX, "more members than scores");
+        self.read([None; SOUGHT_MAX], |reader, form| match form {
+            ZsetForm::Packed(packed) => std::array::from_fn(|i| packed.find(members.get(i)?.0)),
+            ZsetForm::Sorted(sorted) => sorted.scores(reader, members),
+        })
+    }
+
     /// The rank of `member`.
     pub fn rank(&self, member: &[u8]) -> Option<u64> {
         let (reader, form) = self.locked();
@@ -292,12 +314,7 @@ impl<'a> ZsetRef<'_, 'a> {
             ZsetForm::Sorted(sorted) => {
                 let from = if reverse { end } else { start };
                 let cursor = sorted.tree().seek_weight(&reader, from).0;
-                ZsetIter(Inner::Sorted {
-                    reader,
-                    cursor,
-                    reverse,
-                    left,
-                })
+                ZsetIter(Inner::Sorted(Ordered::new(reader, cursor, reverse, left)))
             }
         }
     }
@@ -381,45 +398,30 @@ fn packed_lex(names: &[&[u8]], range: &LexRange<'_>, from_end: bool) -> (u64, u6
 /// Iterator over members of a sorted set and their scores.
 pub struct ZsetIter<'a>(Inner<'a>);
 
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it lives on the stack, and a box would cost an allocation"
+)]
 enum Inner<'a> {
     Packed(std::vec::IntoIter<Scored<'a>>),
-    Sorted {
-        reader: Reader<'a>,
-        cursor: Cursor<Ranks>,
-        reverse: bool,
-        left: u64,
-    },
+    Sorted(Ordered<'a>),
 }
 
 impl<'a> Iterator for ZsetIter<'a> {
     type Item = (&'a [u8], f64);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Inner::Packed(members) => members.next(),
-            Inner::Sorted {
-                reader,
-                cursor,
-                reverse,
-                left,
-            } => {
-                *left = left.checked_sub(1)?;
-                let entry = match *reverse {
-                    true => {
-                        cursor.prev(reader);
-                        cursor.entry(reader)?
-                    }
-                    false => cursor.take(reader)?,
-                };
-                Some(Member::read(reader, entry.b).scored(reader))
-            }
+            Inner::Sorted(members) => members.next(),
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         let left = match &self.0 {
             Inner::Packed(members) => members.len(),
-            Inner::Sorted { left, .. } => *left as usize,
+            Inner::Sorted(members) => members.left() as usize,
         };
         (left, Some(left))
     }

@@ -1,5 +1,6 @@
 //! The large form of a sorted set: a table of its members, and a tree of their order. [`edit`](super::edit) has the layout.
 
+use super::read::{MemberHash, SOUGHT_MAX};
 use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
 use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::hash::Hash;
@@ -111,6 +112,26 @@ impl Sorted {
         let read = |record| Blob::of_key(reader, record, member);
         let (found, blob) = table::find_by(reader, self.root(reader), hash, read)?;
         Some((found, Member(blob)))
+    }
+
+    /// The scores of members; see [`ZsetRef::scores`](super::read::ZsetRef::scores).
+    pub(super) fn scores(
+        self,
+        reader: &Reader<'_>,
+        members: &[(&[u8], MemberHash)],
+    ) -> [Option<f64>; SOUGHT_MAX] {
+        /// A smaller set is mostly in the cache, and prefetching would only cost time.
+        const PREFETCHED_LEN_MIN: u64 = 2048;
+        let root = self.root(reader);
+        if members.len() > 1 && self.len(reader) >= PREFETCHED_LEN_MIN {
+            table::prefetch(reader, root, members.iter().map(|(_, hash)| hash.0));
+        }
+        let mut scores = [None; SOUGHT_MAX];
+        for (score, (name, hash)) in scores.iter_mut().zip(members) {
+            let read = |record| Some(Member(Blob::of_key(reader, record, name)?).score(reader));
+            *score = table::find_by(reader, root, hash.0, read).map(|(_, score)| score);
+        }
+        scores
     }
 
     /// The place of a member with this score in the order, whether it is there or not.

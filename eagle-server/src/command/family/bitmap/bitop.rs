@@ -5,8 +5,10 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
 use eagle_base::config::special::EventClasses;
-use eagle_core::bits::bitmap::{Operation, combine};
-use eagle_core::store::Ttl;
+use eagle_core::bits::bitmap::{Operation, append_combined};
+use eagle_core::store::{StringRead, Ttl};
+use smallvec::SmallVec;
+use std::ops::Range;
 
 /// BITOP operation destkey key [key ...] -- combines the strings at the keys and stores the result. Returns its
 /// length.
@@ -60,34 +62,25 @@ fn bitop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         ]));
     }
     let db = cx.db();
-    let mut len = 0;
+    let mut sources = Vec::with_capacity(keys.len());
     for key in keys {
-        let found = cx.noted(cx.view.string_len(db, key))?;
-        len = len.max(found.unwrap_or(0));
+        let found = cx.noted(cx.view.string_source(db, key))?;
+        sources.push(found.unwrap_or_default());
     }
+    let len = sources.iter().map(|source| source.bytes).max().unwrap_or(0);
     if len == 0 {
         if cx.view.remove(db, target)? {
             cx.notify(EventClasses::GENERIC, "del", target);
         }
     } else {
-        let mut parts: Vec<Vec<u8>> = vec![Vec::new(); keys.len()];
-        cx.view.make_string(
-            db,
-            target,
-            keys,
-            len,
-            Ttl::Clear,
-            &mut |strings, range, out| {
-                for (part, string) in parts.iter_mut().zip(strings) {
-                    part.clear();
-                    string.pieces(range.clone(), &mut |piece| {
-                        piece.for_each(|bytes| part.extend_from_slice(bytes));
-                    });
-                }
-                let slices: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
-                out.extend_from_slice(&combine(operation, &slices));
-            },
-        )?;
+        let make = &mut |strings: &[StringRead<'_, '_>], range: Range<u64>, out: &mut Vec<u8>| {
+            let parts = strings.iter().map(|string| string.part(range.clone()));
+            let parts: SmallVec<[_; 16]> = parts.collect();
+            let slices: SmallVec<[&[u8]; 16]> = parts.iter().map(|part| &part[..]).collect();
+            append_combined(out, operation, &slices);
+        };
+        cx.view
+            .make_string_of(db, target, &sources, len, Ttl::Clear, make)?;
         cx.notify(EventClasses::STRING, "set", target);
     }
     if (compares_first || operation == Operation::One) && cx.effects.are_wanted() {

@@ -6,6 +6,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
 use eagle_core::bits::bitmap;
 use eagle_core::store::{Piece, StringRead};
+use std::cell::Cell;
 use std::ops::RangeInclusive;
 
 const UNIT_HISTORY: &[(&str, &str)] = &[("7.0.0", "Added the `BYTE|BIT` option.")];
@@ -97,11 +98,11 @@ fn each_part(
     bits: &RangeInclusive<u64>,
     mut visit: impl FnMut(Option<&[u8]>, u64, RangeInclusive<u64>) -> bool,
 ) {
-    let (first, last) = (bits.start() >> 3, bits.end() >> 3);
+    let (mut first, last) = (bits.start() >> 3, bits.end() >> 3);
     let mut at = 8 * first;
-    let mut goes_on = true;
-    string.pieces(first..last + 1, &mut |piece| {
-        if !goes_on {
+    let goes_on = Cell::new(true);
+    let mut visit_piece = |piece: Piece<'_>| {
+        if !goes_on.get() {
             return;
         }
         let (bytes, len) = match piece {
@@ -110,9 +111,16 @@ fn each_part(
         };
         let end = at + 8 * len as u64;
         let part = *bits.start().max(&at) - at..=(*bits.end()).min(end - 1) - at;
-        goes_on = visit(bytes, at, part);
+        goes_on.set(visit(bytes, at, part));
         at = end;
-    });
+    };
+    // A walk over pieces cannot be ended. So the string is read in stretches, each twice as long as the one before.
+    let mut stretch = 16 << 10;
+    while first <= last && goes_on.get() {
+        let end = (first + stretch).min(last + 1);
+        string.pieces(first..end, &mut visit_piece);
+        (first, stretch) = (end, 2 * stretch);
+    }
 }
 
 /// BITPOS key bit [start [end [BYTE | BIT]]] -- the position of the first bit that is 0 or 1, or -1.

@@ -11,6 +11,7 @@ use crate::session::{ClientFilter, ClientInfo, ClientKind};
 use eagle_core::text::integer::parse_i64;
 use hashbrown::HashSet;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The names of the filters, and whether each has a form with `NOT-`.
 const KEYWORDS: [(&str, bool); 15] = [
@@ -183,9 +184,29 @@ impl Filter {
         Filter(BTreeMap::from([(keyword, Condition::Like(like))]))
     }
 
-    pub(super) fn matches(&self, client: &ClientInfo) -> bool {
-        let mut conditions = self.0.iter();
-        conditions.all(|(keyword, condition)| condition.holds_for(client) != keyword.is_negated)
+    /// The clients that pass, in the order of their ids. Some may have disconnected unnoticed.
+    pub(super) fn select(&self, cx: &Context<'_>) -> Vec<Arc<ClientInfo>> {
+        let conditions = self.0.iter();
+        let conditions: Vec<(bool, &Condition)> = conditions
+            .map(|(keyword, condition)| (keyword.is_negated, condition))
+            .collect();
+        let passes = |client: &ClientInfo| {
+            let mut conditions = conditions.iter();
+            conditions.all(|(is_negated, condition)| condition.holds_for(client) != *is_negated)
+        };
+        let clients = &cx.node.clients;
+        let ids = conditions.iter().find_map(|condition| match condition {
+            (false, Condition::Ids(ids)) => Some(ids),
+            _ => None,
+        });
+        let Some(ids) = ids else {
+            return clients.all_if(passes);
+        };
+        let mut ids: Vec<u64> = ids.iter().copied().collect();
+        ids.sort_unstable();
+        let mut named = clients.find_all(&ids);
+        named.retain(|client| passes(client));
+        named
     }
 
     fn read(

@@ -4,12 +4,15 @@ use super::filter::{Filter, is_later_keyword, parse_kind};
 use super::{admin, own};
 use crate::command::request::args::Args;
 use crate::command::request::client_line::describe_without;
-use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Scope};
-use crate::session::ClientInfo;
+use crate::command::request::spec::{Command, Docs, Traits};
+use crate::session::{ClientInfo, without_gone};
 use eagle_core::text::integer;
 use std::sync::Arc;
+
+/// Enough for the line of most clients.
+const LINE_BYTES_USUAL: usize = 384;
 
 pub(super) const INFO: Command = {
     let mut row = own(
@@ -24,7 +27,7 @@ pub(super) const INFO: Command = {
 };
 
 fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let mut text = String::new();
+    let mut text = String::with_capacity(LINE_BYTES_USUAL);
     describe(cx, &args, &cx.session.info, &mut text);
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
@@ -55,8 +58,9 @@ pub(super) const LIST: Command = {
 };
 
 fn list(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let mut text = String::new();
-    for client in listed(cx, args)? {
+    let clients = without_gone(listed(cx, args)?, cx.session.info.id);
+    let mut text = String::with_capacity(LINE_BYTES_USUAL * clients.len());
+    for client in clients {
         describe(cx, &args, &client, &mut text);
         // Only here is a client marked as one of TLS: there are libraries that parse CLIENT INFO and ACL LOG, and refuse
         // a field that they do not know.
@@ -68,11 +72,11 @@ fn list(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// The clients that the arguments of CLIENT LIST select.
+/// The clients that the arguments of CLIENT LIST select. Some may have disconnected unnoticed.
 fn listed(cx: &Context<'_>, mut args: Args<'_>) -> Result<Vec<Arc<ClientInfo>>, CommandError> {
-    let mut present = cx.node.clients.present(cx.session.info.id);
+    let clients = &cx.node.clients;
     let Some((_, before_last)) = args.rest().split_last() else {
-        return Ok(present);
+        return Ok(clients.all());
     };
     if before_last.is_empty() {
         return Err(errors::SYNTAX);
@@ -81,34 +85,22 @@ fn listed(cx: &Context<'_>, mut args: Args<'_>) -> Result<Vec<Arc<ClientInfo>>, 
     if cx.config.manners().client_ids_add_up
         || before_last.iter().any(|word| is_later_keyword(word))
     {
-        let filter = Filter::of_list(cx, args)?;
-        present.retain(|client| filter.matches(client));
+        Ok(Filter::of_list(cx, args)?.select(cx))
     } else if args.len() == 2 && args.accept("TYPE") {
         let kind = parse_kind(args.word()?)?;
-        present.retain(|client| client.kind() == kind);
+        Ok(clients.all_if(|client| client.kind() == kind))
     } else if args.accept("ID") {
-        return by_ids(&present, args.rest());
+        let ids: Result<Vec<u64>, _> = args.rest().iter().copied().map(parse_any_id).collect();
+        Ok(clients.find_all(&ids?))
     } else {
-        return Err(errors::SYNTAX);
+        Err(errors::SYNTAX)
     }
-    Ok(present)
 }
 
-/// Those of `present`, which are in the order of their ids, that `ids` name; in the order of `ids`.
-fn by_ids(
-    present: &[Arc<ClientInfo>],
-    ids: &[&[u8]],
-) -> Result<Vec<Arc<ClientInfo>>, CommandError> {
-    let mut named = Vec::new();
-    for word in ids {
-        let id = integer::parse_i64(word).ok_or(CommandError::new("ERR Invalid client ID"))?;
-        // No client has the number 0, which stands for those below it, too.
-        let id = u64::try_from(id).unwrap_or(0);
-        if let Ok(at) = present.binary_search_by_key(&id, |client| client.id) {
-            named.push(present[at].clone());
-        }
-    }
-    Ok(named)
+fn parse_any_id(word: &[u8]) -> Result<u64, CommandError> {
+    let id = integer::parse_i64(word).ok_or(CommandError::new("ERR Invalid client ID"))?;
+    // No client has the number 0, which stands for those below it, too.
+    Ok(u64::try_from(id).unwrap_or(0))
 }
 
 pub(super) const KILL: Command = {
@@ -126,27 +118,32 @@ pub(super) const KILL: Command = {
             ("5.0.0", "Replaced `slave` `TYPE` with `replica`. `slave` still supported for backward compatibility."),
             ("6.2.0", "`LADDR` option."),
         ]);
-    // With all slots locked, so that nothing a killed client has sent is run behind the reply.
-    admin("kill", -3, kill, docs).scope(Scope::All)
+    admin("kill", -3, kill, docs).is(Traits::LOCKS_ALL_IF_QUEUED)
 };
 
 fn kill(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    if let [address] = args.rest() {
-        return match kill_matching(cx, &Filter::of_address(address)) {
-            0 => Err(CommandError::new("ERR No such client")),
-            _ => cx.reply_ok(),
-        };
+    let (filter, is_old_form) = match args.rest() {
+        [address] => (Filter::of_address(address), true),
+        _ => (Filter::of_kill(cx, args)?, false),
+    };
+    let matching = filter.select(cx);
+    // Another client is ended with all slots locked, so that nothing it has sent is run behind the reply. That holds
+    // for one that has disconnected too: its last write may still be running.
+    let own = cx.session.info.id;
+    if !cx.view.may_write() && matching.iter().any(|client| client.id != own) {
+        cx.again = Some(Again::WithAll);
+        return Ok(Flow::Done);
     }
-    let filter = Filter::of_kill(cx, args)?;
-    let killed = kill_matching(cx, &filter);
-    cx.reply_integer(killed as i64)
+    match (end_all(cx, without_gone(matching, own)), is_old_form) {
+        (0, true) => Err(CommandError::new("ERR No such client")),
+        (_, true) => cx.reply_ok(),
+        (killed, false) => cx.reply_integer(killed as i64),
+    }
 }
 
-/// Ends the matching clients; the one that asks gets its reply first.
-fn kill_matching(cx: &mut Context<'_>, filter: &Filter) -> usize {
+/// Ends these clients; the one that asks gets its reply first.
+fn end_all(cx: &mut Context<'_>, matching: Vec<Arc<ClientInfo>>) -> usize {
     let (node, mut killed) = (cx.node, 0);
-    let mut matching = node.clients.present(cx.session.info.id);
-    matching.retain(|client| filter.matches(client));
     for client in matching {
         if client.id == cx.session.info.id {
             cx.session.closing = true;

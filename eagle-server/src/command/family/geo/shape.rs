@@ -88,6 +88,10 @@ impl Shape {
         let centre = self.centre;
         match self.outline {
             Outline::Circle { radius } => {
+                // No point is nearer than its parallel, and that takes no sine. The margin is far above any rounding.
+                if latitude_distance(point.latitude, centre.latitude) > 1.001 * radius + 0.001 {
+                    return None;
+                }
                 Some(distance(centre, point)).filter(|distance| *distance <= radius)
             }
             Outline::Box { width, height } => {

@@ -13,6 +13,7 @@ use crate::command::request::spec::{
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{FieldChange, FieldRule};
 use itoa::Buffer;
+use std::borrow::Cow;
 
 const COMPLEXITY: &str = "O(N) where N is the number of specified fields";
 
@@ -103,22 +104,26 @@ fn expire(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
         _ => (FieldRule::Any, None),
     };
     // LT alone would also take the fields without an expiry.
-    let hash = cx
-        .view
-        .hash(db, key)?
-        .filter(|_| condition.xx && condition.lt);
-    let is_refused = |field: &&[u8]| hash.is_some_and(|hash| hash.ttl_at(field) == Some(None));
-    let refused: Vec<bool> = fields.iter().map(is_refused).collect();
-    let asked: Vec<&[u8]> = fields
-        .iter()
-        .copied()
-        .filter(|field| !is_refused(field))
-        .collect();
+    let (mut asked, mut refused) = (Cow::Borrowed(fields), Vec::new());
+    if condition.xx
+        && condition.lt
+        && let Some(hash) = cx.view.hash(db, key)?
+    {
+        refused.extend(fields.iter().map(|field| hash.ttl_at(field) == Some(None)));
+        let allowed = fields
+            .iter()
+            .zip(&refused)
+            .filter(|(_, is_refused)| !**is_refused);
+        asked = allowed.map(|(field, _)| *field).collect();
+    }
     let changes = cx.view.hash_expire(db, key, &asked, Some(at_ms), rule)?;
     cx.out.array(fields.len());
     let mut answers = changes.iter();
-    for is_refused in refused {
-        let change = if is_refused { None } else { answers.next() };
+    for index in 0..fields.len() {
+        let change = match refused.get(index) {
+            Some(true) => None,
+            _ => answers.next(),
+        };
         cx.out.integer(match change {
             Some(FieldChange::Absent) => -2,
             None | Some(FieldChange::Refused | FieldChange::NoTtl) => 0,
@@ -143,24 +148,26 @@ pub(super) fn note_changes(
         let pairs = pairs.filter(move |(_, other)| **other == change);
         pairs.map(|(field, _)| *field).collect::<Vec<_>>()
     };
-    let (changed, deleted) = (of(FieldChange::Done), of(FieldChange::Deleted));
-    if !deleted.is_empty() {
-        note_past(cx, key, &deleted);
-    } else if !changed.is_empty() {
+    if changes.contains(&FieldChange::Deleted) {
+        return note_past(cx, key, &of(FieldChange::Deleted));
+    }
+    if !changes.contains(&FieldChange::Done) {
+        return;
+    }
+    if cx.effects.are_wanted() {
+        let changed = of(FieldChange::Done);
         let (mut at, mut count) = (Buffer::new(), Buffer::new());
-        let (mut words, event): (Vec<&[u8]>, _) = match at_ms {
-            Some(at_ms) => (
-                vec![b"HPEXPIREAT", key, at.format(at_ms).as_bytes()],
-                "hexpire",
-            ),
-            None => (vec![b"HPERSIST", key], "hpersist"),
+        let mut words: Vec<&[u8]> = match at_ms {
+            Some(at_ms) => vec![b"HPEXPIREAT", key, at.format(at_ms).as_bytes()],
+            None => vec![b"HPERSIST", key],
         };
         words.extend(condition.map(str::as_bytes));
         words.extend([b"FIELDS", count.format(changed.len()).as_bytes()]);
         words.extend(changed.iter());
         cx.effects.instead(cx.session.db, &words);
-        cx.notify(EventClasses::HASH, event, key);
     }
+    let event = at_ms.map_or("hpersist", |_| "hexpire");
+    cx.notify(EventClasses::HASH, event, key);
 }
 
 /// HPERSIST key FIELDS numfields field [field ...] -- removes the expiry of fields.
@@ -247,9 +254,10 @@ fn reply_expiries(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outco
     let rounding_ms = cx.config.manners().field_time_rounding_ms;
     let base_ms = if unit.is_absolute() { 0 } else { cx.now_ms };
     cx.out.array(fields.len());
+    let mut finder = hash.map(|hash| hash.finder());
     for field in fields {
-        cx.out
-            .integer(match hash.and_then(|hash| hash.ttl_at(field)) {
+        cx.out.integer(
+            match finder.as_mut().and_then(|finder| finder.ttl_at(field)) {
                 None => -2,
                 Some(None) => -1,
                 Some(Some(at_ms)) => {
@@ -260,7 +268,8 @@ fn reply_expiries(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outco
                     };
                     number as i64
                 }
-            });
+            },
+        );
     }
     Ok(Flow::Done)
 }

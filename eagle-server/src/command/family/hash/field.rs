@@ -96,8 +96,10 @@ fn hmget(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let hash = cx.noted(cx.view.hash(cx.db(), key))?;
     cx.out.array(args.len());
+    let mut finder = hash.map(|hash| hash.finder());
     for field in args.rest() {
-        cx.out.bulk_or_null(hash.and_then(|hash| hash.get(field)));
+        cx.out
+            .bulk_or_null(finder.as_mut().and_then(|finder| finder.get(field)));
     }
     Ok(Flow::Done)
 }

@@ -113,11 +113,9 @@ fn live_values<'a>(
 ) -> Result<Vec<Option<&'a [u8]>>, CommandError> {
     let db = cx.db();
     remove_expired(cx, key, fields)?;
-    let hash = cx.view.hash(db, key)?;
-    let values = fields.iter();
-    Ok(values
-        .map(|field| hash.and_then(|hash| hash.get(field)))
-        .collect())
+    let mut finder = cx.view.hash(db, key)?.map(|hash| hash.finder());
+    let values = fields.iter().map(|field| finder.as_mut()?.get(field));
+    Ok(values.collect())
 }
 
 /// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds |

@@ -198,15 +198,9 @@ fn pfmerge(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if is_dense {
         merged.make_dense().map_err(corrupt)?;
     }
-    for (at, value) in registers
-        .iter()
-        .enumerate()
-        .filter(|(_, value)| **value > 0)
-    {
-        merged
-            .raise(at, *value, sparse_bytes_max(cx))
-            .map_err(corrupt)?;
-    }
+    merged
+        .raise_all(&registers, sparse_bytes_max(cx))
+        .map_err(corrupt)?;
     merged.invalidate();
     store(cx, target, &merged, is_new)?;
     cx.notify(EventClasses::STRING, "pfadd", target);

@@ -4,14 +4,14 @@ use crate::command::request::context::Context;
 use crate::command::request::table;
 use eagle_base::config::dialect::ErrorOverflow;
 use eagle_metrics::info::Report;
-use eagle_metrics::{CommandTotals, Counter, Rate, WorkerStats};
+use eagle_metrics::{Counter, Rate, WorkerStats};
 use std::sync::atomic::Ordering;
 
 pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     let node = cx.node;
     let sum = |counter: fn(&WorkerStats) -> &Counter| node.stats.sum(counter);
     let kbps = |rate| node.rates.per_second(rate) as f64 / 1024.0;
-    report.fields(&[
+    report.integers(&[
         (
             "total_connections_received",
             sum(|worker| &worker.connections_received),
@@ -46,7 +46,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     ] {
         report.field(name, format_args!("{value:.2}"));
     }
-    report.fields(&[
+    report.integers(&[
         (
             "rejected_connections",
             sum(|worker| &worker.connections_rejected),
@@ -64,7 +64,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     ]);
     report.field("expired_stale_perc", "0.00");
     let expire_cycle_ms = node.expire_cycle_us.load(Ordering::Relaxed) / 1000;
-    report.fields(&[
+    report.integers(&[
         ("expired_time_cap_reached_count", 0),
         ("expire_cycle_cpu_milliseconds", expire_cycle_ms),
         ("evicted_keys", node.stats.evicted_keys.value()),
@@ -130,20 +130,11 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     super::later::stats(report, cx);
 }
 
-/// The counters of every command and subcommand, in table order.
-pub(in crate::command::family) fn totals<'a>(
-    cx: &'a Context<'_>,
-) -> impl Iterator<Item = (&'static str, CommandTotals)> + 'a {
-    table()
-        .entries()
-        .iter()
-        .map(|entry| (entry.full_name.as_str(), cx.node.stats.command(entry.id)))
-}
-
 pub(super) fn commandstats(report: &mut Report, cx: &Context<'_>) {
-    for (name, totals) in totals(cx) {
+    for id in cx.node.stats.used_commands() {
+        let totals = cx.node.stats.command(id);
         if totals.calls + totals.rejected + totals.failed > 0 {
-            report.command(name, &totals);
+            report.command(&table().entries()[id].full_name, &totals);
         }
     }
 }
@@ -169,8 +160,8 @@ pub(super) fn latencystats(report: &mut Report, cx: &Context<'_>) {
     if !monitoring.latency_tracking {
         return;
     }
-    for entry in table().entries() {
-        let latencies = cx.node.stats.latencies(entry.id);
+    for id in cx.node.stats.used_commands() {
+        let (entry, latencies) = (&table().entries()[id], cx.node.stats.latencies(id));
         if latencies.total() > 0 {
             let percentiles = &monitoring.latency_tracking_info_percentiles;
             report.percentiles(&entry.full_name, &latencies, percentiles);

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
-    report.fields(&[
+    report.integers(&[
         ("loading", u8::from(cx.node.loading.is_shown())),
         ("async_loading", cx.node.loading.is_aside().into()),
         ("current_cow_peak", 0),
@@ -33,7 +33,7 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
     );
     let percent = loading::percent_of(done, total);
     report.field("current_fork_perc", format_args!("{:.2}", percent));
-    report.fields(&[
+    report.integers(&[
         ("current_save_keys_processed", done),
         ("current_save_keys_total", total),
         ("rdb_changes_since_last_save", cx.node.changes()),
@@ -51,7 +51,7 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
     );
     let seconds = |seconds: Option<u64>| seconds.map_or(-1, |seconds| seconds as i64);
     let loaded = &cx.node.loaded;
-    report.fields(&[
+    report.integers(&[
         ("rdb_last_bgsave_time_sec", seconds(past.took_s)),
         (
             "rdb_current_bgsave_time_sec",
@@ -79,7 +79,7 @@ fn append_log(report: &mut Report, figures: &Figures) {
     let status = |has_failed| if has_failed { "err" } else { "ok" };
     let is_on = figures.mode != Mode::Off;
     let past = &figures.past;
-    report.fields(&[
+    report.integers(&[
         ("aof_enabled", i64::from(is_on)),
         (
             "aof_rewrite_in_progress",
@@ -90,18 +90,18 @@ fn append_log(report: &mut Report, figures: &Figures) {
         ("aof_current_rewrite_time_sec", seconds(figures.rewriting_s)),
     ]);
     report.field("aof_last_bgrewrite_status", status(past.has_failed));
-    report.fields(&[
+    report.integers(&[
         ("aof_rewrites", past.rewrites),
         ("aof_rewrites_consecutive_failures", past.failures),
     ]);
     report.field("aof_last_write_status", status(figures.is_failing));
-    report.fields(&[
+    report.integers(&[
         ("aof_last_cow_size", 0),
         ("module_fork_in_progress", 0),
         ("module_fork_last_cow_size", 0),
     ]);
     if is_on {
-        report.fields(&[
+        report.integers(&[
             ("aof_current_size", figures.live_bytes),
             ("aof_base_size", figures.base_bytes),
             ("aof_pending_rewrite", figures.is_scheduled.into()),
@@ -113,7 +113,7 @@ fn append_log(report: &mut Report, figures: &Figures) {
 }
 
 fn loading(report: &mut Report, progress: &loading::Progress, now_s: u64) {
-    report.fields(&[
+    report.integers(&[
         ("loading_start_time", progress.started_at_s),
         ("loading_total_bytes", progress.total_bytes),
         ("loading_rdb_used_mem", progress.used_bytes),
@@ -153,7 +153,7 @@ fn primary(report: &mut Report, cx: &Context<'_>, link: &Link) {
     };
     let applied = cx.node.keyspace.ring_head();
     let read = link.read_offset.load(Ordering::Relaxed);
-    report.fields(&[
+    report.integers(&[
         ("master_last_io_seconds_ago", silent_s),
         ("master_sync_in_progress", (phase == LinkPhase::Sync).into()),
         ("slave_read_repl_offset", read.max(applied) as i64),
@@ -162,7 +162,7 @@ fn primary(report: &mut Report, cx: &Context<'_>, link: &Link) {
     if phase == LinkPhase::Sync {
         let total = link.snapshot_bytes.load(Ordering::Relaxed);
         let read = link.snapshot_bytes_read.load(Ordering::Relaxed);
-        report.fields(&[
+        report.integers(&[
             ("master_sync_total_bytes", total),
             ("master_sync_read_bytes", read),
             ("master_sync_left_bytes", total.saturating_sub(read)),
@@ -183,7 +183,7 @@ fn primary_to_come(report: &mut Report, primary: &TopologyNode) {
     report.field("master_host", primary.ip.as_str());
     report.field("master_port", primary.port);
     report.field("master_link_status", "down");
-    report.fields(&[
+    report.integers(&[
         ("master_last_io_seconds_ago", -1),
         ("master_sync_in_progress", 0),
         ("slave_read_repl_offset", 0),
@@ -253,7 +253,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
     // The ring may keep more than the configured backlog.
     let kept = (ring.head - ring.floor.min(ring.head)).min(size);
     let first = ring.head - kept + 1;
-    report.fields(&[
+    report.integers(&[
         ("repl_backlog_active", u64::from(is_on)),
         ("repl_backlog_size", size),
         (
@@ -351,7 +351,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let status = pool_file::loss(cx.node).map_or("ok".to_owned(), |loss| loss.to_string());
     report.field("pool_status", status.replace(['\r', '\n'], "?"));
     let stats = &cx.node.stats;
-    report.fields(&[
+    report.integers(&[
         ("pool_capacity_bytes", usage.capacity),
         ("pool_mapped_bytes", usage.mapped),
         ("pool_used_bytes", usage.used),
@@ -364,13 +364,13 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
     ]);
     let (disk, shared) = (cx.node.keyspace.disk(), &cx.node.paging.shared_bytes);
-    report.fields(&[
+    report.integers(&[
         ("pool_write_errors", disk.write_errors()),
         ("pool_read_errors", disk.read_errors().0),
         ("pool_shared_bytes", shared.load(Ordering::Relaxed)),
     ]);
     let paging = cx.node.paging.figures(&cx.node.keyspace);
-    report.fields(&[
+    report.integers(&[
         ("pool_paging", u64::from(paging.is_on)),
         ("pool_memory_max_bytes", paging.bytes_max),
         ("pool_memory_bytes", paging.resident_bytes),

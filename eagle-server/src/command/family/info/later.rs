@@ -66,7 +66,7 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>, clients: &[Arc<Clie
     let ends_by_loss = awaited
         .iter()
         .filter(|(db, key)| cx.node.blocked.is_loss_awaited(*db, key));
-    report.fields(&[
+    report.integers(&[
         ("pubsub_clients", count(|client| client.subscriptions.any())),
         ("watching_clients", count(|client| client.watching() > 0)),
         ("total_watched_keys", cx.node.watch.keys()),
@@ -107,7 +107,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     if manners.info_has_later_fields {
         let over_query_limit = node.stats.sum(|worker| &worker.query_limit_disconnections);
         let over_output_limit = node.clients.output_limit_disconnections.load(Relaxed);
-        report.fields(&[
+        report.integers(&[
             ("client_query_buffer_limit_disconnections", over_query_limit),
             (
                 "client_output_buffer_limit_disconnections",

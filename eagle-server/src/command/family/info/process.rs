@@ -2,6 +2,7 @@
 
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
+use crate::session::ClientInfo;
 use eagle_base::config::Choice;
 use eagle_base::config::topic::Supervision;
 use eagle_core::text::human_bytes::human_bytes;
@@ -9,12 +10,28 @@ use eagle_metrics::info::Report;
 use eagle_metrics::process::{self, CpuTimes};
 use eagle_script::Shared;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
+
+/// The name, release and architecture of the operating system.
+static SYSTEM: LazyLock<String> = LazyLock::new(|| {
+    let system = rustix::system::uname();
+    let words = [system.sysname(), system.release(), system.machine()];
+    words.map(|word| word.to_string_lossy()).join(" ")
+});
+
+/// The path from which the server was started. Linux marks it if the file has been replaced since.
+static EXECUTABLE: LazyLock<String> = LazyLock::new(|| {
+    let path = std::env::current_exe()
+        .unwrap_or_default()
+        .display()
+        .to_string();
+    one_line(path.strip_suffix(" (deleted)").unwrap_or(&path))
+});
 
 pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     let (node, config) = (cx.node, &cx.config);
     let uptime_s = node.started.elapsed().as_secs();
-    let machine = rustix::system::uname();
     super::later::versions(report, cx);
     report.field("eagledb_version", env!("CARGO_PKG_VERSION"));
     report.field("redis_git_sha1", "00000000");
@@ -35,15 +52,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
             "standalone"
         },
     );
-    report.field(
-        "os",
-        format_args!(
-            "{} {} {}",
-            machine.sysname().to_string_lossy(),
-            machine.release().to_string_lossy(),
-            machine.machine().to_string_lossy()
-        ),
-    );
+    report.field("os", &*SYSTEM);
     report.field("arch_bits", usize::BITS);
     report.field("monotonic_clock", "POSIX clock_gettime");
     report.field("multiplexing_api", "epoll");
@@ -67,8 +76,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     report.field("hz", config.process.hz);
     report.field("configured_hz", config.process.hz);
     report.field("lru_clock", lru_clock(cx.now_ms));
-    let executable = std::env::current_exe().unwrap_or_default();
-    report.field("executable", one_line(&executable.display().to_string()));
+    report.field("executable", &*EXECUTABLE);
     let file = node.config_file.as_deref().unwrap_or(Path::new(""));
     report.field("config_file", one_line(&file.display().to_string()));
     report.field("io_threads_active", 0);
@@ -102,7 +110,7 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
     let links = cluster.map_or(0, |cluster| {
         cluster.look(|state| state.link_reports().len())
     });
-    report.fields(&[
+    report.integers(&[
         ("connected_clients", clients.len() - replicas),
         ("cluster_connections", links),
         ("maxclients", cx.config.clients.maxclients as usize),
@@ -117,9 +125,7 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
 
 /// Bytes in the buffers of all clients.
 pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> u64 {
-    let clients = cx.node.clients.all();
-    let bytes = clients.iter().map(|client| client.memory_bytes());
-    bytes.sum::<usize>() as u64
+    cx.node.clients.sum(ClientInfo::memory_bytes) as u64
 }
 
 /// `part` in percent of `whole`; 0 if `whole` is 0.
@@ -215,7 +221,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let kept = (ring.head - ring.floor.min(ring.head)).min(ring.kept_bytes);
     let replicas = cx.node.replicas.all();
     let held: u64 = replicas.iter().map(|replica| replica.held_bytes()).sum();
-    report.fields(&[
+    report.integers(&[
         ("mem_not_counted_for_evict", 0),
         ("mem_replication_backlog", kept),
         ("mem_total_replication_buffers", kept + held),
@@ -228,7 +234,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         ),
     ]);
     report.field("mem_allocator", "libc");
-    report.fields(&[
+    report.integers(&[
         (
             "active_defrag_running",
             cx.node.defrag.running_percent.load(Ordering::Relaxed),
@@ -249,7 +255,8 @@ pub(super) fn cpu(report: &mut Report, cx: &Context<'_>) {
         ("used_cpu_sys_main_thread", system),
         ("used_cpu_user_main_thread", user),
     ] {
-        report.field(name, format_args!("{:.6}", time.as_secs_f64()));
+        let (seconds, us) = (time.as_secs(), time.subsec_micros());
+        report.field(name, format_args!("{seconds}.{us:06}"));
     }
     if cx.config.manners().info_has_valkey_fields {
         let active_s = (user + system).as_secs_f64();

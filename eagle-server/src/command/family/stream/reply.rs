@@ -2,7 +2,6 @@
 
 use eagle_core::resp::Writer;
 use eagle_core::store::{StreamEntry, StreamId};
-use std::io::Write;
 
 /// The length of the longest ID.
 const ID_BYTES_MAX: usize = 41;
@@ -16,10 +15,12 @@ pub(super) struct IdText {
 impl IdText {
     pub(super) fn of(id: StreamId) -> IdText {
         let mut bytes = [0; ID_BYTES_MAX];
-        let mut rest = &mut bytes[..];
+        let (mut ms, mut seq, mut len) = (itoa::Buffer::new(), itoa::Buffer::new(), 0);
         // Always fits: two numbers of up to 20 digits, and a dash.
-        let _ = write!(rest, "{id}");
-        let len = ID_BYTES_MAX - rest.len();
+        for part in [ms.format(id.ms), "-", seq.format(id.seq)] {
+            bytes[len..len + part.len()].copy_from_slice(part.as_bytes());
+            len += part.len();
+        }
         IdText { bytes, len }
     }
 

@@ -8,7 +8,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
-use eagle_core::store::{SetRef, ValueType, View, ZsetRef};
+use eagle_core::store::{MemberHash, SOUGHT_MAX, SetRef, ValueType, View, ZsetRef};
 use eagle_core::text::{double, integer};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -306,16 +306,19 @@ impl<'v, 'a> Source<'v, 'a> {
         }
     }
 
-    fn score(&self, member: &[u8]) -> Option<f64> {
+    /// The scores of at most [`SOUGHT_MAX`] members.
+    fn scores(&self, members: &[(&[u8], MemberHash)]) -> [Option<f64>; SOUGHT_MAX] {
         match self {
-            Source::Absent => None,
-            Source::Zset(zset) => zset.score(member),
-            Source::Set(set) => set.contains(member).then_some(1.0),
+            Source::Absent => [None; SOUGHT_MAX],
+            Source::Zset(zset) => zset.scores(members),
+            Source::Set(set) => {
+                std::array::from_fn(|i| set.contains(members.get(i)?.0).then_some(1.0))
+            }
         }
     }
 
     /// Calls `visit` for each member until it returns `false`.
-    fn for_each(&self, visit: &mut dyn FnMut(Cow<'a, [u8]>, f64) -> bool) {
+    fn for_each(&self, visit: &mut impl FnMut(Cow<'a, [u8]>, f64) -> bool) {
         match self {
             Source::Absent => {}
             Source::Zset(zset) => {
@@ -334,6 +337,7 @@ type Weighted<'v, 'a> = (Source<'v, 'a>, f64);
 
 /// The parsed arguments.
 struct Query<'v, 'a> {
+    view: &'v View<'a>,
     operation: Operation,
     sources: SmallVec<[Weighted<'v, 'a>; 4]>,
     aggregate: Aggregate,
@@ -388,6 +392,7 @@ impl<'v, 'a> Query<'v, 'a> {
             sources.push((source, 1.0));
         }
         let mut query = Query {
+            view,
             operation,
             sources,
             aggregate: Aggregate::Sum,
@@ -446,8 +451,10 @@ impl<'v, 'a> Query<'v, 'a> {
     }
 
     fn unite(&self) -> Members<'a> {
-        let mut members = Vec::new();
-        let mut places: HashMap<Cow<'a, [u8]>, usize> = HashMap::new();
+        // The union has at least the members of the largest set, which is the last.
+        let len = self.sources.last().map_or(0, |(source, _)| source.len()) as usize;
+        let mut members = Vec::with_capacity(len);
+        let mut places: HashMap<Cow<'a, [u8]>, usize> = HashMap::with_capacity(len);
         for (source, weight) in &self.sources {
             source.for_each(&mut |member, score| {
                 let score = number_or_zero(self.aggregate.weigh(*weight, score));
@@ -462,39 +469,82 @@ impl<'v, 'a> Query<'v, 'a> {
         members
     }
 
-    fn intersect(&self, found: &mut dyn FnMut(Cow<'a, [u8]>, f64) -> bool) {
-        let Some(((first, weight), others)) = self.sources.split_first() else {
-            return;
-        };
-        if first.len() == 0 {
-            return;
-        }
-        first.for_each(&mut |member, score| {
-            let mut sum = number_or_zero(self.aggregate.weigh(*weight, score));
-            for (other, weight) in others {
-                let Some(score) = other.score(&member) else {
-                    return true;
-                };
-                sum = self.aggregate.of(sum, self.aggregate.weigh(*weight, score));
-            }
-            found(member, sum)
-        });
+    fn intersect(&self, found: &mut impl FnMut(Cow<'a, [u8]>, f64) -> bool) {
+        let weigh = |weight, score| self.aggregate.weigh(weight, score);
+        self.sift(
+            |weight, score| number_or_zero(weigh(weight, score)),
+            |sum, weight, score| Some(self.aggregate.of(sum, weigh(weight, score?))),
+            found,
+        );
     }
 
     fn subtract(&self) -> Members<'a> {
         let mut members = Vec::new();
-        if let Some(((first, _), others)) = self.sources.split_first() {
-            first.for_each(&mut |member, score| {
-                if others
-                    .iter()
-                    .all(|(other, _)| other.score(&member).is_none())
-                {
-                    members.push((member, score));
-                }
+        self.sift(
+            |_, score| score,
+            |own, _, score| score.is_none().then_some(own),
+            &mut |member, score| {
+                members.push((member, score));
                 true
-            });
-        }
+            },
+        );
         members
+    }
+
+    /// Calls `found` for the members of the first set that pass all other sets, until it returns `false`. Members are
+    /// looked up several at a time, and each is hashed once for all sets.
+    ///
+    /// `begin` makes a member's result of the first set's weight and score. `next` gets the result so far, and the
+    /// weight and score of another set; it returns `None` if the member does not pass.
+    fn sift(
+        &self,
+        begin: impl Fn(f64, f64) -> f64,
+        next: impl Fn(f64, f64, Option<f64>) -> Option<f64>,
+        found: &mut impl FnMut(Cow<'a, [u8]>, f64) -> bool,
+    ) {
+        let Some(((first, weight), others)) = self.sources.split_first() else {
+            return;
+        };
+        let mut finish = |batch: &mut Members<'a>| {
+            let results = self.sift_batch(batch, others, &next);
+            let mut all = batch.drain(..).zip(results);
+            all.all(|((member, _), result)| result.is_none_or(|result| found(member, result)))
+        };
+        let mut batch = Vec::with_capacity(SOUGHT_MAX);
+        first.for_each(&mut |member, score| {
+            batch.push((member, begin(*weight, score)));
+            batch.len() < SOUGHT_MAX || finish(&mut batch)
+        });
+        finish(&mut batch);
+    }
+
+    /// The results of a few members after `others`; `None` for those that do not pass.
+    fn sift_batch(
+        &self,
+        batch: &Members<'a>,
+        others: &[Weighted<'v, 'a>],
+        next: impl Fn(f64, f64, Option<f64>) -> Option<f64>,
+    ) -> [Option<f64>; SOUGHT_MAX] {
+        let mut results = std::array::from_fn(|i| batch.get(i).map(|(_, result)| *result));
+        // The members whose result is not `None`, in order.
+        let names = batch.iter().map(|(name, _)| &name[..]);
+        let mut left: SmallVec<[_; SOUGHT_MAX]> = names
+            .map(|name| (name, self.view.member_hash(name)))
+            .collect();
+        for (other, weight) in others {
+            if left.is_empty() {
+                break;
+            }
+            let (scores, mut kept) = (other.scores(&left), 0);
+            let open = results.iter_mut().filter(|result| result.is_some());
+            for (i, (result, score)) in open.zip(scores).enumerate() {
+                *result = result.and_then(|result| next(result, *weight, score));
+                left[kept] = left[i];
+                kept += usize::from(result.is_some());
+            }
+            left.truncate(kept);
+        }
+        results
     }
 }
 

@@ -8,7 +8,9 @@ use crate::command::request::errors;
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 use eagle_core::store::Encoding;
+use eagle_core::store::SOUGHT_MAX;
 use eagle_core::text::double::DoubleForm;
+use smallvec::SmallVec;
 
 /// ZCARD key -- returns the number of members, 0 if the key does not exist.
 pub(super) const ZCARD: Command = Command::new(
@@ -79,8 +81,16 @@ fn zmscore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
     cx.out.array(args.len());
-    for member in args.rest() {
-        reply_score(cx.out, &cx.config, zset.and_then(|zset| zset.score(member)));
+    for members in args.rest().chunks(SOUGHT_MAX) {
+        let scores = zset.map_or([None; SOUGHT_MAX], |zset| {
+            let hashed = members
+                .iter()
+                .map(|name| (*name, cx.view.member_hash(name)));
+            zset.scores(&hashed.collect::<SmallVec<[_; SOUGHT_MAX]>>())
+        });
+        for score in &scores[..members.len()] {
+            reply_score(cx.out, &cx.config, *score);
+        }
     }
     Ok(Flow::Done)
 }
