@@ -24,6 +24,7 @@ pub use locate::{locate, set_allocated};
 use super::{
     Offset, OutOfSpace,
     class::{self, TABLE},
+    clocks::Clocks,
     layout::{self, FRAME_BYTES, FRONTIER, Geometry, PAGE_BYTES, PAGE_FRAMES, PageEntry, Runs},
     medium::{Medium, Site},
     page_walk::PageWalk,
@@ -103,6 +104,8 @@ pub struct Heap {
     pub medium: Medium,
     /// Where things are.
     pub geometry: Geometry,
+    /// The access clocks of blocks.
+    pub clocks: Clocks,
     space: Space,
     classes: Box<[Mutex<ClassLists>]>,
     slabs: SlabTable,
@@ -176,6 +179,7 @@ impl Heap {
         let reach = (medium.map().reserved() - geometry.heap()) / PAGE_BYTES;
         let reach = reach.min(geometry.pages()) as u32;
         Ok(Heap {
+            clocks: Clocks::new(geometry, reach.max(mapped)),
             space: Space::new(map, mapped, pages_max, reach),
             classes: (0..class::CLASSES).map(|_| Mutex::default()).collect(),
             slabs: SlabTable::new(u64::from(reach.max(mapped))),
@@ -230,6 +234,7 @@ impl Heap {
                 let slab = unsafe { self.slabs.at(claim.page) }.expect("an owned slab exists");
                 if let Some((word, bits)) = slab.claim(claim.word as usize) {
                     (claim.word, claim.bits) = (word as u32, bits);
+                    self.clear_clocks(class, claim);
                     return Ok(());
                 }
                 let page = std::mem::replace(&mut claim.page, NO_PAGE);
@@ -239,6 +244,24 @@ impl Heap {
             claim.bitmap = self.bitmap(claim.page);
             let pages = TABLE[usize::from(class)].pages;
             self.held.fetch_add(pages, Ordering::Relaxed);
+        }
+    }
+
+    /// Empties the clocks that earlier blocks have left in the places that a lane has just claimed.
+    fn clear_clocks(&self, class: u8, claim: &Claim) {
+        let shape = &TABLE[usize::from(class)];
+        let blocks = self.geometry.page(claim.page).plus(u64::from(shape.data));
+        let mut bits = if self.clocks.are_used() {
+            claim.bits
+        } else {
+            0
+        };
+        while bits != 0 {
+            let index = claim.word * 64 + bits.trailing_zeros();
+            let at = blocks.plus(u64::from(index) * u64::from(shape.block_bytes));
+            // SAFETY: the block is claimed.
+            unsafe { self.clocks.clear(at) };
+            bits &= bits - 1;
         }
     }
 
@@ -312,6 +335,8 @@ impl Heap {
         let header_bytes = 8 + shape.bitmap_words() * 8;
         // SAFETY: the pages were just taken, nobody else knows them.
         unsafe {
+            // Runs leave their cells behind.
+            self.clocks.free(page..page + shape.pages);
             self.medium.zero_owned(start, header_bytes);
             self.medium
                 .write_words_owned(start, [layout::slab_tag(class)]);
@@ -346,7 +371,10 @@ impl Heap {
                 lists.set_state(&self.slabs, page, slab, SlabState::Full);
                 lists.draining.remove(&page);
                 // SAFETY: class lock held, all blocks free.
-                unsafe { self.slabs.remove(page) };
+                unsafe {
+                    self.slabs.remove(page);
+                    self.clocks.free(page..page + shape.pages);
+                }
                 let cell = layout::slab_cell(self.word(page));
                 for page in page..page + shape.pages {
                     self.set_entry(page, PageEntry::Free);
@@ -405,6 +433,8 @@ impl Heap {
                 self.space.take(self.ground(), frames, draw)?
             }
         };
+        // SAFETY: the frames were just taken.
+        unsafe { self.clocks.clear(self.geometry.frame(first)) };
         Ok(Block {
             at: self.geometry.frame(first),
             word: self.geometry.page_entry(first / PAGE_FRAMES),

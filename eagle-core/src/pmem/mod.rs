@@ -11,6 +11,7 @@
 //! - `log` is the undo log of a lane.
 //! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table;
 //!   `reserve` is what it sets aside for freeing, and `room` says how much is left.
+//! - `clocks` keeps the times of reads beside the pool.
 //! - `ring` is the log ring, which holds the replication stream.
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
 //! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it.
@@ -19,6 +20,7 @@ mod alloc;
 mod changes;
 pub mod check;
 mod class;
+mod clocks;
 mod commit;
 #[cfg(test)]
 mod copy_tests;

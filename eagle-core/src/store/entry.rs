@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::pmem::Pool;
+use crate::pmem::{Offset, Pool};
 use crate::text::integer::{decimal_len, parse_i64};
 
 /// One of the seven types that have a code of their own in the pool. Later types are not among them: a [`ValueType`]
@@ -389,6 +389,28 @@ impl<'a> StringValue<'a> {
     }
 }
 
+/// The access clock of an entry. Few callers want it, and to look beside the pool may miss the cache.
+#[derive(Clone, Copy)]
+pub(super) struct UnreadClock<'a> {
+    /// It is borrowed no longer than the guard under which the entry was found.
+    pub(super) pool: &'a Pool,
+    pub(super) at: Offset,
+    pub(super) stored: u32,
+}
+
+impl UnreadClock<'_> {
+    #[inline]
+    pub(super) fn read(self) -> u32 {
+        self.pool.clock(self.at).unwrap_or(self.stored)
+    }
+}
+
+impl std::fmt::Debug for UnreadClock<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.read().fmt(f)
+    }
+}
+
 /// A key, and what is known about its value without reading it.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyInfo<'a> {
@@ -396,7 +418,7 @@ pub struct KeyInfo<'a> {
     pub(super) value_type: ValueType,
     pub(super) encoding: Encoding,
     pub(super) ttl_at: Option<u64>,
-    pub(super) clock: u32,
+    pub(super) clock: UnreadClock<'a>,
     pub(super) bytes: u64,
     /// The value lies outside the entry, in blocks of its own.
     pub(super) is_apart: bool,
@@ -438,10 +460,10 @@ impl<'a> KeyInfo<'a> {
         self.ttl_at
     }
 
-    /// The 24-bit access clock (LRU or LFU, the caller's meaning), as last stored by
-    /// [`View::touch`](super::View::touch).
+    /// The 24-bit access clock (LRU or LFU, the caller's meaning), as the last write,
+    /// [`View::touch`](super::View::touch) or [`View::note_uses`](super::View::note_uses) has set it.
     pub fn clock(&self) -> u32 {
-        self.clock
+        self.clock.read()
     }
 
     /// Whether the value may be large: it is not stored in the entry, or the entry itself is long.

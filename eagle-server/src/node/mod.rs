@@ -206,7 +206,7 @@ impl std::ops::Deref for Node {
 impl Node {
     /// The bytes that `maxmemory` limits: the used bytes of the pool, and those of clients as far as they are counted.
     pub fn bounded_bytes(&self) -> u64 {
-        self.keyspace.used_bytes() + self.clients.counted_memory()
+        self.keyspace.used_bytes() + self.keyspace.clock_bytes() + self.clients.counted_memory()
     }
 
     /// Sends a message to `client`, within its output limit.

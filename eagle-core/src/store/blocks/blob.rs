@@ -27,10 +27,13 @@
 //! clock, the expiry, and an integer. Whether the expiry counts is not said here but in the record ([`Meta`]), so that
 //! setting and clearing it are each one store too. Large blobs have room for an expiry from the start: giving one to
 //! a value of megabytes must not copy it.
+//!
+//! The clock is that of the last write. Later uses are noted beside the pool ([`Blob::note_use`]).
 
 use super::{PoolWriter, Reader};
+use crate::pmem::Offset;
 use crate::store::dash::layout::Record;
-use crate::store::entry::{Encoding, KeyInfo, TypeCode, ValueType};
+use crate::store::entry::{Encoding, KeyInfo, TypeCode, UnreadClock, ValueType};
 use crate::store::error::StoreError;
 use crate::text::same::is_same;
 
@@ -252,10 +255,19 @@ impl Blob {
         Encoding::from_code(self.code(), (self.header >> 27) as u8 & 7)
     }
 
-    /// The access clock, 24 bits.
+    /// The access clock of an entry, 24 bits.
     #[inline]
-    pub(in crate::store) fn clock(&self) -> u32 {
-        (self.header & CLOCK_MASK) as u32
+    pub(in crate::store) fn clock(&self, reader: &Reader<'_>) -> u32 {
+        self.unread_clock(reader).read()
+    }
+
+    #[inline]
+    fn unread_clock<'a>(&self, reader: &Reader<'a>) -> UnreadClock<'a> {
+        UnreadClock {
+            pool: reader.pool,
+            at: Offset::from_raw(self.at),
+            stored: (self.header & CLOCK_MASK) as u32,
+        }
     }
 
     /// The meta bits of this blob's record.
@@ -285,12 +297,31 @@ impl Blob {
         self.ttl_word().map(|at| reader.load_header(at))
     }
 
-    /// Stores the access clock.
+    /// Stores the access clock in the pool.
     #[inline]
     pub(in crate::store) fn set_clock(&self, reader: &Reader<'_>, clock: u32) {
         let header = self.header & !CLOCK_MASK | u64::from(clock) & CLOCK_MASK;
         if header != self.header {
             reader.store_hint(self.at, header);
+        }
+        reader.pool.clear_clock(Offset::from_raw(self.at));
+    }
+
+    /// Notes beside the pool the access clock that `next` makes of the present one.
+    #[inline]
+    pub(in crate::store) fn note_use(&self, reader: &Reader<'_>, next: impl FnOnce(u32) -> u32) {
+        let before = self.clock(reader);
+        let clock = next(before) & CLOCK_MASK as u32;
+        // Threads that read the same key would else pass its cache line back and forth.
+        if clock != before {
+            reader.pool.set_clock(Offset::from_raw(self.at), clock);
+        }
+    }
+
+    /// Puts the present access clock into `copy`, which has the bytes of this blob. A member has no clock beside the pool.
+    pub(in crate::store) fn pass_clock(&self, reader: &Reader<'_>, copy: &mut [u8]) {
+        if let Some(clock) = reader.pool.clock(Offset::from_raw(self.at)) {
+            copy[..3].copy_from_slice(&clock.to_le_bytes()[..3]);
         }
     }
 }
@@ -315,7 +346,7 @@ pub(in crate::store) fn entry_of<'a>(
             },
         },
         ttl_at: blob.ttl_at(reader, record),
-        clock: blob.clock(),
+        clock: blob.unread_clock(reader),
         bytes: blob.len(),
         is_apart: blob.is_apart(),
     }

@@ -68,6 +68,12 @@ impl<'a> Reader<'a> {
         self.pool.prefetch_state(Offset::from_raw(at));
     }
 
+    /// Brings the access clock beside the blob at `at` into the cache, if there is one. Any offset is allowed.
+    #[inline]
+    pub(in crate::store) fn prefetch_clock(&self, at: u64) {
+        self.pool.prefetch_clock(Offset::from_raw(at));
+    }
+
     /// Bytes of a blob.
     #[inline]
     pub(in crate::store) fn bytes(&self, at: u64, len: usize) -> &'a [u8] {

@@ -20,9 +20,9 @@ use super::dash::{Words, WordsMut};
 use super::entry::{Encoding, Ttl, TypeCode};
 use super::error::StoreError;
 use super::hashed_key::{HashedKey, next_of};
-use super::keyspace::Keyspace;
 use super::keyspace::prefetch::Intent;
 use super::keyspace::totals::Delta;
+use super::keyspace::{FreshClock, Keyspace};
 use super::root::{self, Counts};
 use super::{field_index, key_slot, trash};
 use notes::Notes;
@@ -89,6 +89,13 @@ impl<'a> Change<'_, 'a> {
                 entry.as_ref(),
             );
         }
+        let settings = self.keyspace.settings();
+        let clock = match (settings.fresh_clock(), &here) {
+            (FreshClock::Frequency, Some(here)) if !here.expired(self.now_ms) => {
+                here.blob.clock(&reader)
+            }
+            (fresh, _) => fresh.of(settings.clock_ms(self.now_ms)),
+        };
         Place {
             db,
             slot,
@@ -97,8 +104,7 @@ impl<'a> Change<'_, 'a> {
             slot_at: slot_at.unwrap_or(0),
             here,
             now_ms: self.now_ms,
-            clock_ms: self.keyspace.settings().clock_ms(self.now_ms),
-            fresh_clock: self.keyspace.settings().fresh_clock(),
+            clock,
         }
     }
 
@@ -238,7 +244,7 @@ impl<'a> Change<'_, 'a> {
                 let draft = Draft {
                     code: here.blob.code(),
                     encoding: here.blob.encoding(),
-                    clock: here.blob.clock(),
+                    clock: here.blob.clock(&reader),
                     ttl_at: at_ms,
                     key: place.key,
                     value: here.blob.value(&reader),

@@ -6,7 +6,6 @@ use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::table::{self, Found};
 use crate::store::entry::Ttl;
-use crate::store::keyspace::FreshClock;
 
 /// An entry as found in its slot's table: the record, and what its blob says.
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +52,7 @@ pub(in crate::store) struct Place<'k> {
     /// The entry, expired or not.
     pub(in crate::store) here: Option<FoundEntry>,
     pub(super) now_ms: u64,
-    pub(super) clock_ms: u64,
-    pub(super) fresh_clock: FreshClock,
+    pub(super) clock: u32,
 }
 
 impl Place<'_> {
@@ -77,10 +75,6 @@ impl Place<'_> {
     /// The access clock after a write.
     #[inline]
     pub(in crate::store) fn clock(&self) -> u32 {
-        let used_now = self.fresh_clock.of(self.clock_ms);
-        match (self.fresh_clock, self.live()) {
-            (FreshClock::Frequency, Some(here)) => here.blob.clock(),
-            _ => used_now,
-        }
+        self.clock
     }
 }

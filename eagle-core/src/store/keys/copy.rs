@@ -1,7 +1,7 @@
 //! RENAME, MOVE and COPY: puts an entry under another key or in another database.
 
-use crate::store::blocks::{Blob, Draft};
-use crate::store::change::{Change, Contents, Place};
+use crate::store::blocks::{Blob, Draft, Reader};
+use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::error::StoreError;
 use crate::store::types;
 use crate::store::view::View;
@@ -60,7 +60,7 @@ impl Change<'_, '_> {
         let to = self.place(dst.0, dst.1);
         self.put(
             &to,
-            &draft_like(&here.blob, &to, here.ttl_at, value),
+            &draft_like(&reader, &here, &to, value),
             Contents::Discard,
         )?;
         // What was there counts as removed before.
@@ -83,7 +83,7 @@ impl Change<'_, '_> {
         let to = self.place(dst.0, dst.1);
         self.put(
             &to,
-            &draft_like(&here.blob, &to, here.ttl_at, &value),
+            &draft_like(&self.writer.reader(), &here, &to, &value),
             Contents::Discard,
         )?;
         // What was there counts as removed before.
@@ -104,11 +104,17 @@ impl Change<'_, '_> {
     }
 }
 
-fn draft_like<'d>(blob: &Blob, to: &Place<'d>, ttl_at: Option<u64>, value: &'d [u8]) -> Draft<'d> {
+fn draft_like<'d>(
+    reader: &Reader<'_>,
+    from: &FoundEntry,
+    to: &Place<'d>,
+    value: &'d [u8],
+) -> Draft<'d> {
+    let FoundEntry { blob, ttl_at, .. } = *from;
     Draft {
         code: blob.code(),
         encoding: blob.encoding(),
-        clock: blob.clock(),
+        clock: blob.clock(reader),
         ttl_at,
         key: to.key,
         value,

@@ -1,5 +1,6 @@
 //! Operations on keys of any type: scans, random keys, copies, and whole databases.
 
+mod clock;
 mod copy;
 pub(super) mod cost;
 mod databases;

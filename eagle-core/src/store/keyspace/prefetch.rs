@@ -257,6 +257,7 @@ fn follow(reader: &Reader<'_>, chains: &mut Chains, intent: Intent) {
         if at != 0 {
             let blob = Record::from_raw(reader.load(at)).blob();
             reader.prefetch(blob);
+            reader.prefetch_clock(blob);
             if intent == Intent::Change {
                 reader.prefetch_state(blob);
             }

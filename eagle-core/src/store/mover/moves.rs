@@ -83,6 +83,7 @@ impl Change<'_, '_> {
         let root = NodeRef::from_raw(reader.load(root_at));
         let found = table::find(&reader, root, hash, key).expect("found by the walk");
         let mut bytes = self.bytes_of(record.blob(), blob.len() as usize);
+        blob.pass_clock(&reader, &mut bytes);
         if let Some(value) = value {
             let from = bytes.len() - 8;
             bytes[from..].copy_from_slice(&value.to_le_bytes());

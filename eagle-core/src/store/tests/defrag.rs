@@ -17,7 +17,7 @@ fn value(number: u64) -> Vec<u8> {
 }
 
 /// Runs the walk to its end; how many blocks it moved.
-fn defrag(f: &mut Fixture) -> u64 {
+pub(super) fn defrag(f: &mut Fixture) -> u64 {
     let mut hits = 0;
     if f.keyspace.begin_defrag() {
         let mut cursor = Some(DefragCursor::default());
@@ -32,7 +32,7 @@ fn defrag(f: &mut Fixture) -> u64 {
 }
 
 /// Lets the grace periods of what was freed pass.
-fn settle(f: &mut Fixture) {
+pub(super) fn settle(f: &mut Fixture) {
     f.worker = f.keyspace.worker();
     wait_until(|| {
         f.guard.repin();

@@ -1,6 +1,7 @@
 //! Tests of the keyspace as its callers use it.
 
 mod basics;
+mod clocks;
 pub(super) mod crash;
 pub(super) mod crash_fields;
 mod crash_strings;

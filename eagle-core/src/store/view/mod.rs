@@ -444,8 +444,8 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Stores the 24-bit access clock of `key`, if it exists. Not a change: not logged, not undone, allowed
-    /// without a lock.
+    /// Stores the 24-bit access clock of `key` in the pool, if the key exists. Not a change: not logged, not undone, allowed
+    /// without a lock. Reads call [`View::note_uses`] instead, which makes no page dirty.
     pub fn touch(&self, db: u8, key: &[u8], clock: u32) {
         let slot = self.slot_of(key);
         let reader = self.reader();

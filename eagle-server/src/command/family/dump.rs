@@ -59,7 +59,7 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let Some(entry) = entry else {
         return cx.reply_null();
     };
-    cx.view.touch(cx.db(), key, cx.clock_after_use(&entry));
+    cx.note_uses([key]);
     if cx.may_block && cx.view.is_bulky(cx.db(), key) {
         return Ok(dump_later(cx, key.to_vec()));
     }

@@ -3,7 +3,7 @@
 use super::encoding;
 use super::long_value::{self, RelocationKind};
 use super::within;
-use crate::command::notify::clock::{CLOCK_MASK, lfu_decayed, lru_clock};
+use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -141,9 +141,9 @@ fn touch(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     for key in args.rest() {
         let entry = cx.view.find(cx.db(), key);
         cx.note_lookup(entry.is_some());
-        if let Some(entry) = entry {
+        if entry.is_some() {
             found += 1;
-            cx.view.touch(cx.db(), key, cx.clock_after_use(&entry));
+            cx.note_uses([*key]);
         }
     }
     cx.reply_integer(found)
@@ -557,7 +557,7 @@ fn object_idletime(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
              policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
-    let idle = lru_clock(cx.now_ms).wrapping_sub(entry.clock()) & CLOCK_MASK;
+    let idle = idle_s(entry.clock(), cx.now_ms);
     cx.reply_integer(i64::from(idle))
 }
 

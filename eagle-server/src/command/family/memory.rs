@@ -119,6 +119,7 @@ struct Overheads {
     /// The slots of database 0, which an empty server has, too.
     startup: u64,
     backlog: u64,
+    clocks: u64,
     replicas: u64,
     /// All other clients.
     clients: u64,
@@ -146,6 +147,7 @@ impl Overheads {
         Overheads {
             startup: Overhead::slots_bytes(),
             backlog: keyspace.ring_bytes(),
+            clocks: keyspace.clock_bytes(),
             replicas,
             clients,
             dbs: databases(cx).map(of_db).collect(),
@@ -157,14 +159,14 @@ impl Overheads {
             .dbs
             .iter()
             .map(|(_, _, db)| db.slots + db.tables + db.expiries);
-        self.startup + self.backlog + self.replicas + self.clients + dbs.sum::<u64>()
+        self.startup + self.backlog + self.clocks + self.replicas + self.clients + dbs.sum::<u64>()
     }
 }
 
 fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     use Figure::Count;
     let (usage, overheads) = (cx.node.keyspace.usage(), Overheads::of(cx));
-    let used = usage.used + overheads.replicas + overheads.clients;
+    let used = usage.used + overheads.clocks + overheads.replicas + overheads.clients;
     let peak = cx.node.used_peak.note(used);
     let scripts = &cx.node.scripts;
     let before = [

@@ -1,7 +1,7 @@
 //! The access clocks of keys, for LRU and LFU eviction, OBJECT IDLETIME and OBJECT FREQ.
 //!
-//! A key's clock is 24 bits of its blob. Writes always set it. Reads store it only if `maxmemory-policy` needs it,
-//! since that dirties pages of the pool. A clock that counts seconds is stored at most once a second.
+//! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool,
+//! and only if `maxmemory-policy` needs them, since that takes time and memory.
 
 use crate::command::request::Request;
 use crate::command::request::context::Context;
@@ -19,6 +19,18 @@ pub fn lru_clock(now_ms: u64) -> u32 {
     (now_ms / 1000) as u32 & CLOCK_MASK
 }
 
+/// The seconds since LRU clock `clock`.
+pub(crate) fn idle_s(clock: u32, now_ms: u64) -> u32 {
+    /// Threads read the time once for many requests, so another one may have set a clock that is ahead by some seconds.
+    const AHEAD_MAX_S: u32 = 60;
+    let idle = lru_clock(now_ms).wrapping_sub(clock) & CLOCK_MASK;
+    if idle > CLOCK_MASK - AHEAD_MAX_S {
+        0
+    } else {
+        idle
+    }
+}
+
 /// An LFU clock: 16 bits of minutes, 8 bits of a logarithmic counter.
 pub fn lfu_clock(now_ms: u64, counter: u8) -> u32 {
     ((now_ms / 60_000) as u32 & 0xffff) << 8 | u32::from(counter)
@@ -27,6 +39,8 @@ pub fn lfu_clock(now_ms: u64, counter: u8) -> u32 {
 /// The counter of LFU clock `clock` at `now_ms`: one less for every `decay_minutes` without an access.
 pub fn lfu_decayed(clock: u32, now_ms: u64, decay_minutes: u32) -> u8 {
     let silent = ((now_ms / 60_000) as u32).wrapping_sub(clock >> 8) & 0xffff;
+    // Another thread may be in the next minute already.
+    let silent = if silent == 0xffff { 0 } else { silent };
     let periods = silent.checked_div(decay_minutes).unwrap_or(0);
     (clock as u8).saturating_sub(periods.min(255) as u8)
 }
@@ -72,23 +86,30 @@ impl Context<'_> {
         {
             return;
         }
-        for key in request.keys().map(|key| key.name) {
-            if let Some(entry) = self.view.find(self.db(), key) {
-                self.view
-                    .touch(self.db(), key, self.clock_after_use(&entry));
-            }
-        }
+        self.note_uses(request.keys().map(|key| key.name));
+    }
+
+    /// Updates the clocks of `keys`, whatever the policy.
+    #[inline]
+    pub(in crate::command) fn note_uses<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
+        let next = |clock| self.clock_after(clock);
+        self.view.note_uses(self.db(), keys, next);
     }
 
     /// The new clock of a key that is accessed now, under the present policy.
     pub fn clock_after_use(&self, entry: &KeyInfo<'_>) -> u32 {
+        self.clock_after(entry.clock())
+    }
+
+    #[inline]
+    fn clock_after(&self, clock: u32) -> u32 {
         /// New keys start with this, so that they are not evicted at once.
         const INITIAL: u8 = 5;
         let memory = &self.config.memory;
         if !memory.maxmemory_policy.is_lfu() {
             return lru_clock(self.now_ms);
         }
-        let counter = lfu_decayed(entry.clock(), self.now_ms, memory.lfu_decay_time);
+        let counter = lfu_decayed(clock, self.now_ms, memory.lfu_decay_time);
         let odds =
             f64::from(counter.saturating_sub(INITIAL)) * f64::from(memory.lfu_log_factor) + 1.0;
         let grown = rand::random::<f64>() < 1.0 / odds;
@@ -108,5 +129,12 @@ mod tests {
         assert_eq!(lfu_decayed(clock, 13 * 60_000, 2), 6);
         assert_eq!(lfu_decayed(clock, 300 * 60_000, 1), 0);
         assert_eq!(lfu_decayed(clock, 300 * 60_000, 0), 7);
+    }
+
+    #[test]
+    fn a_clock_that_another_thread_has_set_ahead_is_fresh() {
+        assert_eq!(lfu_decayed(lfu_clock(600_000, 7), 599_999, 1), 7);
+        assert_eq!(idle_s(lru_clock(600_000), 599_999), 0);
+        assert_eq!(idle_s(lru_clock(600_000), 605_000), 5);
     }
 }

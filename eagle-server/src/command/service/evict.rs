@@ -5,7 +5,7 @@
 //! `maxmemory-eviction-tenacity` allows, the command runs, and the keyspace thread goes on in the background.
 
 use crate::command::notify::caches::tell_caches;
-use crate::command::notify::clock::{CLOCK_MASK, lfu_decayed, lru_clock};
+use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;
@@ -134,7 +134,8 @@ impl Evictor<'_> {
     }
 
     fn fits(&self, bytes_max: u64) -> bool {
-        self.node.keyspace.used_bytes() <= bytes_max
+        let keyspace = &self.node.keyspace;
+        keyspace.used_bytes() + keyspace.clock_bytes() <= bytes_max
     }
 
     /// Frees deleted values until the data fits or nothing is left to free.
@@ -247,6 +248,6 @@ fn score(policy: EvictionPolicy, entry: &KeyInfo<'_>, now_ms: u64, decay_minutes
     match policy {
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
         _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),
-        _ => u64::from(lru_clock(now_ms).wrapping_sub(entry.clock()) & CLOCK_MASK),
+        _ => u64::from(idle_s(entry.clock(), now_ms)),
     }
 }

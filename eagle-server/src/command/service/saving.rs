@@ -1,7 +1,7 @@
 //! Snapshot files (RDB): written by a command or at a save point, and loaded at startup. For the last one, before the
 //! server ends, see [`ending`](super::ending).
 
-use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
+use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
 use crate::command::service::libraries::load_libraries;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::topic::VersionCheck;
@@ -132,9 +132,9 @@ pub(in crate::command) fn form(config: &Config, parts: Parts) -> Form {
         now_s: unix_ms() / 1000,
         last_use: match config.memory.maxmemory_policy {
             policy if policy.is_lfu() => |clock, _| Use::Frequency(clock as u8),
-            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => |clock, now_ms| {
-                Use::Idle((lru_clock(now_ms).wrapping_sub(clock) & CLOCK_MASK).into())
-            },
+            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => {
+                |clock, now_ms| Use::Idle(idle_s(clock, now_ms).into())
+            }
             _ => |_, _| Use::Unknown,
         },
     }

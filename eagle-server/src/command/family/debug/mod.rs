@@ -12,7 +12,7 @@ mod reload;
 use super::config::rewrite_file;
 use super::dump;
 use super::generic::refcount;
-use crate::command::notify::clock::{CLOCK_MASK, lru_clock};
+use crate::command::notify::clock::idle_s;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -432,7 +432,7 @@ fn describe_object(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
         let payload = dump::payload(&cx.view, db, &entry, cx.compression())?;
         length = format!(" serializedlength:{}", payload.len() - FRAME_BYTES);
     }
-    let idle_s = lru_clock(cx.now_ms).wrapping_sub(entry.clock()) & CLOCK_MASK;
+    let idle_s = idle_s(entry.clock(), cx.now_ms);
     let text = format!(
         "Value at:{:p} refcount:{} encoding:{}{length} lru:{} lru_seconds_idle:{idle_s}",
         entry.key().as_ptr(),

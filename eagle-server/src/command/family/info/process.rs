@@ -157,12 +157,13 @@ fn scripting(report: &mut Report, scripts: &Shared) {
     sized(report, "used_memory_scripts", sources + libraries.bytes());
 }
 
-/// `used_memory` is what `maxmemory` limits: the pool space of keys, values and tables, and the memory of clients. All
+/// `used_memory` is what `maxmemory` limits: the pool space of keys, values and tables, access clocks, and clients. All
 /// other memory of the process is in `used_memory_rss`, and so in the fragmentation fields.
 pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let usage = cx.node.keyspace.usage();
     let clients = client_bytes(cx);
-    let used = usage.used + clients;
+    let clocks = cx.node.keyspace.clock_bytes();
+    let used = usage.used + clocks + clients;
     let peak = cx.node.used_peak.note(used);
     let resident = process::resident_bytes();
     let machine = process::machine_bytes();
@@ -179,7 +180,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         "used_memory_peak_perc",
         format_args!("{:.2}%", percent(used, peak)),
     );
-    report.field("used_memory_overhead", clients);
+    report.field("used_memory_overhead", clocks + clients);
     report.field("used_memory_startup", 0);
     report.field("used_memory_dataset", usage.used);
     report.field(

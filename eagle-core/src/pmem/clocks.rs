@@ -1,0 +1,219 @@
+//! Access clocks beside the pool. A read notes its time here, so that it changes no page that the kernel would write to the disk.
+//!
+//! A page of the heap in which a block has been used gets one *cell* of four bytes for each block that can begin in it. The cell is
+//! found from the block's offset alone, so it can be prefetched together with the block. It is empty from the allocation of the block
+//! until its first use; so long the clock inside the block counts. All cells end with the process.
+
+use super::layout::{Geometry, PAGE_BYTES, PAGE_SHIFT};
+use super::{Offset, Pool};
+use crate::sync::prefetch;
+use std::ops::Range;
+use std::ptr;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64, Ordering};
+
+/// The pages are listed in chunks of this many, so that an empty pool costs nothing.
+const CHUNK_PAGES: usize = 4096;
+
+/// Set in a cell that is not empty.
+const FILLED: u32 = 1 << 31;
+
+const CELL_BYTES: u64 = size_of::<AtomicU32>() as u64;
+
+type Chunk = OnceLock<Box<[PageCells]>>;
+
+/// The cells of one page.
+#[derive(Debug, Default)]
+struct PageCells {
+    /// Null, or from a box of `count` cells.
+    first: AtomicPtr<AtomicU32>,
+    count: AtomicU32,
+}
+
+impl PageCells {
+    /// The address of the cell for the block at `at`, if the page has cells. Blocks are at least a page's `count`-th part apart, so
+    /// no two have the same.
+    #[inline]
+    fn address(&self, at: Offset) -> Option<*const AtomicU32> {
+        let first = self.first.load(Ordering::Acquire);
+        let count = u64::from(self.count.load(Ordering::Relaxed));
+        let index = (at.raw() % PAGE_BYTES * count) >> PAGE_SHIFT;
+        (!first.is_null()).then(|| first.wrapping_add(index as usize).cast_const())
+    }
+
+    /// Frees the cells. Returns their bytes.
+    ///
+    /// # Safety
+    /// Nobody uses a cell of the page, or gives it cells meanwhile.
+    unsafe fn free(&self) -> u64 {
+        let first = self.first.swap(ptr::null_mut(), Ordering::AcqRel);
+        if first.is_null() {
+            return 0;
+        }
+        let count = self.count.load(Ordering::Relaxed);
+        // SAFETY: `Clocks::add_cells` made it from a box of so many cells, and the caller says that nobody has one.
+        drop(unsafe { Box::from_raw(ptr::slice_from_raw_parts_mut(first, count as usize)) });
+        u64::from(count) * CELL_BYTES
+    }
+}
+
+/// The cells of all pages.
+#[derive(Debug)]
+pub struct Clocks {
+    geometry: Geometry,
+    /// The number of pages that the heap can reach.
+    pages: u32,
+    /// Made with the first cell: without an eviction policy that needs clocks, every function here ends at this test.
+    chunks: OnceLock<Box<[Chunk]>>,
+    bytes: AtomicU64,
+}
+
+impl Clocks {
+    pub fn new(geometry: Geometry, pages: u32) -> Clocks {
+        Clocks {
+            geometry,
+            pages,
+            chunks: OnceLock::new(),
+            bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// Whether there have ever been cells.
+    #[inline]
+    pub fn are_used(&self) -> bool {
+        self.chunks.get().is_some()
+    }
+
+    #[inline]
+    fn page(&self, page: u32) -> Option<&PageCells> {
+        let chunk = self.chunks.get()?.get(page as usize / CHUNK_PAGES)?.get()?;
+        chunk.get(page as usize % CHUNK_PAGES)
+    }
+
+    /// The address of a block's cell, if its page has cells. Any offset is allowed.
+    #[inline]
+    fn address(&self, at: Offset) -> Option<*const AtomicU32> {
+        if !self.are_used() {
+            return None;
+        }
+        self.page(self.geometry.page_of(at)?)?.address(at)
+    }
+
+    /// The cell of a block, if its page has cells.
+    ///
+    /// # Safety
+    /// The block is busy while the cell is in use: claimed, allocated, or in its grace period.
+    #[inline]
+    unsafe fn cell(&self, at: Offset) -> Option<&AtomicU32> {
+        // SAFETY: the cells of a page are freed only while it has no busy block, and until then their count stays. The index is
+        // below the count.
+        self.address(at).map(|cell| unsafe { &*cell })
+    }
+
+    /// Gives cells to the page of a busy block of `block_bytes`, unless another thread is faster.
+    #[cold]
+    fn add_cells(&self, at: Offset, block_bytes: u64) {
+        let Some(page) = self.geometry.page_of(at) else {
+            return;
+        };
+        let chunks = self.chunks.get_or_init(|| {
+            let count = (self.pages as usize).div_ceil(CHUNK_PAGES);
+            (0..count).map(|_| Chunk::new()).collect()
+        });
+        let chunk = chunks[page as usize / CHUNK_PAGES]
+            .get_or_init(|| (0..CHUNK_PAGES).map(|_| PageCells::default()).collect());
+        let cells = &chunk[page as usize % CHUNK_PAGES];
+        // All blocks of a page give the same count: a run may begin in each half, whatever its length.
+        let count = PAGE_BYTES.div_ceil(block_bytes).max(2);
+        let fresh: Box<[AtomicU32]> = (0..count).map(|_| AtomicU32::new(0)).collect();
+        let fresh = Box::into_raw(fresh);
+        cells.count.store(count as u32, Ordering::Relaxed);
+        let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
+        match (cells.first).compare_exchange(ptr::null_mut(), fresh.cast(), success, failure) {
+            Ok(_) => drop(self.bytes.fetch_add(count * CELL_BYTES, Ordering::Relaxed)),
+            // SAFETY: it was made from a box above, and nobody else has seen it.
+            Err(_) => drop(unsafe { Box::from_raw(fresh) }),
+        }
+    }
+
+    /// Empties the cell of a block.
+    ///
+    /// # Safety
+    /// The block is busy.
+    #[inline]
+    pub unsafe fn clear(&self, at: Offset) {
+        // SAFETY: the caller's.
+        if let Some(cell) = unsafe { self.cell(at) } {
+            cell.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Frees the cells of pages that change hands.
+    ///
+    /// # Safety
+    /// No block that begins in these pages is busy.
+    pub unsafe fn free(&self, pages: Range<u32>) {
+        for cells in pages.filter_map(|page| self.page(page)) {
+            // SAFETY: cells are used and added only for busy blocks.
+            let bytes = unsafe { cells.free() };
+            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Clocks {
+    fn drop(&mut self) {
+        let chunks = self.chunks.get().into_iter().flatten();
+        for cells in chunks.filter_map(OnceLock::get).flatten() {
+            // SAFETY: the table is being dropped, so nobody else has it.
+            unsafe { cells.free() };
+        }
+    }
+}
+
+/// As for [`Pool::bytes`], the caller must be pinned since before it read the offset of the block from the pool.
+impl Pool {
+    /// The clock that was noted beside a block, if any was since its allocation.
+    #[inline]
+    pub(crate) fn clock(&self, at: Offset) -> Option<u32> {
+        // SAFETY: the pin keeps the block busy.
+        let cell = unsafe { self.heap().clocks.cell(at) }?.load(Ordering::Relaxed);
+        (cell != 0).then_some(cell & !FILLED)
+    }
+
+    /// Notes a clock of up to 31 bits beside a block.
+    #[inline]
+    pub(crate) fn set_clock(&self, at: Offset, clock: u32) {
+        let clocks = &self.heap().clocks;
+        // SAFETY: the pin keeps the block busy.
+        let find = || unsafe { clocks.cell(at) };
+        let cell = find().or_else(|| {
+            clocks.add_cells(at, self.heap().block(at).bytes());
+            find()
+        });
+        if let Some(cell) = cell {
+            cell.store(clock | FILLED, Ordering::Relaxed);
+        }
+    }
+
+    /// Forgets the clock beside a block.
+    #[inline]
+    pub(crate) fn clear_clock(&self, at: Offset) {
+        // SAFETY: the pin keeps the block busy.
+        unsafe { self.heap().clocks.clear(at) }
+    }
+
+    /// Hints that the clock beside the block at `at` will be needed soon. Any offset is allowed.
+    #[inline]
+    pub(crate) fn prefetch_clock(&self, at: Offset) {
+        if let Some(cell) = self.heap().clocks.address(at) {
+            prefetch(cell);
+        }
+    }
+
+    /// Bytes of all cells.
+    #[inline]
+    pub(crate) fn clock_bytes(&self) -> u64 {
+        self.heap().clocks.bytes.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,62 @@
+//! Noting that keys are used. Their clocks are kept beside the pool (`pmem/clocks.rs`), so a read changes no page of it.
+
+use std::cell::Cell;
+
+use crate::store::blocks::Blob;
+use crate::store::dash::layout::NodeRef;
+use crate::store::dash::{Words, table};
+use crate::store::hashed_key::next_of;
+use crate::store::keyspace::Keyspace;
+use crate::store::keyspace::prefetch::Intent;
+use crate::store::root;
+use crate::store::view::View;
+
+impl View<'_> {
+    /// Gives each of `keys` that exists the 24-bit access clock that `next` makes of its present one. That is no change of the
+    /// pool: it needs no lock, is not undone, and is forgotten at a restart unless a write has stored the clock with the key.
+    #[inline]
+    pub fn note_uses<'k>(
+        &self,
+        db: u8,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+        mut next: impl FnMut(u32) -> u32,
+    ) {
+        let (keyspace, reader) = (self.keyspace(), self.reader());
+        let Some(array) = keyspace.array(&reader, db) else {
+            return;
+        };
+        // The command that follows needs the row, too.
+        let row = Cell::new(self.row.get());
+        for key in keys {
+            let known = self.known.filter(|known| known.is(key)).or_else(|| {
+                let known = next_of(&row, key)?;
+                keyspace.look_ahead(Intent::Read, self.guard(), db, row.get());
+                Some(known)
+            });
+            let known = known.unwrap_or_else(|| keyspace.know(key));
+            // The slot's sequence word is not checked: beside a writer, the worst is that one use is not noted.
+            let table = NodeRef::from_raw(reader.load(root::slot_at(array, known.slot())));
+            let found = table::find_by(&reader, table, known.hash(), |record| {
+                // If the key was not prefetched, the clock arrives while the blob is waited for.
+                reader.prefetch_clock(record.blob());
+                Blob::of_key(&reader, record, key)
+            });
+            if let Some((_, blob)) = found {
+                blob.note_use(&reader, &mut next);
+            }
+        }
+    }
+}
+
+impl Keyspace {
+    /// The memory of the access clocks beside the pool, as far as it counts with the data. The clocks of a page go only with its last
+    /// key. So they count for no more than they would for the smallest keys, and deleting keys always makes room.
+    #[inline]
+    pub fn clock_bytes(&self) -> u64 {
+        const DATA_SHARE_MAX: u64 = 4;
+        match self.pool().clock_bytes() {
+            0 => 0,
+            bytes => bytes.min(self.used_bytes() / DATA_SHARE_MAX),
+        }
+    }
+}
