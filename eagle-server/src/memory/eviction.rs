@@ -1,12 +1,21 @@
 //! The eviction pool: the best candidates among the keys sampled so far.
 //!
-//! Each eviction samples a few keys (`maxmemory-samples`) and evicts the best. The next best ones are kept for the
+//! Each eviction has a sample of a few keys (`maxmemory-samples`) and evicts the best. The next best ones are kept for the
 //! next time, which brings the choice much closer to the exact order at no cost. Redis does the same since 3.0.
+//!
+//! Each sampled key misses the cache. So the samples for a *round* of evictions are drawn at once, and their misses overlap.
 
 use std::time::Duration;
 
 /// The most candidates to keep.
-const CANDIDATES_MAX: usize = 16;
+const CANDIDATES_MAX: usize = 32;
+
+/// The most evictions in a round, and the most keys that are sampled for a round of several.
+const ROUND_MAX: usize = 8;
+const ROUND_SAMPLES_MAX: usize = 64;
+
+/// A round evicts at most one key in this many. Among few keys, those that are written meanwhile would be better victims.
+const ROUND_SHARE: u64 = 256;
 
 /// A key that may be evicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,31 +24,62 @@ pub struct Candidate {
     pub score: u64,
     pub db: u8,
     pub key: Box<[u8]>,
+    /// The address at which the key was found, which tells it from others faster than its bytes do.
+    found_at: usize,
 }
 
-/// The best candidates, by ascending score. Their data may be out of date.
+/// The best candidates. Their data may be out of date.
 #[derive(Default, Debug)]
-pub struct Candidates(Vec<Candidate>);
+pub struct Candidates {
+    /// By ascending score.
+    best: Vec<Candidate>,
+    /// The evictions that are left of the round.
+    left: usize,
+}
 
 impl Candidates {
-    /// Adds a key if there is room, or if it is better than one of the others.
-    pub fn offer(&mut self, score: u64, db: u8, key: &[u8]) {
-        let is_full = self.0.len() == CANDIDATES_MAX;
-        let is_known = |known: &Candidate| known.db == db && *known.key == *key;
-        if is_full && score <= self.0[0].score || self.0.iter().any(is_known) {
-            return;
-        }
-        if is_full {
-            self.0.remove(0);
-        }
-        let at = self.0.partition_point(|known| known.score < score);
-        let key = key.into();
-        self.0.insert(at, Candidate { score, db, key });
+    /// Begins a round among `keys` keys. Returns how many of them to sample, if one eviction needs `samples`.
+    pub fn begin_round(&mut self, keys: u64, samples: usize) -> usize {
+        let round = ((keys / ROUND_SHARE) as usize).min(ROUND_SAMPLES_MAX / samples.max(1));
+        self.left = round.clamp(1, ROUND_MAX);
+        self.left * samples
     }
 
-    /// Removes and returns the best candidate.
+    /// Adds a key of the pool if there is room, or if it is better than one of the others.
+    #[inline]
+    pub fn offer(&mut self, score: u64, db: u8, key: &[u8]) {
+        if self.best.len() < CANDIDATES_MAX || score > self.best[0].score {
+            self.insert(score, db, key);
+        }
+    }
+
+    fn insert(&mut self, score: u64, db: u8, key: &[u8]) {
+        let found_at = key.as_ptr().addr();
+        let is_known = |known: &Candidate| known.found_at == found_at && *known.key == *key;
+        if let Some(known) = self.best.iter().position(is_known) {
+            self.best.remove(known);
+        } else if self.best.len() == CANDIDATES_MAX {
+            self.best.remove(0);
+        }
+        let at = self.best.partition_point(|known| known.score < score);
+        let candidate = Candidate {
+            score,
+            db,
+            key: key.into(),
+            found_at,
+        };
+        self.best.insert(at, candidate);
+    }
+
+    /// The candidates that the rest of the round will take.
+    pub fn coming(&self) -> &[Candidate] {
+        &self.best[self.best.len().saturating_sub(self.left)..]
+    }
+
+    /// Removes and returns the best candidate; `None` at the end of the round.
     pub fn take(&mut self) -> Option<Candidate> {
-        self.0.pop()
+        self.left = self.left.checked_sub(1)?;
+        self.best.pop()
     }
 }
 
@@ -61,17 +101,20 @@ mod tests {
     #[test]
     fn the_best_are_kept_and_taken_first() {
         let mut candidates = Candidates::default();
-        for score in [5, 1, 40, 7, 7, 2] {
-            candidates.offer(score, 0, format!("k{score}").as_bytes());
+        let keys: Vec<String> = (0..200).map(|score| format!("k{score}")).collect();
+        for score in [5, 1, 40, 7, 2].into_iter().chain(100..150).chain([140]) {
+            candidates.offer(score as u64, 0, keys[score].as_bytes());
         }
-        candidates.offer(40, 0, b"k40");
-        for score in 100..130 {
-            candidates.offer(score, 1, format!("k{score}").as_bytes());
+        let mut round = |keys| {
+            let samples = candidates.begin_round(keys, 5);
+            let taken = std::iter::from_fn(|| candidates.take());
+            (samples, Vec::from_iter(taken.map(|best| best.score)))
+        };
+        assert_eq!(round(100), (5, vec![149]));
+        for first in [141, 133, 125] {
+            assert_eq!(round(1 << 20), (40, (first..first + 8).rev().collect()));
         }
-        let taken: Vec<u64> = std::iter::from_fn(|| candidates.take())
-            .map(|best| best.score)
-            .collect();
-        assert_eq!(taken, (114..130).rev().collect::<Vec<u64>>());
+        assert_eq!(round(1 << 20), (40, (118..125).rev().collect()));
     }
 
     #[test]

@@ -127,12 +127,69 @@ pub(crate) fn scan<W: Words>(
     (next >> POSITION_BITS == 0).then_some(next)
 }
 
+/// A place in a node that is no directory: the number of a group, and of a record in it.
+#[derive(Clone, Copy)]
+pub(crate) struct Spot {
+    node: NodeRef,
+    group: u32,
+    index: u32,
+}
+
+impl Spot {
+    /// The first place of a node.
+    pub(crate) fn first(node: NodeRef) -> Spot {
+        Spot {
+            node,
+            group: 0,
+            index: 0,
+        }
+    }
+
+    /// The records from this place to the end of the node.
+    pub(crate) fn onward<W: Words>(self, words: &W) -> impl Iterator<Item = Record> {
+        let mut passed = (1 << self.index) - 1;
+        groups(self.node)
+            .skip(self.group as usize)
+            .flat_map(move |group| {
+                let set = group.shape.allocated(group.ctl(words));
+                records(words, group, set & !std::mem::take(&mut passed))
+            })
+    }
+
+    /// The first place of the same node.
+    pub(crate) fn rewound(self) -> Spot {
+        Spot::first(self.node)
+    }
+}
+
+/// Byte offsets of the control words of a node; none if it is a directory.
+pub(crate) fn controls(node: NodeRef) -> impl Iterator<Item = u64> {
+    groups(node).map(|group| group.at)
+}
+
 /// A record drawn uniformly; `None` if the table is empty.
 pub(crate) fn random<W: Words>(
     words: &W,
     root: NodeRef,
     rng: &mut dyn FnMut() -> u64,
 ) -> Option<Record> {
+    if let Some((_, record)) = random_spot(words, root, rng) {
+        return Some(record);
+    }
+    let mut first = None;
+    for_each_reading(words, root, |_| false, &mut |record| {
+        first = Some(record);
+        false
+    });
+    first
+}
+
+/// A record drawn uniformly, and its place; `None` if the table is empty, or nearly so.
+pub(crate) fn random_spot<W: Words>(
+    words: &W,
+    root: NodeRef,
+    rng: &mut dyn FnMut() -> u64,
+) -> Option<(Spot, Record)> {
     if root.form() == Form::Empty {
         return None;
     }
@@ -148,25 +205,29 @@ pub(crate) fn random<W: Words>(
                 continue;
             }
         }
+        let number = match node.form() {
+            Form::Buckets { log2 } => (draw as u32 >> 16) & ((1 << log2) - 1),
+            _ => 0,
+        };
         let Some(group) = (match node.form() {
-            Form::Buckets { log2 } => Some(bucket(node, (draw as u32 >> 16) & ((1 << log2) - 1))),
+            Form::Buckets { .. } => Some(bucket(node, number)),
             _ => groups(node).next(),
         }) else {
             continue;
         };
-        let i = (draw as u32 & 0xffff) % group.shape.records();
-        if group.shape.allocated(group.ctl(words)) & 1 << i != 0
-            && let Some(record) = group.record(words, i)
+        let index = (draw as u32 & 0xffff) % group.shape.records();
+        if group.shape.allocated(group.ctl(words)) & 1 << index != 0
+            && let Some(record) = group.record(words, index)
         {
-            return Some(record);
+            let spot = Spot {
+                node,
+                group: number,
+                index,
+            };
+            return Some((spot, record));
         }
     }
-    let mut first = None;
-    for_each_reading(words, root, |_| false, &mut |record| {
-        first = Some(record);
-        false
-    });
-    first
+    None
 }
 
 /// Takes a table apart that nobody can reach any more, one node at a time: hands its records to `drop_record` and

@@ -2,14 +2,18 @@
 
 use smallvec::SmallVec;
 use std::cell::RefCell;
+use std::sync::atomic::Ordering::Relaxed;
 
+use crate::pmem::Offset;
 use crate::store::SLOTS;
 use crate::store::blocks::{Reader, has_ttl};
-use crate::store::dash::layout::{NodeRef, Record};
-use crate::store::dash::walk;
+use crate::store::dash::Words;
+use crate::store::dash::layout::{Form, NodeRef, Record};
+use crate::store::dash::walk::{self, Spot};
 use crate::store::entry::KeyInfo;
 use crate::store::keyspace::counts;
 use crate::store::keyspace::totals::GROUP_SLOTS;
+use crate::store::root::{self, Counts};
 use crate::store::view::View;
 
 /// Draws before RANDOMKEY takes any key that has not expired.
@@ -18,11 +22,19 @@ const DRAWS_MAX: usize = 64;
 /// Draws in a slot before its keys with an expiry are listed.
 const VOLATILE_DRAWS_MAX: usize = 16;
 
-/// A sample takes one key from a slot for each so many that slots have on average, and at most so many. Then few are drawn twice.
-const SLOT_KEYS_PER_DRAW: u64 = 3;
-const TOGETHER_MAX: usize = 8;
+/// A sample is made of *stretches*: a random key and its next neighbours in the tables, this many keys in all. Among fewer keys than
+/// the minimum, neighbours are many slots apart, and each key is drawn by itself.
+const STRETCH_KEYS: usize = 8;
+const STRETCH_TOTAL_MIN: u64 = SLOTS as u64 / 4;
 
-type Records = SmallVec<[Record; TOGETHER_MAX]>;
+/// A stretch ends early after so many slots, or so many records.
+const STRETCH_SLOTS_MAX: u16 = 64;
+const STRETCH_LOOKS_MAX: usize = 64;
+
+/// So many stretches wait for memory together.
+const STRETCHES_MAX: usize = 8;
+
+type Records = SmallVec<[Record; STRETCHES_MAX * STRETCH_KEYS]>;
 
 /// The keys among which one is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,12 +81,18 @@ impl<'a> View<'a> {
     /// A random entry of `db`, expired or not: the slot is drawn by the slots' counts, then the entry within the
     /// slot. `None` if there is none, or if writers kept changing the table.
     pub fn draw(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<KeyInfo<'a>> {
-        let record = *self.draw_in_one_slot(db, among, 1, rng).first()?;
+        let slot = self.random_slot(db, among, rng)?;
+        // Each repetition of the read draws again.
+        let rng = RefCell::new(rng);
+        let record = self.read_if_open(slot, |reader| {
+            let table = self.table(reader, db, slot);
+            random_record(reader, table, among, &mut **rng.borrow_mut())
+        })??;
         Some(self.entry(&self.reader(), record))
     }
 
-    /// Shows up to `count` random entries of `db`, each as likely as with [`draw`](View::draw). To find a slot takes longer than
-    /// to find a key in it. So where slots have many keys, several are drawn from the same.
+    /// Shows up to `count` random entries of `db`, each about as likely as with [`draw`](View::draw). Their cache misses overlap,
+    /// so one large sample is cheaper than several small ones. Without locks, an entry may be one that a writer has not committed.
     pub fn sample(
         &self,
         db: u8,
@@ -83,17 +101,37 @@ impl<'a> View<'a> {
         rng: &mut dyn FnMut() -> u64,
         mut show: impl FnMut(&KeyInfo<'a>),
     ) {
-        let together = self.total(db, among) / SLOTS as u64 / SLOT_KEYS_PER_DRAW;
-        let together = together.clamp(1, TOGETHER_MAX as u64) as usize;
+        let stretch = match self.total(db, among) {
+            0 => return,
+            1..STRETCH_TOTAL_MIN => 1,
+            _ => STRETCH_KEYS,
+        };
         let (reader, mut left) = (self.reader(), count);
         while left > 0 {
-            let records = self.draw_in_one_slot(db, among, together.min(left), rng);
+            let slots: SmallVec<[u16; STRETCHES_MAX]> =
+                (0..left.div_ceil(stretch).min(STRETCHES_MAX))
+                    .filter_map(|_| self.random_slot(db, among, rng))
+                    .inspect(|slot| {
+                        walk::controls(self.table(&reader, db, *slot))
+                            .for_each(|at| reader.prefetch(at));
+                    })
+                    .collect();
+            let mut records = Records::new();
+            for slot in slots {
+                let end = left.min(records.len() + stretch);
+                self.add_stretch(db, slot, among, rng, &mut |record| {
+                    // The header and the start of the key.
+                    reader.prefetch(record.blob());
+                    reader.prefetch(record.blob() + 32);
+                    reader.prefetch_clock(record.blob());
+                    records.push(record);
+                    records.len() < end
+                });
+            }
             if records.is_empty() {
                 return;
             }
-            for record in &records {
-                reader.prefetch(record.blob());
-            }
+            reader.will_read(records.iter().copied());
             for record in &records {
                 show(&self.entry(&reader, *record));
             }
@@ -101,38 +139,50 @@ impl<'a> View<'a> {
         }
     }
 
+    /// Calls `add` with a random record of `slot`, and with those that follow it as long as `add` returns true.
+    fn add_stretch(
+        &self,
+        db: u8,
+        slot: u16,
+        among: Among,
+        rng: &mut dyn FnMut() -> u64,
+        add: &mut impl FnMut(Record) -> bool,
+    ) {
+        let reader = self.reader();
+        let table = self.table(&reader, db, slot);
+        let is_among = |record: &Record| among == Among::All || has_ttl(*record);
+        let mut draws =
+            (0..VOLATILE_DRAWS_MAX).map_while(|_| walk::random_spot(&reader, table, rng));
+        let Some((spot, first)) = draws.find(|(_, record)| is_among(record)) else {
+            random_record(&reader, table, among, rng).map(add);
+            return;
+        };
+        let mut looks = 0;
+        let mut visit = |record: Record| {
+            looks += 1;
+            (!is_among(&record) || add(record)) && looks < STRETCH_LOOKS_MAX
+        };
+        if !spot.onward(&reader).all(&mut visit) {
+            return;
+        }
+        if table.form() == Form::Directory {
+            // A segment has many keys, so the stretch goes on at its start.
+            (spot.rewound().onward(&reader)).all(|record| record != first && visit(record));
+            return;
+        }
+        let slots = (1..STRETCH_SLOTS_MAX).map(|step| (slot + step) % SLOTS as u16);
+        slots
+            .filter(|slot| !self.keyspace().is_hidden(*slot))
+            .all(|slot| {
+                (Spot::first(self.table(&reader, db, slot)).onward(&reader)).all(&mut visit)
+            });
+    }
+
     fn total(&self, db: u8, among: Among) -> u64 {
         match among {
             Among::All => self.keyspace().len(db),
             Among::Volatile => self.keyspace().expires(db),
         }
-    }
-
-    /// Draws a slot by the slots' counts, and then `count` times in it. Returns each record once.
-    fn draw_in_one_slot(
-        &self,
-        db: u8,
-        among: Among,
-        count: usize,
-        rng: &mut dyn FnMut() -> u64,
-    ) -> Records {
-        let Some(slot) = self.random_slot(db, among, rng) else {
-            return Records::new();
-        };
-        // Each repetition of the read draws again.
-        let rng = RefCell::new(rng);
-        let records = self.read_if_open(slot, |reader| {
-            let (mut rng, mut records) = (rng.borrow_mut(), Records::new());
-            let table = self.table(reader, db, slot);
-            for record in (0..count).map_while(|_| random_record(reader, table, among, &mut **rng))
-            {
-                if !records.contains(&record) {
-                    records.push(record);
-                }
-            }
-            records
-        });
-        records.unwrap_or_default()
     }
 
     fn random_slot(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<u16> {
@@ -174,8 +224,11 @@ impl<'a> View<'a> {
                 n -= keys;
                 continue;
             }
-            for slot in group..group + GROUP_SLOTS {
-                let counts = counts(&reader, array, slot as u16);
+            // Each slot has its root word, and then its counts.
+            let words = Offset::from_raw(root::slot_at(array, group as u16));
+            let words = reader.pool.words(words, 2 * GROUP_SLOTS);
+            for (slot, words) in (group..).zip(words.chunks_exact(2)) {
+                let counts = Counts::from_raw(words[1].load(Relaxed));
                 let keys = u64::from(match among {
                     Among::All => counts.keys,
                     Among::Volatile => counts.expires,

@@ -9,12 +9,12 @@ use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;
-use crate::memory::eviction::{Candidates, time_max};
+use crate::memory::eviction::{Candidate, Candidates, time_max};
 use crate::node::Node;
 use crate::tracking::TurnChanges;
 use eagle_base::config::special::EventClasses;
 use eagle_base::config::{Config, EvictionPolicy};
-use eagle_core::store::{Access, Among, KeyInfo, TrashLeft, Worker, key_slot};
+use eagle_core::store::{Access, Among, HashedKeys, Intent, KeyInfo, TrashLeft, Worker};
 use rand::Rng;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
@@ -156,21 +156,27 @@ impl Evictor<'_> {
         }
     }
 
-    /// Deletes the best candidate. Returns `Some(false)` if it was gone already, `None` if there is none.
+    /// Deletes the best candidate. Returns `Some(false)` if it was gone already or has been used, `None` if there is none.
     pub(super) fn evict_one(&mut self, config: &Config, now_ms: u64) -> Option<bool> {
-        let (db, key) = self.choose(config, now_ms)?;
+        let (db, key, score_min) = self.choose(config, now_ms)?;
         let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
-        let slot = [key_slot(&key)];
+        let known = keyspace.know(&key);
+        let slot = [known.slot()];
         let mut view = keyspace.view(self.worker, &guard, Access::Slots(&slot), now_ms);
+        view.know(known);
         // Checked with the slot locked: data written after new limits were confirmed must not be evicted by the old
         // ones.
         if self.node.pause.current(now_ms).is_some() || !is_in_force(self.node, config) {
             return Some(false);
         }
         let entry = view.find(db, &key);
+        let (policy, decay_minutes) =
+            (config.memory.maxmemory_policy, config.memory.lfu_decay_time);
+        // A key that was used since it was sampled has a lower score, and stays.
         let may_go = entry.is_some_and(|entry| {
-            !config.memory.maxmemory_policy.is_volatile() || entry.ttl_at().is_some()
+            (!policy.is_volatile() || entry.ttl_at().is_some())
+                && score(policy, &entry, now_ms, decay_minutes) >= score_min
         });
         view.use_reserve(true);
         if !may_go || !view.remove(db, &key).unwrap_or(false) {
@@ -188,8 +194,8 @@ impl Evictor<'_> {
         Some(true)
     }
 
-    /// Chooses the key to evict next.
-    fn choose(&mut self, config: &Config, now_ms: u64) -> Option<(u8, Box<[u8]>)> {
+    /// Chooses the key to evict next: its database, its name, and its score when it was sampled.
+    fn choose(&mut self, config: &Config, now_ms: u64) -> Option<(u8, Box<[u8]>, u64)> {
         let memory = &config.memory;
         let policy = memory.maxmemory_policy;
         let among = if policy.is_volatile() {
@@ -201,25 +207,44 @@ impl Evictor<'_> {
             policy,
             EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom
         );
+        let chosen = |best: Candidate| (best.db, best.key, best.score);
+        if !is_random && let Some(best) = self.candidates.take() {
+            return Some(chosen(best));
+        }
         let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
         let view = keyspace.view(self.worker, &guard, Access::LockFree, now_ms);
         let mut rng = rand::rng();
-        let (databases, samples) = (config.databases() as u8, memory.maxmemory_samples as usize);
-        // Random policies go round the databases, as Redis does.
-        let first = rng.next_u64() as u8 % databases.max(1);
-        for i in 0..databases {
-            let db = (first + i) % databases;
-            if !is_random {
-                view.sample(db, among, samples, &mut || rng.next_u64(), |entry| {
-                    let score = score(policy, entry, now_ms, memory.lfu_decay_time);
-                    self.candidates.offer(score, db, entry.key());
+        let databases = config.databases() as u8;
+        if is_random {
+            // Random policies go round the databases, as Redis does.
+            let first = rng.next_u64() as u8 % databases.max(1);
+            return (0..databases)
+                .map(|i| (first + i) % databases)
+                .find_map(|db| {
+                    let entry = view.draw(db, among, &mut || rng.next_u64())?;
+                    Some((db, entry.key().into(), 0))
                 });
-            } else if let Some(entry) = view.draw(db, among, &mut || rng.next_u64()) {
-                return Some((db, entry.key().into()));
-            }
         }
-        self.candidates.take().map(|best| (best.db, best.key))
+        let keys_of = |db| match among {
+            Among::All => keyspace.len(db),
+            Among::Volatile => keyspace.expires(db),
+        };
+        let keys = (0..databases).map(keys_of).sum();
+        let samples = (self.candidates).begin_round(keys, memory.maxmemory_samples as usize);
+        for db in 0..databases {
+            view.sample(db, among, samples, &mut || rng.next_u64(), |entry| {
+                let score = score(policy, entry, now_ms, memory.lfu_decay_time);
+                self.candidates.offer(score, db, entry.key());
+            });
+        }
+        // To remove a key also takes the lock of its slot, and the bit of its block.
+        for victims in self.candidates.coming().chunk_by(|a, b| a.db == b.db) {
+            let keys = victims.iter().map(|victim| (&*victim.key, None));
+            let known = &mut HashedKeys::default();
+            keyspace.prefetch_for(Intent::Change, &guard, victims[0].db, keys, known);
+        }
+        self.candidates.take().map(chosen)
     }
 }
 
