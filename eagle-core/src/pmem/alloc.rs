@@ -17,6 +17,7 @@ mod bitmaps;
 mod drain;
 mod locate;
 mod paged;
+mod together;
 
 pub use drain::{SparseSlab, Sparsest};
 pub use locate::{locate, set_allocated};
@@ -37,6 +38,7 @@ use super::{
 use bitmaps::Cells;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
+use together::Spare;
 
 /// A block, as the allocator sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,6 +113,9 @@ pub struct Heap {
     slabs: SlabTable,
     /// By class: with this many free blocks, a slab is worth allocating from.
     ready: [AtomicU32; class::CLASSES],
+    /// And with this many it is roomy.
+    roomy: [AtomicU32; class::CLASSES],
+    spare: Spare,
     /// Whether new slabs get a cell for their bitmaps, and the cells.
     has_bitmaps_apart: AtomicBool,
     cells: Mutex<Cells>,
@@ -184,6 +189,8 @@ impl Heap {
             classes: (0..class::CLASSES).map(|_| Mutex::default()).collect(),
             slabs: SlabTable::new(u64::from(reach.max(mapped))),
             ready: TABLE.map(|shape| AtomicU32::new(shape.ready)),
+            roomy: TABLE.map(|shape| AtomicU32::new(together::roomy_blocks(&shape))),
+            spare: Spare::default(),
             has_bitmaps_apart: AtomicBool::new(false),
             cells: Mutex::new(cells),
             held: AtomicU32::new(0),
@@ -280,19 +287,17 @@ impl Heap {
         self.held.fetch_sub(pages, Ordering::Relaxed);
     }
 
-    /// Finds a slab with free blocks for a lane: a `Ready` one, else a new one, else any. When pages get scarce, and
+    /// Finds a slab with free blocks for a lane: one that is worth it, else a new one, else any. When pages get scarce, and
     /// for work that is to free some, a new one comes last.
     fn own_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
         let room = self.space.gauge.headroom();
         let is_scarce = draw != Draw::Nothing || room.free < 2 * room.margin();
         let ready = match self.medium.pager() {
             Some(pager) => self.own_read(pager, class),
-            None => self.own_listed(class, SlabState::Ready),
+            None if !is_scarce && self.places_together(class) => self.own_for_together(class),
+            None => self.own_worthy(class),
         };
-        let any = || {
-            let mut states = [SlabState::Ready, SlabState::Thin].into_iter();
-            states.find_map(|state| self.own_listed(class, state))
-        };
+        let any = || (self.own_worthy(class)).or_else(|| self.own_listed(class, SlabState::Thin));
         if let Some(page) = ready.or_else(|| is_scarce.then(any)?) {
             return Ok(page);
         }
@@ -306,14 +311,19 @@ impl Heap {
         }
         // The last resort: there may be room in slabs that are not indexed yet, or are being drained.
         while !self.index_step(1024) {
-            if let Some(page) = self.own_listed(class, SlabState::Ready) {
+            if let Some(page) = self.own_worthy(class) {
                 return Ok(page);
             }
         }
-        self.own_listed(class, SlabState::Ready)
-            .or_else(|| self.own_listed(class, SlabState::Thin))
+        any()
             .or_else(|| self.own_draining(class))
             .map_or_else(|| self.new_slab(class, draw), Ok)
+    }
+
+    /// Gives a lane a slab that is worth allocating from. Roomy ones come last, as they may still become empty.
+    fn own_worthy(&self, class: u8) -> Option<u32> {
+        let mut states = [SlabState::Ready, SlabState::Roomy].into_iter();
+        states.find_map(|state| self.own_listed(class, state))
     }
 
     fn own_listed(&self, class: u8, state: SlabState) -> Option<u32> {
@@ -387,6 +397,7 @@ impl Heap {
                 return;
             }
             SlabState::Draining => return,
+            _ if free >= self.roomy_blocks(class) => SlabState::Roomy,
             _ if free >= self.ready_blocks(class) => SlabState::Ready,
             _ if free > 0 => SlabState::Thin,
             _ => SlabState::Full,
@@ -399,6 +410,11 @@ impl Heap {
     #[inline]
     fn ready_blocks(&self, class: u8) -> u32 {
         self.ready[usize::from(class)].load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    fn roomy_blocks(&self, class: u8) -> u32 {
+        self.roomy[usize::from(class)].load(Ordering::Relaxed)
     }
 
     fn set_entry(&self, page: u32, entry: PageEntry) {
@@ -579,7 +595,8 @@ impl Heap {
         let class = slab.class();
         let shape = &TABLE[usize::from(class)];
         let free = slab.give_one(index, bit);
-        if [1, self.ready_blocks(class), shape.blocks].contains(&(free as u32)) {
+        let (ready, roomy) = (self.ready_blocks(class), self.roomy_blocks(class));
+        if [1, ready, roomy, shape.blocks].contains(&(free as u32)) {
             self.settle_given(class, head);
         }
     }

@@ -250,7 +250,7 @@ impl Pool {
     }
 
     /// Makes this a pool of version 5, whose new slabs have their bitmaps apart.
-    pub(super) fn keep_bitmaps_apart(&self) {
+    pub(crate) fn keep_bitmaps_apart(&self) {
         let is_noted = self.superblock().has_bitmaps_apart;
         if !is_noted && (self.note_down(|superblock| superblock.has_bitmaps_apart = true)).is_ok() {
             self.heap().keep_bitmaps_apart();
@@ -450,6 +450,21 @@ impl Pool {
     /// [replaced](Tx::alloc_replacement) at once.
     pub fn survey(&self, arrays: u32) {
         self.heap().survey(arrays);
+    }
+
+    /// See [`Heap::place_together`].
+    pub(crate) fn place_together(&self, bytes_max: u64) {
+        self.heap().place_together(bytes_max);
+    }
+
+    /// See [`Heap::spare_bytes`].
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.heap().spare_bytes()
+    }
+
+    /// Bytes of all blocks that were freed since the pool was opened, and can be used again.
+    pub(crate) fn released_bytes(&self) -> u64 {
+        self.shared.released_bytes.load(Ordering::Relaxed) as u64
     }
 
     /// Sets aside what is missing of the reserve. Otherwise the next allocation that needs pages does.

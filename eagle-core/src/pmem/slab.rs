@@ -5,8 +5,8 @@
 //! claims all free blocks of a bitmap word at once. Any thread may free blocks, with two atomic operations.
 //!
 //! Life of a slab: `Owned` by a lane; `Full` or listed when the lane has used it up; listed as `Thin` (some free
-//! blocks) or `Ready` (worth allocating from) as blocks are freed; then owned again, or `Draining` while its blocks
-//! are moved away, or released when it is empty. The lock of the slab's class protects the state and the links.
+//! blocks), `Ready` (worth allocating from) or `Roomy` (half free) as blocks are freed; then owned again, or `Draining` while
+//! its blocks are moved away, or released when it is empty. The lock of the slab's class protects the state and the links.
 //!
 //! Why a slab is never used after its release: it is released under the class lock, and only when all blocks are free.
 //! By then every freeing thread has done its last access, the addition to `free`. A thread whose addition requires a
@@ -38,6 +38,8 @@ pub enum SlabState {
     Ready = 3,
     /// In no list, as its blocks are being moved to other slabs. Nothing is allocated from it.
     Draining = 4,
+    /// In the list of slabs in which new blocks would lie close together.
+    Roomy = 5,
 }
 
 /// The in-memory state of a slab.
@@ -104,7 +106,8 @@ impl Slab {
             1 => SlabState::Full,
             2 => SlabState::Thin,
             3 => SlabState::Ready,
-            _ => SlabState::Draining,
+            4 => SlabState::Draining,
+            _ => SlabState::Roomy,
         }
     }
 
@@ -222,8 +225,8 @@ impl Drop for SlabTable {
 /// The lists of one class. A `&mut` reference proves that the class lock is held.
 #[derive(Debug)]
 pub struct ClassLists {
-    /// First and last slab of the lists for [`SlabState::Thin`] and [`SlabState::Ready`].
-    ends: [(u32, u32); 2],
+    /// First and last slab of the lists for [`SlabState::Thin`], [`SlabState::Ready`] and [`SlabState::Roomy`].
+    ends: [(u32, u32); 3],
     /// Set when the pool closes: nothing may be released any more.
     pub closed: bool,
     /// Slabs in [`SlabState::Draining`].
@@ -239,7 +242,7 @@ pub struct ClassLists {
 impl Default for ClassLists {
     fn default() -> ClassLists {
         ClassLists {
-            ends: [(NO_PAGE, NO_PAGE); 2],
+            ends: [(NO_PAGE, NO_PAGE); 3],
             closed: false,
             draining: BTreeSet::new(),
             chosen: None,
@@ -254,6 +257,7 @@ impl ClassLists {
         match state {
             SlabState::Thin => Some(&mut self.ends[0]),
             SlabState::Ready => Some(&mut self.ends[1]),
+            SlabState::Roomy => Some(&mut self.ends[2]),
             SlabState::Owned | SlabState::Full | SlabState::Draining => None,
         }
     }
@@ -306,6 +310,7 @@ impl ClassLists {
         let (first, _) = match state {
             SlabState::Thin => self.ends[0],
             SlabState::Ready => self.ends[1],
+            SlabState::Roomy => self.ends[2],
             SlabState::Owned | SlabState::Full | SlabState::Draining => return None,
         };
         (first != NO_PAGE).then_some(first)

@@ -8,7 +8,8 @@
 //! release them first.
 //!
 //! Without `activedefrag`, the same is done when at least a sixth of the data's size has been wasted for some
-//! seconds. It then uses little time, or more while the processor is idle. INFO does not show this.
+//! seconds. It then uses little time, or more while the processor is idle. INFO does not show this. The room that
+//! [keeps writes together](super::placement) is no waste.
 //!
 //! While the pool is [paged](crate::node::paging), a walk would read the whole pool, and writes need slabs with room. So
 //! slabs are emptied one at a time, and only while no writes arrive. A walk starts only when a third of the pages is
@@ -276,7 +277,8 @@ impl Defragmenter {
 /// Whether the waste is at least one part in `share` of the data.
 fn is_wasteful(node: &Node, share: u64) -> bool {
     let usage = node.keyspace.usage();
-    usage.pages.saturating_sub(usage.used) >= WASTE_BYTES_MIN.max(usage.used / share)
+    let needed = usage.used + node.keyspace.spare_bytes();
+    usage.pages.saturating_sub(needed) >= WASTE_BYTES_MIN.max(usage.used / share)
 }
 
 /// Empties slabs one at a time for a part of `period`, if much memory is wasted. Returns whether any slab was emptied.

@@ -1,6 +1,7 @@
 //! Keeps the part of the pool that is in memory within `pool-memory`: turns paging on when the pool outgrows that, and
 //! drops cold pages. This has its own thread, so that no client waits while room is made.
 
+use super::placement::Placement;
 use crate::node::Node;
 use eagle_base::process::affinity::Work;
 use eagle_base::process::reconfigure::worker_count;
@@ -77,6 +78,7 @@ struct Keeper<'n> {
     read: u64,
     rest: Duration,
     pace: Pace,
+    placement: Placement,
 }
 
 impl<'n> Keeper<'n> {
@@ -91,6 +93,7 @@ impl<'n> Keeper<'n> {
             read: 0,
             rest: SHORT_REST,
             pace: Pace::new(),
+            placement: Placement::new(),
         }
     }
 
@@ -111,6 +114,7 @@ impl<'n> Keeper<'n> {
                 .store(bytes_max(self.node).unwrap_or(0), Relaxed);
         }
         let (bound, pool) = (paging.bytes_max.load(Relaxed), keyspace.usage().pages);
+        self.placement.follow(self.node, bound);
         let is_on = keyspace.is_paging();
         // Paging ends at a smaller size than it starts at; otherwise a single key could toggle it.
         let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };

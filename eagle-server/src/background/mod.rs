@@ -4,5 +4,6 @@ pub mod cron;
 mod defrag;
 mod give_back;
 mod memory_bound;
+mod placement;
 mod pool_disk;
 mod read_ahead;

@@ -2,7 +2,7 @@
 //!
 //! Each write frees a block, and so changes the bitmap of any slab. In the slabs' own first frames, the bitmaps would take
 //! a sixteenth of the data's size in memory, and have to be written all the time. Together they take a thousandth. So a pool
-//! that has once been [paged](crate::pmem::paging) makes its new slabs this way.
+//! on a disk makes its new slabs this way, once it has been [paged](crate::pmem::paging) or has grown beyond a small size.
 //!
 //! A page is cut into *cells* of one size, a power of two. A cell is in use if a slab's word in the page table names it, so
 //! nothing else is stored, and a crash cannot leak one.
@@ -103,7 +103,7 @@ impl Heap {
     }
 
     /// A cell for the bitmap of a new slab, with zeros that are flushed. `None` if the slab is to have its own, as there is
-    /// no room, or the pool has never been paged.
+    /// no room, or the pool does not keep bitmaps apart.
     pub(super) fn take_cell(&self, class: u8) -> Option<Offset> {
         if !self.has_bitmaps_apart.load(Ordering::Relaxed) {
             return None;

@@ -19,6 +19,9 @@ use std::sync::atomic::Ordering;
 /// How many slabs of each list are compared in search of a sparse one.
 const LOOKS_MAX: usize = 8;
 
+/// The states of slabs that have free blocks and no owner, the sparsest first.
+const LISTED: [SlabState; 3] = [SlabState::Roomy, SlabState::Ready, SlabState::Thin];
+
 /// After this many slabs in a row that could not be emptied singly, a class is passed over by so many searches.
 const FAILURES_MAX: u8 = 4;
 const SKIPS: u8 = 64;
@@ -52,6 +55,7 @@ impl Heap {
     /// chosen, and their pages.
     pub fn drain_sparse(&self) -> (usize, u32) {
         let (mut count, mut pages) = (0, 0);
+        self.spare.forget();
         for class in 0..class::CLASSES as u8 {
             let shape = &TABLE[usize::from(class)];
             let mut lists = self.class(class);
@@ -206,7 +210,7 @@ impl Heap {
             lacking == 0
         })?;
         let some = |state| lists.listed(&self.slabs, state).take(LOOKS_MAX);
-        let slabs = some(SlabState::Ready).chain(some(SlabState::Thin));
+        let slabs = LISTED.into_iter().flat_map(some);
         slabs.max_by_key(|(_, free)| *free)
     }
 
@@ -215,8 +219,7 @@ impl Heap {
         &'l self,
         lists: &'l ClassLists,
     ) -> impl Iterator<Item = (u32, u32)> + 'l {
-        let listed = |state| lists.listed(&self.slabs, state);
-        listed(SlabState::Ready).chain(listed(SlabState::Thin))
+        (LISTED.into_iter()).flat_map(|state| lists.listed(&self.slabs, state))
     }
 
     /// Stops allocation from a slab that is listed, or drained already.

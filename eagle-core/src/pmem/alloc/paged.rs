@@ -5,7 +5,7 @@
 //! it has been read, in one piece and ahead of its use. That costs the disk as much as to move the slab's other blocks
 //! away, and nothing has to be moved. Under random writes, about a sixth of the slabs' space is free.
 
-use super::Heap;
+use super::{Heap, together};
 use crate::pmem::class::{self, TABLE};
 use crate::pmem::layout::{PAGE_BYTES, PageEntry};
 use crate::pmem::paging::Pager;
@@ -26,11 +26,14 @@ impl Heap {
         let is_on = self.medium.set_paging(is_wanted);
         for class in 0..class::CLASSES as u8 {
             let shape = &TABLE[usize::from(class)];
-            let ready = match is_on {
-                true => shape.ready.max(shape.blocks / FREE_SHARE),
-                false => shape.ready,
+            // All slabs that are worth it are in one list, in whose order they are read ahead.
+            let (ready, roomy) = match is_on {
+                true => (shape.ready.max(shape.blocks / FREE_SHARE), u32::MAX),
+                false => (shape.ready, together::roomy_blocks(shape)),
             };
-            if self.ready[usize::from(class)].swap(ready, Ordering::Relaxed) != ready {
+            let before = [(&self.ready, ready), (&self.roomy, roomy)]
+                .map(|(of, blocks)| of[usize::from(class)].swap(blocks, Ordering::Relaxed));
+            if before != [ready, roomy] {
                 self.sort_slabs(class);
             }
         }
@@ -40,8 +43,8 @@ impl Heap {
     /// Puts the slabs of a class into the lists that fit their free blocks.
     fn sort_slabs(&self, class: u8) {
         let lists = self.class(class);
-        let listed =
-            [SlabState::Thin, SlabState::Ready].map(|state| lists.listed(&self.slabs, state));
+        let listed = [SlabState::Thin, SlabState::Ready, SlabState::Roomy]
+            .map(|state| lists.listed(&self.slabs, state));
         let pages: Vec<u32> = listed.into_iter().flatten().map(|(page, _)| page).collect();
         drop(lists);
         for page in pages {

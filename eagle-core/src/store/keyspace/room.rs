@@ -40,6 +40,28 @@ impl Keyspace {
         self.pool.survey(arrays);
     }
 
+    /// Has new blocks placed close together, so that they change few pages of the file. For that the pool takes new pages instead of
+    /// filling small gaps, as long as its pages have less than `bytes_max`. With 0, as at first, it fills the gaps.
+    pub fn place_together(&self, bytes_max: u64) {
+        self.pool.place_together(bytes_max);
+    }
+
+    /// Bytes of the pages that were taken for that since the last defragmentation, or since it was last turned off.
+    pub fn spare_bytes(&self) -> u64 {
+        self.pool.spare_bytes()
+    }
+
+    /// Bytes of all blocks that were freed since the pool was opened, and can be used again.
+    pub fn released_bytes(&self) -> u64 {
+        self.pool.released_bytes()
+    }
+
+    /// Has new slabs keep their bitmaps in pages that hold nothing else, so that freeing blocks changes few pages of the file. The
+    /// pool gets format version 5.
+    pub fn keep_bitmaps_apart(&self) {
+        self.pool.keep_bitmaps_apart();
+    }
+
     /// Sets aside what is missing of the reserve. Otherwise the next change that needs pages does.
     pub fn fill_reserve(&self) {
         self.pool.fill_reserve();
