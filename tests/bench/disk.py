@@ -5,12 +5,14 @@
 
 The cache has a million values of 200 bytes under `allkeys-lru`, and `save ""`. The kernel writes a changed page about once in 30 s. So
 the requests of such a period are sent at full speed, and then the server's files are synced. The figure is `write_bytes` of
-/proc/PID/io. Before SET is measured all values are overwritten, so that the free space is as scattered as after long use.
+/proc/PID/io. SET is measured after so many periods that the free space is as scattered as after long use. The server
+places blocks by how fast they are replaced, so these periods follow each other after a pause, and the whole takes some minutes.
 """
 
 import argparse
 import os
 import subprocess
+import time
 from collections.abc import Iterator
 
 from servers import Server
@@ -38,11 +40,16 @@ def send(server: Server, words: list[str], requests: int, keys: int) -> None:
 def cost(server: Server, words: list[str], keys: int, options: argparse.Namespace) -> float:
     """Bytes for each request."""
     requests = options.rate * options.period
+    is_ageing = words[0] == "SET" and server.name == "file"
+    for _ in range(round(options.ageing * options.keys / requests) if is_ageing else 0):
+        send(server, words, requests, keys)
+        time.sleep(options.pause)
     sync(server)
     before = written(server)
     for _ in range(options.periods):
         send(server, words, requests, keys)
         sync(server)
+        time.sleep(options.pause if is_ageing else 0)
     return (written(server) - before) / (requests * options.periods)
 
 
@@ -52,13 +59,11 @@ def measure(server: Server, options: argparse.Namespace) -> str:
     server.start()
     server.fill(b"SET key:%012d " + value.encode(), keys)
     reads = cost(server, get, keys, options)
-    send(server, put, options.ageing * keys, keys)
     writes = cost(server, put, keys, options)
     memory = server.info("memory")
     used, resident = int(memory["used_memory"]), int(memory["used_memory_rss"])
     # Each new key now evicts another.
     assert server.call(f"CONFIG SET maxmemory {used}") == b"+OK"
-    send(server, put, options.ageing * keys, 1000 * keys)
     evicting = cost(server, put, 1000 * keys, options)
     return f"| {server.name} | {reads:,.0f} | {writes:,.0f} | {evicting:,.0f} | {used >> 20} | {resident >> 20} |"
 
@@ -82,8 +87,9 @@ def main() -> None:
     parser.add_argument("--policy", default="allkeys-lru")
     parser.add_argument("--rate", type=int, default=2000, help="requests a second")
     parser.add_argument("--period", type=int, default=30, help="seconds after which the kernel writes a changed page")
-    parser.add_argument("--periods", type=int, default=3)
-    parser.add_argument("--ageing", type=int, default=2, help="writes for each key before SET is measured")
+    parser.add_argument("--periods", type=int, default=6)
+    parser.add_argument("--pause", type=float, default=6, help="seconds between two periods of writes")
+    parser.add_argument("--ageing", type=float, default=1.5, help="writes for each key before SET is measured")
     parser.add_argument("--port", type=int, default=7461)
     parser.add_argument("--dir", help="a folder on the disk; by default that of temporary files")
     options = parser.parse_args()

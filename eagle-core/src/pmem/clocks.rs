@@ -130,7 +130,9 @@ impl Clocks {
         cells.count.store(count as u32, Ordering::Relaxed);
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         match (cells.first).compare_exchange(ptr::null_mut(), fresh.cast(), success, failure) {
-            Ok(_) => drop(self.bytes.fetch_add(count * CELL_BYTES, Ordering::Relaxed)),
+            Ok(_) => {
+                self.bytes.fetch_add(count * CELL_BYTES, Ordering::Relaxed);
+            }
             // SAFETY: it was made from a box above, and nobody else has seen it.
             Err(_) => drop(unsafe { Box::from_raw(fresh) }),
         }

@@ -14,7 +14,8 @@
 //! - `clocks` keeps the times of reads beside the pool.
 //! - `ring` is the log ring, which holds the replication stream.
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
-//! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it.
+//! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it,
+//!   and `copy` copies a closed one.
 
 mod alloc;
 mod changes;
@@ -22,6 +23,7 @@ pub mod check;
 mod class;
 mod clocks;
 mod commit;
+mod copy;
 #[cfg(test)]
 mod copy_tests;
 #[cfg(test)]
@@ -72,6 +74,7 @@ mod tx;
 
 pub use alloc::{SparseSlab, Sparsest};
 pub use commit::Savepoint;
+pub use copy::copy;
 pub use error::{OpenError, OutOfSpace};
 pub use in_place::{Mover, moved_by};
 pub use lane::Lane;

@@ -57,6 +57,11 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
             figures.wait_ns as f64 / 1e9,
         ),
         (
+            "eagledb_disk_written_bytes_total",
+            "Bytes that the server has made the kernel write to disks: the pool, snapshots, append-only files and the log.",
+            node.paging.written_bytes.load(Ordering::Relaxed) as f64,
+        ),
+        (
             "eagledb_pool_write_errors_total",
             "How often the system has reported that it could not write the pool.",
             node.keyspace.disk().write_errors() as f64,

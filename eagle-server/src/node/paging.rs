@@ -13,10 +13,11 @@
 use crate::session::ClientInfo;
 use eagle_core::store::{Keyspace, Lacking};
 use eagle_metrics::Counter;
+use eagle_persist::shm_pool::ShmPool;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 /// The most pages that one reader has in flight. A request that needs more pages is read separately.
@@ -38,6 +39,10 @@ pub struct Paging {
     pub(crate) read_failed_at_ms: AtomicU64,
     /// Bytes of the pool's file whose disk blocks are shared with a copy of the file.
     pub(crate) shared_bytes: AtomicU64,
+    /// Bytes that the process has made the kernel write to disks, as of the last second.
+    pub(crate) written_bytes: AtomicU64,
+    /// Set if the pool lies in shared memory, and goes to its file at the end.
+    pub(crate) shm_pool: OnceLock<Arc<ShmPool>>,
     /// How much of the pool may be in memory; 0 if there is no bound.
     pub bytes_max: AtomicU64,
     /// How often requests have waited for the disk, and for how long.

@@ -13,6 +13,7 @@
 mod append_only;
 mod own_pool;
 mod place;
+mod shm;
 
 use crate::command::saving::{self, Present};
 use crate::node::Node;
@@ -25,7 +26,9 @@ use eagle_persist::aof::found_files::ns;
 use eagle_persist::failure_note::FailureNote;
 use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
+use eagle_persist::shm_pool::ShmPool;
 pub use place::settle_place;
+pub use shm::move_home;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -39,6 +42,8 @@ pub struct Opened {
     pub report: OpenReport,
     pub took: Duration,
     pub source: Option<Source>,
+    /// Set if the pool lies in shared memory.
+    pub shm: Option<Arc<ShmPool>>,
 }
 
 /// The file to load.
@@ -57,22 +62,59 @@ pub struct Snapshot {
 pub fn open(settings: &Config) -> Result<Opened, String> {
     let started = Instant::now();
     own_pool::take_over(settings)?;
-    let pool = place::pool_file(settings);
+    let home = place::pool_file(settings);
+    let looked = home.as_deref().map(shm::look).transpose()?;
+    let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();
+    let pool = shm.as_ref().map(|shm| shm.file()).or(home.clone());
+    let mut opened = choose(settings, pool, shm)?;
+    if let Some(home) = &home {
+        opened = shm::settle(settings, home, place::wants_shm(settings), opened)?;
+    }
+    opened.took = started.elapsed();
+    let report = &mut opened.report;
+    log_opened(report, opened.took.as_millis());
+    match &opened.shm {
+        Some(pool) => shm::log_place(settings, pool, opened.keyspace.usage().pages),
+        None => log_medium(report.medium),
+    }
+    warn_of_power_cuts(settings, report);
+    if let Some(pool) = &report.path {
+        warn_of_full_disks(pool);
+    }
+    if let Some((marker, is_copy)) = lost {
+        (report.quarantined, report.was_copied) = (Some(marker), is_copy);
+    }
+    Ok(opened)
+}
+
+/// Opens the pool at `pool`, which is that of `shm` if it lies in shared memory, and chooses between it and the other files.
+fn choose(
+    settings: &Config,
+    pool: Option<PathBuf>,
+    shm: Option<Arc<ShmPool>>,
+) -> Result<Opened, String> {
     let used_at = pool.as_ref().and_then(|pool| pool.metadata().ok());
     let used_at_ns = used_at.map_or(0, |pool| ns(pool.mtime(), pool.mtime_nsec()));
     if let Some(pool) = &pool {
         FailureNote::apply(pool)
             .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
     }
-    let (mut keyspace, mut report) = open_pool(settings)?;
+    let (mut keyspace, mut report) = open_pool(settings, pool.as_deref())?;
+    let not_aside = |error| format!("Can't set the pool aside: {error}");
+    if let (Some(shm), Some(aside)) = (&shm, &mut report.quarantined) {
+        *aside = shm.set_aside(aside, "unclean").map_err(not_aside)?;
+    }
     let reopen = |keyspace: Keyspace, reason: &str| {
         let pool = pool.as_deref().expect("only a file is opened again");
         if let Err(error) = keyspace.close() {
             tracing::warn!("The pool that is set aside may not be complete on the disk: {error}");
         }
-        let aside = set_aside(pool, reason)
-            .map_err(|error| format!("Can't set the pool aside: {error}"))?;
-        Ok::<_, String>((open_pool(settings)?, aside))
+        let aside = match &shm {
+            Some(shm) => shm.set_aside(pool, reason),
+            None => set_aside(pool, reason),
+        };
+        let aside = aside.map_err(not_aside)?;
+        Ok::<_, String>((open_pool(settings, Some(pool))?, aside))
     };
     if keyspace.origin() == LOADING {
         let ((empty, made), aside) = reopen(keyspace, "partial")?;
@@ -160,18 +202,12 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
         lineage::follow(&keyspace, &path, marks)
             .map_err(|error| format!("Can't write the pool: {error}"))?;
     }
-    let took = started.elapsed();
-    log_opened(&report, took.as_millis());
-    log_medium(report.medium);
-    warn_of_power_cuts(settings, &report);
-    if let Some(pool) = &pool {
-        warn_of_full_disks(pool);
-    }
     Ok(Opened {
         keyspace,
         report,
-        took,
+        took: Duration::ZERO,
         source,
+        shm,
     })
 }
 
@@ -217,11 +253,11 @@ impl Snapshot {
     }
 }
 
-fn open_pool(settings: &Config) -> Result<(Keyspace, OpenReport), String> {
+fn open_pool(settings: &Config, path: Option<&Path>) -> Result<(Keyspace, OpenReport), String> {
     let name = &settings.pool.pool_path;
     let options = PoolOptions {
-        path: place::pool_file(settings),
-        size: pool_size(settings),
+        path: path.map(Path::to_owned),
+        size: pool_size(settings, path),
         boot_id: boot_id(),
         seed: rand::random(),
     };
@@ -244,19 +280,18 @@ fn open_pool(settings: &Config) -> Result<(Keyspace, OpenReport), String> {
 
 /// `pool-size`, or else as much as the disk could hold and the process can map. Space is allocated only as the
 /// keyspace grows.
-fn pool_size(settings: &Config) -> u64 {
+fn pool_size(settings: &Config, pool: Option<&Path>) -> u64 {
     const BYTES_MIN: u64 = 256 << 20;
     const BYTES_MAX: u64 = 4 << 40;
     if settings.pool.pool_size != 0 {
         return settings.pool.pool_size;
     }
-    let medium = if settings.pool.pool_path.is_empty() {
-        let info = rustix::system::sysinfo();
-        info.totalram as u64 * u64::from(info.mem_unit)
-    } else {
-        let pool = Path::new(&settings.process.dir).join(&settings.pool.pool_path);
+    let medium = if let Some(pool) = pool {
         let folder = pool.parent().unwrap_or(Path::new("/"));
         rustix::fs::statvfs(folder).map_or(0, |stat| stat.f_blocks * stat.f_frsize)
+    } else {
+        let info = rustix::system::sysinfo();
+        info.totalram as u64 * u64::from(info.mem_unit)
     };
     addressable(medium.clamp(BYTES_MIN, BYTES_MAX))
 }

@@ -16,6 +16,11 @@ use std::path::{Path, PathBuf};
 /// Checks the place of the pool file. Turns the pool off for a pure cache that may not write there.
 pub fn settle_place(config: &Live) -> Result<(), String> {
     let settings = config.snapshot();
+    if settings.pool.pool_path == SHM_PREFIX {
+        return Err(
+            "'pool-path' needs the name of a file after 'shm:', as in shm:eagle.pool".to_owned(),
+        );
+    }
     let Some(pool) = pool_file(&settings) else {
         return Ok(());
     };
@@ -53,10 +58,19 @@ pub fn settle_place(config: &Live) -> Result<(), String> {
     Ok(())
 }
 
-/// The path of the pool file, if the keyspace has one.
+/// Before the name in `pool-path`: the pool lies in shared memory while the server runs.
+const SHM_PREFIX: &str = "shm:";
+
+/// The path of the pool file on the disk, if the keyspace has one.
 pub fn pool_file(settings: &Config) -> Option<PathBuf> {
-    let name = &settings.pool.pool_path;
-    (!name.is_empty()).then(|| Path::new(&settings.process.dir).join(name))
+    let path = &settings.pool.pool_path;
+    let name = path.strip_prefix(SHM_PREFIX).unwrap_or(path);
+    (!path.is_empty()).then(|| Path::new(&settings.process.dir).join(name))
+}
+
+/// Whether the pool is to lie in shared memory.
+pub fn wants_shm(settings: &Config) -> bool {
+    settings.pool.pool_path.starts_with(SHM_PREFIX)
 }
 
 /// The directive that asks for data on the disk, if there is one.

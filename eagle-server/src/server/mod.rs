@@ -200,6 +200,9 @@ fn serve(
         started,
     );
     let node = Arc::new(Node { tls, ..node });
+    if let Some(shm) = opened.shm {
+        node.paging.shm_pool.get_or_init(|| shm);
+    }
     if let Some(signals) = signals {
         node.shutdown.obey(signals);
     }
@@ -240,6 +243,7 @@ fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Resul
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
     let note = opening::failure_note(&node);
+    let shm = node.paging.shm_pool.get().cloned();
     let Node {
         keyspace, cluster, ..
     } = Arc::into_inner(node).ok_or(IN_USE)?;
@@ -253,6 +257,9 @@ fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Resul
     }
     let closed = keyspace.close();
     closed.map_err(|error| format!("Can't close the pool: {error}"))?;
+    if let Some(shm) = shm {
+        opening::move_home(&shm)?;
+    }
     tracing::warn!("EagleDB is now ready to exit, bye bye...");
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(in crate::store) struct EntryPlace {
 }
 
 impl Change<'_, '_> {
-    /// Copies the first bytes of a block. Words that readers may store meanwhile (access clocks) are read atomically.
+    /// Copies the first bytes of a block. Words that others may store meanwhile (access clocks) are read atomically.
     fn bytes_of(&self, at: u64, len: usize) -> Vec<u8> {
         let mut bytes = vec![0; len];
         self.writer

@@ -100,7 +100,7 @@ fn defragmentation_takes_the_clocks_along() {
     for number in 0..KEYS {
         match number % 4 {
             0 => note(&mut f, &name(number), number + 10),
-            _ => drop(f.run(|view| view.remove(0, &name(number)))),
+            _ => assert!(f.run(|view| view.remove(0, &name(number))).unwrap()),
         }
     }
     settle(&mut f);

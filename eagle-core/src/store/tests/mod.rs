@@ -21,6 +21,7 @@ mod model_steps;
 mod mutation;
 mod mutation_scenarios;
 mod paged;
+mod placement;
 pub(super) mod plain;
 mod sets;
 mod sharing;

@@ -5,6 +5,7 @@ use eagle_base::process::boot_id;
 use eagle_base::propagation;
 use eagle_core::store;
 use eagle_persist::failure_note::FailureNote;
+use eagle_persist::shm_pool::{self, Found};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -33,14 +34,31 @@ pub fn run(action: Action) -> ExitCode {
     }
 }
 
-/// Applies a recorded disk failure to the pool first. These tools close the pool cleanly, which must not hide the
-/// failure.
-fn with_note(file: &Path) -> Result<(), store::OpenError> {
-    Ok(FailureNote::apply(file)?)
+/// Runs `tool` on the pool that `file` is, or stands for while the pool is in shared memory. Applies a recorded disk failure to the
+/// pool first: these tools close the pool cleanly, which must not hide the failure.
+fn on_pool<T>(
+    file: &Path,
+    tool: impl FnOnce(&Path, [u8; 16]) -> Result<T, store::OpenError>,
+) -> Result<T, store::OpenError> {
+    match shm_pool::find(file).map_err(store::OpenError::Io)? {
+        Found::NoMarker => {
+            FailureNote::apply(file)?;
+            tool(file, boot_id())
+        }
+        Found::Pool(pool) => tool(&pool.file(), boot_id()),
+        Found::Lost(lost) => Err(store::OpenError::Invalid(format!(
+            "the pool was in shared memory as {}, and {}",
+            lost.file().display(),
+            match lost.is_copy {
+                true => "this is only a copy of its marker",
+                false => "is gone",
+            }
+        ))),
+    }
 }
 
 fn log(file: &Path, raw: bool) -> ExitCode {
-    let (floor, bytes) = match with_note(file).and_then(|()| store::read_ring(file, boot_id())) {
+    let (floor, bytes) = match on_pool(file, store::read_ring) {
         Ok(ring) => ring,
         Err(error) => {
             eprintln!("{}: {error}", file.display());
@@ -101,7 +119,7 @@ fn quote(word: &[u8], text: &mut Vec<u8>) {
 }
 
 fn check(file: &Path) -> ExitCode {
-    match with_note(file).and_then(|()| store::check(file, boot_id())) {
+    match on_pool(file, store::check) {
         Err(error) => {
             eprintln!("{}: {error}", file.display());
             ExitCode::FAILURE

@@ -39,6 +39,13 @@ pub fn machine_bytes() -> u64 {
     info.totalram * u64::from(info.mem_unit)
 }
 
+/// Bytes that this process has made the kernel write to disks. A page of a file counts when it is first changed after a write-back.
+/// It is 0 if the kernel does not count them.
+pub fn written_bytes() -> u64 {
+    let text = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
+    number_behind(&text, "write_bytes:").unwrap_or(0)
+}
+
 /// Memory that this process can still get, in bytes: of the machine, or less if its container has a limit.
 pub fn available_bytes() -> Option<u64> {
     let machine = std::fs::read_to_string("/proc/meminfo").ok()?;

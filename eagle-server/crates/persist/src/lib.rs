@@ -13,6 +13,7 @@ pub mod loading;
 pub mod member_expiry;
 pub mod pace;
 pub mod saving;
+pub mod shm_pool;
 mod sink;
 pub mod snapshot;
 mod spool;

@@ -60,12 +60,27 @@ pub fn loss(node: &Node) -> Option<Loss> {
             None => Loss::Removed(from),
         });
     }
+    if let Some(shm) = node.paging.shm_pool.get() {
+        let from = shm.home().to_owned();
+        match shm.present_home() {
+            None => return Some(Loss::Removed(from)),
+            Some(to) if to != from => return Some(Loss::Renamed { from, to }),
+            Some(_) => {}
+        }
+    }
     node.keyspace.sync_error().map(Loss::Unstored)
 }
 
-/// The same after writing the pool to the disk, which may take minutes.
+/// The same after writing the pool to the disk, which may take minutes. A pool in shared memory is written only when it is closed, so
+/// its disk must have room.
 pub fn loss_after_sync(node: &Node) -> Option<Loss> {
-    loss(node).or_else(|| node.keyspace.sync().err().map(Loss::Unstored))
+    loss(node).or_else(|| {
+        let stored = match node.paging.shm_pool.get() {
+            Some(shm) => shm.check_room(),
+            None => node.keyspace.sync(),
+        };
+        stored.err().map(Loss::Unstored)
+    })
 }
 
 /// The reply to a write while the pool's disk fails, or has no room for changes.

@@ -348,6 +348,14 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let path = &cx.config.pool.pool_path;
     report.field("pool_path", path.replace(['\r', '\n'], "?"));
     report.field("pool_medium", opened.medium);
+    let shm = cx.node.paging.shm_pool.get().map(|shm| shm.file());
+    let kind = match (&shm, &opened.path) {
+        (Some(_), _) => "shm",
+        (None, Some(_)) => "file",
+        (None, None) => "memory",
+    };
+    report.field("pool_kind", kind);
+    report.field("pool_shm_path", shm.unwrap_or_default().display());
     let status = pool_file::loss(cx.node).map_or("ok".to_owned(), |loss| loss.to_string());
     report.field("pool_status", status.replace(['\r', '\n'], "?"));
     let stats = &cx.node.stats;
@@ -368,6 +376,13 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_write_errors", disk.write_errors()),
         ("pool_read_errors", disk.read_errors().0),
         ("pool_shared_bytes", shared.load(Ordering::Relaxed)),
+    ]);
+    let (keyspace, written) = (&cx.node.keyspace, &cx.node.paging.written_bytes);
+    let gaps = usage.pages.saturating_sub(usage.used);
+    report.fields(&[
+        ("pool_clock_bytes", keyspace.clock_bytes()),
+        ("pool_spare_bytes", keyspace.spare_bytes().min(gaps)),
+        ("disk_written_bytes", written.load(Ordering::Relaxed)),
     ]);
     let paging = cx.node.paging.figures(&cx.node.keyspace);
     report.fields(&[

@@ -30,6 +30,8 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
             continue;
         }
         measured_at = Instant::now();
+        let written = &node.paging.written_bytes;
+        written.store(process::written_bytes(), Ordering::Relaxed);
         let measured = measure(node);
         *node.health.measured.lock() = Some(measured);
         let judgement = judge(node);
