@@ -24,7 +24,7 @@ pub(in crate::store) struct EntryPlace {
 }
 
 impl Change<'_, '_> {
-    /// Copies the first bytes of a block. Words that readers may store meanwhile (access clocks) are read atomically.
+    /// Copies the first bytes of a block. Words that others may store meanwhile (access clocks) are read atomically.
     fn bytes_of(&self, at: u64, len: usize) -> Vec<u8> {
         let mut bytes = vec![0; len];
         self.writer
@@ -83,6 +83,7 @@ impl Change<'_, '_> {
         let root = NodeRef::from_raw(reader.load(root_at));
         let found = table::find(&reader, root, hash, key).expect("found by the walk");
         let mut bytes = self.bytes_of(record.blob(), blob.len() as usize);
+        blob.pass_clock(&reader, &mut bytes);
         if let Some(value) = value {
             let from = bytes.len() - 8;
             bytes[from..].copy_from_slice(&value.to_le_bytes());

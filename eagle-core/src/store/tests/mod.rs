@@ -1,6 +1,7 @@
 //! Tests of the keyspace as its callers use it.
 
 mod basics;
+mod clocks;
 pub(super) mod crash;
 pub(super) mod crash_fields;
 mod crash_strings;
@@ -20,6 +21,7 @@ mod model_steps;
 mod mutation;
 mod mutation_scenarios;
 mod paged;
+mod placement;
 pub(super) mod plain;
 mod sets;
 mod sharing;
