@@ -10,11 +10,12 @@ use eagledb_tests::code::sources::{
     sources, words,
 };
 
-const UNSAFE_FOLDERS: [&str; 4] = [
+const UNSAFE_FOLDERS: [&str; 5] = [
     "eagle-core/src/pmem",
     "eagle-core/src/process",
     "eagle-core/src/sync",
     "eagle-core/src/store/dash",
+    "eagle-server/crates/script/src/stack",
 ];
 
 const TOP_LEVEL: [&str; 13] = [

@@ -4,8 +4,8 @@
 //! much as running a small script. So texts are first looked up by a cheap keyed hash, and then compared completely.
 
 use super::source::{Sha, Source, sha_text};
+use super::stack::Kept;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use mlua::RegistryKey;
 use std::hash::BuildHasher;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,11 +26,11 @@ pub struct Compiled {
     sha: Sha,
     name: Box<str>,
     source: Arc<Source>,
-    pub(super) function: RegistryKey,
+    pub(super) function: Kept,
 }
 
 impl Compiled {
-    pub(super) fn new(sha: Sha, source: Arc<Source>, function: RegistryKey) -> Compiled {
+    pub(super) fn new(sha: Sha, source: Arc<Source>, function: Kept) -> Compiled {
         Compiled {
             sha,
             name: sha_text(&sha).into(),
@@ -87,11 +87,9 @@ impl Scripts {
     }
 
     /// Drops the scripts that the node's cache has evicted, each time the number of compiled scripts has doubled.
-    /// Returns whether any were dropped.
-    pub(super) fn sweep(&mut self) -> bool {
-        let before = self.by_sha.len();
-        if before < SWEPT_MIN.max(2 * self.swept_to) {
-            return false;
+    pub(super) fn sweep(&mut self) {
+        if self.by_sha.len() < SWEPT_MIN.max(2 * self.swept_to) {
+            return;
         }
         let evicted = self
             .by_sha
@@ -101,7 +99,6 @@ impl Scripts {
             self.remove_text(script);
         }
         self.swept_to = self.by_sha.len();
-        self.swept_to < before
     }
 
     /// Adds a script, in place of one with the same SHA1.
@@ -129,18 +126,18 @@ impl Scripts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sha1_hex;
+    use crate::engine::{Engine, Mode};
+    use crate::{Shared, sha1_hex};
 
     #[test]
     fn scripts_are_found_by_text_and_by_sha1() {
-        let lua = mlua::Lua::new();
+        let engine = Engine::new(Mode::Eval, &Shared::default()).unwrap();
         let mut scripts = Scripts::default();
         let texts: Vec<String> = (0..100).map(|number| format!("return {number}")).collect();
         for text in &texts {
             let body = text.as_bytes();
             let source = Arc::new(Source::new(body).unwrap());
-            let function = lua.load(text).into_function().unwrap();
-            let function = lua.create_registry_value(function).unwrap();
+            let function = engine.compile(body).unwrap();
             let script = Rc::new(Compiled::new(sha1_hex(body), source, function));
             scripts.insert(&script);
             scripts.insert(&script);

@@ -14,11 +14,11 @@ use super::functions::{Function, Library, Registry};
 use super::host::Host;
 use super::running::{Began, Present, Running};
 use super::source::{self, Sha, Source, sha1_hex};
+use super::stack::Kept;
 use super::{Shared, shebang, variables};
-use mlua::RegistryKey;
+use hashbrown::HashMap;
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -146,11 +146,8 @@ impl Engines {
         let until = is_bounded.then(|| Instant::now() + LOAD_TIME_MAX);
         let chunk = engine.compile_library(script)?;
         // This run only finds the functions. The library is loaded again where it is called.
-        let functions: Result<Vec<_>, _> = engine
-            .load(&chunk, until)
-            .map(|registered| registered.into_iter().map(|one| one.function).collect());
-        engine.release_dropped();
-        let functions = functions?;
+        let registered = engine.load(&chunk, until)?.into_iter();
+        let functions: Vec<_> = registered.map(|one| one.function).collect();
         if functions.is_empty() {
             return Err("ERR No functions registered".to_owned().into());
         }
@@ -158,7 +155,7 @@ impl Engines {
             name,
             code: code.into(),
             functions,
-            has_variables: variables::may_have_variables(&chunk.dump(true)),
+            has_variables: variables::may_have_variables(&engine.dump(&chunk)),
         })
     }
 
@@ -213,8 +210,8 @@ impl EvalEngine {
             // The node's cache keeps their texts. Those still in use are compiled again.
             *scripts = Scripts::default();
             self.engine.free_dropped();
-        } else if scripts.sweep() {
-            self.engine.release_dropped();
+        } else {
+            scripts.sweep();
         }
         let function = self.engine.compile(source.code())?;
         let compiled = Rc::new(Compiled::new(sha, cache(source), function));
@@ -260,7 +257,7 @@ struct FunctionEngine {
 struct Loaded {
     library: Arc<Library>,
     /// By the function's name.
-    callbacks: HashMap<String, RegistryKey>,
+    callbacks: HashMap<String, Kept>,
 }
 
 impl FunctionEngine {

@@ -4,8 +4,9 @@
 
 use super::error::ScriptError;
 use super::shebang::{self, ScriptFlags};
+use hashbrown::HashMap;
 use parking_lot::RwLock;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -88,8 +89,10 @@ impl Libraries {
 
     /// The function with this name, and its library.
     pub fn function(&self, name: &[u8]) -> Option<(&Arc<Library>, &Function)> {
-        let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
-        let (library, index) = self.by_function.get(&name)?;
+        let name = std::str::from_utf8(name).ok()?;
+        let as_given = self.by_function.get(name);
+        let (library, index) =
+            as_given.or_else(|| self.by_function.get(&name.to_ascii_lowercase()))?;
         Some((library, &library.functions[*index]))
     }
 

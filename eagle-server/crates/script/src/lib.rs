@@ -4,44 +4,52 @@
 //!   shebang    flags in a script's first line          source      SHA1 -> script, shared by all threads
 //!   sandbox    the globals that a script sees          functions   function libraries, also shared
 //!   library/   cjson, cmsgpack, struct, bit, redis     running     slow scripts; killing them
-//!   convert    replies to Lua values and back          host        interface from scripts to the server
+//!   guards     checks before Lua's own functions       host        interface from scripts to the server
+//!   reply      a command's reply as a Lua value        result      a script's result as a reply
 //!   engine     an interpreter: compile, run            compiled    scripts compiled by an interpreter
-//!   state      loading a library; stopping a script    variables   whether a library keeps anything
-//!   engines    which interpreter runs what
+//!   state      loading a library; the time limit       variables   whether a library keeps anything
+//!   engines    which interpreter runs what             garbage     when an interpreter collects
+//!   raise      errors, worded as in Redis              stack/      Lua's C interface behind a safe one
 //! ```
 //!
 //! The interpreter is the standard one. `sandbox` restricts it: the tables that scripts share are read-only proxies
 //! of the real ones, only source text can be loaded as code, there are no finalizers, and C library functions that
 //! could run forever or overflow the C stack are called only after a check.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod compiled;
-mod convert;
 mod engine;
 mod engines;
 mod error;
 mod functions;
+mod garbage;
+mod guards;
 mod host;
 mod library;
 mod raise;
+mod reply;
+mod result;
 mod running;
 mod sandbox;
 mod shebang;
 mod source;
+mod stack;
 mod state;
+#[cfg(test)]
+mod tests;
 mod variables;
 
 use eagle_base::config::{Config, Manners};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-pub use convert::ReplyErrors;
 pub use engine::{Failure, Finished, Given, Returned};
 pub use engines::{CommonEngine, CommonGuard, Engines, Script};
 pub use error::ScriptError;
 pub use functions::{Function, Libraries, Library, Policy, Registry};
 pub use host::{Host, Refusal};
+pub use result::ReplyErrors;
 pub use running::{Busy, KillError, Present, Running, SlowScript};
 pub use shebang::ScriptFlags;
 pub use source::{Sha, Source, Sources, sha_text, sha1_hex};

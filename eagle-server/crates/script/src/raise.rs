@@ -1,174 +1,48 @@
-//! Errors raised by the server's own functions in a script, and how they appear to scripts and clients.
-//!
-//! A Rust function cannot raise a Lua table; its errors reach Lua as userdata. So an error is passed as a [`Raised`]
-//! inside such a userdata. Every place that can catch it (`pcall`, `xpcall`, `coroutine.resume`, the outermost
-//! handler) converts it to what Redis raises: a string that starts with the position, or a table with a field `err`.
+//! Errors raised by the server's own functions in a script, worded as in Redis: a string that starts with the position,
+//! or a table with a field `err`. And the outermost handler, which adds the position for the client.
 
-use mlua::{Error, Lua, Table, Value};
-use std::borrow::Cow;
-use std::fmt;
-
-/// An error on its way through the interpreter.
-#[derive(Clone, Debug)]
-pub(super) enum Raised {
-    /// As raised by C functions of Lua. The text includes the position.
-    Text(Vec<u8>),
-    /// As raised by functions of Redis.
-    Table {
-        /// Starts with the error code.
-        err: Vec<u8>,
-        /// Error statistics have counted it already.
-        counted: bool,
-    },
-}
-
-impl fmt::Display for Raised {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Raised::Text(text) | Raised::Table { err: text, .. }) = self;
-        f.write_str(&String::from_utf8_lossy(text))
-    }
-}
-
-impl std::error::Error for Raised {}
-
-/// The chunk names of the sandbox's code, and of users' code. Scripts must never see the former: an error raised in
-/// the sandbox gets the script's position, or none.
-pub(super) const SANDBOXES: [&str; 2] = ["=sandbox of user_script", "=sandbox of user_function"];
-pub(super) const USERS: [&str; 2] = ["@user_script", "@user_function"];
-
-/// The beginning of positions in the sandbox.
-const SANDBOX: &str = "sandbox of ";
-
-fn is_sandbox(source: &str) -> bool {
-    SANDBOXES.contains(&source)
-}
+use super::stack::{Error, Frame, Held, Raised, Result, Stack, Value};
 
 /// A plain Lua error, raised by the present function.
-pub(super) fn text(lua: &Lua, message: impl AsRef<[u8]>) -> Error {
-    let mut text = position(lua).unwrap_or_default().into_bytes();
+#[cold]
+pub(super) fn text(stack: &Stack<'_>, message: impl AsRef<[u8]>) -> Error {
+    let position = stack.frame(1).and_then(|caller| {
+        let line = caller.line?;
+        Some(format!("{}:{line}: ", caller.short))
+    });
+    let mut text = position.unwrap_or_default().into_bytes();
     text.extend_from_slice(message.as_ref());
-    Error::external(Raised::Text(text))
+    Error::new(Raised::Text(text))
 }
 
 /// A plain Lua error without a position, as raised by Lua's own code in a C function.
+#[cold]
 pub(super) fn bare(message: &str) -> Error {
-    Error::external(Raised::Text(message.into()))
+    Error::new(Raised::Text(message.into()))
 }
 
 /// An error table, raised by the present function. A text without a code gets `ERR`.
+#[cold]
 pub(super) fn table(message: &[u8]) -> Error {
-    Error::external(Raised::Table {
+    Error::new(Raised::Table {
         err: with_code(message),
         counted: false,
     })
 }
 
-/// The error `bad argument #n to 'function' (why)` for the present function, with the name by which it was called.
-pub(super) fn argument(lua: &Lua, index: usize, why: impl AsRef<[u8]>) -> Error {
-    let complaint = Complaint {
-        index,
-        why: why.as_ref(),
+/// The error `bad argument #n to 'function' (why)` for the present function, with the name by which it was called, as
+/// by Lua's `luaL_argerror`.
+#[cold]
+pub(super) fn argument(stack: &Stack<'_>, index: usize, why: impl AsRef<[u8]>) -> Error {
+    let frame = stack.frame(0);
+    let is_method = frame.as_ref().is_some_and(|frame| frame.is_method);
+    let name = frame.and_then(|frame| frame.name);
+    let name = name.as_deref().unwrap_or("?");
+    let what = match index.checked_sub(usize::from(is_method)) {
+        Some(0) if is_method => format!("calling '{name}' on bad self"),
+        index => format!("bad argument #{} to '{name}'", index.unwrap_or_default()),
     };
-    text(lua, complaint.about(frame(lua, 0).as_ref()))
-}
-
-/// An error of a sandbox wrapper, worded as if the wrapped function had raised it. An error about an argument contains
-/// the script's name for that function. Call it only from the native function that the wrapper calls directly.
-pub(super) fn in_place_of(lua: &Lua, message: &[u8]) -> Error {
-    let is_left = frame(lua, 2).is_some_and(|caller| caller.what == "tail");
-    match Complaint::read(message).filter(|_| !is_left) {
-        Some(complaint) => text(lua, complaint.about(frame(lua, 1).as_ref())),
-        None => text(lua, message),
-    }
-}
-
-/// An error about an argument.
-struct Complaint<'t> {
-    index: usize,
-    why: &'t [u8],
-}
-
-impl<'t> Complaint<'t> {
-    /// Parses Lua's error text.
-    fn read(text: &'t [u8]) -> Option<Complaint<'t>> {
-        let (index, rest) = split_once(text.strip_prefix(b"bad argument #")?, b" to '")?;
-        let (_, why) = split_once(rest, b"' (")?;
-        Some(Complaint {
-            index: str::from_utf8(index).ok()?.parse().ok()?,
-            why: why.strip_suffix(b")")?,
-        })
-    }
-
-    /// The text for a function that runs in `frame`, as by Lua's `luaL_argerror`.
-    fn about(&self, frame: Option<&Frame>) -> Vec<u8> {
-        let Complaint { index, why } = self;
-        let name = frame.and_then(|frame| frame.name.as_deref()).unwrap_or("?");
-        let is_method = frame.is_some_and(|frame| frame.is_method);
-        let what = match index.checked_sub(usize::from(is_method)) {
-            Some(0) if is_method => format!("calling '{name}' on bad self"),
-            index => format!("bad argument #{} to '{name}'", index.unwrap_or_default()),
-        };
-        [what.as_bytes(), b" (", why, b")"].concat()
-    }
-}
-
-/// The parts before and after the first `mark`.
-fn split_once<'t>(text: &'t [u8], mark: &[u8]) -> Option<(&'t [u8], &'t [u8])> {
-    let at = text.windows(mark.len()).position(|part| part == mark)?;
-    Some((&text[..at], &text[at + mark.len()..]))
-}
-
-/// A stack frame.
-struct Frame {
-    /// `C`, `Lua`, `main` or `tail`.
-    what: &'static str,
-    source: String,
-    short: String,
-    line: Option<usize>,
-    /// The name by which its caller called it, if known.
-    name: Option<String>,
-    is_method: bool,
-}
-
-impl Frame {
-    /// The position as a prefix for messages.
-    fn position(&self) -> Option<String> {
-        Some(format!("{}:{}: ", self.short, self.line?))
-    }
-}
-
-fn frame(lua: &Lua, level: usize) -> Option<Frame> {
-    lua.inspect_stack(level, |debug| {
-        let (source, names) = (debug.source(), debug.names());
-        Frame {
-            what: source.what,
-            source: source.source.unwrap_or_default().into_owned(),
-            short: source.short_src.unwrap_or_default().into_owned(),
-            line: debug.current_line(),
-            name: names.name.map(Cow::into_owned),
-            is_method: names.name_what == Some("method"),
-        }
-    })
-}
-
-/// The script's frame, from `level` on. Skips frames of the sandbox, and the "tail" frame that remains of a script
-/// that called the sandbox by a tail call.
-fn script_frame(lua: &Lua, level: usize) -> Option<Frame> {
-    let mut in_sandbox = false;
-    for level in level.. {
-        let frame = frame(lua, level)?;
-        in_sandbox |= is_sandbox(&frame.source);
-        let is_left = in_sandbox && frame.what == "tail";
-        if !is_sandbox(&frame.source) && !is_left {
-            return Some(frame);
-        }
-    }
-    None
-}
-
-/// The position of the script that called the present function, as a prefix for messages.
-pub(super) fn position(lua: &Lua) -> Option<String> {
-    script_frame(lua, 1)?.position()
+    text(stack, [what.as_bytes(), b" (", why.as_ref(), b")"].concat())
 }
 
 /// An error text that starts with its code. `-CODE text` has one; other texts get `ERR`.
@@ -195,155 +69,95 @@ pub(super) fn with_code(message: &[u8]) -> Vec<u8> {
     [code, b" ", &trimmed(text)].concat()
 }
 
-/// The error table that `redis.pcall` returns.
-pub(super) fn error_table(lua: &Lua, err: &[u8], counted: bool) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    table.raw_set("err", lua.create_string(err)?)?;
-    if counted {
-        table.raw_set("ignore_error_stats_update", true)?;
-    }
-    Ok(table)
-}
-
-/// Converts a caught error to what the script sees.
-pub(super) fn caught(lua: &Lua, value: Value) -> mlua::Result<Value> {
-    let error = match value {
-        Value::Error(error) => error,
-        // The script's position can no longer be found here.
-        Value::String(text) => match without_sandbox(&text.as_bytes()) {
-            Some(rest) => return Ok(Value::String(lua.create_string(rest)?)),
-            None => return Ok(Value::String(text)),
-        },
-        other => return Ok(other),
-    };
-    Ok(match cause_of(&error) {
-        ErrorCause::Raised(Raised::Text(text)) => Value::String(lua.create_string(text)?),
-        ErrorCause::Raised(Raised::Table { err, counted }) => {
-            Value::Table(error_table(lua, err, *counted)?)
-        }
-        ErrorCause::Memory => Value::String(lua.create_string(NOT_ENOUGH_MEMORY)?),
-        ErrorCause::Other(error) => {
-            Value::String(lua.create_string(error.to_string().lines().next().unwrap_or(""))?)
-        }
-    })
-}
-
-/// Lua's error when it runs out of memory.
-pub(super) const NOT_ENOUGH_MEMORY: &str = "not enough memory";
-
-/// The cause of an `mlua` error.
-pub(super) enum ErrorCause<'e> {
-    Raised(&'e Raised),
-    Memory,
-    Other(&'e Error),
-}
-
-/// Finds the cause of an `mlua` error.
-pub(super) fn cause_of(error: &Error) -> ErrorCause<'_> {
-    match error {
-        Error::CallbackError { cause, .. } | Error::WithContext { cause, .. } => cause_of(cause),
-        Error::MemoryError(_) => ErrorCause::Memory,
-        Error::ExternalError(inner) => match inner.downcast_ref::<Raised>() {
-            Some(raised) => ErrorCause::Raised(raised),
-            None => ErrorCause::Other(error),
-        },
-        other => ErrorCause::Other(other),
-    }
-}
-
-/// Removes the position in the sandbox from the start of a message.
-fn without_sandbox(text: &[u8]) -> Option<&[u8]> {
-    let (_, rest) = split_once(text.strip_prefix(SANDBOX.as_bytes())?, b": ")?;
-    Some(rest)
-}
-
-/// The error handler of `pcall` and `xpcall`: converts an error to the value that the script sees, with the script's
-/// position.
-pub(super) fn catch(lua: &Lua, value: Value) -> mlua::Result<Value> {
-    if let Value::String(text) = &value {
-        for level in 1.. {
-            let Some(frame) = frame(lua, level) else {
-                break;
-            };
-            // The handler itself may have been called through the sandbox.
-            if let Some(text) = relocated(lua, level, &frame, &text.as_bytes()) {
-                return Ok(Value::String(lua.create_string(text)?));
-            }
-            if frame.what != "C" && !is_sandbox(&frame.source) {
-                break;
-            }
-        }
-    }
-    caught(lua, value)
-}
-
 /// The outermost error handler: converts any error to a table, and adds the script's position.
-pub(super) fn handle(lua: &Lua, value: Value) -> mlua::Result<Value> {
-    let (level, raised_in) = frame_of_error(lua);
-    let script = script_frame(lua, level);
-    let relocated = match (&value, &raised_in) {
-        (Value::String(text), Some(raised_in)) => {
-            relocated(lua, level, raised_in, &text.as_bytes())
-        }
+pub(super) fn handle(stack: &mut Stack<'_>) -> Result<usize> {
+    match locate(stack) {
+        // Raising it would only call the handler again.
+        Err(error) if matches!(*error, Raised::Memory) => stack.leave_error(&error),
+        other => other?,
+    }
+    Ok(1)
+}
+
+/// Pushes the error as a table with a position.
+fn locate(stack: &mut Stack<'_>) -> Result<()> {
+    stack.make_string(1)?;
+    if stack.is_table(1) {
+        stack.push_copy(1)?;
+    } else {
+        let text = match stack.value(1) {
+            Value::String(text) => text.to_vec(),
+            Value::Nil => b"nil".to_vec(),
+            Value::Null => b"null".to_vec(),
+            Value::Boolean(value) => value.to_string().into(),
+            other => format!("{}: {:#x}", other.type_name(), stack.address(1)).into(),
+        };
+        stack.push_error_table(&[b"ERR ", &text[..]].concat(), false)?;
+    }
+    let table = stack.top();
+    let mut callers = (1..u16::MAX).map_while(|level| stack.frame(level));
+    if let Some(Frame { source, line, .. }) = callers.find(|frame| !frame.is_c) {
+        stack.push_string(b"source")?;
+        stack.push_string(source.as_bytes())?;
+        stack.set_as_script(table)?;
+        stack.push_string(b"line")?;
+        stack.push_number(line.map_or(-1.0, f64::from))?;
+        stack.set_as_script(table)?;
+    }
+    Ok(())
+}
+
+/// A field of the error table at `table`, as the script would read it. `read` gets its index.
+fn field<T>(
+    stack: &mut Stack<'_>,
+    table: usize,
+    push_name: impl FnOnce(&mut Stack<'_>) -> Result<()>,
+    read: impl FnOnce(&mut Stack<'_>, usize) -> Option<T>,
+) -> Option<T> {
+    let top = stack.top();
+    let found = push_name(stack).and_then(|()| stack.get_as_script(table));
+    let found = found.ok().and_then(|()| read(stack, top + 1));
+    stack.truncate(top);
+    found
+}
+
+fn bytes(stack: &mut Stack<'_>, index: usize) -> Option<Vec<u8>> {
+    match stack.value(index) {
+        Value::String(text) => Some(text.to_vec()),
         _ => None,
-    };
-    let value = match relocated {
-        Some(text) => Value::String(lua.create_string(text)?),
-        None => caught(lua, value)?,
-    };
-    let table = match value {
-        Value::Table(table) => table,
-        other => {
-            let text = match lua.coerce_string(other.clone()).ok().flatten() {
-                Some(text) => text.as_bytes().to_vec(),
-                None => other.to_string().unwrap_or_default().into_bytes(),
-            };
-            error_table(lua, &[b"ERR ", &text[..]].concat(), false)?
-        }
-    };
-    match script {
-        Some(Frame { what: "C", .. }) => {
-            // The script called the sandbox by a tail call, so its position is lost.
-            let sandbox = raised_in.map(|frame| frame.short).unwrap_or_default();
-            let kind = sandbox.strip_prefix(SANDBOX).unwrap_or(&sandbox);
-            table.set("source", format!("@{kind}"))?;
-            table.set("line", "?")?;
-        }
-        Some(Frame { source, line, .. }) => {
-            table.set("source", source)?;
-            table.set("line", line.map_or(-1, |line| line as i64))?;
-        }
-        None => {}
-    }
-    Ok(Value::Table(table))
-}
-
-/// The frame that failed, and its level. For a C function, its caller's frame: `mlua` adds a frame to each C
-/// function.
-fn frame_of_error(lua: &Lua) -> (usize, Option<Frame>) {
-    let mut level = 1;
-    loop {
-        match frame(lua, level) {
-            Some(frame) if frame.what == "C" => level += 1,
-            raised_in => return (level, raised_in),
-        }
     }
 }
 
-/// Rewrites a message raised in the sandbox, in frame `raised_in` at `level`, as if the script had called the wrapped
-/// function directly: with the script's position and the script's name for the function.
-fn relocated(lua: &Lua, level: usize, raised_in: &Frame, text: &[u8]) -> Option<Vec<u8>> {
-    if !is_sandbox(&raised_in.source) {
-        return None;
+/// The text of the error on top of the stack, if that is a table or string, and whether it has been counted.
+pub(super) fn text_of(stack: &mut Stack<'_>) -> Option<(Vec<u8>, bool)> {
+    let error = stack.top();
+    if !stack.is_table(error) {
+        return bytes(stack, error).map(|text| ([b"ERR ", &text[..]].concat(), false));
     }
-    let rest = text.strip_prefix(raised_in.position()?.as_bytes())?;
-    let script = script_frame(lua, level);
-    let position = script.as_ref().and_then(Frame::position);
-    // After a tail call the name is lost, too.
-    let is_left = frame(lua, level + 1).is_some_and(|caller| caller.what == "tail");
-    let rest = match Complaint::read(rest).filter(|_| !is_left) {
-        Some(complaint) => Cow::Owned(complaint.about(Some(raised_in))),
-        None => Cow::Borrowed(rest),
-    };
-    Some([position.unwrap_or_default().as_bytes(), &rest].concat())
+    let text = field(stack, error, |stack| stack.push_held(Held::Err), bytes);
+    let counted = field(
+        stack,
+        error,
+        |stack| stack.push_held(Held::Counted),
+        |stack, index| Some(stack.value(index) == Value::Boolean(true)),
+    );
+    let text = text.unwrap_or_else(|| b"ERR unknown error".to_vec());
+    Some((text, counted == Some(true)))
+}
+
+/// The position in the error table on top of the stack: `source:line`.
+pub(super) fn position_of(stack: &mut Stack<'_>) -> Option<String> {
+    let error = stack.top();
+    let source = field(stack, error, |stack| stack.push_string(b"source"), bytes)?;
+    let line = field(
+        stack,
+        error,
+        |stack| stack.push_string(b"line"),
+        |stack, index| {
+            stack.make_string(index).ok()?;
+            bytes(stack, index)
+        },
+    )?;
+    let [source, line] = [&source, &line].map(|text| String::from_utf8_lossy(text));
+    Some(format!("{source}:{line}"))
 }

@@ -1,20 +1,16 @@
-//! The state that an interpreter shares with the server's Lua functions, and how a script is stopped.
-//!
-//! A hook runs every [`STEPS`] instructions. To stop a script, the hook raises an error and is then set to run at
-//! every instruction, where it raises the error again. So a script that catches the error still cannot continue.
+//! The state that an interpreter shares with the server's Lua functions, and the check whether a script must end.
 
 use super::functions::Function;
 use super::host;
 use super::library::{OwnJson, Random};
-use super::raise::Raised;
+use super::stack::{Kept, Raised, Result, Stack};
 use eagle_base::config::Manners;
-use mlua::{AppDataRef, Error, HookTriggers, Lua, RegistryKey, VmState};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::time::Instant;
 
-/// Check the time and the kill flag after this many instructions.
-const STEPS: u32 = 100_000;
+/// The largest buffer to keep between calls.
+const BUFFER_BYTES_KEPT: usize = 64 * 1024;
 
 /// The state of one interpreter outside of Lua.
 pub(super) struct InterpreterState {
@@ -22,8 +18,7 @@ pub(super) struct InterpreterState {
     pub(super) random: Random,
     pub(super) json: OwnJson,
     loading: RefCell<Option<Loading>>,
-    /// Set if the script must end, whatever errors it catches.
-    stopping: RefCell<Option<Raised>>,
+    buffer: Cell<Vec<u8>>,
 }
 
 /// A library being loaded.
@@ -36,23 +31,30 @@ struct Loading {
 /// A function that a library has registered.
 pub(super) struct Registered {
     pub(super) function: Function,
-    pub(super) callback: RegistryKey,
+    pub(super) callback: Kept,
 }
 
 impl InterpreterState {
-    /// Gives a new interpreter its state.
-    pub(super) fn install(lua: &Lua, manners: &'static Manners, json: OwnJson) {
-        lua.set_app_data(InterpreterState {
+    pub(super) fn new(manners: &'static Manners, json: OwnJson) -> InterpreterState {
+        InterpreterState {
             manners,
             random: Random::new(),
             json,
             loading: RefCell::default(),
-            stopping: RefCell::default(),
-        });
+            buffer: Cell::default(),
+        }
     }
 
-    pub(super) fn of(lua: &Lua) -> AppDataRef<'_, InterpreterState> {
-        lua.app_data_ref().expect("it is installed first")
+    /// Lends an empty buffer: for the reply of a call, or for a text that is being built.
+    #[inline]
+    pub(super) fn with_buffer<T>(&self, body: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        let mut buffer = self.buffer.take();
+        let result = body(&mut buffer);
+        if buffer.capacity() <= BUFFER_BYTES_KEPT {
+            buffer.clear();
+            self.buffer.set(buffer);
+        }
+        result
     }
 
     /// Lets a library register its functions, at most until this time.
@@ -74,7 +76,7 @@ impl InterpreterState {
         self.loading.borrow().is_some()
     }
 
-    pub(super) fn register(&self, registered: Registered) -> Result<(), &'static str> {
+    pub(super) fn register(&self, registered: Registered) -> std::result::Result<(), &'static str> {
         let mut loading = self.loading.borrow_mut();
         let loading = loading.as_mut().ok_or("not loading")?;
         if !loading.names.insert(registered.function.name.clone()) {
@@ -83,47 +85,19 @@ impl InterpreterState {
         loading.registered.push(registered);
         Ok(())
     }
-
-    /// Ends the script. The host knows the reason.
-    pub(super) fn stop(&self, lua: &Lua) -> Error {
-        self.stop_with(lua, b"ERR Script stopped".to_vec(), true)
-    }
-
-    fn stop_with(&self, lua: &Lua, err: Vec<u8>, counted: bool) -> Error {
-        let why = Raised::Table { err, counted };
-        *self.stopping.borrow_mut() = Some(why.clone());
-        let _ = set_hook(lua, 1);
-        Error::external(why)
-    }
-
-    /// Whether the last script was stopped. If so, the hook must be [set](arm) again.
-    pub(super) fn take_stopped(&self) -> bool {
-        self.stopping.take().is_some()
-    }
-
-    /// The function called by the hook.
-    fn interrupt(&self, lua: &Lua) -> mlua::Result<VmState> {
-        if let Some(why) = self.stopping.borrow().clone() {
-            return Err(Error::external(why));
-        }
-        let until = self.loading.borrow().as_ref().and_then(|load| load.until);
-        let err = match until {
-            Some(until) if Instant::now() > until => Some(b"ERR FUNCTION LOAD timeout".to_vec()),
-            _ => host::with(|host| host.interrupt()).flatten(),
-        };
-        match err {
-            None => Ok(VmState::Continue),
-            Some(err) => Err(self.stop_with(lua, err, false)),
-        }
-    }
 }
 
-/// Sets the hook for a script that is not being stopped.
-pub(super) fn arm(lua: &Lua) -> mlua::Result<()> {
-    set_hook(lua, STEPS)
-}
-
-fn set_hook(lua: &Lua, steps: u32) -> mlua::Result<()> {
-    let triggers = HookTriggers::new().every_nth_instruction(steps);
-    lua.set_global_hook(triggers, |lua, _| InterpreterState::of(lua).interrupt(lua))
+/// Called regularly while a script runs. Stops it if its time is over, or if the host says so.
+pub(super) fn interrupt(stack: &Stack<'_>) -> Result<()> {
+    let loading = &stack.state().loading;
+    let until = loading.borrow().as_ref().and_then(|load| load.until);
+    let err = match until {
+        Some(until) if Instant::now() > until => Some(b"ERR FUNCTION LOAD timeout".to_vec()),
+        _ => host::with(|host| host.interrupt()).flatten(),
+    };
+    let counted = false;
+    err.map_or(
+        Ok(()),
+        |err| Err(stack.stop(Raised::Table { err, counted })),
+    )
 }

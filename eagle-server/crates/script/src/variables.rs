@@ -201,10 +201,12 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Shared;
+    use crate::engine::{Engine, Mode};
 
     fn has_variables(code: &str) -> bool {
-        let lua = mlua::Lua::new();
-        may_have_variables(&lua.load(code).into_function().unwrap().dump(true))
+        let engine = Engine::new(Mode::Functions, &Shared::default()).unwrap();
+        may_have_variables(&engine.dump(&engine.compile_library(code.as_bytes()).unwrap()))
     }
 
     #[test]

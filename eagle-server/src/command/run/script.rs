@@ -23,6 +23,7 @@ use eagle_script::{
     Busy, Failure, Finished, Given, Host, Refusal, ScriptError, ScriptFlags, SlowScript,
 };
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -33,6 +34,11 @@ pub const BUSY_SCRIPT: CommandError = CommandError::new(
 pub const BUSY_FUNCTION: CommandError = CommandError::new(
     "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.",
 );
+
+thread_local! {
+    /// The empty writer of this thread's last script, so that the next one need not allocate a buffer for its calls.
+    static SCRATCH: Cell<Option<Writer>> = const { Cell::new(None) };
+}
 
 /// The refusal while a script of this kind is slow.
 pub fn busy(kind: Busy) -> CommandError {
@@ -108,7 +114,9 @@ pub(in crate::command) fn execute(
         read_only,
         script,
         request: &request,
-        scratch: Writer::new(Protocol::Resp2),
+        scratch: SCRATCH
+            .take()
+            .unwrap_or_else(|| Writer::new(Protocol::Resp2)),
         wrote: false,
         replication: REPLICATION_ALL,
         started,
@@ -119,13 +127,18 @@ pub(in crate::command) fn execute(
     };
     let finished = run(&mut host);
     let ScriptHost {
-        scratch,
+        mut scratch,
         run,
         rollback,
         slot,
         cx,
         ..
     } = host;
+    let protocol = scratch.protocol();
+    if scratch.is_empty() && !scratch.has_overflowed() {
+        scratch.set_protocol(Protocol::Resp2);
+        SCRATCH.set(Some(scratch));
+    }
     cx.session.exec_slot = slot;
     if let Some(run) = run {
         cx.node.scripts.running.leave(&run);
@@ -147,7 +160,7 @@ pub(in crate::command) fn execute(
     if cx.again.is_some() {
         return Ok(Flow::Done);
     }
-    reply(cx, finished, scratch.protocol());
+    reply(cx, finished, protocol);
     Ok(Flow::Done)
 }
 

@@ -4,10 +4,11 @@
 //! integers.
 
 use super::super::raise;
-use super::args::{Arguments, to_integer};
+use super::super::stack::{Native, Result, Stack, Value};
+use super::args::to_integer;
+use super::filling::{Array, Map};
 use super::structs::RESULTS_MAX;
-use super::{behind_face, register};
-use mlua::{Lua, MultiValue, Table, Value};
+use super::{push_library, push_real, set_texts};
 
 /// Tables nested deeper are packed as nil, because a table may contain itself.
 const NESTING_MAX: usize = 16;
@@ -16,63 +17,60 @@ const UNPACK_NESTING_MAX: usize = 4000;
 /// The most bytes to pack.
 const PACKED_BYTES_MAX: usize = 512 << 20;
 
-pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    register(
-        lua,
-        &table,
-        &[
-            ("pack", pack),
-            ("unpack", |lua, args| unpack(lua, &args, 0, 0)),
-            ("unpack_one", |lua, args| {
-                let offset = args.optional_integer(2, 0)?;
-                unpack(lua, &args, 1, offset)
-            }),
-            ("unpack_limit", |lua, args| {
-                let (limit, offset) = (args.integer(2)?, args.optional_integer(3, 0)?);
-                unpack(lua, &args, limit, offset)
-            }),
-        ],
-    )?;
-    table.raw_set("_NAME", "cmsgpack")?;
-    table.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;
-    table.raw_set("_COPYRIGHT", "Copyright (C) 2012, Redis Ltd.")?;
-    table.raw_set("_DESCRIPTION", "MessagePack C implementation for Lua")?;
-    Ok(table)
+const FUNCTIONS: &[(&str, Native)] = &[
+    ("pack", pack),
+    ("unpack", |stack| unpack(stack, 0, 0)),
+    ("unpack_one", |stack| {
+        let offset = stack.optional_integer(2, 0)?;
+        unpack(stack, 1, offset)
+    }),
+    ("unpack_limit", |stack| {
+        let (limit, offset) = (stack.integer(2)?, stack.optional_integer(3, 0)?);
+        unpack(stack, limit, offset)
+    }),
+];
+
+/// Pushes the library's table.
+pub(super) fn push(stack: &mut Stack<'_>) -> Result<()> {
+    let table = push_library(stack, FUNCTIONS)?;
+    let texts = [
+        ("_NAME", "cmsgpack"),
+        ("_VERSION", "lua-cmsgpack 0.4.0"),
+        ("_COPYRIGHT", "Copyright (C) 2012, Redis Ltd."),
+        ("_DESCRIPTION", "MessagePack C implementation for Lua"),
+    ];
+    set_texts(stack, table, &texts)
 }
 
-fn pack(lua: &Lua, args: Arguments) -> mlua::Result<MultiValue> {
-    if args.len() == 0 {
-        return Err(args.bad(0, "MessagePack pack needs input."));
+fn pack(stack: &mut Stack<'_>) -> Result<usize> {
+    if stack.arguments() == 0 {
+        return Err(stack.bad(0, "MessagePack pack needs input."));
     }
-    let mut packer = Packer {
-        lua,
-        out: Vec::new(),
-    };
-    for value in args.iter() {
-        packer.value(value, 0)?;
-    }
-    let packed = lua.create_string(packer.out)?;
-    Ok(MultiValue::from_vec(vec![Value::String(packed)]))
+    stack.state().with_buffer(|out| {
+        let mut packer = Packer { out };
+        for at in 0..stack.arguments() {
+            packer.value(stack, at + 1, 0)?;
+        }
+        stack.return_string(out)
+    })
 }
 
-struct Packer<'a> {
-    lua: &'a Lua,
-    out: Vec<u8>,
+struct Packer<'o> {
+    out: &'o mut Vec<u8>,
 }
 
 impl Packer<'_> {
-    fn value(&mut self, value: &Value, level: usize) -> mlua::Result<()> {
-        match value {
-            Value::String(text) => self.bytes(&text.as_bytes()),
-            Value::Boolean(value) => self.out.push(0xc2 | u8::from(*value)),
-            Value::Integer(value) => self.integer(*value),
-            Value::Number(value) => self.number(*value),
-            Value::Table(table) if level < NESTING_MAX => return self.table(table, level),
+    #[inline]
+    fn value(&mut self, stack: &mut Stack<'_>, index: usize, level: usize) -> Result<()> {
+        match stack.value(index) {
+            Value::String(text) => self.bytes(text),
+            Value::Boolean(value) => self.out.push(0xc2 | u8::from(value)),
+            Value::Number(value) => self.number(value),
+            Value::Table if level < NESTING_MAX => return self.table(stack, index, level + 1),
             _ => self.out.push(0xc0),
         }
         if self.out.len() > PACKED_BYTES_MAX {
-            return Err(raise::text(self.lua, "resulting string too large"));
+            return Err(raise::text(stack, "resulting string too large"));
         }
         Ok(())
     }
@@ -129,61 +127,79 @@ impl Packer<'_> {
         self.out.extend_from_slice(&bytes[8 - len..]);
     }
 
-    fn table(&mut self, table: &Table, level: usize) -> mlua::Result<()> {
-        let real = behind_face(self.lua, table)?;
-        let table = real.as_ref().unwrap_or(table);
-        let (count, is_array) = shape(table)?;
-        if is_array {
-            match count {
-                0..16 => self.out.push(0x90 | count as u8),
-                _ => self.sized(0xdc, count),
-            }
-            for index in 1..=count {
-                self.value(&table.raw_get(index)?, level + 1)?;
-            }
-            return Ok(());
+    /// `level` is that of the table's elements.
+    #[inline(never)]
+    fn table(&mut self, stack: &mut Stack<'_>, mut table: usize, level: usize) -> Result<()> {
+        let top = stack.top();
+        if push_real(stack, table)? {
+            table = top + 1;
         }
-        match count {
-            0..16 => self.out.push(0x80 | count as u8),
-            _ => self.sized(0xde, count),
+        match array_len(stack, table)? {
+            Some(len) => self.array(stack, table, len, level)?,
+            None => self.map(stack, table, level)?,
         }
-        for pair in table.pairs::<Value, Value>() {
-            let (key, value) = pair?;
-            self.value(&key, level + 1)?;
-            self.value(&value, level + 1)?;
+        if table > top {
+            stack.truncate(top);
+        }
+        Ok(())
+    }
+
+    fn array(&mut self, stack: &mut Stack<'_>, table: usize, len: i32, level: usize) -> Result<()> {
+        match len {
+            0..16 => self.out.push(0x90 | len as u8),
+            _ => self.sized(0xdc, len as usize),
+        }
+        for position in 0..len {
+            stack.push_element(table, position + 1)?;
+            self.value(stack, stack.top(), level)?;
+            stack.pop(1);
+        }
+        Ok(())
+    }
+
+    /// Counts the pairs while it packs them, and then completes the header.
+    fn map(&mut self, stack: &mut Stack<'_>, table: usize, level: usize) -> Result<()> {
+        let (header, mut count) = (self.out.len(), 0);
+        self.out.push(0x80);
+        stack.for_each(table, |stack, key| {
+            count += 1;
+            self.value(stack, key, level)?;
+            self.value(stack, key + 1, level).and(Ok(true))
+        })?;
+        if count < 16 {
+            self.out[header] |= count as u8;
+        } else {
+            let mut long = Vec::new();
+            Packer { out: &mut long }.sized(0xde, count);
+            self.out.splice(header..=header, long);
         }
         Ok(())
     }
 }
 
-/// The number of pairs in a table, and whether its keys are 1 to that number.
-fn shape(table: &Table) -> mlua::Result<(usize, bool)> {
-    let (mut count, mut max, mut is_array) = (0usize, 0i64, true);
-    for pair in table.pairs::<Value, Value>() {
+/// The number of pairs in a table, if its keys are 1 to that number.
+fn array_len(stack: &mut Stack<'_>, table: usize) -> Result<Option<i32>> {
+    let (mut count, mut max) = (0, 0);
+    let has_positions = stack.for_each(table, |stack, key| {
+        let position = stack.position(key);
         count += 1;
-        let key = match pair?.0 {
-            Value::Integer(key) => key,
-            Value::Number(key) if key == f64::from(key as i32) => key as i64,
-            _ => 0,
-        };
-        is_array &= (1..=i64::from(i32::MAX)).contains(&key);
-        max = max.max(key);
-    }
-    Ok((count, is_array && max == count as i64))
+        max = max.max(position.unwrap_or(0));
+        Ok(position.is_some())
+    })?;
+    Ok((has_positions && max == count).then_some(count))
 }
 
 /// Unpacks at most `limit` values from `offset` on. The first result is the offset after them. If both arguments are
 /// zero, unpacks everything, without that result.
-fn unpack(lua: &Lua, args: &Arguments, limit: i64, offset: i64) -> mlua::Result<MultiValue> {
-    let data = args.string(1)?;
-    let data = data.as_bytes();
+fn unpack(stack: &mut Stack<'_>, limit: i64, offset: i64) -> Result<usize> {
+    let data = stack.string(1)?;
     if offset < 0 || limit < 0 {
         let text = format!(
             "Invalid request to unpack with offset of {} and limit of {}.",
             offset as i32,
             data.len() as i32
         );
-        return Err(raise::text(lua, text));
+        return Err(raise::text(stack, text));
     }
     let Some(rest) = data.get(offset as usize..) else {
         let text = format!(
@@ -191,123 +207,129 @@ fn unpack(lua: &Lua, args: &Arguments, limit: i64, offset: i64) -> mlua::Result<
             offset as i32,
             data.len() as i32
         );
-        return Err(raise::text(lua, text));
+        return Err(raise::text(stack, text));
     };
     let all = limit == 0 && offset == 0;
     let limit = if all { i64::from(i32::MAX) } else { limit };
-    let mut unpacker = Unpacker { lua, rest };
-    let mut values = Vec::new();
-    while !unpacker.rest.is_empty() && (values.len() as i64) < limit {
-        if args.len() + values.len() >= RESULTS_MAX {
+    let mut unpacker = Unpacker { rest };
+    let base = stack.top();
+    while !unpacker.rest.is_empty() && ((stack.top() - base) as i64) < limit {
+        if stack.top() >= RESULTS_MAX {
             let text = "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)";
-            return Err(raise::text(lua, text));
+            return Err(raise::text(stack, text));
         }
-        values.push(unpacker.value(0)?);
+        unpacker.value(stack, 0)?;
     }
     if !all {
-        let left = unpacker.rest.len();
-        let next = if left == 0 {
-            -1.0
-        } else {
-            (data.len() - left) as f64
-        };
-        values.insert(0, Value::Number(next));
+        stack.push_number(match unpacker.rest.len() {
+            0 => -1.0,
+            left => (data.len() - left) as f64,
+        })?;
+        stack.insert(base + 1);
     }
-    Ok(MultiValue::from_vec(values))
+    Ok(stack.top() - base)
 }
 
+const NIL: u8 = 0xc0;
+
 struct Unpacker<'a> {
-    lua: &'a Lua,
     rest: &'a [u8],
 }
 
 impl<'a> Unpacker<'a> {
-    fn take(&mut self, len: usize) -> mlua::Result<&'a [u8]> {
-        let Some((taken, rest)) = self.rest.split_at_checked(len) else {
-            return Err(raise::text(self.lua, "Missing bytes in input."));
-        };
-        self.rest = rest;
-        Ok(taken)
+    #[inline]
+    fn take(&mut self, stack: &Stack<'_>, len: usize) -> Result<&'a [u8]> {
+        let taken = self.rest.split_off(..len);
+        taken.ok_or_else(|| raise::text(stack, "Missing bytes in input."))
     }
 
     /// A big-endian number of `len` bytes.
-    fn unsigned(&mut self, len: usize) -> mlua::Result<u64> {
-        let bytes = self.take(len)?;
+    #[inline]
+    fn unsigned(&mut self, stack: &Stack<'_>, len: usize) -> Result<u64> {
+        let bytes = self.take(stack, len)?;
         Ok(bytes
             .iter()
             .fold(0, |all, byte| all << 8 | u64::from(*byte)))
     }
 
-    fn signed(&mut self, len: usize) -> mlua::Result<f64> {
+    fn signed(&mut self, stack: &Stack<'_>, len: usize) -> Result<f64> {
         let unused = 64 - 8 * len as u32;
-        Ok(((self.unsigned(len)? << unused) as i64 >> unused) as f64)
+        Ok(((self.unsigned(stack, len)? << unused) as i64 >> unused) as f64)
     }
 
-    fn value(&mut self, level: usize) -> mlua::Result<Value> {
-        if level > UNPACK_NESTING_MAX {
-            return Err(raise::text(
-                self.lua,
-                "stack overflow (in function mp_decode_to_lua_array)",
-            ));
-        }
-        let tag = self.take(1)?[0];
-        Ok(match tag {
-            0x00..=0x7f => Value::Number(tag.into()),
-            0xe0..=0xff => Value::Number((tag as i8).into()),
-            0x80..=0x8f => return self.map(usize::from(tag & 15), level),
-            0x90..=0x9f => return self.array(usize::from(tag & 15), level),
-            0xa0..=0xbf => return self.string(usize::from(tag & 31)),
-            0xc0 => Value::Nil,
-            0xc2 => Value::Boolean(false),
-            0xc3 => Value::Boolean(true),
-            0xca => Value::Number(f32::from_bits(self.unsigned(4)? as u32).into()),
-            0xcb => Value::Number(f64::from_bits(self.unsigned(8)?)),
+    /// Pushes the next value.
+    fn value(&mut self, stack: &mut Stack<'_>, level: usize) -> Result<()> {
+        let tag = self.take(stack, 1)?[0];
+        let number = match tag {
+            0x00..=0x7f => tag.into(),
+            0xe0..=0xff => (tag as i8).into(),
+            0x80..=0x8f => return self.map(stack, usize::from(tag & 15), level),
+            0x90..=0x9f => return self.array(stack, usize::from(tag & 15), level),
+            0xa0..=0xbf => return self.string(stack, usize::from(tag & 31)),
+            NIL => return stack.push_nil(),
+            0xc2 | 0xc3 => return stack.push_boolean(tag == 0xc3),
+            0xca => f32::from_bits(self.unsigned(stack, 4)? as u32).into(),
+            0xcb => f64::from_bits(self.unsigned(stack, 8)?),
             // The largest unsigned numbers become negative.
-            0xcc..=0xcf => Value::Number(self.unsigned(1 << (tag - 0xcc))? as i64 as f64),
-            0xd0..=0xd3 => Value::Number(self.signed(1 << (tag - 0xd0))?),
+            0xcc..=0xcf => self.unsigned(stack, 1 << (tag - 0xcc))? as i64 as f64,
+            0xd0..=0xd3 => self.signed(stack, 1 << (tag - 0xd0))?,
             0xd9..=0xdb => {
-                let len = self.unsigned(1 << (tag - 0xd9))? as usize;
-                return self.string(len);
+                let len = self.unsigned(stack, 1 << (tag - 0xd9))? as usize;
+                return self.string(stack, len);
             }
             0xdc | 0xdd => {
-                let len = self.unsigned(2 << (tag - 0xdc))? as usize;
-                return self.array(len, level);
+                let len = self.unsigned(stack, 2 << (tag - 0xdc))? as usize;
+                return self.array(stack, len, level);
             }
             0xde | 0xdf => {
-                let len = self.unsigned(2 << (tag - 0xde))? as usize;
-                return self.map(len, level);
+                let len = self.unsigned(stack, 2 << (tag - 0xde))? as usize;
+                return self.map(stack, len, level);
             }
-            _ => return Err(raise::text(self.lua, "Bad data format in input.")),
-        })
+            _ => return Err(raise::text(stack, "Bad data format in input.")),
+        };
+        stack.push_number(number)
     }
 
-    fn string(&mut self, len: usize) -> mlua::Result<Value> {
-        let bytes = self.take(len)?;
-        Ok(Value::String(self.lua.create_string(bytes)?))
+    #[inline]
+    fn string(&mut self, stack: &mut Stack<'_>, len: usize) -> Result<()> {
+        let bytes = self.take(stack, len)?;
+        stack.push_string(bytes)
     }
 
-    fn array(&mut self, len: usize, level: usize) -> mlua::Result<Value> {
-        let table = self.lua.create_table()?;
-        for index in 1..=len {
-            let value = self.value(level + 1)?;
-            table.raw_set(index, value)?;
-        }
-        Ok(Value::Table(table))
-    }
-
-    fn map(&mut self, len: usize, level: usize) -> mlua::Result<Value> {
-        let table = self.lua.create_table()?;
+    #[inline(never)]
+    fn array(&mut self, stack: &mut Stack<'_>, len: usize, level: usize) -> Result<()> {
+        check_nesting(stack, len, level)?;
+        let mut array = Array::new(stack);
         for _ in 0..len {
-            let key = self.value(level + 1)?;
-            let value = self.value(level + 1)?;
-            match &key {
-                Value::Nil => return Err(raise::bare("table index is nil")),
-                Value::Number(key) if key.is_nan() => {
-                    return Err(raise::bare("table index is NaN"));
-                }
-                _ => table.raw_set(key, value)?,
+            let is_nil = self.rest.first() == Some(&NIL);
+            self.value(stack, level + 1)?;
+            match is_nil {
+                true => array.add_nil(stack)?,
+                false => array.add(stack)?,
             }
         }
-        Ok(Value::Table(table))
+        array.finish(stack)
     }
+
+    #[inline(never)]
+    fn map(&mut self, stack: &mut Stack<'_>, len: usize, level: usize) -> Result<()> {
+        check_nesting(stack, len, level)?;
+        let mut map = Map::new(stack);
+        for _ in 0..len {
+            self.value(stack, level + 1)?;
+            self.value(stack, level + 1)?;
+            map.add(stack)?;
+        }
+        map.finish(stack)
+    }
+}
+
+/// Fails if the `len` elements of an array or map at `level` are nested too deeply.
+#[inline]
+fn check_nesting(stack: &Stack<'_>, len: usize, level: usize) -> Result<()> {
+    if len > 0 && (level >= UNPACK_NESTING_MAX || stack.top() >= RESULTS_MAX) {
+        let text = "stack overflow (in function mp_decode_to_lua_array)";
+        return Err(raise::text(stack, text));
+    }
+    Ok(())
 }

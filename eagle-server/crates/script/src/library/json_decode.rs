@@ -4,39 +4,47 @@
 //! ends at its first zero byte.
 
 use super::super::raise;
-use super::cjson::{ARRAY_MARK, Settings, null};
-use mlua::{Error, Lua, Table, Value};
+use super::super::stack::{Error, Result, Stack};
+use super::cjson::{ARRAY_MARK, Settings};
+use super::filling::{Array, Map};
+use super::numbers;
 
 /// Deeper nesting is refused whatever the settings say, to protect the C stack.
 const NESTING_MAX: i32 = 3500;
 
-pub(super) fn decode(lua: &Lua, settings: &Settings, text: &[u8]) -> mlua::Result<Value> {
+/// Pushes the value of a JSON text.
+pub(super) fn decode(stack: &mut Stack<'_>, settings: &Settings, text: &[u8]) -> Result<()> {
     if text.len() >= 2 && (text[0] == 0 || text[1] == 0) {
         let text = "JSON parser does not support UTF-16 or UTF-32";
-        return Err(raise::text(lua, text));
+        return Err(raise::text(stack, text));
     }
-    let mut decoder = Decoder {
-        lua,
-        settings,
-        text,
-        at: 0,
-        depth: 0,
-    };
-    let token = decoder.next();
-    let value = decoder.value(token)?;
-    let token = decoder.next();
-    match token.kind {
-        TokenKind::End => Ok(value),
-        _ => Err(decoder.unexpected("the end", &token)),
-    }
+    stack.state().with_buffer(|unescaped| {
+        let mut decoder = Decoder {
+            settings,
+            text,
+            at: 0,
+            token_at: 0,
+            depth: 0,
+            unescaped,
+        };
+        decoder.value(stack)?;
+        match decoder.next() {
+            Token::End => Ok(()),
+            token => Err(decoder.unexpected(stack, "the end", token)),
+        }
+    })
 }
 
-enum TokenKind {
+#[derive(Clone, Copy)]
+enum Token<'t> {
     ObjectBegin,
     ObjectEnd,
     ArrayBegin,
     ArrayEnd,
-    String(Vec<u8>),
+    /// A string without escape sequences.
+    String(&'t [u8]),
+    /// Another string. Its bytes are in the decoder's buffer, until the next token is read.
+    Unescaped,
     Number(f64),
     Boolean(bool),
     Null,
@@ -46,99 +54,121 @@ enum TokenKind {
     Error(&'static str),
 }
 
-impl TokenKind {
+impl Token<'_> {
     /// Its name in error messages.
-    fn name(&self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
-            TokenKind::ObjectBegin => "T_OBJ_BEGIN",
-            TokenKind::ObjectEnd => "T_OBJ_END",
-            TokenKind::ArrayBegin => "T_ARR_BEGIN",
-            TokenKind::ArrayEnd => "T_ARR_END",
-            TokenKind::String(_) => "T_STRING",
-            TokenKind::Number(_) => "T_NUMBER",
-            TokenKind::Boolean(_) => "T_BOOLEAN",
-            TokenKind::Null => "T_NULL",
-            TokenKind::Colon => "T_COLON",
-            TokenKind::Comma => "T_COMMA",
-            TokenKind::End => "T_END",
-            TokenKind::Error(why) => why,
+            Token::ObjectBegin => "T_OBJ_BEGIN",
+            Token::ObjectEnd => "T_OBJ_END",
+            Token::ArrayBegin => "T_ARR_BEGIN",
+            Token::ArrayEnd => "T_ARR_END",
+            Token::String(_) | Token::Unescaped => "T_STRING",
+            Token::Number(_) => "T_NUMBER",
+            Token::Boolean(_) => "T_BOOLEAN",
+            Token::Null => "T_NULL",
+            Token::Colon => "T_COLON",
+            Token::Comma => "T_COMMA",
+            Token::End => "T_END",
+            Token::Error(why) => why,
         }
     }
 }
 
-struct Token {
-    kind: TokenKind,
+struct Decoder<'t> {
+    settings: &'t Settings,
+    text: &'t [u8],
     at: usize,
-}
-
-struct Decoder<'a> {
-    lua: &'a Lua,
-    settings: &'a Settings,
-    text: &'a [u8],
-    at: usize,
+    /// Where the last token began.
+    token_at: usize,
     depth: i32,
+    unescaped: &'t mut Vec<u8>,
 }
 
-impl Decoder<'_> {
+impl<'t> Decoder<'t> {
     /// The byte at a distance of `ahead` from the position; zero after the end, as in a C string.
     fn peek(&self, ahead: usize) -> u8 {
         self.text.get(self.at + ahead).copied().unwrap_or(0)
     }
 
-    fn unexpected(&self, expected: &str, token: &Token) -> Error {
+    /// The error for the last token.
+    #[cold]
+    fn unexpected(&self, stack: &Stack<'_>, expected: &str, token: Token<'_>) -> Error {
+        // An error inside a token is reported at the present position.
+        let at = match token {
+            Token::Error(_) => self.at,
+            _ => self.token_at,
+        };
+        let found = token.name();
         let text = format!(
-            "Expected {expected} but found {} at character {}",
-            token.kind.name(),
-            token.at + 1
+            "Expected {expected} but found {found} at character {}",
+            at + 1
         );
-        raise::text(self.lua, text)
+        raise::text(stack, text)
     }
 
-    fn next(&mut self) -> Token {
-        while matches!(self.peek(0), b' ' | b'\t' | b'\n' | b'\r') {
-            self.at += 1;
+    /// Skips white space, and returns the first byte of the next token.
+    #[inline]
+    fn start(&mut self) -> u8 {
+        loop {
+            match self.peek(0) {
+                b' ' | b'\t' | b'\n' | b'\r' => self.at += 1,
+                byte => return byte,
+            }
         }
-        let at = self.at;
-        let single = match self.peek(0) {
-            b'{' => Some(TokenKind::ObjectBegin),
-            b'}' => Some(TokenKind::ObjectEnd),
-            b'[' => Some(TokenKind::ArrayBegin),
-            b']' => Some(TokenKind::ArrayEnd),
-            b':' => Some(TokenKind::Colon),
-            b',' => Some(TokenKind::Comma),
-            _ => None,
-        };
-        if let Some(kind) = single {
-            self.at += 1;
-            return Token { kind, at };
+    }
+
+    /// Skips the next token if it is this byte.
+    #[inline]
+    fn skip(&mut self, mark: u8) -> bool {
+        let is_next = self.start() == mark;
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    /// Skips the next token, which must be this byte.
+    #[inline]
+    fn expect(&mut self, stack: &Stack<'_>, mark: u8, expected: &str) -> Result<()> {
+        if self.skip(mark) {
+            return Ok(());
         }
-        let kind = match self.peek(0) {
-            0 => TokenKind::End,
+        let token = self.next();
+        Err(self.unexpected(stack, expected, token))
+    }
+
+    fn single(&mut self, token: Token<'t>) -> Token<'t> {
+        self.at += 1;
+        token
+    }
+
+    fn next(&mut self) -> Token<'t> {
+        let first = self.start();
+        self.token_at = self.at;
+        match first {
+            b'{' => self.single(Token::ObjectBegin),
+            b'}' => self.single(Token::ObjectEnd),
+            b'[' => self.single(Token::ArrayBegin),
+            b']' => self.single(Token::ArrayEnd),
+            b':' => self.single(Token::Colon),
+            b',' => self.single(Token::Comma),
+            0 => Token::End,
             b'"' => self.string(),
             b'-' | b'0'..=b'9' => {
-                if !self.settings.decode_invalid_numbers.get() && self.is_invalid_number() {
-                    TokenKind::Error("invalid number")
+                if !self.settings.decode_invalid_numbers && self.is_invalid_number() {
+                    Token::Error("invalid number")
                 } else {
                     self.number()
                 }
             }
-            _ if self.accept(b"true") => TokenKind::Boolean(true),
-            _ if self.accept(b"false") => TokenKind::Boolean(false),
-            _ if self.accept(b"null") => TokenKind::Null,
+            _ if self.accept(b"true") => Token::Boolean(true),
+            _ if self.accept(b"false") => Token::Boolean(false),
+            _ if self.accept(b"null") => Token::Null,
             b'+' | b'i' | b'I' | b'n' | b'N'
-                if self.settings.decode_invalid_numbers.get() && self.is_invalid_number() =>
+                if self.settings.decode_invalid_numbers && self.is_invalid_number() =>
             {
                 self.number()
             }
-            _ => TokenKind::Error("invalid token"),
-        };
-        // An error inside a token is reported at the present position.
-        let at = if let TokenKind::Error(_) = kind {
-            self.at
-        } else {
-            at
-        };
-        Token { kind, at }
+            _ => Token::Error("invalid token"),
+        }
     }
 
     fn accept(&mut self, word: &[u8]) -> bool {
@@ -165,23 +195,55 @@ impl Decoder<'_> {
             && (rest[..3].eq_ignore_ascii_case(b"inf") || rest[..3].eq_ignore_ascii_case(b"nan"))
     }
 
-    fn number(&mut self) -> TokenKind {
+    fn number(&mut self) -> Token<'t> {
+        if let Some((number, len)) = numbers::parse_short(&self.text[self.at..])
+            && !matches!(self.peek(len) | 0x20, b'e' | b'x')
+        {
+            self.at += len;
+            return Token::Number(number);
+        }
         match strtod(&self.text[self.at..]) {
             Some((number, len)) => {
                 self.at += len;
-                TokenKind::Number(number)
+                Token::Number(number)
             }
-            None => TokenKind::Error("invalid number"),
+            None => Token::Error("invalid number"),
         }
     }
 
-    fn string(&mut self) -> TokenKind {
+    /// The bytes up to the next quote, backslash or end.
+    #[inline]
+    fn plain(&mut self) -> &'t [u8] {
+        let rest = &self.text[self.at..];
+        let is_end = |byte: &u8| matches!(byte, b'"' | b'\\' | 0);
+        // Most strings end before a search with vectors would pay.
+        let (head, tail) = rest.split_at(rest.len().min(12));
+        let len = head.iter().position(is_end).unwrap_or_else(|| {
+            head.len() + memchr::memchr3(b'"', b'\\', 0, tail).unwrap_or(tail.len())
+        });
+        self.at += len;
+        &rest[..len]
+    }
+
+    #[inline]
+    fn string(&mut self) -> Token<'t> {
         self.at += 1;
-        let mut bytes = Vec::new();
+        let plain = self.plain();
+        match self.peek(0) {
+            b'"' => self.single(Token::String(plain)),
+            _ => self.escaped_string(plain),
+        }
+    }
+
+    /// The rest of a string that begins with `plain`.
+    #[inline(never)]
+    fn escaped_string(&mut self, plain: &[u8]) -> Token<'t> {
+        self.unescaped.clear();
+        self.unescaped.extend_from_slice(plain);
         loop {
             match self.peek(0) {
-                b'"' => break,
-                0 => return TokenKind::Error("unexpected end of string"),
+                b'"' => return self.single(Token::Unescaped),
+                0 => return Token::Error("unexpected end of string"),
                 b'\\' => {
                     let plain = match self.peek(1) {
                         byte @ (b'"' | b'\\' | b'/') => byte,
@@ -191,28 +253,26 @@ impl Decoder<'_> {
                         b'f' => 12,
                         b'r' => 13,
                         b'u' => {
-                            if !self.unicode(&mut bytes) {
-                                return TokenKind::Error("invalid unicode escape code");
+                            if !self.unicode() {
+                                return Token::Error("invalid unicode escape code");
                             }
                             continue;
                         }
-                        _ => return TokenKind::Error("invalid escape code"),
+                        _ => return Token::Error("invalid escape code"),
                     };
-                    bytes.push(plain);
+                    self.unescaped.push(plain);
                     self.at += 2;
                 }
-                byte => {
-                    bytes.push(byte);
-                    self.at += 1;
+                _ => {
+                    let plain = self.plain();
+                    self.unescaped.extend_from_slice(plain);
                 }
             }
         }
-        self.at += 1;
-        TokenKind::String(bytes)
     }
 
     /// Parses `\uXXXX`; two of them if the first is half of a surrogate pair.
-    fn unicode(&mut self, bytes: &mut Vec<u8>) -> bool {
+    fn unicode(&mut self) -> bool {
         let Some(mut code) = self.hex4(2) else {
             return false;
         };
@@ -230,7 +290,8 @@ impl Decoder<'_> {
         let Some(character) = char::from_u32(code) else {
             return false;
         };
-        bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        self.unescaped
+            .extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         self.at += len;
         true
     }
@@ -242,84 +303,79 @@ impl Decoder<'_> {
         })
     }
 
-    fn value(&mut self, token: Token) -> mlua::Result<Value> {
-        Ok(match token.kind {
-            TokenKind::String(bytes) => Value::String(self.lua.create_string(bytes)?),
-            TokenKind::Number(number) => Value::Number(number),
-            TokenKind::Boolean(value) => Value::Boolean(value),
-            TokenKind::Null => null(),
-            TokenKind::ObjectBegin => Value::Table(self.object()?),
-            TokenKind::ArrayBegin => Value::Table(self.array()?),
-            _ => return Err(self.unexpected("value", &token)),
-        })
+    /// Pushes the next value.
+    fn value(&mut self, stack: &mut Stack<'_>) -> Result<()> {
+        match self.next() {
+            Token::String(bytes) => stack.push_string(bytes),
+            Token::Unescaped => stack.push_string(self.unescaped),
+            Token::Number(number) => stack.push_number(number),
+            Token::Boolean(value) => stack.push_boolean(value),
+            Token::Null => stack.push_null(),
+            Token::ObjectBegin => self.object(stack),
+            Token::ArrayBegin => self.array(stack),
+            token => Err(self.unexpected(stack, "value", token)),
+        }
     }
 
-    fn descend(&mut self) -> mlua::Result<()> {
+    fn descend(&mut self, stack: &Stack<'_>) -> Result<()> {
         self.depth += 1;
-        if self.depth <= self.settings.decode_depth_max.get().min(NESTING_MAX) {
+        if self.depth <= self.settings.decode_depth_max.min(NESTING_MAX) {
             return Ok(());
         }
         let text = format!(
             "Found too many nested data structures ({}) at character {}",
             self.depth, self.at
         );
-        Err(raise::text(self.lua, text))
+        Err(raise::text(stack, text))
     }
 
-    fn object(&mut self) -> mlua::Result<Table> {
-        self.descend()?;
-        let table = self.lua.create_table()?;
-        let mut token = self.next();
-        if let TokenKind::ObjectEnd = token.kind {
-            self.depth -= 1;
-            return Ok(table);
-        }
-        loop {
-            let TokenKind::String(key) = &token.kind else {
-                return Err(self.unexpected("object key string", &token));
-            };
-            let key = self.lua.create_string(key)?;
-            token = self.next();
-            if !matches!(token.kind, TokenKind::Colon) {
-                return Err(self.unexpected("colon", &token));
+    #[inline(never)]
+    fn object(&mut self, stack: &mut Stack<'_>) -> Result<()> {
+        self.descend(stack)?;
+        let mut map = Map::new(stack);
+        if !self.skip(b'}') {
+            loop {
+                match self.next() {
+                    Token::String(key) => stack.push_string(key)?,
+                    Token::Unescaped => stack.push_string(self.unescaped)?,
+                    token => return Err(self.unexpected(stack, "object key string", token)),
+                }
+                self.expect(stack, b':', "colon")?;
+                self.value(stack)?;
+                map.add(stack)?;
+                if !self.skip(b',') {
+                    break;
+                }
             }
-            token = self.next();
-            let value = self.value(token)?;
-            table.raw_set(key, value)?;
-            token = self.next();
-            match token.kind {
-                TokenKind::ObjectEnd => break,
-                TokenKind::Comma => token = self.next(),
-                _ => return Err(self.unexpected("comma or object end", &token)),
-            }
+            self.expect(stack, b'}', "comma or object end")?;
         }
         self.depth -= 1;
-        Ok(table)
+        map.finish(stack)
     }
 
-    fn array(&mut self) -> mlua::Result<Table> {
-        self.descend()?;
-        let table = self.lua.create_table()?;
-        if self.settings.marks_arrays.get() {
-            table.set_metatable(Some(self.lua.create_table_from([(ARRAY_MARK, true)])?))?;
-        }
-        let mut token = self.next();
-        if let TokenKind::ArrayEnd = token.kind {
-            self.depth -= 1;
-            return Ok(table);
-        }
-        for index in 1.. {
-            let value = self.value(token)?;
-            table.raw_set(index, value)?;
-            token = self.next();
-            match token.kind {
-                TokenKind::ArrayEnd => break,
-                TokenKind::Comma => token = self.next(),
-                _ => return Err(self.unexpected("comma or array end", &token)),
+    #[inline(never)]
+    fn array(&mut self, stack: &mut Stack<'_>) -> Result<()> {
+        self.descend(stack)?;
+        let mut array = Array::new(stack);
+        if !self.skip(b']') {
+            loop {
+                self.value(stack)?;
+                array.add(stack)?;
+                if !self.skip(b',') {
+                    break;
+                }
             }
+            self.expect(stack, b']', "comma or array end")?;
         }
         self.depth -= 1;
-        Ok(table)
+        array.finish(stack)?;
+        if self.settings.marks_arrays {
+            let meta = stack.push_table(0, 1)?;
+            stack.push_boolean(true)?;
+            stack.set_named(meta, ARRAY_MARK)?;
+            stack.set_metatable(meta - 1);
+        }
+        Ok(())
     }
 }
 

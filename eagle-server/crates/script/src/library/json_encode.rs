@@ -4,163 +4,185 @@
 //! table becomes an object, unless its metatable marks it as an array.
 
 use super::super::raise;
-use super::args::type_name;
-use super::behind_face;
+use super::super::stack::{Error, Result, Stack, Value};
 use super::cjson::{ARRAY_MARK, InvalidNumbers, Settings};
-use mlua::{Error, Lua, LuaString, Table, Value};
+use super::{numbers, push_real};
 
 /// Deeper nesting is refused whatever the settings say, to protect the C stack.
 const NESTING_MAX: i32 = 4000;
+/// Nested tables are refused from this height of Lua's stack on, which ends at 8,000.
+const TOP_MAX: usize = 7990;
 /// The longest JSON text.
 const JSON_BYTES_MAX: usize = 512 << 20;
 
-pub(super) fn encode(lua: &Lua, settings: &Settings, value: &Value) -> mlua::Result<LuaString> {
-    let mut encoder = Encoder {
-        lua,
-        settings,
-        out: Vec::new(),
-    };
-    encoder.value(value, 0)?;
-    lua.create_string(encoder.out)
+/// For each byte, the letter that follows the backslash in its escape sequence; 0 if it needs none.
+const ESCAPES: [u8; 256] = {
+    let mut escapes = [0; 256];
+    let mut byte = 0;
+    while byte < 128 {
+        escapes[byte as usize] = match byte {
+            b'"' | b'\\' | b'/' => byte,
+            8 => b'b',
+            9 => b't',
+            10 => b'n',
+            12 => b'f',
+            13 => b'r',
+            0..32 | 127 => b'u',
+            _ => 0,
+        };
+        byte += 1;
+    }
+    escapes
+};
+
+/// Pushes the JSON text of the value at `index`.
+pub(super) fn encode(stack: &mut Stack<'_>, settings: &Settings, index: usize) -> Result<()> {
+    stack.state().with_buffer(|out| {
+        Encoder { settings, out }.value(stack, index, 0)?;
+        stack.push_string(out)
+    })
 }
 
 struct Encoder<'a> {
-    lua: &'a Lua,
     settings: &'a Settings,
-    out: Vec<u8>,
+    out: &'a mut Vec<u8>,
+}
+
+#[cold]
+fn refuse(stack: &Stack<'_>, value: Value<'_>, why: &str) -> Error {
+    raise::text(
+        stack,
+        format!("Cannot serialise {}: {why}", value.type_name()),
+    )
 }
 
 impl Encoder<'_> {
-    fn refuse(&self, value: &Value, why: &str) -> Error {
-        let text = format!("Cannot serialise {}: {why}", type_name(value));
-        raise::text(self.lua, text)
-    }
-
-    fn value(&mut self, value: &Value, depth: i32) -> mlua::Result<()> {
-        match value {
-            Value::Nil => self.out.extend_from_slice(b"null"),
-            Value::LightUserData(pointer) if pointer.0.is_null() => {
-                self.out.extend_from_slice(b"null");
-            }
+    fn value(&mut self, stack: &mut Stack<'_>, index: usize, depth: i32) -> Result<()> {
+        match stack.value(index) {
+            Value::Nil | Value::Null => self.out.extend_from_slice(b"null"),
             Value::Boolean(true) => self.out.extend_from_slice(b"true"),
             Value::Boolean(false) => self.out.extend_from_slice(b"false"),
-            Value::String(text) => self.string(&text.as_bytes()),
-            Value::Integer(number) => return self.number(*number as f64, value),
-            Value::Number(number) => return self.number(*number, value),
-            Value::Table(table) => return self.table(table, depth + 1),
-            other => return Err(self.refuse(other, "type not supported")),
+            Value::String(text) => self.string(text),
+            Value::Number(number) => self.number(stack, number)?,
+            Value::Table => self.table(stack, index, depth + 1)?,
+            other => return Err(refuse(stack, other, "type not supported")),
         }
         if self.out.len() > JSON_BYTES_MAX {
-            return Err(raise::text(self.lua, "resulting string too large"));
+            return Err(raise::text(stack, "resulting string too large"));
         }
         Ok(())
     }
 
-    fn table(&mut self, table: &Table, depth: i32) -> mlua::Result<()> {
-        if depth > self.settings.encode_depth_max.get().min(NESTING_MAX) {
+    #[inline(never)]
+    fn table(&mut self, stack: &mut Stack<'_>, mut table: usize, depth: i32) -> Result<()> {
+        let top = stack.top();
+        if depth > self.settings.encode_depth_max.min(NESTING_MAX) || top > TOP_MAX {
             let text = format!("Cannot serialise, excessive nesting ({depth})");
-            return Err(raise::text(self.lua, text));
+            return Err(raise::text(stack, text));
         }
-        let real = behind_face(self.lua, table)?;
-        let table = real.as_ref().unwrap_or(table);
-        let mark = table
-            .metatable()
-            .map(|meta| meta.raw_get::<bool>(ARRAY_MARK));
-        let is_marked = mark.transpose()?.unwrap_or(false);
+        let mut is_marked = false;
+        if stack.push_metatable(table)? {
+            is_marked = stack.push_named(top + 1, ARRAY_MARK)?.is_true();
+            stack.truncate(top);
+            if push_real(stack, table)? {
+                table = top + 1;
+            }
+        }
         let len = match is_marked {
-            true => Some(table.raw_len() as _),
-            false => self.array_len(table)?,
+            true => Some(stack.length(table) as i32),
+            false => self.array_len(stack, table)?,
         };
         match len {
             Some(0) if is_marked => self.out.extend_from_slice(b"[]"),
             Some(len @ 1..) => {
-                for index in 1..=len {
-                    self.out.push(if index == 1 { b'[' } else { b',' });
-                    self.value(&table.raw_get(index)?, depth)?;
+                for position in 0..len {
+                    self.out.push(if position == 0 { b'[' } else { b',' });
+                    stack.push_element(table, position + 1)?;
+                    self.value(stack, stack.top(), depth)?;
+                    stack.pop(1);
                 }
                 self.out.push(b']');
             }
-            _ => self.object(table, depth)?,
+            _ => self.object(stack, table, depth)?,
+        }
+        if table > top {
+            stack.truncate(top);
         }
         Ok(())
     }
 
-    fn object(&mut self, table: &Table, depth: i32) -> mlua::Result<()> {
+    fn object(&mut self, stack: &mut Stack<'_>, table: usize, depth: i32) -> Result<()> {
         self.out.push(b'{');
-        let mut is_first = true;
-        for pair in table.pairs::<Value, Value>() {
-            let (key, value) = pair?;
-            if !std::mem::take(&mut is_first) {
+        let start = self.out.len();
+        stack.for_each(table, |stack, key| {
+            if self.out.len() > start {
                 self.out.push(b',');
             }
-            match &key {
-                Value::String(text) => self.string(&text.as_bytes()),
-                Value::Integer(_) | Value::Number(_) => {
+            match stack.value(key) {
+                Value::String(text) => self.string(text),
+                Value::Number(number) => {
                     self.out.push(b'"');
-                    self.value(&key, depth)?;
+                    self.number(stack, number)?;
                     self.out.push(b'"');
                 }
-                other => {
-                    return Err(self.refuse(other, "table key must be a number or string"));
-                }
+                other => return Err(refuse(stack, other, "table key must be a number or string")),
             }
             self.out.push(b':');
-            self.value(&value, depth)?;
-        }
+            self.value(stack, key + 1, depth).and(Ok(true))
+        })?;
         self.out.push(b'}');
         Ok(())
     }
 
     /// The length of a table that becomes an array; otherwise `None`.
-    fn array_len(&self, table: &Table) -> mlua::Result<Option<i64>> {
-        let (mut max, mut items) = (0i64, 0i64);
-        for pair in table.pairs::<Value, Value>() {
-            let key = match pair?.0 {
-                Value::Integer(key) => key as f64,
-                Value::Number(key) => key,
-                _ => return Ok(None),
-            };
-            if key < 1.0 || key.floor() != key || key > f64::from(i32::MAX) {
-                return Ok(None);
-            }
-            max = max.max(key as i64);
+    fn array_len(&self, stack: &mut Stack<'_>, table: usize) -> Result<Option<i32>> {
+        let (mut max, mut items) = (0, 0i64);
+        let has_positions = stack.for_each(table, |stack, key| {
+            let position = stack.position(key);
             items += 1;
+            max = max.max(position.unwrap_or(0));
+            Ok(position.is_some())
+        })?;
+        if !has_positions {
+            return Ok(None);
         }
         let settings = self.settings;
-        let ratio = i64::from(settings.sparse_ratio.get());
-        let is_sparse =
-            ratio > 0 && max > items * ratio && max > i64::from(settings.sparse_safe.get());
-        if is_sparse && !settings.sparse_convert.get() {
-            let table = Value::Table(table.clone());
-            return Err(self.refuse(&table, "excessively sparse array"));
+        let ratio = i64::from(settings.sparse_ratio);
+        let is_sparse = ratio > 0 && i64::from(max) > items * ratio && max > settings.sparse_safe;
+        if is_sparse && !settings.sparse_convert {
+            return Err(refuse(stack, Value::Table, "excessively sparse array"));
         }
         Ok((!is_sparse).then_some(max))
     }
 
-    fn string(&mut self, text: &[u8]) {
+    fn string(&mut self, mut text: &[u8]) {
+        const DIGITS: &[u8; 16] = b"0123456789abcdef";
         self.out.push(b'"');
-        for byte in text {
-            match byte {
-                b'"' => self.out.extend_from_slice(b"\\\""),
-                b'\\' => self.out.extend_from_slice(b"\\\\"),
-                b'/' => self.out.extend_from_slice(b"\\/"),
-                8 => self.out.extend_from_slice(b"\\b"),
-                9 => self.out.extend_from_slice(b"\\t"),
-                10 => self.out.extend_from_slice(b"\\n"),
-                12 => self.out.extend_from_slice(b"\\f"),
-                13 => self.out.extend_from_slice(b"\\r"),
-                0..32 | 127 => self.out.extend(format!("\\u{byte:04x}").bytes()),
-                other => self.out.push(*other),
+        loop {
+            let (plain, rest) = text.split_at(plain_len(text));
+            self.out.extend_from_slice(plain);
+            let Some((byte, rest)) = rest.split_first() else {
+                return self.out.push(b'"');
+            };
+            let byte = usize::from(*byte);
+            self.out.extend_from_slice(&[b'\\', ESCAPES[byte]]);
+            if ESCAPES[byte] == b'u' {
+                let code = [b'0', b'0', DIGITS[byte >> 4], DIGITS[byte & 15]];
+                self.out.extend_from_slice(&code);
             }
+            text = rest;
         }
-        self.out.push(b'"');
     }
 
-    fn number(&mut self, number: f64, value: &Value) -> mlua::Result<()> {
+    fn number(&mut self, stack: &Stack<'_>, number: f64) -> Result<()> {
         if !number.is_finite() {
-            match self.settings.encode_invalid_numbers.get() {
+            match self.settings.encode_invalid_numbers {
                 InvalidNumbers::Refused => {
-                    return Err(self.refuse(value, "must not be NaN or Inf"));
+                    return Err(refuse(
+                        stack,
+                        Value::Number(number),
+                        "must not be NaN or Inf",
+                    ));
                 }
                 InvalidNumbers::AsNull => {
                     self.out.extend_from_slice(b"null");
@@ -169,59 +191,24 @@ impl Encoder<'_> {
                 InvalidNumbers::AsTheyAre => {}
             }
         }
-        let precision = self.settings.precision.get() as usize;
-        self.out.extend(general(number, precision).bytes());
+        numbers::write_general(self.out, number, self.settings.precision as usize);
         Ok(())
     }
 }
 
-/// Formats a number with `precision` significant digits, like `%g`.
-fn general(number: f64, precision: usize) -> String {
-    if number.is_nan() {
-        return "nan".to_owned();
-    }
-    if number.is_infinite() {
-        return if number < 0.0 { "-inf" } else { "inf" }.to_owned();
-    }
-    let scientific = format!("{number:.*e}", precision - 1);
-    let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let trimmed = |text: &str| -> String {
-        if text.contains('.') {
-            text.trim_end_matches('0').trim_end_matches('.').to_owned()
-        } else {
-            text.to_owned()
-        }
+/// How many bytes at the start of a text need no escape sequence.
+#[inline]
+fn plain_len(text: &[u8]) -> usize {
+    // Without branches or a table, so that the compiler tests a whole chunk at once.
+    let is_special =
+        |byte: u8| (byte < 32) | (byte == b'"') | (byte == b'\\') | (byte == b'/') | (byte == 127);
+    let is_plain = |chunk: &&[u8; 16]| {
+        !chunk
+            .iter()
+            .fold(false, |any, byte| any | is_special(*byte))
     };
-    if exponent < -4 || exponent >= precision as i32 {
-        let sign = if exponent < 0 { '-' } else { '+' };
-        return format!("{}e{sign}{:02}", trimmed(mantissa), exponent.abs());
-    }
-    let decimals = (precision as i32 - 1 - exponent) as usize;
-    trimmed(&format!("{number:.decimals$}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::general;
-
-    #[test]
-    fn numbers_are_printed_as_c_does() {
-        for (number, text) in [
-            (0.0, "0"),
-            (-0.0, "-0"),
-            (1.0, "1"),
-            (0.1, "0.1"),
-            (1e14, "1e+14"),
-            (123456789012345.0, "1.2345678901234e+14"),
-            (12345678901234.0, "12345678901234"),
-            (1.0 / 3.0, "0.33333333333333"),
-            (1e-5, "1e-05"),
-            (0.0001, "0.0001"),
-            (-2.5e300, "-2.5e+300"),
-        ] {
-            assert_eq!(general(number, 14), text);
-        }
-        assert_eq!(general(2.34567, 3), "2.35");
-    }
+    let skipped = 16 * text.as_chunks().0.iter().take_while(is_plain).count();
+    let mut rest = text[skipped..].iter();
+    let found = rest.position(|byte| ESCAPES[usize::from(*byte)] != 0);
+    found.map_or(text.len(), |at| skipped + at)
 }

@@ -3,9 +3,9 @@
 //! Each interpreter has a copy. It loads the node's settings before a script, and stores its own afterwards if the
 //! script has changed them. So a script that changes a setting and restores it does not disturb concurrent scripts.
 
-use super::cjson::{HeldSettings, Settings};
+use super::cjson::Settings;
 use parking_lot::Mutex;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,9 +20,9 @@ pub(crate) struct NodeJson {
 
 /// One interpreter's copy.
 pub(crate) struct OwnJson {
-    pub(super) settings: HeldSettings,
+    pub(super) settings: Cell<Settings>,
     /// The settings as they were before the current script.
-    before: RefCell<Settings>,
+    before: Cell<Settings>,
     node: Arc<NodeJson>,
     generation: u64,
     changes_seen: Cell<u64>,
@@ -31,8 +31,8 @@ pub(crate) struct OwnJson {
 impl OwnJson {
     pub(crate) fn new(node: Arc<NodeJson>, generation: u64) -> OwnJson {
         OwnJson {
-            settings: HeldSettings::default(),
-            before: RefCell::default(),
+            settings: Cell::default(),
+            before: Cell::default(),
             node,
             generation,
             changes_seen: Cell::new(0),
@@ -47,21 +47,21 @@ impl OwnJson {
         }
         let (generation, latest) = &*self.node.latest.lock();
         if *generation == self.generation {
-            self.settings.lock().set(latest);
-            self.before.replace(latest.clone());
+            self.settings.set(*latest);
+            self.before.set(*latest);
         }
     }
 
     /// After a script: stores the settings for the whole node, if the script has changed them.
     pub(crate) fn give_back(&self) {
-        let settings = self.settings.lock();
-        if *settings == *self.before.borrow() {
+        let settings = self.settings.get();
+        if settings == self.before.get() {
             return;
         }
-        self.before.replace(settings.clone());
+        self.before.set(settings);
         let mut latest = self.node.latest.lock();
         if latest.0 <= self.generation {
-            *latest = (self.generation, settings.clone());
+            *latest = (self.generation, settings);
             self.node.changes.fetch_add(1, Ordering::Release);
         }
     }

@@ -4,70 +4,94 @@ mod args;
 mod bit;
 mod cjson;
 mod cmsgpack;
+mod filling;
 mod json_decode;
 mod json_encode;
 mod json_settings;
+pub(super) mod numbers;
 mod random;
 mod redis;
 mod register;
 mod structs;
 
-pub(super) use args::{Arguments, as_number, as_string, to_integer};
+pub(super) use args::to_integer;
 pub(super) use json_settings::{NodeJson, OwnJson};
 pub(super) use random::Random;
-pub(super) use redis::{api, loading};
+pub(super) use redis::push_registering;
 
-use super::state::InterpreterState;
-use mlua::{Lua, MultiValue, Table};
+use super::stack::{Held, Native, Result, Stack};
 use rustix::time::{ClockId, clock_gettime};
 
-/// The key in Lua's registry for the real tables behind the sandbox's read-only proxies ("faces").
-pub(super) const FACES: &str = "faces";
-
-/// The real table if `table` is a proxy. Libraries that iterate over tables need it.
-fn behind_face(lua: &Lua, table: &Table) -> mlua::Result<Option<Table>> {
+/// Pushes the real table if the value at `index` is one of the sandbox's read-only proxies ("faces").
+#[inline]
+pub(super) fn push_real(stack: &mut Stack<'_>, index: usize) -> Result<bool> {
     // Proxies have a metatable, and few other tables do.
-    if table.metatable().is_none() {
-        return Ok(None);
+    if !stack.push_metatable(index)? {
+        return Ok(false);
     }
-    let faces: Table = lua.named_registry_value(FACES)?;
-    faces.raw_get(table)
+    stack.pop(1);
+    stack.push_held(Held::Reals)?;
+    let reals = stack.top();
+    stack.push_copy(index)?;
+    stack.get(reals);
+    let is_face = !stack.is_nil(reals + 1);
+    match is_face {
+        true => stack.replace(reals),
+        false => stack.pop(2),
+    }
+    Ok(is_face)
 }
 
-/// A function of a library.
-type Native = fn(&Lua, Arguments) -> mlua::Result<MultiValue>;
-
 /// Adds functions to a library's table.
-fn register(lua: &Lua, table: &Table, functions: &[(&'static str, Native)]) -> mlua::Result<()> {
-    for (name, function) in functions {
-        let (name, function) = (*name, *function);
-        let closure = lua.create_function(move |lua, args: MultiValue| {
-            function(lua, Arguments::new(lua, args))
-        })?;
-        table.raw_set(name, closure)?;
+pub(super) fn register(
+    stack: &mut Stack<'_>,
+    table: usize,
+    functions: &[(&str, Native)],
+) -> Result<()> {
+    functions.iter().try_for_each(|(name, function)| {
+        stack.push_native(*function)?;
+        stack.set_named(table, name)
+    })
+}
+
+/// Pushes a table with these functions, and returns its index.
+fn push_library(stack: &mut Stack<'_>, functions: &[(&str, Native)]) -> Result<usize> {
+    let table = stack.push_table(0, 0)?;
+    register(stack, table, functions).and(Ok(table))
+}
+
+/// Adds strings to a library's table.
+fn set_texts(stack: &mut Stack<'_>, table: usize, texts: &[(&str, &str)]) -> Result<()> {
+    texts.iter().try_for_each(|(name, text)| {
+        stack.push_string(text.as_bytes())?;
+        stack.set_named(table, name)
+    })
+}
+
+/// Adds all libraries to the globals.
+pub(super) fn add_all(stack: &mut Stack<'_>, globals: usize, is_eval: bool) -> Result<()> {
+    push_library(stack, bit::FUNCTIONS)?;
+    stack.set_named(globals, "bit")?;
+    push_library(stack, structs::FUNCTIONS)?;
+    stack.set_named(globals, "struct")?;
+    cmsgpack::push(stack)?;
+    stack.set_named(globals, "cmsgpack")?;
+    cjson::push(stack)?;
+    stack.set_named(globals, "cjson")?;
+    redis::push(stack, is_eval)?;
+    stack.set_named(globals, "redis")?;
+    if stack.state().manners.scripts_have_clock {
+        push_library(stack, &[("clock", clock)])?;
+        stack.set_named(globals, "os")?;
     }
+    stack.push_named(globals, "math")?;
+    register(stack, stack.top(), random::FUNCTIONS)?;
+    stack.pop(1);
     Ok(())
 }
 
-/// All libraries by name, except `redis`.
-pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
-    let libraries = lua.create_table()?;
-    libraries.raw_set("bit", bit::library(lua)?)?;
-    libraries.raw_set("struct", structs::library(lua)?)?;
-    libraries.raw_set("cmsgpack", cmsgpack::library(lua)?)?;
-    let settings = InterpreterState::of(lua).json.settings.clone();
-    libraries.raw_set("cjson", cjson::library(lua, &settings)?)?;
-    if InterpreterState::of(lua).manners.scripts_have_clock {
-        libraries.raw_set("os", os(lua)?)?;
-    }
-    Ok(libraries)
-}
-
 /// `os.clock`: the CPU seconds of this thread, so that a script's measurement excludes other clients.
-fn os(lua: &Lua) -> mlua::Result<Table> {
-    let clock = lua.create_function(|_, ()| {
-        let time = clock_gettime(ClockId::ThreadCPUTime);
-        Ok(time.tv_sec as f64 + (time.tv_nsec / 1000) as f64 / 1e6)
-    })?;
-    lua.create_table_from([("clock", clock)])
+fn clock(stack: &mut Stack<'_>) -> Result<usize> {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    stack.return_number(time.tv_sec as f64 + (time.tv_nsec / 1000) as f64 / 1e6)
 }

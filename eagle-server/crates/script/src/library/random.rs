@@ -2,9 +2,13 @@
 
 use super::super::host;
 use super::super::raise;
-use super::args::Arguments;
-use mlua::{IntoLuaMulti, Lua, MultiValue};
+use super::super::stack::{Native, Result, Stack};
 use std::cell::Cell;
+
+pub(super) const FUNCTIONS: &[(&str, Native)] = &[
+    ("random", |stack| stack.state().random.random(stack)),
+    ("randomseed", |stack| stack.state().random.randomseed(stack)),
+];
 
 /// The generator of one interpreter.
 pub(crate) struct Random(Cell<u64>);
@@ -30,45 +34,45 @@ impl Random {
     }
 
     /// `math.random([[low,] high])`.
-    pub(crate) fn random(&self, lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-        if host::with(|_| ()).is_none() {
+    fn random(&self, stack: &mut Stack<'_>) -> Result<usize> {
+        if !host::is_set() {
             return Err(raise::text(
-                lua,
+                stack,
                 "math.random can only be called inside a script invocation",
             ));
         }
         let fraction = (self.next() % NUMBER_MAX) as f64 / NUMBER_MAX as f64;
-        let number = match args.len() {
+        let number = match stack.arguments() {
             0 => fraction,
             1 => {
-                let high = args.integer(1)? as i32;
+                let high = stack.integer(1)? as i32;
                 if high < 1 {
-                    return Err(args.bad(1, "interval is empty"));
+                    return Err(stack.bad(1, "interval is empty"));
                 }
                 (fraction * f64::from(high)).floor() + 1.0
             }
             2 => {
-                let (low, high) = (args.integer(1)? as i32, args.integer(2)? as i32);
+                let (low, high) = (stack.integer(1)? as i32, stack.integer(2)? as i32);
                 if low > high {
-                    return Err(args.bad(2, "interval is empty"));
+                    return Err(stack.bad(2, "interval is empty"));
                 }
                 let width = f64::from(high.wrapping_sub(low).wrapping_add(1));
                 (fraction * width).floor() + f64::from(low)
             }
-            _ => return Err(raise::text(lua, "wrong number of arguments")),
+            _ => return Err(raise::text(stack, "wrong number of arguments")),
         };
-        number.into_lua_multi(lua)
+        stack.return_number(number)
     }
 
     /// `math.randomseed(seed)`.
-    pub(crate) fn randomseed(&self, lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-        if host::with(|_| ()).is_none() {
+    fn randomseed(&self, stack: &mut Stack<'_>) -> Result<usize> {
+        if !host::is_set() {
             return Err(raise::text(
-                lua,
+                stack,
                 "math.randomseed can only be called inside a script invocation",
             ));
         }
-        self.seed(args.integer(1)? as i32);
-        ().into_lua_multi(lua)
+        self.seed(stack.integer(1)? as i32);
+        Ok(0)
     }
 }

@@ -1,21 +1,20 @@
 //! `redis`: the server's API for scripts, and the smaller one for libraries while they are being loaded.
 
-use super::super::engine::unbounded;
 use super::super::source::sha1_hex;
-use super::super::state::InterpreterState;
-use super::super::{convert, host, raise};
-use super::args::{Arguments, as_number, as_string, to_integer};
+use super::super::stack::{Error, Held, Native, Raised, Result, Stack, Value};
+use super::super::{host, raise, reply};
+use super::args::to_integer;
 use super::register::register_function;
+use super::{push_library, register, set_texts};
 use crate::Refusal;
 use eagle_core::resp::Protocol;
+use eagle_core::text::c_string::c_string;
 use eagle_core::text::double::DoubleText;
-use mlua::{BorrowedBytes, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value};
 use smallvec::SmallVec;
-use std::cell::Cell;
 
-type ApiFunction = fn(&Lua, &Arguments) -> mlua::Result<MultiValue>;
-
-const API: &[(&str, ApiFunction)] = &[
+const API: &[(&str, Native)] = &[
+    ("call", |stack| command(stack, OnError::Raise)),
+    ("pcall", |stack| command(stack, OnError::Return)),
     ("setresp", setresp),
     ("sha1hex", sha1hex),
     ("error_reply", error_reply),
@@ -25,67 +24,64 @@ const API: &[(&str, ApiFunction)] = &[
 ];
 
 /// Functions for scripts (EVAL) only, not for function libraries. There is no debugger.
-const API_OF_SCRIPTS: &[(&str, ApiFunction)] = &[
-    ("breakpoint", |lua, _| false.into_lua_multi(lua)),
-    ("debug", |lua, _| ().into_lua_multi(lua)),
-    ("replicate_commands", |lua, _| true.into_lua_multi(lua)),
+const API_OF_SCRIPTS: &[(&str, Native)] = &[
+    ("breakpoint", |stack| stack.return_boolean(false)),
+    ("debug", |_| Ok(0)),
+    ("replicate_commands", |stack| stack.return_boolean(true)),
 ];
 
-/// The largest reply buffer to keep between calls.
-const BUFFER_BYTES_KEPT: usize = 64 * 1024;
+const REPL_AOF: u32 = 1;
+const REPL_REPLICA: u32 = 2;
 
-thread_local! {
-    /// An empty buffer for the reply of a call.
-    static REPLY_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
-
-const REPL_AOF: i64 = 1;
-const REPL_REPLICA: i64 = 2;
-
-/// The table `redis`.
-pub(crate) fn api(lua: &Lua, is_eval: bool) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    for (name, on_error) in [("call", OnError::Raise), ("pcall", OnError::Return)] {
-        let closure =
-            lua.create_function(move |lua, args: MultiValue| command(lua, &args, on_error))?;
-        table.raw_set(name, closure)?;
-    }
-    register(lua, &table, API)?;
+/// Pushes the table `redis`.
+pub(super) fn push(stack: &mut Stack<'_>, is_eval: bool) -> Result<()> {
+    let table = push_library(stack, API)?;
     if is_eval {
-        register(lua, &table, API_OF_SCRIPTS)?;
+        register(stack, table, API_OF_SCRIPTS)?;
     }
-    table.raw_set("REPL_NONE", 0)?;
-    table.raw_set("REPL_AOF", REPL_AOF)?;
-    table.raw_set("REPL_SLAVE", REPL_REPLICA)?;
-    table.raw_set("REPL_REPLICA", REPL_REPLICA)?;
-    table.raw_set("REPL_ALL", REPL_AOF | REPL_REPLICA)?;
-    common(lua, &table)?;
-    Ok(table)
+    for (name, flags) in [
+        ("REPL_NONE", 0),
+        ("REPL_AOF", REPL_AOF),
+        ("REPL_SLAVE", REPL_REPLICA),
+        ("REPL_REPLICA", REPL_REPLICA),
+        ("REPL_ALL", REPL_AOF | REPL_REPLICA),
+    ] {
+        set_number(stack, table, name, flags)?;
+    }
+    common(stack, table)
 }
 
-/// The table `redis` while a library is being loaded.
-pub(crate) fn loading(lua: &Lua) -> mlua::Result<Table> {
-    let table = lua.create_table()?;
-    register(lua, &table, &[("register_function", register_function)])?;
-    common(lua, &table)?;
-    Ok(table)
+/// Pushes the table `redis` of a library that is being loaded.
+pub(crate) fn push_registering(stack: &mut Stack<'_>) -> Result<()> {
+    let table = push_library(stack, &[("register_function", register_function)])?;
+    common(stack, table)
 }
 
-fn common(lua: &Lua, table: &Table) -> mlua::Result<()> {
-    register(lua, table, &[("log", log)])?;
-    for (level, name) in ["DEBUG", "VERBOSE", "NOTICE", "WARNING"].iter().enumerate() {
-        table.raw_set(format!("LOG_{name}"), level)?;
+fn set_number(stack: &mut Stack<'_>, table: usize, name: &str, number: u32) -> Result<()> {
+    stack.push_number(number.into())?;
+    stack.set_named(table, name)
+}
+
+fn common(stack: &mut Stack<'_>, table: usize) -> Result<()> {
+    register(stack, table, &[("log", log)])?;
+    for (level, name) in (0..).zip(["DEBUG", "VERBOSE", "NOTICE", "WARNING"]) {
+        set_number(stack, table, &format!("LOG_{name}"), level)?;
     }
-    let manners = InterpreterState::of(lua).manners;
-    let set_version = |name: &str, version: &str| {
-        table.raw_set(format!("{name}_VERSION"), version)?;
-        table.raw_set(format!("{name}_VERSION_NUM"), version_number(version))
+    let manners = stack.state().manners;
+    let set_version = |stack: &mut Stack<'_>, name: &str, version: &str| {
+        set_texts(stack, table, &[(&format!("{name}_VERSION"), version)])?;
+        set_number(
+            stack,
+            table,
+            &format!("{name}_VERSION_NUM"),
+            version_number(version),
+        )
     };
     if let Some((name, version)) = manners.valkey_in_scripts {
-        table.raw_set("SERVER_NAME", name)?;
-        set_version("VALKEY", version)?;
+        set_texts(stack, table, &[("SERVER_NAME", name)])?;
+        set_version(stack, "VALKEY", version)?;
     }
-    set_version("REDIS", manners.version_in_scripts)
+    set_version(stack, "REDIS", manners.version_in_scripts)
 }
 
 /// The version as a number, with one byte per part.
@@ -97,24 +93,9 @@ fn version_number(version: &str) -> u32 {
 }
 
 /// An error table for `text`, with `redis.` replaced by the dialect's name for the API table.
-pub(super) fn refusal(lua: &Lua, text: &str) -> mlua::Error {
-    let name = InterpreterState::of(lua).manners.script_api_name;
+pub(super) fn refusal(stack: &Stack<'_>, text: &str) -> Error {
+    let name = stack.state().manners.script_api_name;
     raise::table(text.replace("redis.", name).as_bytes())
-}
-
-fn register(
-    lua: &Lua,
-    table: &Table,
-    functions: &[(&'static str, ApiFunction)],
-) -> mlua::Result<()> {
-    for (name, function) in functions {
-        let (name, function) = (*name, *function);
-        let closure = lua.create_function(move |lua, args: MultiValue| {
-            function(lua, &Arguments::new(lua, args))
-        })?;
-        table.raw_set(name, closure)?;
-    }
-    Ok(())
 }
 
 /// What to do with an error reply.
@@ -124,235 +105,194 @@ enum OnError {
     Return,
 }
 
-/// One argument of a command.
-enum Word {
-    Text(BorrowedBytes),
-    Number(DoubleText),
-}
-
-impl Word {
-    fn as_bytes(&self) -> &[u8] {
-        match self {
-            Word::Text(text) => text,
-            Word::Number(text) => text.as_bytes(),
-        }
+/// Calls `run` with the arguments as the words of a command. Strings stay where Lua has them. The error is for the
+/// script.
+#[inline]
+fn with_words<T>(
+    stack: &Stack<'_>,
+    run: impl FnOnce(&[&[u8]]) -> T,
+) -> std::result::Result<T, &'static str> {
+    let manners = stack.state().manners;
+    if stack.arguments() == 0 {
+        return Err(manners.script_calls_nothing);
     }
-}
-
-/// The arguments of a command.
-type Words = SmallVec<[Word; 6]>;
-
-/// Converts the arguments of a command. The error is for the script.
-fn words<'a>(
-    lua: &Lua,
-    args: impl ExactSizeIterator<Item = &'a Value>,
-    words: &mut Words,
-) -> Result<(), &'static [u8]> {
-    if args.len() == 0 {
-        return Err(InterpreterState::of(lua)
-            .manners
-            .script_calls_nothing
-            .as_bytes());
-    }
-    words.reserve(args.len());
-    for value in args {
-        words.push(match value {
-            Value::String(text) => Word::Text(text.as_bytes()),
-            Value::Integer(number) => Word::Number(number_text(lua, *number as f64)),
-            Value::Number(number) => Word::Number(number_text(lua, *number)),
-            _ => {
-                return Err(InterpreterState::of(lua)
-                    .manners
-                    .script_calls_wrong_type
-                    .as_bytes());
+    let mut numbers = SmallVec::<[(usize, DoubleText); 6]>::new();
+    let mut words = SmallVec::<[&[u8]; 16]>::new();
+    for at in 0..stack.arguments() {
+        words.push(match stack.value(at + 1) {
+            Value::String(text) => text,
+            Value::Number(number) => {
+                numbers.push((at, manners.double_form.text(number)));
+                &[]
             }
+            _ => return Err(manners.script_calls_wrong_type),
         });
     }
-    Ok(())
-}
-
-/// A number as the argument of a command.
-fn number_text(lua: &Lua, number: f64) -> DoubleText {
-    InterpreterState::of(lua).manners.double_form.text(number)
-}
-
-/// The arguments as byte slices.
-fn argv(words: &Words) -> SmallVec<[&[u8]; 6]> {
-    words.iter().map(Word::as_bytes).collect()
+    for (at, text) in &numbers {
+        words[*at] = text.as_bytes();
+    }
+    Ok(run(&words))
 }
 
 /// Implements `redis.call` and `redis.pcall`.
-fn command(lua: &Lua, args: &MultiValue, on_error: OnError) -> mlua::Result<Value> {
+fn command(stack: &mut Stack<'_>, on_error: OnError) -> Result<usize> {
     if !host::is_set() {
         return Err(refusal(
-            lua,
+            stack,
             "redis.call/pcall can only be called inside a script invocation",
         ));
     }
-    let refuse = |text: &[u8], counted: bool| match on_error {
-        OnError::Raise => Err(mlua::Error::external(raise::Raised::Table {
-            err: raise::with_code(text),
-            counted,
-        })),
-        OnError::Return => {
-            let table = raise::error_table(lua, &raise::with_code(text), counted)?;
-            Ok(Value::Table(table))
-        }
-    };
-    let mut given = Words::new();
-    if let Err(text) = words(lua, args.iter(), &mut given) {
-        return refuse(text, false);
-    }
-    let mut reply = REPLY_BUFFER.take();
-    let called = host::with(|host| host.call(&argv(&given), &mut reply));
-    drop(given);
-    let value = match called {
-        Some(Ok(())) => match reply.strip_prefix(b"-") {
-            Some(error) => {
-                let line = error
-                    .split(|byte| *byte == b'\r')
-                    .next()
-                    .unwrap_or_default();
-                refuse(&[b"-", line].concat(), true)
+    // A coroutine may run on for a while after a stop.
+    stack.check_stopped()?;
+    stack.state().with_buffer(|reply| {
+        let called = with_words(stack, |words| host::with(|host| host.call(words, reply)));
+        match called {
+            Ok(Some(Ok(()))) if reply.first() == Some(&b'-') => {
+                let line = reply.split(|byte| *byte == b'\r').next();
+                refuse(stack, on_error, line.unwrap_or_default(), true)
             }
-            None => unbounded(lua, reply.len(), || convert::reply_to_lua(lua, &reply)),
-        },
-        Some(Err(Refusal::Told(text))) => refuse(&text, true),
-        Some(Err(Refusal::Stop)) | None => Err(InterpreterState::of(lua).stop(lua)),
-    };
-    if reply.capacity() <= BUFFER_BYTES_KEPT {
-        reply.clear();
-        REPLY_BUFFER.set(reply);
-    }
-    value
+            Ok(Some(Ok(()))) => reply::push(stack, reply),
+            Ok(Some(Err(Refusal::Told(text)))) => refuse(stack, on_error, &text, true),
+            // The host knows the reason.
+            Ok(Some(Err(Refusal::Stop)) | None) => Err(stack.stop(Raised::Table {
+                err: b"ERR Script stopped".to_vec(),
+                counted: true,
+            })),
+            Err(text) => refuse(stack, on_error, text.as_bytes(), false),
+        }
+    })?;
+    Ok(1)
 }
 
-fn setresp(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+/// Raises or pushes the error of a call.
+#[cold]
+fn refuse(stack: &mut Stack<'_>, on_error: OnError, text: &[u8], counted: bool) -> Result<()> {
+    let err = raise::with_code(text);
+    match on_error {
+        OnError::Raise => Err(Error::new(Raised::Table { err, counted })),
+        OnError::Return => stack.push_error_table(&err, counted),
+    }
+}
+
+fn setresp(stack: &mut Stack<'_>) -> Result<usize> {
     if !host::is_set() {
         return Err(refusal(
-            lua,
+            stack,
             "redis.setresp can only be called inside a script invocation",
         ));
     }
-    if args.len() != 1 {
-        return Err(refusal(lua, "redis.setresp() requires one argument."));
+    if stack.arguments() != 1 {
+        return Err(refusal(stack, "redis.setresp() requires one argument."));
     }
-    let protocol = match lenient_integer(lua, args, 1) {
+    let protocol = match lenient_integer(stack, 1) {
         2 => Protocol::Resp2,
         3 => Protocol::Resp3,
         _ => return Err(raise::table(b"RESP version must be 2 or 3.")),
     };
     host::with(|host| host.set_protocol(protocol));
-    ().into_lua_multi(lua)
+    Ok(0)
 }
 
 /// An argument as an integer; 0 if it is not a number.
-fn lenient_integer(lua: &Lua, args: &Arguments, index: usize) -> i64 {
-    let number = args.get(index).and_then(|value| as_number(lua, value));
-    number.map_or(0, to_integer)
+fn lenient_integer(stack: &Stack<'_>, index: usize) -> i64 {
+    stack.as_number(index).map_or(0, to_integer)
 }
 
-fn sha1hex(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-    if args.len() != 1 {
+fn sha1hex(stack: &mut Stack<'_>) -> Result<usize> {
+    if stack.arguments() != 1 {
         return Err(raise::table(b"wrong number of arguments"));
     }
-    let text = args.get(1).and_then(|value| as_string(lua, value));
-    let sha = match &text {
-        Some(text) => sha1_hex(&text.as_bytes()),
-        None => sha1_hex(b""),
-    };
-    lua.create_string(sha)?.into_lua_multi(lua)
+    let text = stack.as_string(1)?.unwrap_or_default();
+    stack.return_string(&sha1_hex(text))
 }
 
-fn only_string(args: &Arguments) -> Option<&LuaString> {
-    match args.get(1) {
-        Some(Value::String(text)) if args.len() == 1 => Some(text),
+fn only_string<'a>(stack: &Stack<'a>) -> Option<&'a [u8]> {
+    match stack.argument(1) {
+        Some(Value::String(text)) if stack.arguments() == 1 => Some(text),
         _ => None,
     }
 }
 
-fn wrong_arguments(lua: &Lua) -> mlua::Result<MultiValue> {
+fn wrong_arguments(stack: &mut Stack<'_>) -> Result<usize> {
     let text = b"ERR wrong number or type of arguments";
-    raise::error_table(lua, text, false)?.into_lua_multi(lua)
+    stack.push_error_table(text, false).and(Ok(1))
 }
 
-fn error_reply(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-    let Some(text) = only_string(args) else {
-        return wrong_arguments(lua);
+fn error_reply(stack: &mut Stack<'_>) -> Result<usize> {
+    let Some(text) = only_string(stack).map(c_string) else {
+        return wrong_arguments(stack);
     };
-    let text = text.as_bytes();
-    let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = text.strip_prefix(b"-").unwrap_or(text);
     let err = raise::with_code(&[b"-", text].concat());
-    raise::error_table(lua, &err, false)?.into_lua_multi(lua)
+    stack.push_error_table(&err, false).and(Ok(1))
 }
 
-fn status_reply(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-    let Some(text) = only_string(args) else {
-        return wrong_arguments(lua);
-    };
-    let table = lua.create_table()?;
-    table.raw_set("ok", text)?;
-    table.into_lua_multi(lua)
+fn status_reply(stack: &mut Stack<'_>) -> Result<usize> {
+    if only_string(stack).is_none() {
+        return wrong_arguments(stack);
+    }
+    let table = stack.push_table(0, 1)?;
+    stack.push_held(Held::Ok)?;
+    stack.push_copy(1)?;
+    stack.set(table).and(Ok(1))
 }
 
-fn set_repl(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+fn set_repl(stack: &mut Stack<'_>) -> Result<usize> {
     if !host::is_set() {
         return Err(refusal(
-            lua,
+            stack,
             "redis.set_repl can only be called inside a script invocation",
         ));
     }
-    if args.len() != 1 {
-        return Err(refusal(
-            lua,
-            InterpreterState::of(lua).manners.script_set_repl_error,
-        ));
+    if stack.arguments() != 1 {
+        return Err(refusal(stack, stack.state().manners.script_set_repl_error));
     }
-    let flags = i32::try_from(lenient_integer(lua, args, 1)).unwrap_or(i32::MIN);
+    let flags = i32::try_from(lenient_integer(stack, 1)).unwrap_or(i32::MIN);
     if flags & !(REPL_AOF | REPL_REPLICA) as i32 != 0 {
         return Err(raise::table(
             b"Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
         ));
     }
     host::with(|host| host.set_replication(flags as u8));
-    ().into_lua_multi(lua)
+    Ok(0)
 }
 
-fn acl_check_cmd(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
+fn acl_check_cmd(stack: &mut Stack<'_>) -> Result<usize> {
     if !host::is_set() {
         return Err(refusal(
-            lua,
+            stack,
             "redis.acl_check_cmd can only be called inside a script invocation",
         ));
     }
-    let mut given = Words::new();
-    words(lua, args.iter(), &mut given).map_err(raise::table)?;
-    let allowed = host::with(|host| host.may_run(&argv(&given)));
-    match allowed.flatten() {
-        Some(allowed) => allowed.into_lua_multi(lua),
+    let allowed = with_words(stack, |words| host::with(|host| host.may_run(words)));
+    match allowed
+        .map_err(|text| raise::table(text.as_bytes()))?
+        .flatten()
+    {
+        Some(allowed) => stack.return_boolean(allowed),
         None => Err(refusal(
-            lua,
+            stack,
             "Invalid command passed to redis.acl_check_cmd()",
         )),
     }
 }
 
-fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
-    if args.len() < 2 {
-        return Err(refusal(lua, "redis.log() requires two arguments or more."));
+fn log(stack: &mut Stack<'_>) -> Result<usize> {
+    if stack.arguments() < 2 {
+        return Err(refusal(
+            stack,
+            "redis.log() requires two arguments or more.",
+        ));
     }
-    let Some(level) = args.get(1).and_then(|value| as_number(lua, value)) else {
+    let Some(level) = stack.as_number(1) else {
         return Err(raise::table(
             b"First argument must be a number (log level).",
         ));
     };
-    let texts: Vec<String> = args
-        .iter()
-        .skip(1)
-        .filter_map(|value| as_string(lua, value))
-        .map(|text| String::from_utf8_lossy(&text.as_bytes()).into_owned())
-        .collect();
+    let mut texts = Vec::new();
+    for index in 2..=stack.arguments() {
+        texts.extend(stack.as_string(index)?.map(String::from_utf8_lossy));
+    }
     let line = texts.join(" ");
     match to_integer(level) {
         0 => tracing::trace!("{line}"),
@@ -360,11 +300,8 @@ fn log(lua: &Lua, args: &Arguments) -> mlua::Result<MultiValue> {
         2 => tracing::info!("{line}"),
         3 => tracing::warn!("{line}"),
         _ => {
-            return Err(refusal(
-                lua,
-                InterpreterState::of(lua).manners.script_log_level_error,
-            ));
+            return Err(refusal(stack, stack.state().manners.script_log_level_error));
         }
     }
-    ().into_lua_multi(lua)
+    Ok(0)
 }
