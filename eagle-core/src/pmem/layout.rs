@@ -18,11 +18,12 @@ use super::{Offset, class};
 /// First eight bytes of both superblocks.
 pub const MAGIC: [u8; 8] = *b"EAGLPOOL";
 
-/// Version of this layout.
-pub const FORMAT_VERSION: u32 = 5;
+/// Version of this layout. Every pool gets it when it is opened, as the keyspace then stores packed forms that programs of
+/// earlier versions would misread.
+pub const FORMAT_VERSION: u32 = 6;
 
-/// The version of a pool that has never been paged: all its slabs have their own bitmaps.
-pub const FORMAT_VERSION_PLAIN: u32 = 4;
+/// The version whose number says that slabs may have their bitmaps apart. Later ones have a flag for it.
+pub const FORMAT_VERSION_PAGED: u32 = 5;
 
 /// The oldest version that can be read. In version 2, each block that a transaction in flight has allocated or freed
 /// has a log entry of its own. Up to version 3, runs have whole pages ([`PageEntry::Run`]); they are converted when

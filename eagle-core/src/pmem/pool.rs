@@ -249,7 +249,7 @@ impl Pool {
         self.note_down(|superblock| superblock.left = left)
     }
 
-    /// Makes this a pool of version 5, whose new slabs have their bitmaps apart.
+    /// Notes in the superblock that new slabs have their bitmaps apart, and lets them.
     pub(super) fn keep_bitmaps_apart(&self) {
         let is_noted = self.superblock().has_bitmaps_apart;
         if !is_noted && (self.note_down(|superblock| superblock.has_bitmaps_apart = true)).is_ok() {

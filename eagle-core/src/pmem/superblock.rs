@@ -3,7 +3,8 @@
 //! ```text
 //! 0    [u8; 8]   magic
 //! 8    u32       format version
-//! 12   u32       flags: bit 0 = closed cleanly, bit 1 = the system could not write all of the file to the disk
+//! 12   u32       flags: bit 0 = closed cleanly, bit 1 = the system could not write all of the file to the disk,
+//!                bit 2 = slabs may have their bitmaps apart
 //! 16   u64       sequence; the valid copy with the higher one counts
 //! 24   [u8; 16]  pool id
 //! 40   [u8; 16]  hash seed
@@ -21,7 +22,7 @@ use super::{
     OpenError,
     file_id::FileId,
     layout::{
-        FORMAT_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION_PLAIN, Geometry, LANES_MAX, MAGIC,
+        FORMAT_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION_PAGED, Geometry, LANES_MAX, MAGIC,
         PAGES_MAX, SUPERBLOCK_BYTES,
     },
 };
@@ -32,6 +33,7 @@ pub const ENCODED_BYTES: usize = 256;
 const CHECK_AT: usize = 248;
 const FLAG_CLEAN: u32 = 1;
 const FLAG_UNSTORED: u32 = 2;
+const FLAG_BITMAPS_APART: u32 = 4;
 
 /// The decoded superblock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +42,7 @@ pub struct Superblock {
     pub clean: bool,
     /// The system has failed to write some of the file to the disk. Such a pool is never marked as closed cleanly.
     pub unstored: bool,
-    /// Slabs may have their bitmaps apart, which makes it a pool of version 5.
+    /// Slabs may have their bitmaps apart: the pool has been paged.
     pub has_bitmaps_apart: bool,
     /// Number of updates.
     pub sequence: u64,
@@ -70,13 +72,11 @@ impl Superblock {
     pub fn encode(&self) -> [u8; ENCODED_BYTES] {
         let mut bytes = [0; ENCODED_BYTES];
         bytes[0..8].copy_from_slice(&MAGIC);
-        let version = match self.has_bitmaps_apart {
-            true => FORMAT_VERSION,
-            false => FORMAT_VERSION_PLAIN,
-        };
-        bytes[8..12].copy_from_slice(&version.to_le_bytes());
+        bytes[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let flags = flag(self.clean, FLAG_CLEAN) | flag(self.unstored, FLAG_UNSTORED);
+        let flags = flag(self.clean, FLAG_CLEAN)
+            | flag(self.unstored, FLAG_UNSTORED)
+            | flag(self.has_bitmaps_apart, FLAG_BITMAPS_APART);
         bytes[12..16].copy_from_slice(&flags.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.sequence.to_le_bytes());
         bytes[24..40].copy_from_slice(&self.pool_id);
@@ -167,14 +167,15 @@ impl Superblock {
         let (pages, lanes) = (u64_at(72), u64_at(80));
         if !(1..=PAGES_MAX).contains(&pages)
             || !(1..=LANES_MAX as u64).contains(&lanes)
-            || u32_at(12) & !(FLAG_CLEAN | FLAG_UNSTORED) != 0
+            || u32_at(12) & !(FLAG_CLEAN | FLAG_UNSTORED | FLAG_BITMAPS_APART) != 0
         {
             return Err(OpenError::Damaged("figures in the superblock".into()));
         }
         Ok(Superblock {
             clean: u32_at(12) & FLAG_CLEAN != 0,
             unstored: u32_at(12) & FLAG_UNSTORED != 0,
-            has_bitmaps_apart: found > FORMAT_VERSION_PLAIN,
+            has_bitmaps_apart: found == FORMAT_VERSION_PAGED
+                || u32_at(12) & FLAG_BITMAPS_APART != 0,
             sequence: u64_at(16),
             pool_id: id_at(24),
             hash_seed: id_at(40),
@@ -276,7 +277,8 @@ mod tests {
             (3, true),
             (4, true),
             (5, true),
-            (6, false),
+            (6, true),
+            (7, false),
         ] {
             let mut other = sample(5).encode();
             other[8] = version;

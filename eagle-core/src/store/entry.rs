@@ -167,6 +167,10 @@ impl Encoding {
     pub(super) const EXTENDED_PACKED: Encoding = Encoding::Listpack;
     pub(super) const EXTENDED_APART: Encoding = Encoding::Sparse;
 
+    /// How a packed list is stored since format 6. [`Encoding::Listpack`] stands for the earlier form. Callers see
+    /// [`Encoding::Quicklist`] for both.
+    pub(super) const TAGGED_LIST: Encoding = Encoding::Intset;
+
     /// The number that stands for the representation on the medium.
     pub(super) fn code(self) -> u8 {
         match self {
@@ -293,6 +297,7 @@ impl<'a> Text<'a> {
     }
 
     /// The number that the text is the canonical form of, if there is one.
+    #[inline]
     pub fn integer(&self) -> Option<i64> {
         match *self {
             Text::Int(number) => Some(number),
@@ -301,6 +306,7 @@ impl<'a> Text<'a> {
     }
 
     /// The same text in one form: a number if it can be one.
+    #[inline]
     pub fn canonical(self) -> Text<'a> {
         self.integer().map_or(self, Text::Int)
     }

@@ -5,6 +5,8 @@
 //! of crossbeam are not modelled; they are trusted.)
 
 mod bias;
+#[cfg(not(loom))]
+pub(crate) mod loan;
 mod prefetch;
 pub mod primitive;
 mod slot_seq;

@@ -8,6 +8,7 @@
 pub const I64_CHARS_MAX: usize = 20;
 
 /// Parses an `i64` in strict form.
+#[inline]
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     match text {
         [b'-', digits @ ..] => match parse_u64(digits)? {
@@ -19,6 +20,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
 }
 
 /// Parses a `u64` in strict form.
+#[inline]
 pub fn parse_u64(text: &[u8]) -> Option<u64> {
     match text {
         [b'0'] => Some(0),

@@ -20,6 +20,8 @@ const THRESHOLDS: &[&str] = &[
     "maxmemory-policy",
     "notify-keyspace-events",
     "set-max-intset-entries",
+    "set-max-listpack-entries",
+    "set-max-listpack-value",
     "stream-node-max-bytes",
     "stream-node-max-entries",
 ];
@@ -46,6 +48,10 @@ fn set_thresholds(keyspace: &Keyspace, config: &Config) {
     settings
         .set_intset_entries_max
         .store(bound(encoding.set_max_intset_entries), Ordering::Relaxed);
+    keyspace.limit_packed_sets(
+        bound(encoding.set_max_listpack_entries),
+        bound(encoding.set_max_listpack_value),
+    );
     settings
         .stream_node_bytes_max
         .store(encoding.stream_node_max_bytes, Ordering::Relaxed);

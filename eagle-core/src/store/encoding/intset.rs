@@ -8,7 +8,9 @@
 //! An intset is never changed in place; a new one is built and replaces it. Reading is bounds-checked, so damaged
 //! bytes cost members but never a panic.
 
-use std::cmp::Ordering;
+use std::ops::Range;
+
+use smallvec::SmallVec;
 
 /// Bytes before the members.
 const HEADER_BYTES: usize = 8;
@@ -77,18 +79,23 @@ impl<'a> Intset<'a> {
     }
 
     /// Whether `member` is in the set.
+    #[inline]
     pub(crate) fn contains(&self, member: i64) -> bool {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            match self.get(middle).map(|found| found.cmp(&member)) {
-                Some(Ordering::Less) => low = middle + 1,
-                Some(Ordering::Greater) => high = middle,
-                Some(Ordering::Equal) => return true,
-                None => return false,
-            }
+        self.search(member).is_ok()
+    }
+
+    /// The position of `member`, or else the one that it would get.
+    #[inline]
+    fn search(&self, member: i64) -> Result<usize, usize> {
+        fn among<const WIDTH: usize>(members: &[u8], member: i64) -> Result<usize, usize> {
+            let (members, _) = members.as_chunks::<WIDTH>();
+            members.binary_search_by_key(&member, |bytes| decode(bytes))
         }
-        false
+        match self.width {
+            2 => among::<2>(self.members, member),
+            4 => among::<4>(self.members, member),
+            _ => among::<8>(self.members, member),
+        }
     }
 
     /// The set with `more`, which are ascending and not in it.
@@ -97,28 +104,46 @@ impl<'a> Intset<'a> {
             .iter()
             .map(|&member| width_of(member))
             .fold(self.width, usize::max);
-        let mut more = more.iter().copied().peekable();
         let mut bytes = header(width, self.len() + more.len());
-        for member in self.iter() {
-            while let Some(new) = more.next_if(|new| *new < member) {
-                encode(&mut bytes, width, new);
-            }
-            encode(&mut bytes, width, member);
+        let mut done = 0;
+        for &new in more {
+            let (Ok(at) | Err(at)) = self.search(new);
+            self.copy(done..at, width, &mut bytes);
+            encode(&mut bytes, width, new);
+            done = done.max(at);
         }
-        more.for_each(|new| encode(&mut bytes, width, new));
+        self.copy(done..self.len(), width, &mut bytes);
         bytes
     }
 
-    /// The set without the members that `is_gone` picks; `None` if there are none of these.
-    pub(crate) fn without(&self, is_gone: impl Fn(i64) -> bool) -> Option<Vec<u8>> {
-        let left: Vec<i64> = self.iter().filter(|&member| !is_gone(member)).collect();
-        if left.len() == self.len() {
+    /// The set without these members; `None` if it has none of them.
+    pub(crate) fn without(&self, members: impl Iterator<Item = i64>) -> Option<Vec<u8>> {
+        let found = members.filter_map(|member| self.search(member).ok());
+        let mut gone: SmallVec<[usize; 8]> = found.collect();
+        if gone.is_empty() {
             return None;
         }
-        let mut bytes = header(self.width, left.len());
-        left.iter()
-            .for_each(|&member| encode(&mut bytes, self.width, member));
+        gone.sort_unstable();
+        gone.dedup();
+        let mut bytes = header(self.width, self.len() - gone.len());
+        let mut done = 0;
+        for at in gone.into_iter().chain([self.len()]) {
+            self.copy(done..at, self.width, &mut bytes);
+            done = at + 1;
+        }
         Some(bytes)
+    }
+
+    /// Appends the members at these positions to a set of this width.
+    fn copy(&self, positions: Range<usize>, width: usize, out: &mut Vec<u8>) {
+        let bytes = positions.start * self.width..positions.end * self.width;
+        let members = self.members.get(bytes).unwrap_or_default();
+        if width == self.width {
+            out.extend_from_slice(members);
+        } else {
+            let members = members.chunks_exact(self.width);
+            members.for_each(|member| encode(out, width, decode(member)));
+        }
     }
 }
 
@@ -132,6 +157,7 @@ pub(crate) struct IntsetIter<'a> {
 impl Iterator for IntsetIter<'_> {
     type Item = i64;
 
+    #[inline]
     fn next(&mut self) -> Option<i64> {
         let (member, rest) = self.rest.split_at_checked(self.width)?;
         self.rest = rest;
@@ -166,11 +192,13 @@ fn encode(bytes: &mut Vec<u8>, width: usize, member: i64) {
 }
 
 /// A member of two, four or eight bytes.
+#[inline]
 fn decode(bytes: &[u8]) -> i64 {
-    let mut word = [0; 8];
-    word[8 - bytes.len()..].copy_from_slice(bytes);
-    // The bytes stand at the top, so that the shift brings the sign along.
-    i64::from_le_bytes(word) >> (64 - 8 * bytes.len())
+    match *bytes {
+        [a, b] => i16::from_le_bytes([a, b]).into(),
+        [a, b, c, d] => i32::from_le_bytes([a, b, c, d]).into(),
+        _ => bytes.try_into().map_or(0, i64::from_le_bytes),
+    }
 }
 
 #[cfg(test)]
@@ -199,11 +227,9 @@ mod tests {
             wide,
             b"\x04\0\0\0\x03\0\0\0\xff\xff\xff\xff\x05\0\0\0\x70\x11\x01\0"
         );
-        let left = Intset::new(&wide)
-            .without(|member| member == 70_000)
-            .unwrap();
+        let left = Intset::new(&wide).without([70_000].into_iter()).unwrap();
         assert_eq!(left[..8], b"\x04\0\0\0\x02\0\0\0"[..], "the width stays");
-        assert_eq!(Intset::new(&left).without(|member| member == 6), None);
+        assert_eq!(Intset::new(&left).without([6].into_iter()), None);
     }
 
     proptest! {
@@ -219,7 +245,7 @@ mod tests {
                     bytes = next;
                     model.extend(members);
                 } else {
-                    let next = set.without(|member| members.contains(&member));
+                    let next = set.without(members.iter().copied());
                     let known = model.len();
                     model.retain(|member| !members.contains(member));
                     prop_assert_eq!(next.is_some(), model.len() < known);

@@ -1,7 +1,9 @@
 //! Packed forms: small collections as one run of bytes.
 
 pub(super) mod intset;
+pub(super) mod number;
 pub(super) mod packed;
+pub(super) mod packed_set;
 pub(super) mod packed_timed;
 pub(super) mod packed_zset;
 pub(super) mod run;

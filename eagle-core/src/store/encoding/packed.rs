@@ -1,7 +1,7 @@
 //! The packed form of a small hash: all fields and values in one run of bytes, in insertion order.
 //!
 //! ```text
-//!   varint fields, then for each field: varint length, field, varint length, value
+//!   varint fields, then for each field: varint length, field, and the value as a text of [`number::push_text`]
 //!   varint: seven bits a byte, low bits first, the top bit says that more follow
 //! ```
 //!
@@ -10,10 +10,14 @@
 
 use smallvec::SmallVec;
 
+use super::number::{self, spelled};
 use super::splice::{Span, spans, spliced};
+use crate::store::entry::Text;
+use crate::sync::Guard;
 use crate::text::same::is_same;
 
 type Pair<'a> = (&'a [u8], &'a [u8]);
+type StoredPair<'a> = (&'a [u8], Text<'a>);
 
 /// Up to this many fields are best set by [`Packed::with`].
 pub(crate) const SPLICED_MAX: usize = 8;
@@ -26,13 +30,14 @@ pub(super) const USUAL_VARINT_BYTES: usize = 2;
 pub(crate) struct Packed<'a> {
     len: usize,
     rest: &'a [u8],
+    guard: &'a Guard,
 }
 
 impl<'a> Packed<'a> {
-    /// Reads the header.
-    pub(crate) fn new(bytes: &'a [u8]) -> Packed<'a> {
+    /// Reads the header. The digits of values that are numbers live as long as the pin.
+    pub(crate) fn new(bytes: &'a [u8], guard: &'a Guard) -> Packed<'a> {
         let (len, rest) = varint(bytes).unwrap_or((0, b""));
-        Packed { len, rest }
+        Packed { len, rest, guard }
     }
 
     /// Number of fields.
@@ -42,14 +47,16 @@ impl<'a> Packed<'a> {
 
     /// Fields and values in order.
     pub(crate) fn iter(&self) -> PackedIter<'a> {
-        PackedIter { rest: self.rest }
+        PackedIter {
+            rest: self.rest,
+            guard: self.guard,
+        }
     }
 
     /// The value of a field.
     pub(crate) fn find(&self, field: &[u8]) -> Option<&'a [u8]> {
-        self.iter()
-            .find(|(name, _)| is_same(name, field))
-            .map(|(_, value)| value)
+        let (_, (_, value)) = spans(self.rest, pair).find(|(_, (name, _))| is_same(name, field))?;
+        Some(spelled(self.guard, value))
     }
 
     /// The number of fields and the packed bytes with `pairs` set. Their fields are distinct; new ones come last.
@@ -65,7 +72,7 @@ impl<'a> Packed<'a> {
         let edits = edits.into_iter();
         let edits = edits.map(|(span, index)| (span, Some(pairs[index])));
         let room = pairs.iter().copied().map(usual_bytes).sum();
-        (len, spliced(len, self.rest, room, edits, push_pair))
+        (len, spliced(b"", len, self.rest, room, edits, push_pair))
     }
 
     /// How many of `fields` there are, and the packed bytes without them. `None` if there is none of them.
@@ -74,7 +81,7 @@ impl<'a> Packed<'a> {
         let removed = Some(found.len()).filter(|removed| *removed > 0)?;
         let len = self.len.saturating_sub(removed);
         let edits = found.into_iter().map(|(span, _)| (span, None));
-        Some((removed, spliced(len, self.rest, 0, edits, push_pair)))
+        Some((removed, spliced(b"", len, self.rest, 0, edits, push_pair)))
     }
 
     /// Where those of `fields` are that exist, in the order of the hash, each with its index in `fields`.
@@ -93,6 +100,7 @@ impl<'a> Packed<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct PackedIter<'a> {
     rest: &'a [u8],
+    guard: &'a Guard,
 }
 
 impl<'a> Iterator for PackedIter<'a> {
@@ -100,17 +108,25 @@ impl<'a> Iterator for PackedIter<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let (pair, rest) = pair(self.rest)?;
+        let ((field, value), rest) = pair(self.rest)?;
         self.rest = rest;
-        Some(pair)
+        Some((field, spelled(self.guard, value)))
+    }
+
+    /// Formats no number that it skips.
+    fn nth(&mut self, skipped: usize) -> Option<Self::Item> {
+        for _ in 0..skipped {
+            (_, self.rest) = pair(self.rest)?;
+        }
+        self.next()
     }
 }
 
 /// The first field with its value, and the rest.
 #[inline]
-fn pair(bytes: &[u8]) -> Option<(Pair<'_>, &[u8])> {
+fn pair(bytes: &[u8]) -> Option<(StoredPair<'_>, &[u8])> {
     let (field, rest) = string(bytes)?;
-    let (value, rest) = string(rest)?;
+    let (value, rest) = number::take_text(rest)?;
     Some(((field, value), rest))
 }
 
@@ -132,8 +148,7 @@ fn usual_bytes((field, value): Pair<'_>) -> usize {
 fn push_pair(out: &mut Vec<u8>, (field, value): Pair<'_>) {
     push_varint(out, field.len());
     out.extend_from_slice(field);
-    push_varint(out, value.len());
-    out.extend_from_slice(value);
+    number::push_text(out, value);
 }
 
 pub(super) fn push_varint(out: &mut Vec<u8>, mut value: usize) {
@@ -170,13 +185,15 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::sync::pin;
 
     proptest! {
         #[test]
-        fn unpacking_gives_back_what_was_packed(pairs in prop::collection::vec((any::<Vec<u8>>(), any::<Vec<u8>>()), 0..40)) {
+        fn unpacking_gives_back_what_was_packed(pairs in prop::collection::vec((any::<Vec<u8>>(), number::any_text()), 0..40)) {
             let mut bytes = Vec::new();
             pack(pairs.iter().map(|(f, v)| (f.as_slice(), v.as_slice())), &mut bytes);
-            let packed = Packed::new(&bytes);
+            let guard = pin();
+            let packed = Packed::new(&bytes, &guard);
             prop_assert_eq!(packed.len(), pairs.len());
             let unpacked: Vec<_> = packed.iter().map(|(f, v)| (f.to_vec(), v.to_vec())).collect();
             prop_assert_eq!(&unpacked, &pairs);
@@ -188,8 +205,8 @@ mod tests {
 
         #[test]
         fn splicing_gives_what_packing_anew_does(
-            old in prop::collection::btree_map(0..200u8, any::<Vec<u8>>(), 0..140),
-            new in prop::collection::btree_map(0..200u8, any::<Vec<u8>>(), 1..=SPLICED_MAX),
+            old in prop::collection::btree_map(0..200u8, number::any_text(), 0..140),
+            new in prop::collection::btree_map(0..200u8, number::any_text(), 1..=SPLICED_MAX),
         ) {
             let packed = |pairs: &[Pair<'_>]| {
                 let mut bytes = Vec::new();
@@ -201,19 +218,20 @@ mod tests {
             let (bytes, fields) = (packed(&all), Vec::from_iter(new.iter().map(|pair| pair.0)));
             let left: Vec<Pair<'_>> = all.iter().copied().filter(|pair| !fields.contains(&pair.0)).collect();
             let without = (left.len() < all.len()).then(|| (all.len() - left.len(), packed(&left)));
-            prop_assert_eq!(Packed::new(&bytes).without(&fields), without);
+            prop_assert_eq!(Packed::new(&bytes, &pin()).without(&fields), without);
             for pair in &new {
                 match all.iter_mut().find(|known| known.0 == pair.0) {
                     Some(known) => *known = *pair,
                     None => all.push(*pair),
                 }
             }
-            prop_assert_eq!(Packed::new(&bytes).with(&new), (all.len(), packed(&all)));
+            prop_assert_eq!(Packed::new(&bytes, &pin()).with(&new), (all.len(), packed(&all)));
         }
 
         #[test]
         fn damaged_bytes_never_panic(bytes: Vec<u8>) {
-            let packed = Packed::new(&bytes);
+            let guard = pin();
+            let packed = Packed::new(&bytes, &guard);
             packed.with(&[(b"", b"value")]);
             packed.without(&[b""]);
             prop_assert!(packed.iter().count() <= bytes.len());

@@ -24,16 +24,18 @@ pub(super) fn spans<'a, T>(
     })
 }
 
-/// A packed value of `len` elements: `bytes`, in which each span of `edits` is replaced by what `push` writes of its element,
-/// or by nothing. The spans are ascending. `room` is about what the new elements take.
+/// A packed value of `len` elements: `prefix`, their number, and `bytes`, in which each span of `edits` is replaced by what
+/// `push` writes of its element, or by nothing. The spans are ascending. `room` is about what the new elements take.
 pub(super) fn spliced<T>(
+    prefix: &[u8],
     len: usize,
     bytes: &[u8],
     room: usize,
     edits: impl IntoIterator<Item = (Span, Option<T>)>,
     push: impl Fn(&mut Vec<u8>, T),
 ) -> Vec<u8> {
-    let mut out = Vec::with_capacity(USUAL_VARINT_BYTES + bytes.len() + room);
+    let mut out = Vec::with_capacity(prefix.len() + USUAL_VARINT_BYTES + bytes.len() + room);
+    out.extend_from_slice(prefix);
     push_varint(&mut out, len);
     let mut done = 0;
     for (span, element) in edits {

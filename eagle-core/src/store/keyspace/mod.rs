@@ -73,6 +73,7 @@ pub struct Keyspace {
     /// For staged databases; never read.
     staged_totals: Totals,
     settings: Settings,
+    packed_sets: settings::PackedSetLimits,
     watchers: AtomicU64,
     awaited: Interest,
     hidden: HiddenSlots,
@@ -121,6 +122,7 @@ impl Keyspace {
             uncounted: UncountedCommits::new(),
             staged_totals: Totals::new(),
             settings: Settings::default(),
+            packed_sets: settings::PackedSetLimits::default(),
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),
             hidden: HiddenSlots::new(),

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicU64, Ordering::Relaxed};
 
+use super::Keyspace;
+
 /// Thresholds that may change while the server runs; relaxed loads and stores suffice.
 #[derive(Debug)]
 pub struct Settings {
@@ -31,6 +33,38 @@ pub struct Settings {
     pub timeless_clock_ms: AtomicU64,
     /// The memory in bytes that a snapshot may take for the names of keys that writers have changed before its walk came by.
     pub snapshot_names_bytes_max: AtomicU64,
+}
+
+/// The limits of packed sets. They are thresholds like the others, but [`Settings`] cannot get further fields.
+#[derive(Debug)]
+pub(in crate::store) struct PackedSetLimits {
+    entries_max: AtomicU32,
+    value_max: AtomicU32,
+}
+
+impl Default for PackedSetLimits {
+    fn default() -> PackedSetLimits {
+        PackedSetLimits {
+            entries_max: AtomicU32::new(128),
+            value_max: AtomicU32::new(64),
+        }
+    }
+}
+
+impl Keyspace {
+    /// From now on a set that gets more members than `entries_max`, or one that is longer than `value_max` bytes, leaves the
+    /// packed form (`set-max-listpack-entries`, `set-max-listpack-value`).
+    pub fn limit_packed_sets(&self, entries_max: u32, value_max: u32) {
+        self.packed_sets.entries_max.store(entries_max, Relaxed);
+        self.packed_sets.value_max.store(value_max, Relaxed);
+    }
+
+    /// The most members of a packed set, and the most bytes of one.
+    pub(in crate::store) fn packed_set_limits(&self) -> (usize, usize) {
+        let limits = &self.packed_sets;
+        let load = |limit: &AtomicU32| limit.load(Relaxed) as usize;
+        (load(&limits.entries_max), load(&limits.value_max))
+    }
 }
 
 /// What the access clock of a key holds.

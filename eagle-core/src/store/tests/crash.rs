@@ -493,7 +493,7 @@ pub(in crate::store) fn without(key: u8, members: std::ops::Range<u8>) -> Op {
 }
 
 #[test]
-fn sets_in_both_forms_and_between() {
+fn sets_in_all_forms_and_between() {
     // Integers, then a member that is none.
     crash(&[], &[members(1, 0..3)]);
     crash(&[members(1, 0..3)], &[members(1, 60..61)]);

@@ -154,9 +154,13 @@ fn fill(f: &mut Fixture) {
     }
     for round in 1..200 {
         for number in 0..4 * OBJECTS {
-            change(f, "list", number, |view, key| {
-                view.list_push(0, key, &[&text[..]], End::Tail).map(drop)
-            });
+            // A whole chunk at a time. Smaller ones have many sizes, and a slab for each would outweigh so few lists.
+            if round % 20 == 1 {
+                change(f, "list", number, |view, key| {
+                    view.list_push(0, key, &[&text[..]; 20], End::Tail)
+                        .map(drop)
+                });
+            }
             change(f, "string", number, |view, key| {
                 view.write_string(0, key, (round - 1) * 400, &text)
                     .map(drop)

@@ -5,10 +5,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use proptest::prelude::*;
 
+use super::super::encoding::number::any_text;
 use super::super::{Encoding, End, Kind, Popped, StoreError, StringForm, Ttl, View};
 use super::Fixture;
 
-fn elements(view: &View<'_>, db: u8, key: &[u8]) -> Vec<Vec<u8>> {
+pub(super) fn elements(view: &View<'_>, db: u8, key: &[u8]) -> Vec<Vec<u8>> {
     let list = view.list(db, key).unwrap();
     list.map(|list| list.iter().map(<[u8]>::to_vec).collect())
         .unwrap_or_default()
@@ -33,7 +34,8 @@ pub(in crate::store) enum ListStep {
 fn element() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         4 => (0u8..4).prop_map(common),
-        4 => prop::collection::vec(any::<u8>(), 0..200),
+        3 => prop::collection::vec(any::<u8>(), 0..200),
+        3 => any_text(),
         1 => prop::collection::vec(any::<u8>(), 1000..3000),
     ]
 }
@@ -156,7 +158,10 @@ impl ListStep {
 
 /// An element that occurs often.
 fn common(n: u8) -> Vec<u8> {
-    vec![n; usize::from(n) + 1]
+    match n {
+        2 => b"1234567".to_vec(),
+        _ => vec![n; usize::from(n) + 1],
+    }
 }
 
 fn cut(a: u16, b: u16, len: usize) -> (usize, usize) {
@@ -323,4 +328,68 @@ fn small_elements_take_little_space() {
     let per_element = (f.keyspace.usage().used - before) as f64 / COUNT as f64;
     // 14 bytes each, and two to say so.
     assert!(per_element < 16.8, "{per_element}");
+}
+
+/// A fixture whose database is made, and the bytes that it uses.
+fn with_database() -> (Fixture, u64) {
+    let mut f = Fixture::new();
+    push(&mut f, b"{l}other", End::Tail, b"element");
+    let used = f.keyspace.usage().used;
+    (f, used)
+}
+
+/// Asserts that the pool has little more than `bytes` beyond what it had `before`.
+#[track_caller]
+fn assert_tight(f: &Fixture, before: u64, bytes: usize) {
+    /// The entry, the header, the heads of two chunks, and a small node of the tree.
+    const FIXED_BYTES: usize = 256;
+    let used = (f.keyspace.usage().used - before) as usize;
+    assert!(
+        used <= FIXED_BYTES + bytes + bytes / 6,
+        "{used} for {bytes}"
+    );
+}
+
+#[test]
+fn a_growing_list_has_little_spare_space_at_any_length() {
+    let number = b"1234567890123456789".to_vec();
+    let text = |len| (vec![b'x'; len], len + 4);
+    for (element, stored) in [(number, 10), text(10), text(100), text(1000), text(4200)] {
+        for end in [End::Head, End::Tail] {
+            let (mut f, before) = with_database();
+            for len in 1..=40_000 / stored {
+                push(&mut f, b"{l}", end, &element);
+                assert_tight(&f, before, len * stored);
+            }
+            f.check();
+        }
+    }
+}
+
+#[test]
+fn a_list_that_is_kept_at_a_length_has_little_spare_space() {
+    for (len, bytes) in [(100, 10), (30, 100), (200, 100)] {
+        let (mut f, before) = with_database();
+        for _ in 0..5 * len {
+            let after = push(&mut f, b"{l}", End::Head, &vec![b'x'; bytes]);
+            f.one(b"{l}", |view| view.list_trim(0, b"{l}", 0, after.min(len)))
+                .unwrap();
+            assert_tight(&f, before, len as usize * (bytes + 2) * 9 / 8);
+        }
+        f.check();
+    }
+}
+
+#[test]
+fn a_drained_list_gives_back_its_chunk() {
+    let (mut f, before) = with_database();
+    for _ in 0..500 {
+        push(&mut f, b"{l}", End::Head, &[b'x'; 30]);
+    }
+    for _ in 0..495 {
+        f.one(b"{l}", |view| view.list_pop(0, b"{l}", 1, End::Tail))
+            .unwrap();
+    }
+    assert_tight(&f, before, 2048);
+    f.check();
 }

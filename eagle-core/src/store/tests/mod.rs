@@ -7,6 +7,7 @@ mod crash_strings;
 mod damage;
 mod defrag;
 mod defrag_inside;
+mod earlier_forms;
 mod extended;
 pub(super) mod field_ops;
 mod fields;

@@ -618,6 +618,7 @@ pub(in crate::store) fn lower_thresholds(keyspace: &Keyspace) {
     settings.hash_packed_value_max.store(20, Relaxed);
     settings.stream_node_entries_max.store(5, Relaxed);
     settings.set_intset_entries_max.store(6, Relaxed);
+    keyspace.limit_packed_sets(8, 20);
     settings.zset_packed_entries_max.store(6, Relaxed);
 }
 

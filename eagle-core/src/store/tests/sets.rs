@@ -1,4 +1,4 @@
-//! Sets in both forms, their algebra, and draws.
+//! Sets in all forms, their algebra, and draws.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering::Relaxed;
@@ -47,9 +47,9 @@ fn integers_stay_an_intset_until_there_are_too_many_or_one_is_none() {
         1,
         "not canonical, so no integer"
     );
-    assert_eq!(encoding(&mut f, b"s"), Encoding::Hashtable);
+    assert_eq!(encoding(&mut f, b"s"), Encoding::Listpack);
     assert_eq!(remove(&mut f, b"s", &["03"]), 1);
-    assert_eq!(encoding(&mut f, b"s"), Encoding::Hashtable, "no way back");
+    assert_eq!(encoding(&mut f, b"s"), Encoding::Listpack, "no way back");
     let view = f.free();
     let set = view.set(0, b"s").unwrap().unwrap();
     assert_eq!(
@@ -75,6 +75,62 @@ fn integers_stay_an_intset_until_there_are_too_many_or_one_is_none() {
     assert!(f.free().find(0, b"t").is_none());
     assert_eq!(remove(&mut f, b"t", &["1"]), 0);
     f.check();
+}
+
+#[test]
+fn a_packed_set_keeps_its_order_until_it_is_too_large() {
+    let mut f = Fixture::new();
+    f.keyspace.limit_packed_sets(6, 5);
+    assert_eq!(add(&mut f, b"s", &["7", "3", "b", "5", "b", "3"]), 4);
+    assert_eq!(add(&mut f, b"s", &["5", "a", "-1000"]), 2);
+    let ordered = |f: &mut Fixture| {
+        let view = f.free();
+        let set = view.set(0, b"s").unwrap().unwrap();
+        let texts = set
+            .iter()
+            .map(|member| String::from_utf8(member.to_vec()).unwrap());
+        texts.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(ordered(&mut f), "3 7 b 5 a -1000");
+    // Members that are there already change nothing, even if they are beyond the limits now.
+    f.keyspace.limit_packed_sets(2, 1);
+    assert_eq!(add(&mut f, b"s", &["-1000", "a"]), 0);
+    assert_eq!(remove(&mut f, b"s", &["b", "7", "b", "07"]), 2);
+    assert_eq!(ordered(&mut f), "3 5 a -1000");
+    assert_eq!(encoding(&mut f, b"s"), Encoding::Listpack);
+    f.check();
+    assert_eq!(add(&mut f, b"s", &["a", "c"]), 1);
+    assert_eq!(encoding(&mut f, b"s"), Encoding::Hashtable);
+    assert_eq!(members(&f.free(), b"s").len(), 5);
+
+    f.keyspace.limit_packed_sets(u32::MAX, u32::MAX);
+    for (len, form) in [(255, Encoding::Listpack), (256, Encoding::Hashtable)] {
+        assert_eq!(add(&mut f, b"long", &[&"x".repeat(len)]), 1);
+        assert_eq!(encoding(&mut f, b"long"), form);
+    }
+    let many = Vec::from_iter((0..400).map(|n| format!("x{n:0199}")));
+    let many = Vec::from_iter(many.iter().map(String::as_str));
+    for (some, form) in [
+        (&many[..300], Encoding::Listpack),
+        (&many[300..], Encoding::Hashtable),
+    ] {
+        assert_eq!(add(&mut f, b"many", some), some.len());
+        assert_eq!(encoding(&mut f, b"many"), form);
+    }
+    assert_eq!(add(&mut f, b"gone", &["a", "b"]), 2);
+    assert_eq!(remove(&mut f, b"gone", &["b", "a", "b"]), 2);
+    assert!(f.free().find(0, b"gone").is_none());
+    f.check();
+}
+
+#[test]
+fn a_packed_member_costs_two_bytes_more_than_its_name_or_number() {
+    let mut f = Fixture::new();
+    add(&mut f, b"{s}other", &["1"]);
+    let before = f.keyspace.usage().used;
+    add(&mut f, b"{s}", &["fourteen bytes", "1234567890123456789"]);
+    // The header, the key, the number of members, and the members.
+    assert_eq!(f.keyspace.usage().used - before, 40);
 }
 
 /// On both sides of the lengths at which a member's blob takes another header or another block.
@@ -103,6 +159,7 @@ fn members_of_all_lengths_come_back() {
 #[test]
 fn a_short_member_costs_a_byte_more_than_its_name() {
     let mut f = Fixture::new();
+    f.keyspace.limit_packed_sets(0, 0);
     add(&mut f, b"s", &["first"]);
     for (len, block) in [(7, 8), (8, 16), (15, 16), (23, 24), (255, 256), (256, 288)] {
         let before = f.keyspace.usage().used;
@@ -130,7 +187,7 @@ fn what_replaces_a_set_takes_the_form_that_fits() {
     let texts = [Text::Int(7), Text::Bytes(b"x")];
     f.run(|view| view.set_set(0, b"s", &texts, Ttl::Clear))
         .unwrap();
-    assert_eq!(encoding(&mut f, b"s"), Encoding::Hashtable);
+    assert_eq!(encoding(&mut f, b"s"), Encoding::Listpack);
     assert_eq!(f.free().set(0, b"s").unwrap().unwrap().len(), 2);
     f.run(|view| view.copy(0, b"s", 2, b"copy")).unwrap();
     f.run(|view| view.set_set(0, b"s", &[], Ttl::Clear))
@@ -180,9 +237,9 @@ fn a_set_scan_meets_every_member_that_stays() {
 }
 
 #[test]
-fn draws_are_uniform_in_both_forms() {
+fn draws_are_uniform_in_all_forms() {
     let mut f = Fixture::new();
-    for prefix in ["", "m"] {
+    for prefix in ["", "m", &"long".repeat(20)] {
         let key = format!("key{prefix}");
         for i in 0..100 {
             add(&mut f, key.as_bytes(), &[&format!("{prefix}{i}")]);
@@ -214,21 +271,24 @@ fn algebra_agrees_with_that_of_plain_sets() {
     let mut f = Fixture::new();
     let ranges = [0..40, 20..60, 0..5, 30..31, 100..140, 0..0];
     let name = |form: &str, i: usize| format!("{form}{i}").into_bytes();
-    let mut model = Vec::new();
+    let (mut model, long) = (Vec::new(), "x".repeat(100));
     for (i, range) in ranges.iter().enumerate() {
         model.push(range.clone().map(i64::from).collect::<BTreeSet<i64>>());
         for number in range.clone() {
             add(&mut f, &name("int", i), &[&number.to_string()]);
-            add(&mut f, &name("table", i), &["x", &number.to_string()]);
+            add(&mut f, &name("packed", i), &["x", &number.to_string()]);
+            add(&mut f, &name("table", i), &[&long, &number.to_string()]);
         }
-        // The same integers in a table.
-        remove(&mut f, &name("table", i), &["x"]);
+        // The same integers in the other forms.
+        remove(&mut f, &name("packed", i), &["x"]);
+        remove(&mut f, &name("table", i), &[&long]);
     }
     let view = f.all();
     for first in 0..ranges.len() {
         for second in 0..ranges.len() {
             for third in 0..ranges.len() {
-                let (names, which) = (["int", "table", "int"], [first, second, third]);
+                let (mut names, which) = (["int", "table", "packed"], [first, second, third]);
+                names.rotate_left((first + second + third) % 3);
                 let keys: Vec<_> = names
                     .iter()
                     .zip(which)

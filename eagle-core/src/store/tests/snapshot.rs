@@ -145,6 +145,7 @@ fn snapshots_are_the_state_at_their_cut() {
         .hash_packed_entries_max
         .store(6, Relaxed);
     keyspace.settings().set_intset_entries_max.store(6, Relaxed);
+    keyspace.limit_packed_sets(8, 20);
     keyspace
         .settings()
         .stream_node_entries_max

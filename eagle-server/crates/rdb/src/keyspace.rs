@@ -83,12 +83,9 @@ pub fn write_value_for(
             if let Some(blob) = set.intset() {
                 value::write_intset(out, blob, compression);
             } else {
-                let members = set.iter().map(|member| match member {
-                    Text::Bytes(bytes) => bytes,
-                    Text::Int(_) => unreachable!("only an intset has its members as numbers"),
-                });
-                make_room(out, members.len(), members.clone().map(<[u8]>::len));
-                value::write_set(out, members, compression);
+                let members = set.iter();
+                make_room(out, members.len(), members.clone().map(|text| text.len()));
+                value::write_set_of_texts(out, members, compression);
             }
         }
         Kind::Stream => {

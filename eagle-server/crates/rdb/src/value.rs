@@ -28,7 +28,7 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use eagle_core::store::{HashField, StreamImage, StreamRef, StringRead};
+use eagle_core::store::{HashField, StreamImage, StreamRef, StringRead, Text};
 
 use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
@@ -290,9 +290,19 @@ pub fn write_set<'m>(
     members: impl ExactSizeIterator<Item = &'m [u8]>,
     compression: Compression,
 ) {
+    write_set_of_texts(out, members.map(Text::Bytes), compression);
+}
+
+/// The same for members that may be numbers.
+pub(crate) fn write_set_of_texts<'m>(
+    out: &mut Vec<u8>,
+    members: impl ExactSizeIterator<Item = Text<'m>>,
+    compression: Compression,
+) {
     out.push(SET);
     length::write(out, members.len() as u64);
-    members.for_each(|member| string::write(out, member, compression));
+    let mut buffer = itoa::Buffer::new();
+    members.for_each(|member| string::write(out, member.as_bytes(&mut buffer), compression));
 }
 
 /// Appends an intset, with its type byte.

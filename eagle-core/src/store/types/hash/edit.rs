@@ -43,7 +43,10 @@ impl<'a> HashForm<'a> {
             Encoding::Hashtable => Ok(HashForm::Table(MemberTable::read(reader, blob))),
             Encoding::HashtableEx => Ok(HashForm::Timed(TimedTable::read(reader, blob))),
             Encoding::ListpackEx => Ok(HashForm::PackedTimed(PackedTimed::new(blob.value(reader)))),
-            _ => Ok(HashForm::Packed(Packed::new(blob.value(reader)))),
+            _ => Ok(HashForm::Packed(Packed::new(
+                blob.value(reader),
+                reader.guard,
+            ))),
         }
     }
 

@@ -1,7 +1,9 @@
-//! Checks large lists: their chunks, and that the weights in the tree are the chunks' lengths.
+//! Checks lists: their runs, and that the weights in the tree are the chunks' lengths.
 
 use super::chunk::Chunk;
+use super::packed::Packed;
 use super::{Chunks, End, Large};
+use crate::store::blocks::Blob;
 use crate::store::btree::{self, LeafEntry};
 use crate::store::checker::Checker;
 use crate::store::dash::Words;
@@ -45,6 +47,14 @@ impl Checker<'_> {
             self.fault(format!("list {header:#x} is empty"));
         }
         true
+    }
+
+    /// Checks the packed list in an entry's blob.
+    pub(super) fn packed_list(&mut self, blob: &Blob) {
+        let Packed { len, run } = Packed::read(&self.reader, blob);
+        if len == 0 || run.count() != len || run.rev().count() != len {
+            self.fault(format!("blob {:#x} is no proper packed list", blob.at()));
+        }
     }
 
     /// Checks a chunk; its number of elements.

@@ -3,6 +3,7 @@
 //! ```text
 //!   u64   63..48 elements | 47..24 end | 23..0 start        the state: where in the space the run is
 //!   u64   bytes of the space | bit 63: the space is one element by itself, and the state counts only it
+//!         bit 62: the run is tagged, as all are that were written since format 6
 //!         the space
 //! ```
 //!
@@ -25,6 +26,7 @@ pub(in crate::store) const SPACE_BYTES_MAX: usize = (1 << 24) - 1;
 pub(in crate::store) const ELEMENTS_MAX: usize = (1 << 16) - 1;
 
 const WHOLE: u64 = 1 << 63;
+const TAGGED: u64 = 1 << 62;
 
 /// A chunk, its two words read.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,7 @@ impl ChunkExtent {
 
 impl Chunk {
     /// Reads the head of the chunk at byte offset `at`.
+    #[inline]
     pub(in crate::store) fn load<W: Words>(words: &W, at: u64) -> Chunk {
         Chunk {
             at,
@@ -66,23 +69,25 @@ impl Chunk {
         }
     }
 
-    /// Writes a fresh chunk with `capacity` bytes of space; the run stands at the side away from which it may grow.
+    /// Writes a fresh chunk with `capacity` bytes of space, or as many as the run needs. The run comes in two parts, and
+    /// stands at the side away from which it may grow.
     pub(in crate::store) fn write(
         writer: &mut PoolWriter<'_, '_>,
-        run: &[u8],
+        run: [&[u8]; 2],
         len: usize,
         capacity: usize,
         side: End,
     ) -> Result<u64, StoreError> {
-        let is_whole = run.len() > SPACE_BYTES_MAX;
+        let bytes = run[0].len() + run[1].len();
+        let is_whole = bytes > SPACE_BYTES_MAX;
         let capacity = if is_whole {
-            run.len()
+            bytes
         } else {
-            capacity.clamp(run.len(), SPACE_BYTES_MAX)
+            capacity.clamp(bytes, SPACE_BYTES_MAX)
         };
         let start = match side {
             End::Head => 0,
-            End::Tail => capacity - run.len(),
+            End::Tail => capacity - bytes,
         };
         let state = if is_whole {
             ChunkExtent {
@@ -93,16 +98,32 @@ impl Chunk {
         } else {
             ChunkExtent {
                 start,
-                end: start + run.len(),
+                end: start + bytes,
                 len,
             }
         };
         let at = writer.alloc(HEAD_BYTES as usize + capacity)?;
         writer.fill_word(at, state.raw());
         let whole = if is_whole { WHOLE } else { 0 };
-        writer.fill_word(at + 8, capacity as u64 | whole);
-        writer.fill(at + HEAD_BYTES + start as u64, run);
+        writer.fill_word(at + 8, capacity as u64 | whole | TAGGED);
+        writer.fill_pieces(at + HEAD_BYTES + start as u64, run);
         Ok(at)
+    }
+
+    /// Writes a fresh chunk with the same elements, as [`Chunk::write`] does.
+    pub(in crate::store) fn copy(
+        &self,
+        writer: &mut PoolWriter<'_, '_>,
+        capacity: usize,
+        side: End,
+    ) -> Result<u64, StoreError> {
+        let run = self.run(&writer.reader()).to_tagged();
+        Chunk::write(writer, [&run, b""], self.len(), capacity, side)
+    }
+
+    /// Whether the run is tagged. If not, no elements can be added beside it.
+    pub(in crate::store) fn is_tagged(&self) -> bool {
+        self.space & TAGGED != 0
     }
 
     /// Number of elements.
@@ -116,7 +137,7 @@ impl Chunk {
 
     /// Bytes of the space.
     pub(in crate::store) fn capacity(&self) -> usize {
-        (self.space & !WHOLE) as usize
+        (self.space & !(WHOLE | TAGGED)) as usize
     }
 
     /// Bytes of the run.
@@ -139,9 +160,14 @@ impl Chunk {
     }
 
     /// The elements.
+    #[inline]
     pub(in crate::store) fn run<'a>(&self, reader: &Reader<'a>) -> ElementRun<'a> {
         let (start, end) = self.bounds();
-        ElementRun::new(reader.bytes(self.at + HEAD_BYTES + start as u64, end - start))
+        let bytes = reader.bytes(self.at + HEAD_BYTES + start as u64, end - start);
+        match self.is_tagged() {
+            true => ElementRun::new(bytes),
+            false => ElementRun::untagged(bytes),
+        }
     }
 
     /// Spare bytes at one end of the run.
@@ -161,6 +187,7 @@ impl Chunk {
         len: usize,
         end: End,
     ) -> Result<u64, StoreError> {
+        debug_assert!(self.is_tagged());
         debug_assert!(run.len() <= self.spare(end) && self.len() + len <= ELEMENTS_MAX);
         let mut state = self.state;
         state.len += len;

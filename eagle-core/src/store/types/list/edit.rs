@@ -3,14 +3,16 @@
 //! A change in the middle of a large list replaces one chunk by one or more new ones and frees the old one, so it
 //! costs a chunk and the path to it.
 
+use super::packed::Packed;
 use super::read::{ChunkPlace, ElementPlace, ListRef};
 use super::{End, Large, ListForm, Piece, Popped};
 use crate::store::blocks::PoolWriter;
 use crate::store::btree::LeafEntry;
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::dash::WordsMut;
-use crate::store::encoding::run::ElementRun;
-use crate::store::entry::Ttl;
+use crate::store::encoding::number::Sought;
+use crate::store::encoding::run::{self, ElementRun};
+use crate::store::entry::{Text, Ttl};
 use crate::store::error::StoreError;
 
 impl Change<'_, '_> {
@@ -25,7 +27,7 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         let form = match place.live() {
             Some(here) => ListForm::read(&reader, &here.blob)?,
-            None => ListForm::Packed(ElementRun::new(b"")),
+            None => ListForm::Packed(Packed::empty()),
         };
         let len = match form {
             ListForm::Large(large) => {
@@ -35,20 +37,15 @@ impl Change<'_, '_> {
                 self.note_change(place.db, place.key);
                 len
             }
-            ListForm::Packed(run) => {
-                let mut all: Vec<&[u8]> = Vec::with_capacity(elements.len() + 8);
+            ListForm::Packed(Packed { len, run }) => {
+                let (len, ttl) = (len + elements.len(), self.kept_ttl(place));
+                let new = elements.iter().copied().map(run::element);
+                let none = ElementRun::new(b"");
                 match end {
-                    End::Tail => {
-                        all.extend(run);
-                        all.extend(elements);
-                    }
-                    End::Head => {
-                        all.extend(elements.iter().rev());
-                        all.extend(run);
-                    }
+                    End::Tail => self.put_joined(place, len, (run, new, none), end, ttl)?,
+                    End::Head => self.put_joined(place, len, (none, new.rev(), run), end, ttl)?,
                 }
-                self.put_list(place, &all, self.kept_ttl(place))?;
-                all.len() as u64
+                len as u64
             }
         };
         self.notes.dirty += elements.len() as u64 - 1;
@@ -88,10 +85,16 @@ impl Change<'_, '_> {
         let form = ListForm::read(&self.writer.reader(), &here.blob)?;
         if let ListForm::Large(large) = form
             && count > 0
-            && large.end_outlasts(&self.writer, count, end)
+            && let Some(chunk) = large.outermost_chunk(&self.writer, end)
+            && chunk.len() as u64 > count
         {
-            // The length of the list is not needed here.
-            large.pop(&mut self.writer, count, end)?;
+            // This is one store, and the length of the list is not needed.
+            large.shorten(&mut self.writer, &chunk, count as usize, end)?;
+            // One pop after the chunk has become so empty is early enough, but not one after a pop of many.
+            if chunk.is_drained() || count > 1 {
+                let limits = self.keyspace.settings().list_limits();
+                large.shrink_popped(&mut self.writer, end, &limits)?;
+            }
             self.note_change(place.db, place.key);
             self.notes.dirty += count - 1;
             return Ok(Popped {
@@ -106,6 +109,12 @@ impl Change<'_, '_> {
             End::Tail => 0,
         };
         self.keep(place, form, total, start, total - count)?;
+        if let ListForm::Large(large) = form
+            && (1..total).contains(&count)
+        {
+            let limits = self.keyspace.settings().list_limits();
+            large.shrink_popped(&mut self.writer, end, &limits)?;
+        }
         Ok(Popped {
             count,
             key_gone: count == total,
@@ -114,7 +123,7 @@ impl Change<'_, '_> {
 
     fn len_of(&self, form: &ListForm<'_>) -> u64 {
         match form {
-            ListForm::Packed(run) => run.count() as u64,
+            ListForm::Packed(packed) => packed.len as u64,
             ListForm::Large(large) => large.len(&self.writer.reader()),
         }
     }
@@ -130,6 +139,16 @@ impl Change<'_, '_> {
         let form = ListForm::read(&self.writer.reader(), &here.blob)?;
         let total = self.len_of(&form);
         self.keep(place, form, total, start, kept)?;
+        if let ListForm::Large(large) = form
+            && (1..total).contains(&kept)
+        {
+            let limits = self.keyspace.settings().list_limits();
+            let trimmed = match start + kept < total {
+                true => End::Tail,
+                false => End::Head,
+            };
+            large.shrink_trimmed(&mut self.writer, trimmed, &limits)?;
+        }
         Ok(total - kept)
     }
 
@@ -148,9 +167,10 @@ impl Change<'_, '_> {
             self.remove(place, Contents::Discard)?;
         } else {
             match form {
-                ListForm::Packed(run) => {
-                    let run: Vec<&[u8]> = run.skip(start as usize).take(kept as usize).collect();
-                    self.put_list(place, &run, Ttl::Keep)?;
+                ListForm::Packed(Packed { run, .. }) => {
+                    let left = run.without(start as usize, (total - start - kept) as usize);
+                    let parts = (left, [].into_iter(), ElementRun::new(b""));
+                    self.put_joined(place, kept as usize, parts, End::Tail, Ttl::Keep)?;
                 }
                 ListForm::Large(large) => {
                     large.pop(&mut self.writer, start, End::Head)?;
@@ -199,12 +219,12 @@ impl Change<'_, '_> {
         value: &[u8],
     ) -> Result<(), StoreError> {
         let reader = self.writer.reader();
+        let value = run::element(value);
         match ListForm::read(&reader, &here.blob)? {
-            ListForm::Packed(run) => {
-                let mut all: Vec<&[u8]> = run.collect();
-                let index = index as usize;
-                all.splice(index..index + removed, [value]);
-                self.put_list(place, &all, Ttl::Keep)
+            ListForm::Packed(Packed { len, run }) => {
+                let (before, after) = run.around(index as usize..index as usize + removed);
+                let parts = (before, [value].into_iter(), after);
+                self.put_joined(place, len - removed + 1, parts, End::Tail, Ttl::Keep)
             }
             ListForm::Large(large) => {
                 let Some(spot) = large.locate(&reader, index) else {
@@ -233,13 +253,16 @@ impl Change<'_, '_> {
         from: End,
     ) -> Result<u64, StoreError> {
         let reader = self.writer.reader();
+        let value = Sought::new(value);
         match ListForm::read(&reader, &here.blob)? {
-            ListForm::Packed(run) => {
-                let all: Vec<&[u8]> = run.collect();
+            ListForm::Packed(Packed { run, .. }) => {
+                let all: Vec<Text<'_>> = run.collect();
                 let mut left = count_max;
                 let kept = without(&all, value, &mut left, from);
                 if kept.len() < all.len() {
-                    self.put_list(place, &kept, Ttl::Keep)?;
+                    let none = ElementRun::new(b"");
+                    let parts = (none, kept.iter().copied(), none);
+                    self.put_joined(place, kept.len(), parts, End::Tail, Ttl::Keep)?;
                     self.notes.dirty += (all.len() - kept.len()) as u64 - 1;
                 }
                 Ok((all.len() - kept.len()) as u64)
@@ -261,7 +284,7 @@ impl Change<'_, '_> {
     fn remove_equal_large(
         &mut self,
         large: Large,
-        value: &[u8],
+        value: Sought<'_>,
         count_max: u64,
         from: End,
         total: u64,
@@ -270,7 +293,7 @@ impl Change<'_, '_> {
         let limits = self.keyspace.settings().list_limits();
         let mut left = count_max;
         // What is left of the chunks that lose elements, by the index at which they begin.
-        let mut changed: Vec<(u64, Vec<&[u8]>)> = Vec::new();
+        let mut changed: Vec<(u64, Vec<Text<'_>>)> = Vec::new();
         let mut removed = 0;
         let mut index = match from {
             End::Head => 0,
@@ -286,7 +309,7 @@ impl Change<'_, '_> {
                 break;
             };
             let start = at - spot.offset as u64;
-            let all: Vec<&[u8]> = spot.chunk.run(&reader).collect();
+            let all: Vec<Text<'_>> = spot.chunk.run(&reader).collect();
             let kept = without(&all, value, &mut left, from);
             let gone = (all.len() - kept.len()) as u64;
             if gone > 0 {
@@ -316,9 +339,9 @@ impl Change<'_, '_> {
 }
 
 /// `all` without the elements equal to `value`, `left` at most, those nearest to `from`.
-fn without<'e>(all: &[&'e [u8]], value: &[u8], left: &mut u64, from: End) -> Vec<&'e [u8]> {
-    let mut keep = |element: &&&'e [u8]| {
-        let goes = *left > 0 && **element == value;
+fn without<'e>(all: &[Text<'e>], value: Sought<'_>, left: &mut u64, from: End) -> Vec<Text<'e>> {
+    let mut keep = |element: &&Text<'e>| {
+        let goes = *left > 0 && value.is(**element);
         *left -= u64::from(goes);
         !goes
     };
@@ -344,7 +367,7 @@ impl Large {
         for piece in pieces {
             entries.push(LeafEntry {
                 a: piece.len as u64,
-                b: piece.write(writer, piece.bytes.len(), End::Head)?,
+                b: piece.write(writer, 0, End::Head)?,
             });
         }
         match &spot.shelf {

@@ -1,15 +1,16 @@
 //! Pushing and popping at the ends of a large list.
 
-use super::chunk::{Chunk, ELEMENTS_MAX};
-use super::{End, Large, Limits, Packer, Piece};
+use smallvec::SmallVec;
+
+use super::chunk::Chunk;
+use super::room::Load;
+use super::{End, Large, Limits, Piece};
 use crate::store::blocks::PoolWriter;
 use crate::store::btree::LeafEntry;
-use crate::store::dash::WordsMut;
-use crate::store::encoding::run::element_bytes;
+use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::run::{self, element_bytes};
+use crate::store::entry::Text;
 use crate::store::error::StoreError;
-
-/// Space of the first chunk at an end; each larger one has twice as much.
-const SPACE_BYTES_MIN: usize = 1024;
 
 impl Large {
     /// Adds elements at an end, one after another, the last of them outermost.
@@ -21,102 +22,67 @@ impl Large {
         limits: &Limits,
     ) -> Result<(), StoreError> {
         let mut rest = elements;
-        let mut publish = None;
         if let Some(chunk) = self.end(writer, end) {
-            let (piece, taken) = fitting(&chunk, rest, end, limits);
-            if taken > 0 {
-                let state = chunk.extend(writer, &piece.bytes, piece.len, end)?;
-                publish = Some((chunk.at, state));
-                rest = &rest[taken..];
-            }
-            if rest.is_empty() {
-                return match publish {
-                    Some((at, state)) => writer.publish(at, state),
-                    None => Ok(()),
-                };
-            }
-            if let Some((at, state)) = publish {
-                writer.store_apart(at, state)?;
-            }
+            let piece = fitting(Load::of(&chunk), rest, end, limits);
+            rest = &rest[self.push_into(writer, &chunk, &piece, rest.len(), end, limits)?..];
         }
-        self.push_chunks(writer, rest, end, limits)
+        while !rest.is_empty() {
+            let piece = fitting(Load { len: 0, bytes: 0 }, rest, end, limits);
+            rest = &rest[piece.len..];
+            let (len, bytes) = (piece.len, piece.bytes.len());
+            let capacity = match rest {
+                [] => self.capacity(writer, Load { len, bytes }, end, limits),
+                _ => 0,
+            };
+            if let Some(chunk) = self.end(writer, end) {
+                let at = Large::fitted(writer, &chunk)?;
+                self.shelve(writer, at, chunk.len(), end)?;
+            }
+            let at = piece.write(writer, capacity, end.other())?;
+            self.set_end(writer, end, at)?;
+        }
+        Ok(())
     }
 
-    /// Adds elements at an end whose chunk has no room for the first of them.
-    fn push_chunks(
-        self,
-        writer: &mut PoolWriter<'_, '_>,
-        elements: &[&[u8]],
-        end: End,
-        limits: &Limits,
-    ) -> Result<(), StoreError> {
-        // Outermost element last: the pieces are made from the inside out and reversed for the head.
-        let mut pieces = Vec::new();
-        let mut packer = OutwardPacker::new(limits, end);
-        let mut first = elements;
-        if let Some(chunk) = self.end(writer, end) {
-            let grows = chunk.capacity() < limits.bytes
-                && limits.allow(
-                    chunk.len() + 1,
-                    chunk.run_bytes() + element_bytes(elements[0].len()),
-                );
-            if grows {
-                let taken = self.grow(writer, &chunk, elements, end, limits)?;
-                first = &elements[taken..];
-            }
-        }
-        for element in first {
-            pieces.extend(packer.push(element));
-        }
-        let Some(last) = packer.finish() else {
-            return Ok(());
-        };
-        if let Some(chunk) = self.end(writer, end) {
-            self.shelve(writer, chunk.at, chunk.len(), end)?;
-        }
-        for piece in pieces {
-            let at = piece.write(writer, piece.bytes.len(), End::Head)?;
-            self.shelve(writer, at, piece.len, end)?;
-        }
-        let is_first = self.tree().is_empty(writer);
-        let capacity = if is_first {
-            (2 * last.bytes.len()).clamp(SPACE_BYTES_MIN, limits.bytes.max(SPACE_BYTES_MIN))
-        } else {
-            limits.bytes
-        };
-        let at = last.write(writer, capacity.max(last.bytes.len()), end.other())?;
-        self.set_end(writer, end, at)
-    }
-
-    /// Replaces the chunk at an end by one with more space and more elements; how many it took.
-    fn grow(
+    /// Adds a piece to the chunk at an end, or to a larger copy of it, or else leaves it to a further chunk; how many of the
+    /// `pushed` elements were added.
+    #[inline]
+    fn push_into(
         self,
         writer: &mut PoolWriter<'_, '_>,
         chunk: &Chunk,
-        elements: &[&[u8]],
+        piece: &Piece,
+        pushed: usize,
         end: End,
         limits: &Limits,
     ) -> Result<usize, StoreError> {
-        let mut packer = OutwardPacker::new(limits, end);
-        let reader = writer.reader();
-        let run = chunk.run(&reader);
-        match end {
-            End::Tail => run.for_each(|element| drop(packer.push(element))),
-            End::Head => run.rev().for_each(|element| drop(packer.push(element))),
+        if piece.len == 0 {
+            return Ok(0);
         }
-        let mut taken = 0;
-        while taken < elements.len() && packer.has_room_for(elements[taken]) {
-            packer.push(elements[taken]);
-            taken += 1;
+        if piece.bytes.len() <= chunk.spare(end) && chunk.is_tagged() {
+            let state = chunk.extend(writer, &piece.bytes, piece.len, end)?;
+            match piece.len == pushed {
+                true => writer.publish(chunk.at, state)?,
+                false => writer.store_apart(chunk.at, state)?,
+            }
+            return Ok(piece.len);
         }
-        let Some(piece) = packer.finish() else {
+        let load = Load {
+            len: chunk.len() + piece.len,
+            bytes: chunk.run_bytes() + piece.bytes.len(),
+        };
+        let Some(capacity) = self.grown_capacity(writer, chunk, load, end, limits) else {
             return Ok(0);
         };
-        let capacity = (2 * piece.bytes.len()).clamp(SPACE_BYTES_MIN, limits.bytes);
-        let at = piece.write(writer, capacity.max(piece.bytes.len()), end.other())?;
+        let old = chunk.run(&writer.reader()).to_tagged();
+        let run: [&[u8]; 2] = match end {
+            End::Head => [&piece.bytes, &old],
+            End::Tail => [&old, &piece.bytes],
+        };
+        let at = Chunk::write(writer, run, load.len, capacity, end.other())?;
         self.set_end(writer, end, at)?;
         writer.free(chunk.at)?;
-        Ok(taken)
+        Ok(piece.len)
     }
 
     /// Moves an end chunk into the tree, at that end of it.
@@ -169,10 +135,13 @@ impl Large {
         Ok(())
     }
 
-    /// Whether more than `count` elements are in the chunk at an end, so that taking them off is one store.
-    pub(super) fn end_outlasts(self, writer: &PoolWriter<'_, '_>, count: u64, end: End) -> bool {
-        self.end(writer, end)
-            .is_some_and(|chunk| chunk.len() as u64 > count)
+    /// The chunk with the outermost element at an end, unless that is in the tree.
+    #[inline]
+    pub(super) fn outermost_chunk<W: Words>(self, words: &W, end: End) -> Option<Chunk> {
+        match self.end(words, end) {
+            None if self.tree().is_empty(words) => self.end(words, end.other()),
+            own => own,
+        }
     }
 
     /// The outermost chunk of the tree at this end.
@@ -210,7 +179,8 @@ impl Large {
     }
 
     /// Removes some of a chunk's elements at one side. This is the last store of the change.
-    fn shorten(
+    #[inline]
+    pub(super) fn shorten(
         self,
         writer: &mut PoolWriter<'_, '_>,
         chunk: &Chunk,
@@ -219,10 +189,11 @@ impl Large {
     ) -> Result<(), StoreError> {
         let reader = writer.reader();
         let run = chunk.run(&reader);
-        let bytes = match end {
-            End::Head => run.take(count).map(|e| element_bytes(e.len())).sum(),
-            End::Tail => run.rev().take(count).map(|e| element_bytes(e.len())).sum(),
+        let left = match end {
+            End::Head => run.without(count, 0),
+            End::Tail => run.without(0, count),
         };
+        let bytes = run.byte_len() - left.byte_len();
         writer.publish(chunk.at, chunk.shortened(bytes, count, end))
     }
 }
@@ -237,84 +208,24 @@ impl End {
     }
 }
 
-/// The first elements that fit the spare space of a chunk, as a run; how many.
-fn fitting(chunk: &Chunk, elements: &[&[u8]], end: End, limits: &Limits) -> (Piece, usize) {
-    let spare = chunk.spare(end);
-    let (mut bytes, mut taken) = (0, 0);
-    for element in elements {
-        let more = bytes + element_bytes(element.len());
-        let allowed = limits.allow(chunk.len() + taken + 1, chunk.run_bytes() + more);
-        if more > spare || !allowed {
+/// The first elements that the limits allow in a chunk beside its `load`, as the run that goes to this end.
+#[inline]
+fn fitting(load: Load, elements: &[&[u8]], end: End, limits: &Limits) -> Piece {
+    let mut taken = SmallVec::<[Text<'_>; 16]>::new();
+    let mut bytes = 0;
+    for element in elements.iter().copied().map(run::element) {
+        let more = bytes + element_bytes(element);
+        if !limits.allow(load.len + taken.len() + 1, load.bytes + more) {
             break;
         }
         bytes = more;
-        taken += 1;
+        taken.push(element);
     }
     let mut piece = Piece::default();
     piece.bytes.reserve(bytes);
     match end {
-        End::Tail => elements[..taken].iter().for_each(|e| piece.push(e)),
-        End::Head => elements[..taken].iter().rev().for_each(|e| piece.push(e)),
+        End::Tail => taken.iter().for_each(|e| piece.push(*e)),
+        End::Head => taken.iter().rev().for_each(|e| piece.push(*e)),
     }
-    (piece, taken)
-}
-
-/// Cuts elements into pieces as they are pushed at an end.
-struct OutwardPacker<'e, 'l> {
-    limits: &'l Limits,
-    end: End,
-    elements: Vec<&'e [u8]>,
-    bytes: usize,
-}
-
-impl<'e, 'l> OutwardPacker<'e, 'l> {
-    fn new(limits: &'l Limits, end: End) -> OutwardPacker<'e, 'l> {
-        OutwardPacker {
-            limits,
-            end,
-            elements: Vec::new(),
-            bytes: 0,
-        }
-    }
-
-    fn has_room_for(&self, element: &[u8]) -> bool {
-        let bytes = self.bytes + element_bytes(element.len());
-        self.elements.len() < ELEMENTS_MAX && self.limits.allow(self.elements.len() + 1, bytes)
-    }
-
-    /// Takes the next element; the piece before it, if that is full.
-    fn push(&mut self, element: &'e [u8]) -> Option<Piece> {
-        let full = if self.has_room_for(element) {
-            None
-        } else {
-            self.take()
-        };
-        self.elements.push(element);
-        self.bytes += element_bytes(element.len());
-        full
-    }
-
-    fn take(&mut self) -> Option<Piece> {
-        let mut elements = std::mem::take(&mut self.elements);
-        if elements.is_empty() {
-            return None;
-        }
-        self.bytes = 0;
-        if self.end == End::Head {
-            elements.reverse();
-        }
-        let all = Limits {
-            elements: usize::MAX,
-            bytes: usize::MAX,
-        };
-        let mut packer = Packer::new(&all);
-        for element in elements {
-            packer.push(element);
-        }
-        Some(packer.finish())
-    }
-
-    fn finish(mut self) -> Option<Piece> {
-        self.take()
-    }
+    piece
 }

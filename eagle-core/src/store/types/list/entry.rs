@@ -22,6 +22,8 @@ pub(in crate::store) const TYPE: Type = Type {
     check: |checker, blob| {
         if blob.is_apart() {
             checker.list(blob.value_word(&checker.reader), true);
+        } else {
+            checker.packed_list(blob);
         }
     },
     discard: |writer, node, freed| super::discard(writer, node.at, freed),

@@ -27,6 +27,17 @@ pub(super) const SUBJECT: Subject = Subject {
                 large(),
                 vec![list(ListStep::Pop(Head, 5)), push(Tail, 2, 100)],
             ),
+            // Chunks that are copied: to grow, to give back room after pops and after a trim, and to go into the tree.
+            (vec![push(Tail, 8, 100)], vec![push(Tail, 1, 100)]),
+            (
+                vec![push(Tail, 40, 100)],
+                vec![list(ListStep::Pop(Tail, 35))],
+            ),
+            (vec![push(Head, 40, 100)], vec![list(ListStep::Trim(0, 20))]),
+            (
+                vec![push(Tail, 20, 100), list(ListStep::Pop(Head, 8))],
+                vec![push(Tail, 1, 8000)],
+            ),
         ]
     },
     // Two such elements do not fit one chunk.

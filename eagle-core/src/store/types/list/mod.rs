@@ -1,7 +1,7 @@
 //! Lists: one run of bytes while small; when large, chunks of runs, those at the ends apart from the others.
 //!
 //! ```text
-//!   packed   entry blob: the run
+//!   packed   entry blob: the number of elements, and the run
 //!   large    entry blob: byte offset of the header
 //!            header 32 B: { root word of a tree of chunks, head chunk or 0, trash link, tail chunk or 0 }
 //! ```
@@ -23,7 +23,9 @@ mod ends;
 pub(super) mod entry;
 #[cfg(test)]
 pub(super) mod laws;
+mod packed;
 pub(in crate::store) mod read;
+mod room;
 mod view;
 
 use smallvec::SmallVec;
@@ -31,17 +33,15 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::btree::{Build, LeafEntry, Order, Tree};
-use crate::store::change::{Change, Contents, Place};
+use crate::store::change::Change;
 use crate::store::dash::{Words, WordsMut};
 use crate::store::encoding::run::{self, ElementRun, element_bytes};
-use crate::store::entry::{Encoding, Ttl, TypeCode};
+use crate::store::entry::{Encoding, Text, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Settings;
 use crate::store::trash::HEADER_BYTES;
 use chunk::Chunk;
-
-/// Bytes of elements up to which a list is packed.
-pub(in crate::store) const PACKED_BYTES_MAX: usize = 512;
+use packed::Packed;
 
 const HEAD_AT: u64 = 8;
 const TAIL_AT: u64 = 24;
@@ -112,7 +112,7 @@ impl Order for Chunks {
 /// A list in either form.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) enum ListForm<'a> {
-    Packed(ElementRun<'a>),
+    Packed(Packed<'a>),
     Large(Large),
 }
 
@@ -127,7 +127,7 @@ impl<'a> ListForm<'a> {
             Encoding::Quicklist => Ok(ListForm::Large(Large {
                 header: blob.value_word(reader),
             })),
-            _ => Ok(ListForm::Packed(ElementRun::new(blob.value(reader)))),
+            _ => Ok(ListForm::Packed(Packed::read(reader, blob))),
         }
     }
 }
@@ -185,10 +185,12 @@ impl Large {
         chunks
     }
 
-    /// A list of these elements, of which there is at least one.
+    /// A list of these elements, of which there is at least one, without spare space. If they fit one chunk, that is at the
+    /// end `growing`.
     fn of<'e>(
         writer: &mut PoolWriter<'_, '_>,
-        elements: impl Iterator<Item = &'e [u8]>,
+        elements: impl Iterator<Item = Text<'e>>,
+        growing: End,
         limits: &Limits,
     ) -> Result<Large, StoreError> {
         let mut build = Build::<Chunks>::default();
@@ -196,7 +198,7 @@ impl Large {
         let mut is_alone = true;
         for element in elements {
             if let Some(piece) = packer.push(element) {
-                let at = piece.write(writer, piece.bytes.len(), End::Head)?;
+                let at = piece.write(writer, 0, End::Head)?;
                 let entry = LeafEntry {
                     a: piece.len as u64,
                     b: at,
@@ -205,16 +207,12 @@ impl Large {
                 is_alone = false;
             }
         }
-        let last = packer.finish();
-        // The end goes on growing, as far as can be told.
-        let capacity = if is_alone {
-            last.bytes.len()
-        } else {
-            limits.bytes.max(last.bytes.len())
-        };
-        let tail = last.write(writer, capacity, End::Head)?;
+        let last = packer.finish().write(writer, 0, End::Head)?;
         let root = build.finish(writer)?;
-        let words = [root, 0, 0, tail];
+        let words = match growing {
+            End::Head if is_alone => [root, last, 0, 0],
+            _ => [root, 0, 0, last],
+        };
         const { assert!(HEADER_BYTES == 32) };
         Ok(Large {
             header: writer.alloc_words(&words)?,
@@ -232,7 +230,7 @@ pub(in crate::store) struct Piece {
 
 impl Piece {
     /// These elements, in as few pieces as the limits allow.
-    fn all_of<'e>(elements: impl Iterator<Item = &'e [u8]>, limits: &Limits) -> Vec<Piece> {
+    fn all_of<'e>(elements: impl Iterator<Item = Text<'e>>, limits: &Limits) -> Vec<Piece> {
         let mut packer = Packer::new(limits);
         let mut pieces: Vec<Piece> = elements.filter_map(|next| packer.push(next)).collect();
         pieces.extend(Some(packer.finish()).filter(|last| last.len > 0));
@@ -242,37 +240,37 @@ impl Piece {
     /// The same of `element` between two runs, which are `len` elements together. If one piece holds them, the runs are copied
     /// whole.
     fn joined(
-        before: &[u8],
-        element: &[u8],
-        after: &[u8],
+        before: ElementRun<'_>,
+        element: Text<'_>,
+        after: ElementRun<'_>,
         len: usize,
         limits: &Limits,
     ) -> Vec<Piece> {
-        let size = before.len() + element_bytes(element.len()) + after.len();
+        let size = before.byte_len() + element_bytes(element) + after.byte_len();
         if !limits.allow(len, size) {
-            let elements = ElementRun::new(before).chain([element]);
-            return Piece::all_of(elements.chain(ElementRun::new(after)), limits);
+            return Piece::all_of(before.chain([element]).chain(after), limits);
         }
         let mut bytes = SmallVec::with_capacity(size);
-        bytes.extend_from_slice(before);
+        bytes.extend_from_slice(&before.to_tagged());
         run::push(&mut bytes, element);
-        bytes.extend_from_slice(after);
+        bytes.extend_from_slice(&after.to_tagged());
         vec![Piece { len, bytes }]
     }
 
-    fn push(&mut self, element: &[u8]) {
+    #[inline]
+    fn push(&mut self, element: Text<'_>) {
         self.len += 1;
         run::push(&mut self.bytes, element);
     }
 
-    /// Writes a chunk with room for `capacity` bytes, these at one end of it.
+    /// Writes a chunk with space for `capacity` bytes, or for these if they are more. They stand at one side of it.
     fn write(
         &self,
         writer: &mut PoolWriter<'_, '_>,
         capacity: usize,
         side: End,
     ) -> Result<u64, StoreError> {
-        Chunk::write(writer, &self.bytes, self.len, capacity, side)
+        Chunk::write(writer, [&self.bytes, b""], self.len, capacity, side)
     }
 }
 
@@ -291,8 +289,8 @@ impl<'l> Packer<'l> {
     }
 
     /// Takes the next element; the piece before it, if that is full.
-    pub(in crate::store) fn push(&mut self, element: &[u8]) -> Option<Piece> {
-        let bytes = self.piece.bytes.len() + element_bytes(element.len());
+    pub(in crate::store) fn push(&mut self, element: Text<'_>) -> Option<Piece> {
+        let bytes = self.piece.bytes.len() + element_bytes(element);
         let full = (!self.limits.allow(self.piece.len + 1, bytes))
             .then(|| std::mem::take(&mut self.piece));
         self.piece.push(element);
@@ -306,46 +304,6 @@ impl<'l> Packer<'l> {
 }
 
 impl Change<'_, '_> {
-    /// Replaces whatever is at a place by a list of these elements.
-    pub(in crate::store) fn put_list(
-        &mut self,
-        place: &Place<'_>,
-        elements: &[&[u8]],
-        ttl: Ttl,
-    ) -> Result<(), StoreError> {
-        if elements.is_empty() {
-            self.remove(place, Contents::Discard)?;
-            return Ok(());
-        }
-        let bytes: usize = elements.iter().map(|e| element_bytes(e.len())).sum();
-        if bytes > PACKED_BYTES_MAX {
-            let limits = self.keyspace.settings().list_limits();
-            let elements = elements.iter().copied();
-            let large = Large::of(&mut self.writer, elements, &limits)?;
-            return self.put_form(place, &large.header.to_le_bytes(), true, ttl);
-        }
-        let mut value: SmallVec<[u8; PACKED_BYTES_MAX]> = SmallVec::new();
-        for element in elements {
-            run::push(&mut value, element);
-        }
-        self.put_form(place, &value, false, ttl)
-    }
-
-    fn put_form(
-        &mut self,
-        place: &Place<'_>,
-        value: &[u8],
-        large: bool,
-        ttl: Ttl,
-    ) -> Result<(), StoreError> {
-        let encoding = if large {
-            Encoding::Quicklist
-        } else {
-            Encoding::Listpack
-        };
-        self.put_value(place, (TypeCode::List, encoding), value, ttl)
-    }
-
     /// Copies a large list for another key; returns the copy's header.
     fn copied_list(&mut self, blob: &Blob) -> Result<u64, StoreError> {
         let reader = self.writer.reader();
@@ -357,7 +315,7 @@ impl Change<'_, '_> {
             .iter()
             .flat_map(|&at| Chunk::load(&reader, at).run(&reader));
         let limits = self.keyspace.settings().list_limits();
-        let copy = Large::of(&mut self.writer, elements, &limits)?;
+        let copy = Large::of(&mut self.writer, elements, End::Tail, &limits)?;
         Ok(copy.header)
     }
 }

@@ -1,10 +1,13 @@
 //! Reading a list, by position and from either end.
 
 use super::chunk::Chunk;
+use super::packed::Packed;
 use super::{Chunks, End, Large, ListForm};
 use crate::store::blocks::Reader;
 use crate::store::btree::Cursor;
+use crate::store::encoding::number::{Sought, spelled};
 use crate::store::encoding::run::ElementRun;
+use crate::store::entry::Text;
 use crate::store::trash::HEADER_BYTES;
 
 /// Which of a large list's chunks.
@@ -65,7 +68,7 @@ impl<'v> ListRef<'v> {
     /// Number of elements.
     pub fn len(&self) -> u64 {
         match self.form {
-            ListForm::Packed(run) => run.count() as u64,
+            ListForm::Packed(packed) => packed.len as u64,
             ListForm::Large(large) => large.len(&self.reader),
         }
     }
@@ -78,44 +81,41 @@ impl<'v> ListRef<'v> {
     /// The first or last element.
     pub fn outermost(&self, end: End) -> Option<&'v [u8]> {
         let run = match self.form {
-            ListForm::Packed(run) => Some(run),
+            ListForm::Packed(packed) => Some(packed.run),
             ListForm::Large(large) => {
-                let chunk = large.end(&self.reader, end);
+                let chunk = large.outermost_chunk(&self.reader, end);
                 chunk.map(|chunk| chunk.run(&self.reader))
             }
         };
-        match (run, end) {
-            (Some(mut run), End::Head) => run.next(),
-            (Some(mut run), End::Tail) => run.next_back(),
-            // It is in the tree, or at the other end.
-            (None, End::Head) => self.get(0),
-            (None, End::Tail) => self.get(-1),
-        }
+        let element = match (run, end) {
+            (Some(mut run), End::Head) => run.next()?,
+            (Some(mut run), End::Tail) => run.next_back()?,
+            // It is in the tree.
+            (None, End::Head) => return self.get(0),
+            (None, End::Tail) => return self.get(-1),
+        };
+        Some(spelled(self.reader.guard, element))
     }
 
     /// The element at `index`, counted from the end if negative.
     pub fn get(&self, index: i64) -> Option<&'v [u8]> {
-        let from_end = index.checked_neg().filter(|back| *back > 0);
-        match (self.form, from_end) {
-            (ListForm::Packed(mut run), None) => run.nth(usize::try_from(index).ok()?),
-            (ListForm::Packed(mut run), Some(back)) => {
-                run.nth_back(usize::try_from(back).ok()? - 1)
-            }
-            (ListForm::Large(large), _) => {
-                let index = match from_end {
-                    None => u64::try_from(index).ok()?,
-                    Some(back) => large.len(&self.reader).checked_sub(back as u64)?,
-                };
+        let index = match index {
+            0.. => index.unsigned_abs(),
+            _ => self.len().checked_sub(index.unsigned_abs())?,
+        };
+        let (run, len, before) = match self.form {
+            ListForm::Packed(Packed { len, run }) => (run, len, usize::try_from(index).ok()?),
+            ListForm::Large(large) => {
                 let spot = large.locate(&self.reader, index)?;
-                let mut run = spot.chunk.run(&self.reader);
-                let behind = spot.chunk.len() - spot.offset - 1;
-                if spot.offset <= behind {
-                    run.nth(spot.offset)
-                } else {
-                    run.nth_back(behind)
-                }
+                (spot.chunk.run(&self.reader), spot.chunk.len(), spot.offset)
             }
-        }
+        };
+        let behind = len.checked_sub(before + 1)?;
+        let element = match before <= behind {
+            true => run.without(before, 0).next()?,
+            false => run.without(0, behind).next_back()?,
+        };
+        Some(spelled(self.reader.guard, element))
     }
 
     /// The elements from `index` to the last.
@@ -141,50 +141,23 @@ impl<'v> ListRef<'v> {
             run: ElementRun::new(b""),
             on: None,
         };
-        match self.form {
-            ListForm::Packed(run) => {
-                let mut run = run;
-                match towards {
-                    End::Tail => {
-                        for _ in 0..index {
-                            if run.next().is_none() {
-                                break;
-                            }
-                        }
-                    }
-                    End::Head => {
-                        let behind = (run.count() as u64).saturating_sub(index + 1);
-                        for _ in 0..behind {
-                            run.next_back();
-                        }
-                    }
-                }
-                ListIter { run, ..nothing }
+        let (run, len, before, on) = match self.form {
+            ListForm::Packed(Packed { len, run }) => {
+                (run, len, index.min(len as u64) as usize, None)
             }
             ListForm::Large(large) => {
                 let Some(spot) = large.locate(&reader, index) else {
                     return nothing;
                 };
-                let mut run = spot.chunk.run(&reader);
-                match towards {
-                    End::Tail => {
-                        for _ in 0..spot.offset {
-                            run.next();
-                        }
-                    }
-                    End::Head => {
-                        for _ in spot.offset + 1..spot.chunk.len() {
-                            run.next_back();
-                        }
-                    }
-                }
-                ListIter {
-                    run,
-                    on: Some((large, spot.shelf)),
-                    ..nothing
-                }
+                let on = Some((large, spot.shelf));
+                (spot.chunk.run(&reader), spot.chunk.len(), spot.offset, on)
             }
-        }
+        };
+        let run = match towards {
+            End::Tail => run.without(before, 0),
+            End::Head => run.without(0, len.saturating_sub(before + 1)),
+        };
+        ListIter { run, on, ..nothing }
     }
 
     /// Bytes of the pool that the list occupies besides its entry, roughly for the tree's nodes.
@@ -213,6 +186,32 @@ pub struct ListIter<'v> {
 }
 
 impl<'v> ListIter<'v> {
+    /// The elements as they are stored, so that no digits need to be kept for those that are numbers.
+    #[inline]
+    pub fn texts(mut self) -> impl Iterator<Item = Text<'v>> {
+        std::iter::from_fn(move || self.next_text())
+    }
+
+    /// For each element, whether it is `element`.
+    #[inline]
+    pub fn matches(self, element: &[u8]) -> impl Iterator<Item = bool> {
+        let sought = Sought::new(element);
+        self.texts().map(move |text| sought.is(text))
+    }
+
+    #[inline]
+    fn next_text(&mut self) -> Option<Text<'v>> {
+        loop {
+            let element = match self.towards {
+                End::Tail => self.run.next(),
+                End::Head => self.run.next_back(),
+            };
+            if element.is_some() || !self.advance() {
+                return element;
+            }
+        }
+    }
+
     /// Goes on to the next chunk; whether there is one.
     fn advance(&mut self) -> bool {
         let reader = self.reader;
@@ -249,15 +248,8 @@ impl<'v> ListIter<'v> {
 impl<'v> Iterator for ListIter<'v> {
     type Item = &'v [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'v [u8]> {
-        loop {
-            let element = match self.towards {
-                End::Tail => self.run.next(),
-                End::Head => self.run.next_back(),
-            };
-            if element.is_some() || !self.advance() {
-                return element;
-            }
-        }
+        Some(spelled(self.reader.guard, self.next_text()?))
     }
 }

@@ -20,11 +20,7 @@ pub fn intersection<'a>(sets: &[Operand<'_, 'a>], limit: usize, visit: &mut dyn 
     let Some((smallest, others)) = sets.split_first() else {
         return;
     };
-    let mut buffer = itoa::Buffer::new();
-    let common = smallest.iter().filter(|member| {
-        let bytes = member.as_bytes(&mut buffer);
-        others.iter().all(|set| set.contains(bytes))
-    });
+    let common = (smallest.iter()).filter(|member| others.iter().all(|set| set.has(*member)));
     common.take(limit).for_each(visit);
 }
 
@@ -38,14 +34,9 @@ pub fn union<'a>(sets: &[Operand<'_, 'a>], intset_entries_max: usize) -> Vec<Tex
     if sets.len() <= ASKED_MAX + 1 {
         let longest = sets.iter().map(SetRef::len).max();
         members.reserve(longest.unwrap_or(0) as usize);
-        let mut buffer = itoa::Buffer::new();
         for (number, set) in sets.iter().enumerate() {
-            let is_new = |member: &Text<'a>, buffer: &mut itoa::Buffer| {
-                let bytes = member.as_bytes(buffer);
-                !sets[..number].iter().any(|set| set.contains(bytes))
-            };
-            let new = set.iter().filter(|member| is_new(member, &mut buffer));
-            members.extend(new.map(Text::canonical));
+            let is_new = |member: &Text<'a>| !sets[..number].iter().any(|set| set.has(*member));
+            members.extend(set.iter().filter(is_new).map(Text::canonical));
         }
     } else {
         let mut seen = HashSet::new();
@@ -67,11 +58,7 @@ pub fn difference<'a>(sets: &[Operand<'_, 'a>], intset_entries_max: usize) -> Ve
     let asked = first.len().saturating_mul(others.len() as u64 + 1) / 2;
     let members = if asked <= first.len().saturating_add(removed) {
         others.sort_by_key(|set| std::cmp::Reverse(set.len()));
-        let mut buffer = itoa::Buffer::new();
-        let left = first.iter().filter(|member| {
-            let bytes = member.as_bytes(&mut buffer);
-            !others.iter().any(|set| set.contains(bytes))
-        });
+        let left = (first.iter()).filter(|member| !others.iter().any(|set| set.has(*member)));
         left.map(|member| member.canonical()).collect()
     } else {
         let mut left: HashSet<Text<'a>> = first.iter().map(|member| member.canonical()).collect();

@@ -1,28 +1,34 @@
-//! Sets: an intset while small and all integers, else a table of member blobs.
+//! Sets: an intset while small and all integers, packed while small, else a table of member blobs.
 //!
 //! ```text
 //!   intset   entry blob: the intset
+//!   packed   entry blob: the packed set
 //!   table    entry blob: byte offset of the header of a member table; members have no value
 //! ```
 //!
-//! A set never goes back to the intset by itself; what replaces a set whole (SUNIONSTORE, RESTORE) takes the form that
-//! fits it.
+//! A set never goes back to an earlier form by itself; what replaces a set whole (SUNIONSTORE, RESTORE) takes the form
+//! that fits it.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
 
+use smallvec::SmallVec;
+
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
+use crate::store::encoding::PACKED_BYTES_MAX;
 use crate::store::encoding::intset::Intset;
+use crate::store::encoding::packed_set::{GrownSet, MEMBER_BYTES_MAX, PackedSet};
 use crate::store::entry::{Encoding, Text, Ttl, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::member_table::{MemberTable, Removal};
 use crate::text::integer::parse_i64;
 
-/// A set in either form.
+/// A set in any form.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) enum SetForm<'a> {
     Intset(Intset<'a>),
+    Packed(PackedSet<'a>),
     Table(MemberTable),
 }
 
@@ -35,6 +41,7 @@ impl<'a> SetForm<'a> {
         match blob.encoding() {
             _ if blob.code() != TypeCode::Set => Err(StoreError::WrongType),
             Encoding::Hashtable => Ok(SetForm::Table(MemberTable::read(reader, blob))),
+            Encoding::Listpack => Ok(SetForm::Packed(PackedSet::new(blob.value(reader)))),
             _ => Ok(SetForm::Intset(Intset::new(blob.value(reader)))),
         }
     }
@@ -43,25 +50,40 @@ impl<'a> SetForm<'a> {
     pub(in crate::store) fn len(&self, reader: &Reader<'_>) -> u64 {
         match self {
             SetForm::Intset(set) => set.len() as u64,
+            SetForm::Packed(set) => set.len() as u64,
             SetForm::Table(table) => table.len(reader),
         }
     }
 
     /// Whether `member` is in the set.
-    pub(in crate::store) fn contains(&self, reader: &Reader<'_>, member: &[u8]) -> bool {
+    #[inline]
+    pub(in crate::store) fn contains(&self, reader: &Reader<'_>, member: Text<'_>) -> bool {
         match self {
-            SetForm::Intset(set) => parse_i64(member).is_some_and(|member| set.contains(member)),
-            SetForm::Table(table) => table.contains(reader, member),
+            SetForm::Intset(set) => member.integer().is_some_and(|member| set.contains(member)),
+            SetForm::Packed(set) => set.contains(member),
+            SetForm::Table(table) => {
+                table.contains(reader, member.as_bytes(&mut itoa::Buffer::new()))
+            }
         }
     }
 }
 
-/// The members as ascending, distinct integers; `None` if one is no integer.
-fn integers(members: impl Iterator<Item = Option<i64>>) -> Option<Vec<i64>> {
-    let mut integers = members.collect::<Option<Vec<i64>>>()?;
+/// The members before the first that is no integer: how many they are, and their distinct values in ascending order.
+fn leading_integers(members: impl Iterator<Item = Option<i64>>) -> (usize, SmallVec<[i64; 16]>) {
+    let mut integers: SmallVec<[i64; 16]> = members.map_while(|member| member).collect();
+    let count = integers.len();
     integers.sort_unstable();
     integers.dedup();
-    Some(integers)
+    (count, integers)
+}
+
+/// Whether the packed form has room for these members, whatever the limits say.
+pub(super) fn can_be_packed<'m>(mut members: impl Iterator<Item = Text<'m>>) -> bool {
+    let mut bytes = 0;
+    members.all(|member| {
+        bytes += member.len();
+        member.len() <= MEMBER_BYTES_MAX && bytes <= PACKED_BYTES_MAX
+    })
 }
 
 /// Members, each in the place of its first occurrence.
@@ -98,6 +120,10 @@ impl Change<'_, '_> {
                 Ok(new)
             }
             Some(SetForm::Intset(set)) => self.add_to_intset(place, set, members, Ttl::Keep),
+            Some(SetForm::Packed(set)) => {
+                let members = members.iter().map(|member| Text::Bytes(member));
+                self.add_to_packed(place, set, members, Ttl::Keep)
+            }
             None => self.add_to_intset(place, Intset::EMPTY, members, Ttl::Clear),
         }
     }
@@ -110,29 +136,88 @@ impl Change<'_, '_> {
         ttl: Ttl,
     ) -> Result<usize, StoreError> {
         let entries_max = self.keyspace.settings().set_intset_entries_max();
-        if let Some(mut new) = integers(members.iter().map(|member| parse_i64(member))) {
-            new.retain(|&member| !set.contains(member));
-            if new.is_empty() {
-                return Ok(0);
+        let (leading, mut new) = leading_integers(members.iter().map(|member| parse_i64(member)));
+        new.retain(|member| !set.contains(*member));
+        let others = members[leading..].iter().map(|member| Text::Bytes(member));
+        if new.is_empty() && others.len() == 0 {
+            return Ok(0);
+        }
+        let fits = new.is_empty() || set.len() + new.len() <= entries_max;
+        if fits && others.len() == 0 {
+            let value = set.with(&new);
+            self.put_value(place, (TypeCode::Set, Encoding::Intset), &value, ttl)?;
+            return Ok(new.len());
+        }
+        // As in Redis: the integers stay in order, and an intset that overflows becomes a table however small it is.
+        let len = if set.len() == 0 && !fits {
+            let members = members.iter().map(|member| Text::Bytes(member));
+            self.add_to_packed(place, PackedSet::EMPTY, members, ttl)?
+        } else if set.len() + new.len() == 0 {
+            self.add_to_packed(place, PackedSet::EMPTY, others, ttl)?
+        } else {
+            let integers = set.with(&new);
+            let all = Intset::new(&integers).iter().map(Text::Int).chain(others);
+            match fits {
+                true => self.add_to_packed(place, PackedSet::EMPTY, all, ttl)?,
+                false => self.put_distinct(place, all, ttl)?,
             }
-            if set.len() + new.len() <= entries_max {
-                self.put_value(
-                    place,
-                    (TypeCode::Set, Encoding::Intset),
-                    &set.with(&new),
-                    ttl,
-                )?;
-                return Ok(new.len());
+        };
+        Ok(len - set.len())
+    }
+
+    /// Stores a packed set with further members, as a table if they do not fit; the number of new ones.
+    fn add_to_packed<'m>(
+        &mut self,
+        place: &Place<'_>,
+        set: PackedSet<'m>,
+        members: impl Iterator<Item = Text<'m>> + Clone,
+        ttl: Ttl,
+    ) -> Result<usize, StoreError> {
+        match self.grown(set, members.clone()) {
+            Some(grown) if grown.added() == 0 => Ok(0),
+            Some(grown) => {
+                let value = grown.pack();
+                self.put_value(place, (TypeCode::Set, Encoding::Listpack), &value, ttl)?;
+                Ok(grown.added())
+            }
+            None => Ok(self.put_distinct(place, set.iter().chain(members), ttl)? - set.len()),
+        }
+    }
+
+    /// A packed set with further members; `None` if a new one does not fit the packed form.
+    fn grown<'m>(
+        &self,
+        set: PackedSet<'m>,
+        members: impl Iterator<Item = Text<'m>>,
+    ) -> Option<GrownSet<'m>> {
+        let (entries_max, value_max) = self.keyspace.packed_set_limits();
+        let mut grown = GrownSet::new(set);
+        for member in members {
+            if member.len() <= value_max.min(MEMBER_BYTES_MAX) {
+                grown.add(member);
+            } else if !set.contains(member) {
+                return None;
+            }
+            let is_over =
+                set.len() + grown.added() > entries_max || grown.member_bytes() > PACKED_BYTES_MAX;
+            if is_over && grown.added() > 0 {
+                return None;
             }
         }
-        let mut buffers = vec![itoa::Buffer::new(); set.len()];
-        let known = buffers
-            .iter_mut()
-            .zip(set.iter())
-            .map(|(buffer, member)| buffer.format(member).as_bytes());
-        let all = distinct(known.chain(members.iter().copied()));
-        self.put_set_table(place, &all, ttl)?;
-        Ok(all.len() - set.len())
+        Some(grown)
+    }
+
+    /// Stores a table of these members, among which some may be equal; the number of its members.
+    fn put_distinct<'m>(
+        &mut self,
+        place: &Place<'_>,
+        members: impl Iterator<Item = Text<'m>>,
+        ttl: Ttl,
+    ) -> Result<usize, StoreError> {
+        let members: Vec<Cow<'_, [u8]>> = members.map(|member| member.to_cow()).collect();
+        let members = distinct(members.iter().map(Cow::as_ref));
+        self.put_set_table(place, &members, ttl)?;
+        Ok(members.len())
     }
 
     /// Replaces whatever is at a place by a set of these members, which are distinct. No members: removes it.
@@ -147,11 +232,17 @@ impl Change<'_, '_> {
             return Ok(());
         }
         let entries_max = self.keyspace.settings().set_intset_entries_max();
-        if let Some(integers) = integers(members.iter().map(Text::integer))
-            && integers.len() <= entries_max
+        if members.len() <= entries_max
+            && let (leading, integers) = leading_integers(members.iter().map(Text::integer))
+            && leading == members.len()
         {
             let value = Intset::EMPTY.with(&integers);
             return self.put_value(place, (TypeCode::Set, Encoding::Intset), &value, ttl);
+        }
+        if members.len() <= self.keyspace.packed_set_limits().0
+            && let Some(set) = self.grown(PackedSet::EMPTY, members.iter().copied())
+        {
+            return self.put_value(place, (TypeCode::Set, Encoding::Listpack), &set.pack(), ttl);
         }
         let members: Vec<Cow<'_, [u8]>> = members.iter().map(Text::to_cow).collect();
         let members: Vec<&[u8]> = members.iter().map(Cow::as_ref).collect();
@@ -184,10 +275,21 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         let removal = match SetForm::read(&reader, &here.blob)? {
             SetForm::Table(table) => table.remove_all(&mut self.writer, members)?,
+            SetForm::Packed(set) => match set.without(members) {
+                None => return Ok(0),
+                Some((removed, _)) if removed == set.len() => Removal::All(removed),
+                Some((removed, value)) => {
+                    self.put_value(
+                        place,
+                        (TypeCode::Set, Encoding::Listpack),
+                        &value,
+                        Ttl::Keep,
+                    )?;
+                    return Ok(removed);
+                }
+            },
             SetForm::Intset(set) => {
-                let mut gone: Vec<i64> = members.iter().copied().filter_map(parse_i64).collect();
-                gone.sort_unstable();
-                let Some(value) = set.without(|member| gone.binary_search(&member).is_ok()) else {
+                let Some(value) = set.without(members.iter().copied().filter_map(parse_i64)) else {
                     return Ok(0);
                 };
                 let left = Intset::new(&value).len();

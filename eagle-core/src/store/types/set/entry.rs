@@ -4,7 +4,8 @@ use super::edit::SetForm;
 use crate::store::blocks::Blob;
 use crate::store::checker::Checker;
 use crate::store::encoding::intset::Intset;
-use crate::store::entry::{Kind, TypeCode, ValueType};
+use crate::store::encoding::packed_set::PackedSet;
+use crate::store::entry::{Encoding, Kind, TypeCode, ValueType};
 use crate::store::member_table::MemberTable;
 use crate::store::types::Type;
 
@@ -42,7 +43,14 @@ pub(in crate::store) const TYPE: Type = Type {
 fn check(checker: &mut Checker<'_>, blob: &Blob) {
     if blob.is_apart() {
         checker.collection(blob.value_word(&checker.reader));
-    } else if !Intset::is_sound(blob.value(&checker.reader)) {
-        checker.fault(format!("blob {:#x} is no proper intset", blob.at()));
+        return;
+    }
+    let (form, value) = (blob.encoding(), blob.value(&checker.reader));
+    let (name, is_sound) = match form {
+        Encoding::Listpack => ("packed set", PackedSet::is_sound(value)),
+        _ => ("intset", Intset::is_sound(value)),
+    };
+    if !is_sound {
+        checker.fault(format!("blob {:#x} is no proper {name}", blob.at()));
     }
 }

@@ -15,14 +15,20 @@ pub(super) const SUBJECT: Subject = Subject {
     values: || {
         vec![
             vec![members(1, 0..3)],
+            vec![members(1, 47..53)],
             vec![members(1, 30..70), without(1, 30..45)],
         ]
     },
-    // An integer that is wider, one too many, and more members of a table.
+    // An integer that is wider, one too many, a packed set that changes and outgrows its form, and more members of a table.
     changes: || {
         vec![
             (vec![members(1, 0..3)], vec![members(1, 40..41)]),
             (vec![members(1, 0..6)], vec![members(1, 6..7)]),
+            (
+                vec![members(1, 47..50)],
+                vec![members(1, 50..52), without(1, 48..49)],
+            ),
+            (vec![members(1, 47..53)], vec![members(1, 52..56)]),
             (vec![members(1, 30..60)], vec![members(1, 55..64)]),
         ]
     },

@@ -1,4 +1,4 @@
-//! Sets: sorted integers while small and all numbers, else a table of members.
+//! Sets: sorted integers while small and all numbers, packed while small, else a table of members.
 
 pub mod algebra;
 pub(in crate::store) mod edit;

@@ -1,9 +1,10 @@
 //! Reading a set.
 
-use super::edit::SetForm;
+use super::edit::{SetForm, can_be_packed};
 use crate::store::blocks::Reader;
 use crate::store::dash::layout::Record;
 use crate::store::encoding::intset::IntsetIter;
+use crate::store::encoding::packed_set::PackedSetIter;
 use crate::store::entry::{Encoding, Text};
 use crate::store::member_table::pair;
 use crate::store::view::key_ref::{self, KeyRef};
@@ -24,7 +25,7 @@ impl<'v, 'a> SetRef<'v, 'a> {
 
     fn read<T>(&self, gone: T, read: impl Fn(&Reader<'a>, &SetForm<'a>) -> T) -> T {
         match self.form {
-            SetForm::Intset(_) => read(&self.at.view.reader(), &self.form),
+            SetForm::Intset(_) | SetForm::Packed(_) => read(&self.at.view.reader(), &self.form),
             SetForm::Table(_) => self.at.read(&self.form, SetForm::read, gone, read),
         }
     }
@@ -39,24 +40,36 @@ impl<'v, 'a> SetRef<'v, 'a> {
         self.len() == 0
     }
 
-    /// `intset` or `hashtable`.
+    /// `intset`, `listpack` or `hashtable`.
     pub fn encoding(&self) -> Encoding {
         match self.form {
             SetForm::Intset(_) => Encoding::Intset,
+            SetForm::Packed(_) => Encoding::Listpack,
             SetForm::Table(_) => Encoding::Hashtable,
         }
     }
 
-    /// The bytes of an intset, which Redis packs in the same way; `None` if the set is a table.
+    /// Whether the members are too long for the packed form, however high its limits are set. Needs the slot locked.
+    pub fn exceeds_packed_form(&self) -> bool {
+        !can_be_packed(self.iter())
+    }
+
+    /// The bytes of an intset, which Redis packs in the same way; `None` if the set has another form.
     pub fn intset(&self) -> Option<&'a [u8]> {
         match self.form {
             SetForm::Intset(set) => Some(set.bytes()),
-            SetForm::Table(_) => None,
+            SetForm::Packed(_) | SetForm::Table(_) => None,
         }
     }
 
     /// Whether `member` is in the set.
     pub fn contains(&self, member: &[u8]) -> bool {
+        self.has(Text::Bytes(member))
+    }
+
+    /// The same for a member of another set, which may be a number.
+    #[inline]
+    pub(super) fn has(&self, member: Text<'_>) -> bool {
         self.read(false, |reader, form| form.contains(reader, member))
     }
 
@@ -66,21 +79,23 @@ impl<'v, 'a> SetRef<'v, 'a> {
         self.read(none, |reader, form| {
             members
                 .iter()
-                .map(|member| form.contains(reader, member))
+                .map(|member| form.contains(reader, Text::Bytes(member)))
                 .collect()
         })
     }
 
-    /// All members: ascending integers while an intset, bytes in hash order when a table.
+    /// All members: ascending integers while an intset, in insertion order while packed, bytes in hash order when a
+    /// table.
     pub fn iter(&self) -> SetIter<'a> {
         match self.form {
             SetForm::Intset(set) => SetIter(Inner::Intset(set.iter())),
+            SetForm::Packed(set) => SetIter(Inner::Packed(set.iter())),
             SetForm::Table(_) => {
                 let gone = (self.at.view.reader(), Vec::new());
                 let (reader, records) = self.read(gone, |reader, form| {
                     let records = match form {
                         SetForm::Table(table) => table.records(reader),
-                        SetForm::Intset(_) => Vec::new(),
+                        SetForm::Intset(_) | SetForm::Packed(_) => Vec::new(),
                     };
                     (*reader, records)
                 });
@@ -93,16 +108,16 @@ impl<'v, 'a> SetRef<'v, 'a> {
     }
 
     /// Visits some members, at least `count` unless the end comes first, and returns the cursor to go on with; zero
-    /// begins and ends. An intset is visited whole.
+    /// begins and ends. A set that is no table is visited whole.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(Text<'a>)) -> u64 {
-        if let SetForm::Intset(set) = self.form {
-            set.iter().for_each(|member| visit(Text::Int(member)));
+        if !matches!(self.form, SetForm::Table(_)) {
+            self.iter().for_each(visit);
             return 0;
         }
         let step = |position| {
             self.read((Vec::new(), None), |reader, form| match form {
                 SetForm::Table(table) => table.scan_step(reader, position),
-                SetForm::Intset(_) => (Vec::new(), None),
+                SetForm::Intset(_) | SetForm::Packed(_) => (Vec::new(), None),
             })
         };
         let reader = self.at.view.reader();
@@ -119,6 +134,7 @@ impl<'v, 'a> SetRef<'v, 'a> {
                 let n = rng() % set.len().max(1) as u64;
                 set.get(n as usize).map(Text::Int)
             }
+            SetForm::Packed(set) => set.get((rng() % set.len().max(1) as u64) as usize),
             SetForm::Table(table) => table
                 .random(&self.at.view.reader(), rng)
                 .map(|(member, _)| Text::Bytes(member)),
@@ -134,6 +150,7 @@ pub struct SetIter<'a>(Inner<'a>);
 #[derive(Clone)]
 enum Inner<'a> {
     Intset(IntsetIter<'a>),
+    Packed(PackedSetIter<'a>),
     Table {
         reader: Reader<'a>,
         records: std::vec::IntoIter<Record>,
@@ -143,9 +160,11 @@ enum Inner<'a> {
 impl<'a> Iterator for SetIter<'a> {
     type Item = Text<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Text<'a>> {
         match &mut self.0 {
             Inner::Intset(members) => members.next().map(Text::Int),
+            Inner::Packed(members) => members.next(),
             Inner::Table { reader, records } => records
                 .next()
                 .map(|record| Text::Bytes(pair(reader, record).0)),
@@ -155,6 +174,7 @@ impl<'a> Iterator for SetIter<'a> {
     fn size_hint(&self) -> (usize, Option<usize>) {
         match &self.0 {
             Inner::Intset(members) => members.size_hint(),
+            Inner::Packed(members) => members.size_hint(),
             Inner::Table { records, .. } => records.size_hint(),
         }
     }

@@ -52,7 +52,10 @@ impl<'a> ZsetForm<'a> {
             Encoding::Skiplist => Ok(ZsetForm::Sorted(Sorted {
                 header: blob.value_word(reader),
             })),
-            _ => Ok(ZsetForm::Packed(PackedZset::new(blob.value(reader)))),
+            _ => Ok(ZsetForm::Packed(PackedZset::new(
+                blob.value(reader),
+                reader.guard,
+            ))),
         }
     }
 
@@ -222,12 +225,15 @@ impl Change<'_, '_> {
         }
         let count = (ranks.end - ranks.start) as usize;
         let sorted = match form {
+            ZsetForm::Packed(packed) if count == packed.len() => {
+                return self.leave_packed(place, count, Vec::new());
+            }
             ZsetForm::Packed(packed) => {
-                let (start, end) = (ranks.start as usize, ranks.end as usize);
-                let members = packed.iter().enumerate();
-                let left = members.filter(|(i, _)| !(start..end).contains(i));
-                let left = left.map(|(_, member)| member).collect();
-                return self.leave_packed(place, packed.len(), left);
+                let value = packed.without_ranks(ranks.start as usize..ranks.end as usize);
+                let form = (TypeCode::Zset, Encoding::Listpack);
+                self.put_value(place, form, &value, Ttl::Keep)?;
+                let key_gone = false;
+                return Ok(RemovedMembers { count, key_gone });
             }
             ZsetForm::Sorted(sorted) => sorted,
         };

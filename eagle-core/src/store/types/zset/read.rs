@@ -207,10 +207,7 @@ impl<'a> ZsetRef<'_, 'a> {
     pub fn rank(&self, member: &[u8]) -> Option<u64> {
         let (reader, form) = self.locked();
         match form {
-            ZsetForm::Packed(packed) => packed
-                .iter()
-                .position(|(name, _)| name == member)
-                .map(|rank| rank as u64),
+            ZsetForm::Packed(packed) => packed.rank(member).map(|rank| rank as u64),
             ZsetForm::Sorted(sorted) => {
                 let score = form.score(&reader, member)?;
                 Some(sorted.place(&reader, (member, score)).position(&reader))
@@ -224,7 +221,7 @@ impl<'a> ZsetRef<'_, 'a> {
         let (start, end) = match form {
             ZsetForm::Packed(packed) => {
                 let count = |before: &dyn Fn(u64) -> bool| {
-                    let scores = packed.iter().map(|(_, score)| order_key(score));
+                    let scores = packed.scores().map(order_key);
                     scores.take_while(|&key| before(key)).count() as u64
                 };
                 (

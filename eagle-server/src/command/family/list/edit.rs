@@ -75,7 +75,7 @@ fn linsert(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_integer(0);
     };
     let len = list.len();
-    let Some(found) = list.iter().position(|other| other == pivot) else {
+    let Some(found) = list.iter().matches(pivot).position(|is_match| is_match) else {
         return cx.reply_integer(-1);
     };
     let index = found as u64 + u64::from(behind);

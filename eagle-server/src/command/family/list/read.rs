@@ -4,6 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::lookup::write_text;
 use crate::command::request::sample::COUNT_OUT_OF_RANGE;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
@@ -72,8 +73,8 @@ fn lrange(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     let (start, count) = range(start, stop, list.len());
     cx.out.array(count as usize);
-    for element in list.iter_from(start).take(count as usize) {
-        cx.out.bulk(element);
+    for element in list.iter_from(start).texts().take(count as usize) {
+        write_text(cx.out, element);
     }
     Ok(Flow::Done)
 }
@@ -133,9 +134,10 @@ fn lpos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         maxlen => maxlen as usize,
     };
     let matches = elements
+        .matches(element)
         .take(scanned_max)
         .enumerate()
-        .filter(|(_, found)| *found == element)
+        .filter(|(_, is_match)| *is_match)
         .map(|(i, _)| {
             if backwards {
                 len - 1 - i as u64

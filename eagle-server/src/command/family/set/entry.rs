@@ -35,6 +35,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
             &["SADD k ab"],
             &["SADD k 1 2 70000"],
             &["SADD k 1 x y", "SREM k y"],
+            &["SADD k x -5 1234567890123456789 007"],
         ],
         grow: |number, filler| format!("SADD k {number}{filler} {number}"),
         changes: &[
@@ -66,17 +67,22 @@ fn encoding(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
     let is_small =
         || matches!(cx.view.set(cx.db(), entry.key()), Ok(Some(set)) if is_listpack_set(cx, &set));
     match entry.encoding() {
+        Encoding::Listpack if !cx.config.manners().names_small_collections_listpack => {
+            Encoding::Hashtable.name()
+        }
         Encoding::Hashtable if is_small() => Encoding::Listpack.name(),
         stored => stored.name(),
     }
 }
 
-/// Whether a set that is no intset is called `listpack`.
+/// Whether a table is called `listpack`: it keeps to limits that were raised beyond what the packed form can hold.
 pub(super) fn is_listpack_set(cx: &Context<'_>, set: &SetRef<'_, '_>) -> bool {
     let limits = &cx.config.encoding;
     cx.config.manners().names_small_collections_listpack
+        && set.encoding() == Encoding::Hashtable
         && set.len() <= limits.set_max_listpack_entries
         && set
             .iter()
             .all(|member| member.len() as u64 <= limits.set_max_listpack_value)
+        && set.exceeds_packed_form()
 }

@@ -18,9 +18,9 @@ topic! {
         "list-max-listpack-size" | "list-max-ziplist-size", int(INT_MIN, INT_MAX);
     /// Members of a set of integers.
     set_max_intset_entries: u64 = 512, "set-max-intset-entries", int(0, LONG_MAX);
-    /// Members of a set that OBJECT ENCODING calls `listpack`.
+    /// Members of a packed set.
     set_max_listpack_entries: u64 = 128, "set-max-listpack-entries", int(0, LONG_MAX), LATER;
-    /// Bytes of a member of such a set.
+    /// Bytes of a member in a packed set.
     set_max_listpack_value: u64 = 64, "set-max-listpack-value", memory(0, LONG_MAX), LATER;
     /// Members of a packed sorted set.
     zset_max_listpack_entries: u64 = 128,
