@@ -54,13 +54,25 @@ const OF_STRING: &[(&str, Guard)] = &[
     ("gsub", check_pattern),
 ];
 
+/// A coroutine inherits the hook of the one that creates it, which may not have noticed a stop yet. Each new one would
+/// then run for a whole period of the hook.
+const OF_COROUTINE: &[(&str, Guard)] = &[
+    ("create", |stack| stack.check_stopped().and(PASS)),
+    ("wrap", |stack| stack.check_stopped().and(PASS)),
+];
+
 /// Adds the guards to the real globals, whose libraries have their faces.
 pub(super) fn install(stack: &mut Stack<'_>, globals: usize) -> Result<()> {
     stack.push_named(globals, "next")?;
     stack.push_closure(pairs)?;
     stack.set_named(globals, "pairs")?;
     library::register(stack, globals, &[("load", load)])?;
-    for (library, guards) in [("_G", OF_BASE), ("table", OF_TABLE), ("string", OF_STRING)] {
+    for (library, guards) in [
+        ("_G", OF_BASE),
+        ("table", OF_TABLE),
+        ("string", OF_STRING),
+        ("coroutine", OF_COROUTINE),
+    ] {
         stack.push_named(globals, library)?;
         library::push_real(stack, stack.top())?;
         let table = stack.top();
@@ -165,7 +177,7 @@ fn tonumber(stack: &mut Stack<'_>) -> Result<Option<usize>> {
     }
     match stack.value(1) {
         Value::Number(_) => Ok(Some(1)),
-        Value::String(text) => match numbers::parse_short(text) {
+        Value::String(text) => match numbers::parse_plain(text) {
             Some((number, len)) if len == text.len() => stack.push_number(number).and(Ok(Some(1))),
             _ => PASS,
         },
@@ -177,10 +189,12 @@ fn tostring(stack: &mut Stack<'_>) -> Result<Option<usize>> {
     let Some(Value::Number(number)) = stack.argument(1) else {
         return PASS;
     };
+    // The C library shows the sign of a NaN.
+    if number.is_nan() {
+        return PASS;
+    }
     stack.state().with_buffer(|text| {
-        if !numbers::write_short(text, number, numbers::PRECISION) {
-            return PASS;
-        }
+        numbers::write_general(text, number, numbers::PRECISION);
         stack.push_string(text).and(Ok(Some(1)))
     })
 }

@@ -133,7 +133,7 @@ fn each_converter_survives_the_memory_limit() {
             "{whole}"
         );
         let mut failures = 0;
-        for engine in (least.unwrap()..).step_by(211).filter_map(small) {
+        for engine in (least.unwrap()..).step_by(307).filter_map(small) {
             let reply = TestHost::new(&engine).run(script, args);
             if reply == whole {
                 break;

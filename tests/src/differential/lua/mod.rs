@@ -1,9 +1,8 @@
 //! Generated scripts that work inside Lua. They call Lua's functions and those of the extra libraries with arguments
 //! of any type, and catch errors in all possible ways.
 //!
-//! Known differences are not generated: an uncaught error with a table that is not a reply (7.0.15 crashes), a tail
-//! call of a function that EagleDB wraps (its error has no position), the position of an error inside a coroutine,
-//! and that of an error raised for a level beyond a wrapped function.
+//! Known differences are not generated: an uncaught error with a table that is not a reply (7.0.15 crashes). The
+//! position of an error inside a coroutine is not compared.
 
 mod data;
 mod words;

@@ -196,7 +196,7 @@ impl<'t> Decoder<'t> {
     }
 
     fn number(&mut self) -> Token<'t> {
-        if let Some((number, len)) = numbers::parse_short(&self.text[self.at..])
+        if let Some((number, len)) = numbers::parse_plain(&self.text[self.at..])
             && !matches!(self.peek(len) | 0x20, b'e' | b'x')
         {
             self.at += len;

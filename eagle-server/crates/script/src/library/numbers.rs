@@ -12,10 +12,10 @@ const POWERS: [f64; EXACT_DIGITS + 1] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
 ];
 
-/// Parses `[-]digits[.digits]` at the start of a text, if it has few digits. Returns the number and its length. The
-/// caller checks that no exponent follows.
+/// Parses `[-]digits[.digits]` at the start of a text. Returns the number and its length. The caller checks that no
+/// exponent follows.
 #[inline]
-pub(crate) fn parse_short(text: &[u8]) -> Option<(f64, usize)> {
+pub(crate) fn parse_plain(text: &[u8]) -> Option<(f64, usize)> {
     let sign = usize::from(text.first() == Some(&b'-'));
     let (mut at, mut digits) = (sign, 0u64);
     let mut read_digits = |at: &mut usize| {
@@ -33,8 +33,11 @@ pub(crate) fn parse_short(text: &[u8]) -> Option<(f64, usize)> {
         at += 1;
         decimals = read_digits(&mut at);
     }
-    if whole == 0 || whole + decimals > EXACT_DIGITS {
+    if whole == 0 {
         return None;
+    }
+    if whole + decimals > EXACT_DIGITS {
+        return Some((str::from_utf8(&text[..at]).ok()?.parse().ok()?, at));
     }
     // Both operands are exact, so the quotient is rounded once, as by `strtod`.
     let number = digits as i64 as f64 / POWERS[decimals];
@@ -44,7 +47,7 @@ pub(crate) fn parse_short(text: &[u8]) -> Option<(f64, usize)> {
 /// Like [`write_general`], but only for a number that is the double of a decimal one with few digits. Returns whether
 /// it has written.
 #[inline]
-pub(crate) fn write_short(out: &mut Vec<u8>, number: f64, precision: usize) -> bool {
+fn write_short(out: &mut Vec<u8>, number: f64, precision: usize) -> bool {
     const DECIMALS_MAX: usize = 6;
     let size = number.abs();
     // Smaller numbers have an exponent.
@@ -135,6 +138,7 @@ mod tests {
             (0.1, "0.1"),
             (1e14, "1e+14"),
             (123456789012345.0, "1.2345678901234e+14"),
+            (123456789012355.0, "1.2345678901236e+14"),
             (12345678901234.0, "12345678901234"),
             (1.0 / 3.0, "0.33333333333333"),
             (-0.001 / 3.0, "-0.00033333333333333"),
@@ -159,9 +163,8 @@ mod tests {
             let sign = ["", "-"][round % 2];
             let text = format!("{sign}{whole}.{fraction:00$}", round % 9);
             let number: f64 = text.parse().unwrap();
-            if let Some((short, len)) = parse_short(text.as_bytes()) {
-                assert_eq!((short.to_bits(), len), (number.to_bits(), text.len()));
-            }
+            let (plain, len) = parse_plain(text.as_bytes()).unwrap();
+            assert_eq!((plain.to_bits(), len), (number.to_bits(), text.len()));
             let (mut long, precision) = (Vec::new(), PRECISION - round % 7 * (round % 3));
             write_long(&mut long, number, precision);
             assert_eq!(general(number, precision).as_bytes(), long, "{text}");

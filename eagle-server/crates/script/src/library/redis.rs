@@ -264,6 +264,7 @@ fn acl_check_cmd(stack: &mut Stack<'_>) -> Result<usize> {
             "redis.acl_check_cmd can only be called inside a script invocation",
         ));
     }
+    stack.check_stopped()?;
     let allowed = with_words(stack, |words| host::with(|host| host.may_run(words)));
     match allowed
         .map_err(|text| raise::table(text.as_bytes()))?

@@ -47,7 +47,6 @@ impl Stack<'_> {
         operation: impl Fn(*mut lua_State) + Copy,
     ) -> Result<()> {
         if !self.machine.heap.is_roomy(bytes) {
-            let operation = operation;
             // SAFETY: by the caller's promise.
             return unsafe { self.protected(inputs, outputs, &operation) };
         }
