@@ -103,6 +103,25 @@ pub(crate) struct PackedIter<'a> {
     guard: &'a Guard,
 }
 
+impl<'a> PackedIter<'a> {
+    /// Goes over at most `count` fields until `is_it` picks a name. Formats no number that it passes.
+    #[inline]
+    pub(crate) fn seek(
+        &mut self,
+        count: usize,
+        mut is_it: impl FnMut(&[u8]) -> bool,
+    ) -> Option<Pair<'a>> {
+        for _ in 0..count {
+            let ((field, value), rest) = pair(self.rest)?;
+            self.rest = rest;
+            if is_it(field) {
+                return Some((field, spelled(self.guard, value)));
+            }
+        }
+        None
+    }
+}
+
 impl<'a> Iterator for PackedIter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 

@@ -338,13 +338,13 @@ impl<'a> FieldIter<'a> {
     /// Goes over the fields of a packed hash until one has this name, or only `left` are left.
     fn seek(&mut self, name: &[u8], left: usize) -> Option<HashField<'a>> {
         let (count, mut passed) = (self.left.saturating_sub(left), 0);
-        let is_it = |field: &HashField<'a>| {
+        let mut is_it = |other: &[u8]| {
             passed += 1;
-            is_same(field.name, name)
+            is_same(other, name)
         };
         let found = match &mut self.fields {
-            Fields::Packed(pairs) => pairs.take(count).map(untimed).find(is_it),
-            Fields::PackedTimed(fields) => fields.take(count).find(is_it),
+            Fields::Packed(pairs) => pairs.seek(count, is_it).map(untimed),
+            Fields::PackedTimed(fields) => fields.take(count).find(|field| is_it(field.name)),
             Fields::Table { .. } => None,
         };
         self.left -= passed;
