@@ -52,16 +52,16 @@ impl Placement {
         let freed = released - std::mem::replace(&mut self.released, released);
         let kept = (-since.elapsed().as_secs_f64() / WRITE_BACK_S).exp();
         self.turnover = self.turnover * kept + freed as f64;
-        let is_large = usage.pages >= POOL_BYTES_MIN;
-        if is_large && keyspace.sync_error().is_none() && !keyspace.disk().lacks_room() {
+        let applies = usage.pages >= POOL_BYTES_MIN && !keyspace.is_paging();
+        if applies && keyspace.sync_error().is_none() && !keyspace.disk().lacks_room() {
             keyspace.keep_bitmaps_apart();
         }
         let memory = &node.config.load().memory;
-        let helps = is_large && self.turnover * COST_MAX < usage.pages as f64;
+        let helps = applies && self.turnover * COST_MAX < usage.pages as f64;
         let bytes_max = bytes_max(usage.used, memory.maxmemory, memory_max);
         // The pool ends a little above the limit. Far above it, data have gone or a limit was lowered, and the gaps are waste.
         let is_within = usage.pages < bytes_max + bytes_max / 8;
-        let is_on = helps && is_within && !memory.activedefrag && !keyspace.is_paging();
+        let is_on = helps && is_within && !memory.activedefrag;
         keyspace.place_together(if is_on { bytes_max } else { 0 });
     }
 }
