@@ -95,10 +95,7 @@ pub(super) fn go_on<'a>(
     let writes = entry.has(Flags::WRITE);
     let known = &mut *series.known.borrow_mut();
     let mut words = [&[][..]; WORDS_MAX];
-    loop {
-        let Some((next, bytes)) = series.next() else {
-            break;
-        };
+    while let Some((next, bytes)) = series.next() {
         let Some(argv) = words.get_mut(..next.len()) else {
             break;
         };
