@@ -222,9 +222,15 @@ impl Heap {
         let bit = claim.bits & claim.bits.wrapping_neg();
         claim.bits ^= bit;
         let slab = self.geometry.page(claim.page);
-        let index = claim.word * 64 + bit.trailing_zeros();
+        let block_at = |bits: u64| {
+            let index = claim.word * 64 + bits.trailing_zeros();
+            slab.plus(u64::from(shape.data) + u64::from(index) * u64::from(shape.block_bytes))
+        };
+        if claim.bits != 0 {
+            self.prefetch_block(block_at(claim.bits), shape.block_bytes);
+        }
         Ok(Block {
-            at: slab.plus(u64::from(shape.data) + u64::from(index) * u64::from(shape.block_bytes)),
+            at: block_at(bit),
             word: claim.bitmap.plus(u64::from(claim.word) * 8),
             place: slab.plus(8 + u64::from(claim.word) * 8),
             bit,
@@ -232,9 +238,24 @@ impl Heap {
         })
     }
 
+    /// Prefetches the block that the next allocation gets. A free block is cold, and a commit waits for the stores to it.
+    #[inline]
+    fn prefetch_block(&self, at: Offset, bytes: u32) {
+        /// The processor notices by itself that a longer block is written in order.
+        const BYTES_MAX: u32 = 1280;
+        let mut offset = bytes.min(BYTES_MAX) - 1;
+        while offset >= 64 {
+            self.medium.prefetch(at.plus(u64::from(offset)));
+            offset -= 64;
+        }
+        self.medium.prefetch(at.plus(u64::from(offset)));
+        self.medium.prefetch(at);
+    }
+
     #[cold]
     #[inline(never)]
     fn refill(&self, class: u8, claim: &mut Claim, draw: Draw) -> Result<(), OutOfSpace> {
+        let has_filled_slab = claim.page != NO_PAGE;
         loop {
             if claim.page != NO_PAGE {
                 // SAFETY: this lane owns the slab.
@@ -251,6 +272,24 @@ impl Heap {
             claim.bitmap = self.bitmap(claim.page);
             let pages = TABLE[usize::from(class)].pages;
             self.held.fetch_add(pages, Ordering::Relaxed);
+            if has_filled_slab {
+                self.fault_in(class, claim.page);
+            }
+        }
+    }
+
+    /// Makes the page faults of an empty slab at once. The caller owns the slab, and is likely to fill it.
+    fn fault_in(&self, class: u8, page: u32) {
+        /// A request waits for this many pages at most: a third of a millisecond.
+        const PAGES_MAX: u32 = 4;
+        let shape = &TABLE[usize::from(class)];
+        // SAFETY: the lane owns the slab.
+        let is_empty =
+            unsafe { self.slabs.at(page) }.is_some_and(|slab| slab.free() == shape.blocks);
+        if is_empty && self.medium.pager().is_none() {
+            let start = self.geometry.page(page).raw();
+            let bytes = u64::from(shape.pages.min(PAGES_MAX)) * PAGE_BYTES;
+            self.medium.map().expect_stores(start..start + bytes);
         }
     }
 
@@ -505,6 +544,11 @@ impl Heap {
     /// Looks how much room the disk has, and sizes the reserve for so many root arrays.
     pub fn survey(&self, arrays: u32) {
         self.space.survey(self.ground(), arrays);
+    }
+
+    /// Sizes the reserve for so many root arrays, if there is one.
+    pub fn reserve_for(&self, arrays: u32) {
+        self.space.reserve_for(arrays);
     }
 
     /// Takes what is missing of the reserve, as far as there is room.

@@ -452,6 +452,11 @@ impl Pool {
         self.heap().survey(arrays);
     }
 
+    /// Sizes the reserve for so many `arrays` as [`Pool::survey`] does, if the pool keeps one. Does not look at the disk.
+    pub(crate) fn reserve_for(&self, arrays: u32) {
+        self.heap().reserve_for(arrays);
+    }
+
     /// See [`Heap::place_together`].
     pub(crate) fn place_together(&self, bytes_max: u64) {
         self.heap().place_together(bytes_max);

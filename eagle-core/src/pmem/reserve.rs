@@ -39,6 +39,11 @@ impl Reserve {
     /// Sizes the reserve for a pool of `frames` frames, in which `arrays` root arrays may be replaced at once.
     pub fn resize(&mut self, frames: u32, arrays: u32) {
         self.spare = (frames / PIECE_FRAMES / SHARE).clamp(1, PIECES_MAX);
+        self.set_arrays(arrays);
+    }
+
+    /// Changes the number of root arrays alone.
+    pub fn set_arrays(&mut self, arrays: u32) {
         self.core = self.spare + arrays;
     }
 

@@ -127,6 +127,15 @@ impl Space {
         self.show(&frames);
     }
 
+    /// Sizes the reserve for so many root arrays, if there is one. Takes no frames.
+    pub fn reserve_for(&self, arrays: u32) {
+        let mut frames = self.frames.lock();
+        if frames.reserve.wanted() > 0 {
+            frames.reserve.set_arrays(arrays);
+            self.show(&frames);
+        }
+    }
+
     /// Takes what is missing of the reserve, as far as there is room.
     pub fn fill_reserve(&self, on: Ground<'_>) {
         let mut frames = self.frames.lock();

@@ -214,6 +214,11 @@ impl Words for PoolWriter<'_, '_> {
         self.reader().run(at, len, read)
     }
 
+    #[inline]
+    fn will_load(&self, at: u64) {
+        self.reader().will_load(at);
+    }
+
     fn key_is(&self, record: Record, key: &[u8]) -> bool {
         self.reader().key_is(record, key)
     }

@@ -5,7 +5,9 @@ use std::marker::PhantomData;
 use smallvec::SmallVec;
 
 use super::inner::Inner;
-use super::layout::{EntryAt, LEVELS_MAX, partition};
+use super::layout::{
+    EntryAt, LEAF_MAX, LEVELS_MAX, LINE_WORDS, NODE_WORDS_MAX, leaf_words, partition,
+};
 use super::leaf::{self, Leaf};
 use super::{LeafEntry, Order, Words};
 
@@ -105,6 +107,10 @@ impl<O: Order> Cursor<O> {
             let index = inner.seek(words, &mut before);
             path.push(Step { node, index });
             node = inner.child(words, index);
+            // In a tree of two levels, the leaves are mostly in the cache.
+            if path.len() > 1 || inner.head.level > 1 {
+                prefetch_node(words, node, inner.head.level == 1);
+            }
         }
         Cursor::at(path)
     }
@@ -298,6 +304,18 @@ impl<O: Order> Cursor<O> {
         above.iter().fold(leaf, |sum, step| {
             sum.wrapping_add(Inner::load(words, step.node).weights(words, step.index))
         })
+    }
+}
+
+/// Prefetches a whole node, as if it had the largest size. A binary search would miss the cache for one line after the other.
+#[inline]
+fn prefetch_node<W: Words>(words: &W, node: u64, is_leaf: bool) {
+    let len = match is_leaf {
+        true => leaf_words(LEAF_MAX),
+        false => NODE_WORDS_MAX,
+    };
+    for line in 0..len / LINE_WORDS {
+        words.will_load(node + (8 * LINE_WORDS * line) as u64);
     }
 }
 

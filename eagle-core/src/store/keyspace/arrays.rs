@@ -37,6 +37,8 @@ impl Keyspace {
         tx.zero_fresh(array, ARRAY_BYTES);
         tx.publish_u64(at, array.raw())?;
         tx.commit();
+        // The pool may be full before the next survey.
+        self.pool.reserve_for(self.count_arrays(guard));
         Ok(())
     }
 

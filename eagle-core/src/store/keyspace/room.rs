@@ -1,6 +1,6 @@
 //! The room that the pool has left, and its reserve for work that frees room.
 
-use super::{Keyspace, Worker};
+use super::{Guard, Keyspace, Worker};
 use crate::pmem::{Headroom, Lack};
 use crate::store::DATABASES_MAX;
 
@@ -31,13 +31,16 @@ impl Keyspace {
     /// when it is full; see [`View::use_reserve`](crate::store::View::use_reserve). Call it again from time to time:
     /// the disk has other users, and each database in use needs its share of the reserve.
     pub fn survey(&self) {
-        let guard = self.pin();
-        let reader = self.reader(&guard);
-        let arrays = (0..DATABASES_MAX as u8).filter_map(|db| self.array(&reader, db));
-        let arrays = arrays.count() as u32;
-        // The file system may be slow to answer.
-        drop(guard);
+        // The pin ends here, as the file system may be slow to answer.
+        let arrays = self.count_arrays(&self.pin());
         self.pool.survey(arrays);
+    }
+
+    /// The number of databases that have a root array.
+    pub(super) fn count_arrays(&self, guard: &Guard) -> u32 {
+        let reader = self.reader(guard);
+        let arrays = (0..DATABASES_MAX as u8).filter_map(|db| self.array(&reader, db));
+        arrays.count() as u32
     }
 
     /// Has new blocks placed close together, so that they change few pages of the file. For that the pool takes new pages instead of
@@ -56,8 +59,7 @@ impl Keyspace {
         self.pool.released_bytes()
     }
 
-    /// Has new slabs keep their bitmaps in pages that hold nothing else, so that freeing blocks changes few pages of the file. The
-    /// pool gets format version 5.
+    /// Has new slabs keep their bitmaps in pages that hold nothing else, so that freeing blocks changes few pages of the file.
     pub fn keep_bitmaps_apart(&self) {
         self.pool.keep_bitmaps_apart();
     }

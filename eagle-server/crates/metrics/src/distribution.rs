@@ -37,27 +37,34 @@ const fn longest(index: usize) -> u64 {
 
 /// The histogram of one worker. It is allocated at the first call.
 #[derive(Clone, Default, Debug)]
-pub struct Distribution(OnceLock<Box<[Counter]>>);
+pub struct Distribution {
+    counts: OnceLock<Box<[Counter]>>,
+    /// A bit for each row of [`PARTS`] buckets that has a count. INFO reads only those rows.
+    used_rows: Counter,
+}
 
 impl Distribution {
     /// Counts one call. Only the owning worker may call this.
     #[inline]
     pub fn record(&self, nanos: u64) {
-        let counts = match self.0.get() {
+        let counts = match self.counts.get() {
             Some(counts) => counts,
             None => self.make(),
         };
-        counts[bucket_of(nanos.clamp(1, NANOS_MAX))].add(1);
+        let bucket = bucket_of(nanos.clamp(1, NANOS_MAX));
+        self.used_rows
+            .add(1 << (bucket / PARTS) & !self.used_rows.value());
+        counts[bucket].add(1);
     }
 
     /// Whether any call was counted.
     pub(super) fn is_used(&self) -> bool {
-        self.0.get().is_some()
+        self.counts.get().is_some()
     }
 
     #[cold]
     fn make(&self) -> &[Counter] {
-        self.0
+        self.counts
             .get_or_init(|| (0..BUCKETS).map(|_| Counter::default()).collect())
     }
 }
@@ -74,20 +81,22 @@ pub struct Latencies {
 impl Latencies {
     /// Adds what a worker has counted since `before`; everything if that is `None`.
     pub fn add(&mut self, worker: &Distribution, before: Option<&Distribution>) {
-        let Some(counts) = worker.0.get() else {
+        let Some(counts) = worker.counts.get() else {
             return;
         };
-        let before = before.and_then(|before| before.0.get());
-        self.counts.resize(BUCKETS, 0);
-        let sums = self.counts.iter_mut().zip(counts);
-        match before {
-            None => sums.for_each(|(sum, count)| *sum += count.value()),
-            Some(before) => sums
-                .zip(before)
-                .for_each(|((sum, count), before)| *sum += count.since(Some(before))),
+        let before = before.and_then(|before| before.counts.get());
+        let mut rows = worker.used_rows.value();
+        let end = PARTS * (u64::BITS - rows.leading_zeros()) as usize;
+        self.counts.resize(end.max(self.counts.len()), 0);
+        while rows != 0 {
+            let row = rows.trailing_zeros() as usize;
+            rows &= rows - 1;
+            for bucket in row * PARTS..(row + 1) * PARTS {
+                let count = counts[bucket].since(before.map(|before| &before[bucket]));
+                self.counts[bucket] += count;
+                self.row_totals[row] += count;
+            }
         }
-        let rows = self.counts.as_chunks::<PARTS>().0;
-        self.row_totals = std::array::from_fn(|row| rows[row].iter().sum());
         self.total = self.row_totals.iter().sum();
     }
 

@@ -34,14 +34,14 @@ pub(in crate::net) const CREDIT_MAX: u32 = 4 * TASK_COSTS;
 ///
 /// A slow command delays the tasks of its thread, but no parked connection. So a connection is parked as soon as
 /// possible. But parking takes several system calls, so a connection that repeatedly needs a task keeps its task. Such
-/// tasks are spread over all workers, as they cannot move while they are busy.
+/// tasks are spread over the workers in use, and spread again when their worker gives clients away.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::net) enum Leave {
     /// The connection is parked as soon as it is idle.
     AtOnce,
     /// The connection is parked when it has only waited for requests for some time.
     WhenCalm,
-    /// As soon as the connection is idle, it moves to the next worker in turn and gets a task there.
+    /// As soon as the connection is idle, it moves to the next worker in use and gets a task there.
     ToNextWorker,
 }
 
@@ -151,13 +151,14 @@ impl Connection {
         mut stream: S,
         parking: Rc<Parking>,
         reactor: &Reactor,
-        leave: Leave,
+        mut leave: Leave,
         mut connection: Box<Connection>,
     ) -> bool {
         let info = connection.session.info.clone();
         let mut waits = Waits::default();
+        let sheddings = reactor.seat.member.sheddings();
         loop {
-            reactor.seat.begin_turn(info.id);
+            reactor.seat.begin_turn(info.id, &reactor.thread.stats);
             let Some(progress) = connection.take_turn() else {
                 return true;
             };
@@ -174,6 +175,9 @@ impl Connection {
                 Next::End => return true,
             };
             connection.shrink_input();
+            if leave == Leave::WhenCalm && reactor.seat.member.sheddings() != sheddings {
+                leave = Leave::ToNextWorker;
+            }
             let is_due = leave != Leave::WhenCalm || waits.calm >= CALM_WAITS_MIN;
             if is_due && connection.is_idle() && connection.can_detach() {
                 let (idle, _) = connection.detach();

@@ -8,9 +8,10 @@
 //! |---|---|
 //! | the worker is saturated, not hindered, and another has time | *split*: some clients move to the other |
 //! | two workers are so lightly loaded that one is enough | *merge*: one gets the clients of both |
-//! | two workers wait for locks or cores, and repeatedly do little more than one would | merge, and pause splits |
+//! | two workers wait for locks or cores, and repeatedly do little more than one would, or did | merge, and pause splits |
 //!
-//! So a split is a trial. It is undone if the clients want the same slot, or if there is no core for the second thread.
+//! So a split is a trial. It is undone if the clients want the same slot, if there is no core for the second thread, or if
+//! the second thread takes its processor time from the clients.
 
 /// How long a worker measures before it reports.
 pub(in crate::net) const WINDOW_NS: u64 = 20_000_000;
@@ -39,6 +40,9 @@ const WORTH_TWO_WITH_LOCKS: f32 = 1.4;
 /// beyond one core is a gain.
 const WORTH_TWO: f32 = 1.0;
 
+/// Two workers that wait also merge if they run fewer commands than this many times those before their split.
+const GAIN_MIN: f32 = 1.05;
+
 /// A worker merges after it has found a reason to in this many consecutive windows. A single window may have been
 /// disturbed by other processes, or be the pause before a burst.
 const MERGE_WINDOWS: u32 = 3;
@@ -47,7 +51,7 @@ const MERGE_WINDOWS: u32 = 3;
 const PAUSE_NS_MIN: u64 = 200_000_000;
 const PAUSE_NS_MAX: u64 = 3_200_000_000;
 
-/// A worker's load in one window. The numbers are shares of the window's duration.
+/// A worker's load in one window. Times are shares of the window's duration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::net) struct Load {
     /// The worker had work to do.
@@ -58,6 +62,8 @@ pub(in crate::net) struct Load {
     pub(in crate::net) hindered: f32,
     /// The part of `hindered` that was spent waiting for a lock.
     pub(in crate::net) locked_out: f32,
+    /// The commands that the worker ran, per second.
+    pub(in crate::net) rate: f32,
     /// The worker served more than one client.
     pub(in crate::net) has_several: bool,
 }
@@ -68,6 +74,7 @@ const FULL: Load = Load {
     worked: 1.0,
     hindered: 0.0,
     locked_out: 0.0,
+    rate: 0.0,
     has_several: false,
 };
 
@@ -94,6 +101,8 @@ struct Report {
     pause_ns: u64,
     /// The number of consecutive windows in which the worker has found a reason to merge.
     merge_windows: u32,
+    /// If the worker's last step was a split: the other worker, and the rate of both before it.
+    split_with: Option<(usize, f32)>,
 }
 
 impl Balance {
@@ -131,19 +140,22 @@ impl Balance {
     fn merge(&mut self, own: usize, others: &[(usize, Load)], now_ns: u64) -> Option<Step> {
         let load = self.0[own].load;
         let is_light = |other: &Load| load.busy + other.busy < HAS_TIME;
-        let is_futile = |other: &Load| {
+        let is_futile = |index: usize, other: &Load| {
             let worth = match load.locked_out + other.locked_out >= HINDERED / 2.0 {
                 true => WORTH_TWO_WITH_LOCKS,
                 false => WORTH_TWO,
             };
-            load.hindered + other.hindered >= HINDERED && load.worked + other.worked < worth
+            let gains_nothing = (self.rate_before_split(own, index))
+                .is_some_and(|before| load.rate + other.rate < GAIN_MIN * before);
+            load.hindered + other.hindered >= HINDERED
+                && (load.worked + other.worked < worth || gains_nothing)
         };
         let mut open = others.iter().filter(|(other, _)| {
             let report = &self.0[*other];
             report.is_open && now_ns >= report.settles_at_ns
         });
         let light = open.clone().find(|(_, other)| is_light(other));
-        let found = light.or_else(|| open.find(|(_, other)| is_futile(other)));
+        let found = light.or_else(|| open.find(|(index, other)| is_futile(*index, other)));
         let windows = &mut self.0[own].merge_windows;
         *windows = found.map_or(0, |_| *windows + 1);
         let (other, _) = *found.filter(|_| *windows >= MERGE_WINDOWS)?;
@@ -172,9 +184,18 @@ impl Balance {
         let (to, other) = *with_time.min_by_key(rank)?;
         self.0[to].is_open = true;
         self.settle([own, to], now_ns);
+        let rate = load.rate + other.rate;
+        self.0[own].split_with = Some((to, rate));
+        self.0[to].split_with = Some((own, rate));
         // Move half of the difference between the two loads.
         let one_in = (2.0 * load.busy / (load.busy - other.busy)).round() as u32;
         Some(Step::Split { to, one_in })
+    }
+
+    /// The rate that two workers had together before a split, if that was the last step of both.
+    fn rate_before_split(&self, one: usize, other: usize) -> Option<f32> {
+        let ((of_one, rate), (of_other, _)) = (self.0[one].split_with?, self.0[other].split_with?);
+        (of_one == other && of_other == one).then_some(rate)
     }
 
     /// Keeps two workers out of other steps until they have reported their load after this step.
@@ -183,7 +204,7 @@ impl Balance {
             let report = &mut self.0[worker];
             (report.load, report.at_ns) = (FULL, now_ns);
             report.settles_at_ns = now_ns + SETTLE_NS;
-            report.merge_windows = 0;
+            (report.merge_windows, report.split_with) = (0, None);
         }
     }
 }
@@ -221,6 +242,8 @@ mod tests {
         /// The most work that all threads together can do, for lack of cores or because of one lock.
         capacity: f32,
         is_one_lock: bool,
+        /// A command takes this many times longer if there are several threads.
+        cost_of_several: f32,
     }
 
     impl Machine {
@@ -234,6 +257,7 @@ mod tests {
                 demand,
                 capacity,
                 is_one_lock: false,
+                cost_of_several: 1.0,
             }
         }
 
@@ -257,6 +281,10 @@ mod tests {
                 self.now_ns += WINDOW_NS;
                 let busy = self.busy();
                 let speed = self.work() / busy.iter().sum::<f32>();
+                let cost = match self.threads() {
+                    1 => 1.0,
+                    _ => self.cost_of_several,
+                };
                 for (own, busy) in busy.into_iter().enumerate().filter(|(_, busy)| *busy > 0.0) {
                     let hindered = busy * (1.0 - speed);
                     let load = Load {
@@ -264,6 +292,7 @@ mod tests {
                         worked: busy * speed,
                         hindered,
                         locked_out: if self.is_one_lock { hindered } else { 0.0 },
+                        rate: 1e5 * busy * speed / cost,
                         has_several: true,
                     };
                     let step = self.balance.report(own, load, self.now_ns, |_| false);
@@ -335,6 +364,17 @@ mod tests {
         let mut machine = Machine::new(2, 1000.0, 0.95);
         machine.run(10 * SECOND);
         assert!(machine.run(60 * SECOND) < 1.07);
+    }
+
+    #[test]
+    fn a_second_thread_that_only_takes_more_processor_time_is_given_up() {
+        let mut machine = Machine::new(2, 1000.0, 1.3);
+        machine.cost_of_several = 1.3;
+        machine.run(10 * SECOND);
+        assert!(machine.run(60 * SECOND) < 1.07);
+        machine.cost_of_several = 1.1;
+        machine.run(PAUSE_NS_MAX);
+        assert_eq!(machine.run(10 * SECOND), 2.0);
     }
 
     #[test]

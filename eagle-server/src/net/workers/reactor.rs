@@ -193,7 +193,7 @@ impl Reactor {
         let Some(Detached { idle, socket }) = place.take() else {
             return false;
         };
-        self.seat.begin_turn(idle.info().id);
+        self.seat.begin_turn(idle.info().id, &self.thread.stats);
         let mut connection = idle.attach(self.thread.clone(), self.empty_replies());
         // A panic in a command must end only its own connection, as in a task, and not all of the thread.
         let served = catch_unwind(AssertUnwindSafe(|| {

@@ -7,6 +7,7 @@ use crate::net::workers::heartbeat::{nanos, now_ns};
 use crate::net::workers::team::{Member, Team};
 use crate::node::spare_time;
 use eagle_core::sync::waiting::waited_ns;
+use eagle_metrics::WorkerStats;
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -37,6 +38,8 @@ struct Clocks {
     processor: u64,
     waited_for_locks: u64,
     waited_for_core: Option<u64>,
+    /// The number of commands that the thread has run.
+    commands: u64,
 }
 
 /// A split in progress: one in `one_in` of the connections that are served moves to worker `to`.
@@ -99,9 +102,9 @@ impl Seat {
         self.busy_ns.set(self.busy_ns.get() + more);
     }
 
-    /// The worker begins to serve the client with this id.
+    /// The worker, whose statistics are `stats`, begins to serve the client with this id.
     #[inline]
-    pub(in crate::net) fn begin_turn(&self, client: u64) {
+    pub(in crate::net) fn begin_turn(&self, client: u64, stats: &WorkerStats) {
         if !self.is_on_demand {
             return;
         }
@@ -111,13 +114,13 @@ impl Seat {
         self.switches
             .set(self.switches.get() + u32::from(has_switched));
         if now - self.window_began.get().wall >= WINDOW_NS {
-            self.end_window(now);
+            self.end_window(now, stats.commands_processed.value());
         }
     }
 
     /// Reports the load of the window that has ended, and begins the next.
     #[cold]
-    fn end_window(&self, now_ns: u64) {
+    fn end_window(&self, now_ns: u64, commands: u64) {
         let Some((team, index)) = &self.team else {
             return;
         };
@@ -131,6 +134,7 @@ impl Seat {
             processor: nanos(clock_gettime(ClockId::ThreadCPUTime)),
             waited_for_locks: waited_ns(),
             waited_for_core: waited.map(|waited| waited.as_nanos() as u64),
+            commands,
         };
         self.window_began.set(ended);
         let for_locks = share(ended.waited_for_locks - began.waited_for_locks);
@@ -144,6 +148,7 @@ impl Seat {
             worked: share(ended.processor - began.processor).min(busy - for_locks),
             hindered: for_locks + for_core,
             locked_out: for_locks,
+            rate: 1e9 * share(commands.saturating_sub(began.commands)),
             has_several: self.switches.take() > 1,
         };
         self.split.set(match team.report(*index, load, now_ns) {

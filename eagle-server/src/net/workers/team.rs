@@ -30,6 +30,7 @@ pub(in crate::net) struct Member {
     pub(in crate::net) has_arrivals: Notify,
     /// Notified when the worker must end.
     pub(in crate::net) is_dismissed: Notify,
+    sheddings: AtomicUsize,
 }
 
 impl Member {
@@ -41,7 +42,13 @@ impl Member {
             arrivals: Mutex::default(),
             has_arrivals: Notify::new(),
             is_dismissed: Notify::new(),
+            sheddings: AtomicUsize::new(0),
         }))
+    }
+
+    /// How often the worker has been told to give clients to another, by a split or a merge.
+    pub(in crate::net) fn sheddings(&self) -> usize {
+        self.sheddings.load(Ordering::Relaxed)
     }
 
     fn is_stuck(&self) -> bool {
@@ -95,10 +102,15 @@ impl Team {
         self.heirs[index].load(Ordering::Relaxed)
     }
 
-    /// Hands a connection to the next worker in turn. Skips stuck or stalled workers if another one is available.
+    /// Hands a connection to the next worker in turn, and one that has been served before to the next worker in use. Skips
+    /// stuck or stalled workers if another one is available.
     pub(in crate::net) fn assign(&self, arrival: Arrival) {
         let (count, now) = (self.members.len(), now_ns());
-        let first = self.next.fetch_add(1, Ordering::Relaxed) % count;
+        let turn = self.next.fetch_add(1, Ordering::Relaxed);
+        let first = match arrival {
+            Arrival::New(_) => turn % count,
+            Arrival::Moved(_) => self.nth_in_use(turn),
+        };
         let in_turn = (first..first + count).map(|index| &self.members[index % count]);
         let mut able = in_turn.filter(|member| !member.is_stuck());
         let free = able.clone().find(|one| !one.heartbeat.is_stalled(now));
@@ -107,6 +119,14 @@ impl Team {
         } else if let Some(spare) = self.spare.member() {
             spare.receive(arrival);
         }
+    }
+
+    /// A worker whose group is in use. The count starts again after the last one.
+    fn nth_in_use(&self, nth: usize) -> usize {
+        let mut in_use = (0..self.members.len()).filter(|index| self.heir_of(*index) == *index);
+        let count = in_use.clone().count();
+        // The first group is always in use, and others may close meanwhile.
+        in_use.nth(nth % count).unwrap_or(0)
     }
 
     /// Reassigns the connections that `member` has not begun to serve.
@@ -136,14 +156,17 @@ impl Team {
             }
         }
         drop(balance);
-        match step {
+        let sheds = match step {
             Step::Split { to, .. } => {
-                tracing::debug!("Worker {index} gives clients to worker {to}")
+                tracing::debug!("Worker {index} gives clients to worker {to}");
+                index
             }
             Step::Merge { from, to } => {
-                tracing::debug!("Worker {to} takes over all clients of worker {from}")
+                tracing::debug!("Worker {to} takes over all clients of worker {from}");
+                from
             }
-        }
+        };
+        (self.members[sheds].sheddings).fetch_add(1, Ordering::Relaxed);
         Some(step)
     }
 }

@@ -1,7 +1,7 @@
 //! Joining the fields that a command sets with those of a packed hash. A field may be named more than once.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry as Slot;
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry as Slot;
 
 use crate::store::encoding::PACKED_LEN_USUAL;
 use crate::store::encoding::packed::SPLICED_MAX;
@@ -36,11 +36,8 @@ pub(super) fn merged<'p, T: Copy>(
         }
         return all;
     }
-    let mut places: HashMap<&[u8], usize> = all
-        .iter()
-        .enumerate()
-        .map(|(i, item)| (name(item), i))
-        .collect();
+    let mut places = HashMap::with_capacity(all.len() + more.len());
+    places.extend(all.iter().enumerate().map(|(i, item)| (name(item), i)));
     for item in more {
         match places.entry(name(&item)) {
             Slot::Occupied(place) => replace(&mut all[*place.get()], item),

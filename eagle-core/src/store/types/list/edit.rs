@@ -309,15 +309,15 @@ impl Change<'_, '_> {
                 break;
             };
             let start = at - spot.offset as u64;
-            let all: Vec<Text<'_>> = spot.chunk.run(&reader).collect();
-            let kept = without(&all, value, &mut left, from);
-            let gone = (all.len() - kept.len()) as u64;
-            if gone > 0 {
-                removed += gone;
+            if spot.chunk.run(&reader).any(|element| value.is(element)) {
+                let mut all = Vec::with_capacity(spot.chunk.len());
+                all.extend(spot.chunk.run(&reader));
+                let kept = without(&all, value, &mut left, from);
+                removed += (all.len() - kept.len()) as u64;
                 changed.push((start, kept));
             }
             index = match from {
-                End::Head => start + all.len() as u64,
+                End::Head => start + spot.chunk.len() as u64,
                 End::Tail => start,
             };
         }
@@ -345,14 +345,15 @@ fn without<'e>(all: &[Text<'e>], value: Sought<'_>, left: &mut u64, from: End) -
         *left -= u64::from(goes);
         !goes
     };
+    let mut kept = Vec::with_capacity(all.len());
     match from {
-        End::Head => all.iter().filter(|e| keep(e)).copied().collect(),
+        End::Head => kept.extend(all.iter().filter(|e| keep(e))),
         End::Tail => {
-            let mut kept: Vec<_> = all.iter().rev().filter(|e| keep(e)).copied().collect();
+            kept.extend(all.iter().rev().filter(|e| keep(e)));
             kept.reverse();
-            kept
         }
     }
+    kept
 }
 
 impl Large {

@@ -3,7 +3,7 @@
 //! The slots of all sets are locked. A missing key is an empty set, `None`. Results come in the order that a set made
 //! of them would have: ascending if they fit an intset, else in no order that means anything.
 
-use std::collections::HashSet;
+use hashbrown::HashSet;
 
 use super::read::SetRef;
 use crate::store::entry::Text;
@@ -20,7 +20,7 @@ pub fn intersection<'a>(sets: &[Operand<'_, 'a>], limit: usize, visit: &mut dyn 
     let Some((smallest, others)) = sets.split_first() else {
         return;
     };
-    let common = (smallest.iter()).filter(|member| others.iter().all(|set| set.has(*member)));
+    let common = (smallest.iter()).filter(|member| SetRef::all_have(others, *member));
     common.take(limit).for_each(visit);
 }
 

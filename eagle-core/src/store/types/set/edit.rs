@@ -10,8 +10,8 @@
 //! that fits it.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 
+use hashbrown::HashSet;
 use smallvec::SmallVec;
 
 use crate::store::blocks::{Blob, Reader};

@@ -73,6 +73,24 @@ impl<'v, 'a> SetRef<'v, 'a> {
         self.read(false, |reader, form| form.contains(reader, member))
     }
 
+    /// Whether all `sets` have `member`. It is hashed once.
+    #[inline]
+    pub(super) fn all_have(sets: &[Self], member: Text<'_>) -> bool {
+        let (mut digits, mut hash) = (itoa::Buffer::new(), None);
+        sets.iter().all(|set| {
+            let reader = set.at.view.reader();
+            if !matches!(set.form, SetForm::Table(_)) {
+                return set.form.contains(&reader, member);
+            }
+            let name = member.as_bytes(&mut digits);
+            let hash = *hash.get_or_insert_with(|| reader.hasher.hash(name));
+            set.read(false, |reader, form| match form {
+                SetForm::Table(table) => table.find(reader, hash, name).is_some(),
+                form => form.contains(reader, member),
+            })
+        })
+    }
+
     /// Which of `members` are in the set, all at one instant.
     pub fn contains_each(&self, members: &[&[u8]]) -> Vec<bool> {
         let none = vec![false; members.len()];

@@ -1,7 +1,7 @@
 //! Adding members to a sorted set, and changing their scores (ZADD, ZINCRBY).
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry as Slot;
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry as Slot;
 
 use super::edit::{ZsetForm, fits, sort};
 use super::sorted::Sorted;

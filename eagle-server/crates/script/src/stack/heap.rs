@@ -5,6 +5,7 @@
 //! of a block when it frees it, so blocks need no header. When the lists hold too much, all of it goes back to the
 //! system's allocator.
 
+use eagle_core::sync::prefetch;
 use std::alloc::{self, Layout};
 use std::cell::Cell;
 use std::ptr;
@@ -117,6 +118,8 @@ impl Heap {
                 let block = first.get();
                 // SAFETY: a block in a list belongs to this heap, and begins with an address.
                 first.set(unsafe { block.cast::<*mut u8>().read() });
+                // The block was freed a whole cycle of the collector ago.
+                prefetch(first.get());
                 self.waiting.set(self.waiting.get() - bytes_of(class));
                 block
             }

@@ -171,7 +171,8 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
             .view
             .set(db, key)?
             .is_some_and(|set| set.intset().is_none());
-    let mut elements = elements(cx, key, kind)?;
+    let mut copied = Vec::new();
+    let mut elements = elements(cx, key, kind, &mut copied)?;
     let range = options.range(elements.len());
     match options.by {
         // A set has no order that could be reversed.
@@ -236,12 +237,13 @@ fn store_instead(cx: &mut Context<'_>, target: &[u8], elements: &[&[u8]]) {
     }
 }
 
-/// Returns the elements at `key` in their stored order.
-fn elements<'a>(
+/// Returns the elements at `key` in their stored order. Those of a list are copied to `copied`.
+fn elements<'e, 'a: 'e>(
     cx: &Context<'a>,
     key: &[u8],
     kind: Option<ValueType>,
-) -> Result<Vec<Cow<'a, [u8]>>, CommandError> {
+    copied: &'e mut Vec<u8>,
+) -> Result<Vec<Cow<'e, [u8]>>, CommandError> {
     let db = cx.db();
     Ok(match kind {
         None => Vec::new(),
@@ -252,10 +254,15 @@ fn elements<'a>(
         }
         Some(ValueType::LIST) => {
             let list = cx.view.list(db, key)?;
-            let elements = list.iter().flat_map(|list| list.iter());
-            elements
-                .map(|element| Cow::Owned(element.to_vec()))
-                .collect()
+            let mut places = Vec::with_capacity(list.map_or(0, |list| list.len() as usize));
+            for element in list.iter().flat_map(|list| list.iter().texts()) {
+                let start = copied.len();
+                copied.extend_from_slice(element.as_bytes(&mut itoa::Buffer::new()));
+                places.push(start..copied.len());
+            }
+            let copied = &copied[..];
+            let elements = places.into_iter().map(|place| &copied[place]);
+            elements.map(Cow::Borrowed).collect()
         }
         Some(ValueType::ZSET) => {
             let zset = cx.view.zset(db, key)?;
@@ -273,12 +280,12 @@ enum Weight<'a> {
 }
 
 /// Sorts the elements. Returns `None` if they are to be sorted as numbers and one has no valid number.
-fn sorted<'a>(
-    cx: &Context<'a>,
-    elements: Vec<Cow<'a, [u8]>>,
+fn sorted<'e>(
+    cx: &Context<'_>,
+    elements: Vec<Cow<'e, [u8]>>,
     options: &Options<'_>,
-) -> Option<Vec<Cow<'a, [u8]>>> {
-    let weight = |element: &Cow<'a, [u8]>| {
+) -> Option<Vec<Cow<'e, [u8]>>> {
+    let weight = |element: &[u8]| {
         let text = match options.by {
             By::Pattern(pattern) => pattern::look_up(cx, pattern, element),
             _ => None,
@@ -293,10 +300,10 @@ fn sorted<'a>(
             (false, false) => Weight::Number(number(element)?),
         })
     };
-    let mut weighed = elements
-        .into_iter()
-        .map(|element| Some((weight(&element)?, element)))
-        .collect::<Option<Vec<_>>>()?;
+    let mut weighed = Vec::with_capacity(elements.len());
+    for element in elements {
+        weighed.push((weight(&element)?, element));
+    }
     // As in Redis: with STORE all bytes are compared. Otherwise the values are compared as C strings in the order of
     // the locale, which is always "C" here.
     let as_c = options.store.is_none();
