@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Looks at the page for monitoring in Chromium: whether it shows a primary that is lost, is replaced and comes back, and
-# makes a picture of it for these pages. Takes about two minutes.
+# makes a picture of it for these pages. Takes about two minutes, and needs the packages chromium and pngquant.
 #
 # usage: eagle-server/docs/screenshot.sh [PICTURE]     (default: page.png beside this script)
 #   EAGLEDB_BIN  the server (default: target/release/eagledb)
@@ -80,5 +80,6 @@ kill -CONT "$lost"
 wait_for health_status:ok redis-cli -p "$port" info health
 sleep 10
 says '>All well<' "Back: 127.0.0.1:$((port + 1))"
-look --screenshot="$picture" >/dev/null
+look --screenshot="$work/page.png" >/dev/null
+pngquant --force --nofs --output "$picture" "$work/page.png"
 echo "$picture"

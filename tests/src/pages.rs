@@ -16,23 +16,44 @@ use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
 /// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: [Page; 10] = [
+pub const CHECKED_PAGES: [Page; 31] = [
+    Page("../../README.md"),
     Page("applications.md"),
+    Page("architecture.md"),
+    Page("arrays.md"),
     Page("backups.md"),
+    Page("bus.md"),
     Page("clusters.md"),
+    Page("command-line.md"),
+    Page("commands.md"),
     Page("configuration.md"),
+    Page("decisions.md"),
+    Page("dialects.md"),
+    Page("directives.md"),
+    Page("disk.md"),
     Page("durability.md"),
+    Page("figures.md"),
+    Page("forwarding.md"),
     Page("installing.md"),
     Page("monitoring.md"),
     Page("moving.md"),
     Page("paging.md"),
+    Page("production.md"),
+    Page("resharding.md"),
+    Page("security.md"),
+    Page("streams.md"),
+    Page("testing.md"),
+    Page("threads.md"),
     Page("tls.md"),
+    Page("tutorial.md"),
+    Page("types.md"),
+    Page("upgrading.md"),
 ];
 
 /// An indented block that calls none of these is taken for a part of a file.
 const PROGRAMS: [&str; 6] = ["eagledb ", "redis-", "docker ", "cargo ", "sudo ", "curl "];
 
-/// A page of the manual, by the name of its file.
+/// A page of the manual, by its path from `eagle-server/docs`.
 pub struct Page(pub &'static str);
 
 /// Commands in a page: fenced as `sh`, or indented.
@@ -161,13 +182,16 @@ impl Reader {
     }
 
     /// Runs the lines of a block, and returns what the last has said. A line with `# until it says ...` is repeated
-    /// until its output has these words.
+    /// until its output has these words. A line with `# says ...` must print exactly these words.
     pub fn follow(&self, block: &[String]) -> String {
         let mut said = String::new();
         for line in block {
             let line = self.placed(line);
             let Some((_, words)) = line.split_once("# until it says ") else {
                 said = self.run(&line);
+                if let Some((_, words)) = line.split_once("# says ") {
+                    assert_eq!(said.trim_end(), words, "{line}");
+                }
                 continue;
             };
             let deadline = Instant::now() + LONG;

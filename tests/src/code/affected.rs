@@ -127,6 +127,7 @@ fn by_file(file: &str) -> Vec<Call> {
             vec![program("durability", "backups::")]
         }
         ["eagle-server", "docs", "clusters.md"] => vec![program("cluster", "local_cluster::")],
+        ["eagle-server", "docs", "tutorial.md"] => vec![program("cluster", "tutorial::")],
         [.., last] if last.ends_with(".md") => Vec::new(),
         ["eagle-core" | "eagle-server", "src", ..] => by_source(file, &parts),
         ["eagle-server", "crates", _, "src", ..] => {

@@ -38,3 +38,4 @@ mod redis_cli;
 mod replica_validity;
 mod slot_moves;
 mod tls_cluster;
+mod tutorial;

@@ -1,4 +1,4 @@
-//! Documents and comments name only files and modules that exist.
+//! Documents and comments name only files, headings and modules that exist, and the manual is complete.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,20 +24,83 @@ const BASES: [&str; 13] = [
     "tests",
 ];
 
+/// The table of contents of the manual's site.
+const SUMMARY: &str = "eagle-server/docs/SUMMARY.md";
+
 #[test]
 fn links_between_documents_lead_somewhere() {
     let mut faults = Vec::new();
     for document in files_with_ending(&workspace(), "md") {
-        let text = std::fs::read_to_string(&document).expect("readable");
-        for piece in text.split("](").skip(1) {
-            let target = piece.split([')', '#', ' ']).next().unwrap_or_default();
-            let folder = document.parent().expect("a file is in a folder");
-            if !target.is_empty() && !target.contains("://") && !folder.join(target).exists() {
-                faults.push(format!("{}: {target}", document.display()));
-            }
+        for (file, anchor) in links(&document) {
+            let fault = if !file.exists() {
+                "no such file"
+            } else if !anchor.is_empty() && !anchors(&read(&file)).contains(&anchor) {
+                "no such heading"
+            } else {
+                continue;
+            };
+            let (from, to) = (document.display(), file.display());
+            faults.push(format!("{from}: {to}#{anchor}: {fault}"));
         }
     }
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
+
+/// The site has only the pages that its summary lists, so a link to any other document would break there.
+#[test]
+fn the_summary_lists_every_page_and_what_they_link_to() {
+    let real = |file: PathBuf| file.canonicalize().unwrap_or(file);
+    let targets = |page: &PathBuf| links(page).into_iter().map(|(file, _)| real(file));
+    let summary = real(workspace().join(SUMMARY));
+    let listed: BTreeSet<PathBuf> = targets(&summary).collect();
+    let pages = files_with_ending(summary.parent().expect("it is in a folder"), "md");
+    let linked = listed.iter().filter(|page| page.exists()).flat_map(targets);
+    let missing: BTreeSet<PathBuf> = linked
+        .chain(pages)
+        .filter(|file| file.extension().is_some_and(|ending| ending == "md"))
+        .filter(|file| *file != summary && !listed.contains(file))
+        .collect();
+    assert!(missing.is_empty(), "{SUMMARY} lacks {missing:#?}");
+}
+
+fn read(file: &Path) -> String {
+    std::fs::read_to_string(file).expect("readable")
+}
+
+/// The links of a document into the workspace: each file, and the anchor in it, which may be empty.
+fn links(document: &Path) -> Vec<(PathBuf, String)> {
+    let mut links = Vec::new();
+    for piece in read(document).split("](").skip(1) {
+        let target = piece.split([')', ' ']).next().unwrap_or_default();
+        let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
+        if path.is_empty() {
+            links.push((document.to_owned(), anchor.to_owned()));
+        } else if !path.contains("://") {
+            links.push((document.with_file_name(path), anchor.to_owned()));
+        }
+    }
+    links
+}
+
+/// The anchors that GitHub and mdBook give to the headings of a document. A repeated one gets a number.
+fn anchors(text: &str) -> BTreeSet<String> {
+    let (mut anchors, mut is_code) = (BTreeSet::new(), false);
+    for line in text.lines() {
+        is_code ^= line.starts_with("```");
+        if is_code || !line.starts_with('#') {
+            continue;
+        }
+        let heading = line.trim_start_matches('#').trim().to_lowercase();
+        let plain = heading
+            .replace(' ', "-")
+            .replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "");
+        let (mut anchor, mut number) = (plain.clone(), 0);
+        while !anchors.insert(anchor) {
+            number += 1;
+            anchor = format!("{plain}-{number}");
+        }
+    }
+    anchors
 }
 
 #[test]
@@ -45,7 +108,7 @@ fn documents_and_comments_name_files_that_exist() {
     let documents = files_with_ending(&workspace(), "md");
     let mut faults = BTreeSet::new();
     for file in documents.into_iter().chain(sources()) {
-        let text = std::fs::read_to_string(&file).expect("readable");
+        let text = read(&file);
         let is_code = file.extension().is_some_and(|ending| ending == "rs");
         let lines = text
             .lines()
@@ -119,10 +182,9 @@ fn exists(file: &Path, name: &str) -> bool {
 
 #[test]
 fn each_command_of_the_manual_is_run_or_marked() {
-    let read = |file| std::fs::read_to_string(file).expect("readable");
     let tests: String = files_with_ending(&workspace().join("tests/tests"), "rs")
-        .into_iter()
-        .map(read)
+        .iter()
+        .map(|file| read(file))
         .collect();
     let mut faults = Vec::new();
     for page in CHECKED_PAGES {
@@ -140,6 +202,14 @@ fn each_command_of_the_manual_is_run_or_marked() {
         }
     }
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
+
+#[test]
+fn headings_become_anchors() {
+    let text =
+        "# Moving in, and `back`\n```sh\n# a comment\n```\n## kill -9\n## Limits\n### Limits\n";
+    let expected = ["kill--9", "limits", "limits-1", "moving-in-and-back"];
+    assert_eq!(Vec::from_iter(anchors(text)), expected);
 }
 
 #[test]
