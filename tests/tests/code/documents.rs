@@ -49,13 +49,13 @@ fn links_between_documents_lead_somewhere() {
 /// The site has only the pages that its summary lists, so a link to any other document would break there.
 #[test]
 fn the_summary_lists_every_page_and_what_they_link_to() {
-    let real = |file: PathBuf| file.canonicalize().unwrap_or(file);
-    let targets = |page: &PathBuf| links(page).into_iter().map(|(file, _)| real(file));
     let summary = real(workspace().join(SUMMARY));
-    let listed: BTreeSet<PathBuf> = targets(&summary).collect();
+    let listed: BTreeSet<PathBuf> = links(&summary).into_iter().map(|link| link.0).collect();
     let pages = files_with_ending(summary.parent().expect("it is in a folder"), "md");
-    let linked = listed.iter().filter(|page| page.exists()).flat_map(targets);
-    let missing: BTreeSet<PathBuf> = linked
+    let missing: BTreeSet<PathBuf> = listed
+        .iter()
+        .flat_map(|page| links(page))
+        .map(|link| link.0)
         .chain(pages)
         .filter(|file| file.extension().is_some_and(|ending| ending == "md"))
         .filter(|file| *file != summary && !listed.contains(file))
@@ -64,7 +64,12 @@ fn the_summary_lists_every_page_and_what_they_link_to() {
 }
 
 fn read(file: &Path) -> String {
-    std::fs::read_to_string(file).expect("readable")
+    std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// The path without `..`, if the file exists.
+fn real(file: PathBuf) -> PathBuf {
+    file.canonicalize().unwrap_or(file)
 }
 
 /// The links of a document into the workspace: each file, and the anchor in it, which may be empty.
@@ -76,7 +81,7 @@ fn links(document: &Path) -> Vec<(PathBuf, String)> {
         if path.is_empty() {
             links.push((document.to_owned(), anchor.to_owned()));
         } else if !path.contains("://") {
-            links.push((document.with_file_name(path), anchor.to_owned()));
+            links.push((real(document.with_file_name(path)), anchor.to_owned()));
         }
     }
     links
