@@ -123,79 +123,85 @@ mod tests {
     const KINDS: &[(&str, &str)] = &[
         (
             "owner",
-            "It goes to the node that serves its slot, over the pooled connections, and the reply comes back as it is. \
-             Keys of several slots must all be at one node, or they get `CROSSSLOT`.",
+            "The command goes to the owner over the pooled connections, and the reply is passed on unchanged. Keys of \
+             several slots must all be on one node, or the command gets `CROSSSLOT`.",
         ),
         (
             "split",
-            "As `owner`; with keys of several slots that are not all at this node it is split by slot, and the replies are merged. The \
-             whole is not atomic then: if a part fails, its error is the reply and the other parts have taken effect.",
+            "Like `owner`. If the keys have several slots and are not all on this node, the command is split by slot, \
+             and the replies are merged. It is then not atomic: if one part fails, its error is the reply, and the \
+             other parts have taken effect.",
         ),
         (
             "wait",
-            "It goes to the owner on a connection that serves this client alone while it waits. The wait ends by what it \
-             waits for, its timeout, CLIENT UNBLOCK at this node, the end of the client's connection, or the owner's \
-             failure (`CLUSTERDOWN`). If the slot moves the wait goes on at the new owner with the time that is left; `$` \
-             of XREAD means the end of the stream at that moment. XREAD and XREADGROUP without BLOCK are as `owner`.",
+            "The command goes to the owner on a dedicated connection while it blocks. It ends when it is served or \
+             times out, by CLIENT UNBLOCK on this node, when the client disconnects, or when the owner fails \
+             (`CLUSTERDOWN`). If the slot moves, it blocks on the new owner for the remaining time; `$` of XREAD then \
+             means the end of the stream at that moment. XREAD and XREADGROUP without BLOCK are like `owner`.",
         ),
         (
             "errand",
-            "It goes to the owner on a connection that serves this client alone, and may take the time it names plus \
+            "The command goes to the owner on a dedicated connection, and may take its own timeout plus \
              `cluster-proxy-timeout`.",
         ),
         (
             "script",
-            "It goes to the owner of its keys. If it declares none it runs here, and begins anew at the owner of the first key \
-             that it calls for and that is not here. A script that this node knows is loaded at the owner before its EVALSHA; \
-             functions must be loaded at each node, as in every cluster. Users with any restriction must exist at the owner, \
-             which holds the script to their rules there.",
+            "The script goes to the owner of its keys. If it declares no keys, it runs on this node, and restarts on \
+             the owner of the first key that it uses and this node does not serve. A script that this node knows is \
+             loaded on the owner before its EVALSHA. Functions must be loaded on each node, as in every cluster. \
+             Users with any restriction must exist on the owner, which applies their rules there to the script.",
         ),
         (
             "transaction",
-            "Commands are queued here. EXEC runs the queue here or sends it whole to the node that serves its slot; \
-             see Transactions.",
+            "This node queues the commands. EXEC runs the queue on this node, or sends it whole to the owner; see \
+             Transactions.",
         ),
         (
             "listen",
-            "This node subscribes at the owner, once for all of its clients, and hands on what it gets. The channels \
-             may have several slots. If a slot moves this node follows it; if the new owner cannot be reached in \
-             `cluster-proxy-timeout` the client gets the `sunsubscribe` message that a slot move means in 7.0.15.",
+            "This node subscribes on the owner, once for all its clients, and passes the messages on. The channels \
+             may have several slots. If a slot moves, this node subscribes on the new owner. If that is unreachable \
+             for `cluster-proxy-timeout`, the client gets the `sunsubscribe` message that Redis 7.0.15 sends when a \
+             slot moves.",
         ),
         (
             "unlisten",
-            "It ends subscriptions of this client. Nothing is sent by itself: this node listens no more at the owner once \
-             no client is left.",
+            "The command ends subscriptions of this client, and is not forwarded. This node unsubscribes on the owner \
+             once no client is left.",
         ),
         (
             "redirect",
-            "MOVED or ASK, also in proxy mode: nodes send it to each other.",
+            "The reply is MOVED or ASK, even in proxy mode, because nodes send this command to each other.",
         ),
         (
             "anywhere",
-            "It has no keys: it runs at this node, or with the rest of its transaction wherever that runs.",
+            "The command has no keys. It runs on this node, or on the node that runs its transaction.",
         ),
         (
             "whole",
-            "It is about all keys: every node that serves slots is asked, and the replies are merged. If one fails its error is \
-             the reply. Cursors of SCAN hold at every node; keys whose slots move or whose primary is replaced meanwhile may be \
-             missed, as by any client of a cluster. Not allowed in transactions and scripts.",
+            "The command covers all keys. It goes to every node that serves slots, and the replies are merged. If one \
+             node fails, its error is the reply. SCAN cursors are valid on every node; as with any cluster client, a \
+             scan may miss keys whose slots move or whose primary is replaced meanwhile. Not allowed in transactions \
+             and scripts.",
         ),
         (
             "tally",
-            "It tells how many there are of something, whichever node has it: every node is asked, and the replies are merged. \
-             Of INFO only `INFO keyspace` is such a command. In a transaction it is as `here`.",
+            "The command counts or lists something across the cluster. It goes to every node, and the replies are \
+             merged. For INFO, this applies only to `INFO keyspace`. In a transaction it is like `here`.",
         ),
         (
             "confirm",
-            "It asks the nodes that took the client's writes, and replies the fewest replicas of any. In a transaction it is as `here`.",
+            "The command goes to the nodes that took the client's writes, and the reply is the lowest number of \
+             replicas among them. In a transaction it is like `here`.",
         ),
         (
             "kill",
-            "It ends a slow script at this node if there is one; else all others are asked, and one that ends a script is enough.",
+            "The command stops a slow script on this node if there is one. Otherwise it goes to all other nodes, and \
+             succeeds if one of them stops a script.",
         ),
         (
             "here",
-            "It has no keys: it runs at this node and concerns this node. Not allowed in a transaction at another node.",
+            "The command has no keys. It runs on this node and applies only to this node. Not allowed in a \
+             transaction on another node.",
         ),
     ];
 
