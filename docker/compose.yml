@@ -2,7 +2,7 @@
 #
 #   docker compose --file docker/compose.yml up --build
 #   redis-cli -c -p 7001 set foo bar
-#   redis-cli -p 7001 cluster nodes                     # who follows whom
+#   redis-cli -p 7001 cluster nodes                     # the primaries and their replicas
 #   docker compose --file docker/compose.yml kill node-1    # its replica takes over; `start node-1` brings it back
 #
 # Each node has two client ports, and tells a client the addresses that fit the port it came in at:

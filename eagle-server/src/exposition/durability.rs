@@ -12,25 +12,25 @@ pub(super) fn memory(page: &mut Exposition, node: &Node) {
     page.value(
         MetricKind::Gauge,
         "eagledb_memory_used_bytes",
-        "What maxmemory bounds: the pool space of keys, values and tables, and what clients hold.",
+        "What maxmemory limits: the pool space of keys, values and tables, and what clients hold.",
         (used + clients as u64) as f64,
     );
     page.value(
         MetricKind::Gauge,
         "eagledb_memory_max_bytes",
-        "The directive maxmemory; 0 is no bound.",
+        "The directive maxmemory; 0 means no limit.",
         node.config.load().memory.maxmemory as f64,
     );
     page.value(
         MetricKind::Counter,
         "eagledb_evicted_keys_total",
-        "Keys removed to make room.",
+        "Keys evicted to free memory.",
         node.stats.evicted_keys.value() as f64,
     );
     page.value(
         MetricKind::Counter,
         "eagledb_evicted_clients_total",
-        "Clients ended to make room.",
+        "Clients disconnected to free memory.",
         node.clients.memory.evicted.load(Ordering::Relaxed) as f64,
     );
 }
@@ -84,22 +84,22 @@ pub(super) fn append_log(page: &mut Exposition, node: &Node) {
         ),
         (
             "eagledb_aof_base_size_bytes",
-            "What it was after the last rewrite.",
+            "Size of the append-only files after the last rewrite.",
             figures.base_bytes,
         ),
         (
             "eagledb_aof_rewrite_in_progress",
-            "Whether they are being rewritten.",
+            "Whether the append-only files are being rewritten.",
             figures.rewriting_s.is_some().into(),
         ),
         (
             "eagledb_aof_last_rewrite_ok",
-            "Whether the last rewrite came to its end.",
+            "Whether the last rewrite of the append-only files succeeded.",
             (!figures.past.has_failed).into(),
         ),
         (
             "eagledb_aof_last_write_ok",
-            "Whether the last write to them went well.",
+            "Whether the last write to the append-only files succeeded.",
             (!figures.is_failing).into(),
         ),
     ] {

@@ -167,7 +167,7 @@ fn clients(page: &mut Exposition, node: &Node) {
         ),
         (
             "eagledb_clients_max",
-            "Bound on client connections.",
+            "Limit on client connections.",
             node.config.load().clients.maxclients as usize,
         ),
     ] {
@@ -309,13 +309,13 @@ fn keyspace(page: &mut Exposition, node: &Node) {
     page.value(
         MetricKind::Counter,
         "eagledb_expired_keys_total",
-        "Keys removed because their time had come.",
+        "Keys removed because they expired.",
         node.keyspace.counters().expired_keys as f64,
     );
     page.value(
         MetricKind::Counter,
         "eagledb_expired_fields_total",
-        "Fields of hashes removed because their time had come.",
+        "Hash fields removed because they expired.",
         node.keyspace.counters().expired_fields as f64,
     );
     totals(page, node, SHARING);
@@ -350,7 +350,7 @@ fn pool(page: &mut Exposition, node: &Node) {
     let (report, took) = &node.opened;
     page.facts(
         "eagledb_pool_info",
-        "What the pool lies on.",
+        "The medium that holds the pool.",
         &[("medium", &report.medium.to_string())],
     );
     let usage = node.keyspace.usage();
@@ -393,7 +393,7 @@ fn pool(page: &mut Exposition, node: &Node) {
     page.value(
         MetricKind::Gauge,
         "eagledb_pool_recovered",
-        "Whether the last start had to settle unfinished transactions.",
+        "Whether the last start had to recover unfinished transactions.",
         f64::from(u8::from(report.recovered)),
     );
     page.value(
@@ -416,7 +416,7 @@ fn cluster(page: &mut Exposition, node: &Node) {
     page.value(
         MetricKind::Gauge,
         "eagledb_cluster_state_ok",
-        "Whether the cluster is in order, as this node sees it.",
+        "Whether the cluster state is ok, as this node sees it.",
         f64::from(u8::from(cluster.topology().is_ok())),
     );
     let (info, links) = cluster.look(|state| (state.info_text(), state.link_reports().len()));

@@ -9,7 +9,7 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
     for (name, help, bytes) in [
         (
             "eagledb_pool_memory_max_bytes",
-            "How much of the pool may be in memory; 0 if there is no bound.",
+            "How much of the pool may be in memory; 0 means no limit.",
             figures.bytes_max,
         ),
         (
@@ -38,7 +38,7 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
         ),
         (
             "eagledb_pool_pages_stalled_total",
-            "Those of them for which a whole thread had to wait.",
+            "Pages brought into memory for which a whole thread had to wait.",
             figures.pages_stalled as f64,
         ),
         (
@@ -48,7 +48,7 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
         ),
         (
             "eagledb_pool_disk_waits_total",
-            "How often a request stepped aside until its data were read.",
+            "How often a request was suspended until its data were read from the disk.",
             figures.waits as f64,
         ),
         (

@@ -12,21 +12,21 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
     page.value(
         MetricKind::Gauge,
         "eagledb_replica",
-        "Whether this node follows a primary.",
+        "Whether this node is a replica.",
         f64::from(u8::from(link.is_some())),
     );
     let written = node.keyspace.ring_head();
     page.value(
         MetricKind::Counter,
         "eagledb_replication_offset_bytes_total",
-        "Bytes of the stream of changes that this node has written, or applied.",
+        "Bytes of the replication stream that this node has written, or applied.",
         written as f64,
     );
     // As a counter it would be the same family as the one above, for parsers that drop or add `_total`.
     page.value(
         MetricKind::Gauge,
         "eagledb_replication_offset_bytes",
-        "The same by its older name.",
+        "The replication offset, under its older name.",
         written as f64,
     );
     if let Some(link) = link {
@@ -47,7 +47,7 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
     page.value(
         MetricKind::Gauge,
         "eagledb_connected_replicas",
-        "Replicas that follow this node.",
+        "Replicas of this node.",
         replicas.len() as f64,
     );
     let named = || names(&replicas).into_iter().zip(&replicas);

@@ -305,19 +305,20 @@ pub fn failure_note(node: &Node) -> FailureNote {
 fn log_opened(report: &OpenReport, took_ms: u128) {
     if let Some(aside) = report.quarantined.as_ref().filter(|_| report.was_copied) {
         tracing::warn!(
-            "The pool is a copy that was made while a server had it open, so its parts may be of different times; it was set \
-             aside as {} and an empty one begun",
+            "The pool is a copy that was made while a server had it open, so its parts may be of different times; it \
+             was set aside as {} and an empty one created",
             aside.display()
         );
     } else if let Some(aside) = (report.quarantined.as_ref()).filter(|aside| is_unstored(aside)) {
         tracing::warn!(
-            "The disk has failed to write pages of the pool, which may be lost; it was set aside as {} and an empty one begun",
+            "The disk has failed to write pages of the pool, which may be lost; it was set aside as {} and an empty \
+             one created",
             aside.display()
         );
     } else if let Some(aside) = &report.quarantined {
         tracing::warn!(
             "The pool was not closed cleanly before the machine went down; it was set aside as {} and an empty one \
-             begun",
+             created",
             aside.display()
         );
     } else if report.created {
@@ -336,10 +337,12 @@ fn log_medium(medium: MediumKind) {
         MediumKind::Tmpfs => ("tmpfs", "a crash of the server, but no reboot"),
         MediumKind::Dax => ("persistent memory", "crashes, reboots and power cuts"),
         MediumKind::Anonymous | MediumKind::Simulated => {
-            return tracing::info!("The pool lies in this process's memory, and ends with it");
+            return tracing::info!(
+                "The pool is in this process's memory, and is lost when the process exits"
+            );
         }
     };
-    tracing::info!("The pool lies on {place}, and survives {survives}");
+    tracing::info!("The pool is on {place}, and survives {survives}");
 }
 
 /// Warns if a power cut would lose all data: the pool's pages reach the disk in any order, and there are no other
@@ -361,10 +364,10 @@ fn warn_of_full_disks(pool: &Path) {
              away, and start again"
         }
         Ok(Some(Mover::OldBtrfs)) => {
-            "have Linux 6.17 or later, or 'pool-path' name a file on ext4 or XFS, or keep the disk from filling up"
+            "use Linux 6.17 or later, or set 'pool-path' to a file on ext4 or XFS, or keep the disk from filling up"
         }
         Ok(Some(Mover::Other)) => {
-            "have 'pool-path' name a file on ext4, XFS or btrfs, or keep the disk from filling up"
+            "set 'pool-path' to a file on ext4, XFS or btrfs, or keep the disk from filling up"
         }
         _ => return,
     };

@@ -41,7 +41,8 @@ pub fn take_over(settings: &Config) -> Result<(), String> {
         false if is_mine(&found, folder, &snapshot) => Some(own),
         false => {
             tracing::info!(
-                "{} is left alone: it belongs to the server with another 'dbfilename'. To open it here, have 'pool-path' name it",
+                "{} is left alone: it belongs to the server with another 'dbfilename'. To open it here, set \
+                 'pool-path' to it",
                 common.display()
             );
             None

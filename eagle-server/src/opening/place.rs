@@ -45,14 +45,14 @@ pub fn settle_place(config: &Live) -> Result<(), String> {
     let cause = cause(folder, error);
     if let Some(directive) = wants_disk(&settings) {
         return Err(format!(
-            "Can't make the pool {}: {cause}. '{directive}' asks for data on the disk: have 'dir' name a folder that the \
-             server may write to. For a cache in memory alone, set save \"\" and appendonly no",
+            "Can't create the pool {}: {cause}. '{directive}' asks for data on the disk: set 'dir' to a directory \
+             that the server may write to. For a cache in memory alone, set save \"\" and appendonly no",
             pool.display()
         ));
     }
     config.update(|config| config.pool.pool_path.clear());
     tracing::warn!(
-        "The data are in memory alone, and end with the server: it can't make the pool {}: {cause}",
+        "The data are in memory alone, and end with the server: it can't create the pool {}: {cause}",
         pool.display()
     );
     Ok(())

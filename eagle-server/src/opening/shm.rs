@@ -43,11 +43,11 @@ pub(super) fn look(home: &Path) -> Result<Looked, String> {
                     "belongs to another server: this directory was copied while the pool was there"
                 }
                 false => {
-                    "is gone, as after a reboot or in a new container: the server did not end in order"
+                    "is gone, as after a reboot or in a new container: the server did not shut down cleanly"
                 }
             };
             tracing::warn!(
-                "The pool in shared memory, {}, {why}. Its marker was set aside as {} and an empty pool begun",
+                "The pool in shared memory, {}, {why}. Its marker was set aside as {} and an empty pool created",
                 file.display(),
                 aside.display()
             );
@@ -131,7 +131,8 @@ pub fn move_home(pool: &ShmPool) -> Result<(), String> {
 pub(super) fn log_place(settings: &Config, pool: &ShmPool, stored_bytes: u64) {
     let room = free_bytes().saturating_add(stored_bytes);
     tracing::info!(
-        "The pool lies in shared memory as {}, with room for {}. It survives a crash of the server, and is written to {} at an orderly end",
+        "The pool is in shared memory as {}, with room for {}. It survives a crash of the server, and is written to \
+         {} at a clean shutdown",
         pool.file().display(),
         human_bytes(room),
         pool.home().display()

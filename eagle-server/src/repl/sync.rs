@@ -293,7 +293,7 @@ impl Job<'_> {
         {
             if !replica.offer.snapshot_only {
                 let reader = self.keyspace.ring_reader(head, true);
-                let none = || io::Error::other("there is no log ring to follow");
+                let none = || io::Error::other("there is no replication stream to read");
                 replica.unsent.lock().open(reader.ok_or_else(none)?);
             }
             if replica.acknowledges {

@@ -173,7 +173,7 @@ fn serve(
         std::process::id()
     );
     if settings.tls.tls_port != 0 {
-        tracing::info!("TLS is spoken on port {}", settings.tls.tls_port);
+        tracing::info!("Listening for TLS on port {}", settings.tls.tls_port);
     }
     let observed = Observed::default();
     bus_error::report(&observed, !settings.process.logfile.is_empty());

@@ -151,7 +151,7 @@ impl Link {
         let was_cut = std::mem::replace(&mut *is_cut, sent.is_err());
         if let (Err(error), false) = (sent, was_cut) {
             tracing::warn!(
-                "Can't reach the service manager at {}: {error}. It may take this server for one that hangs",
+                "Can't reach the service manager at {}: {error}. It may conclude that this server hangs",
                 self.name
             );
         }

@@ -84,7 +84,7 @@ fn a_shard_lacks_its_replica_after_a_failover_until_the_old_primary_is_back() {
     wait_mark(port, &format!("Failover: {new} took over from {old}"));
     cluster.nodes[2].start();
     wait_mark(port, &format!("Back: {old}"));
-    wait_mark(port, &format!("{old} follows {new}"));
+    wait_mark(port, &format!("{old} replicates from {new}"));
     wait_until("the successor to be followed", LONG, || {
         !names_successor(&cluster)
     });

@@ -112,7 +112,7 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
     let mut first = Client::connect(base).unwrap();
     assert_eq!(first.call(&["WAIT", "1", "60000"]).int(), 1);
     order(dir.path(), &["stop", &port, "--kill"]).success();
-    local.wait_said("The others go on");
+    local.wait_said("The others keep running");
     let successor = ports[3].number();
     wait_until("the replica to take over", LONG, || {
         let mut client = Client::connect(successor).unwrap();
@@ -224,7 +224,7 @@ fn nodes_with_a_password_form_a_cluster_and_never_show_it() {
     let users = [
         "--", "--user", "default", "on", ">other", "~*", "&*", "+@all",
     ];
-    assert!(refusal(dir.path(), &users).contains("REDISCLI_AUTH or --pass"));
+    assert!(refusal(dir.path(), &users).contains("REDISCLI_AUTH or give --pass"));
     assert_all_ended(&ports);
     LocalCluster::start(
         dir.path(),
@@ -329,7 +329,7 @@ fn nodes_that_a_killed_start_has_left_are_found() {
     drop(local);
     let said = refusal(dir, &[]);
     assert!(
-        said.contains(&format!("`kill {}` ends it", node.as_raw_nonzero())),
+        said.contains(&format!("`kill {}` stops it", node.as_raw_nonzero())),
         "{said}"
     );
 }

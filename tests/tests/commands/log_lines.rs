@@ -89,7 +89,7 @@ fn only_values_that_somebody_chose_are_said_to_have_no_effect() {
 }
 
 #[test]
-fn the_log_says_what_the_pool_lies_on() {
+fn the_log_says_where_the_pool_is() {
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
     let pool = memory.path().join("pool");
     for (path, place) in [
@@ -97,6 +97,6 @@ fn the_log_says_what_the_pool_lies_on() {
         ("", "in this process's memory"),
     ] {
         let log = Launch::eagledb().option("pool-path", path).start().log();
-        assert!(log.contains(&format!("The pool lies {place}")), "{log}");
+        assert!(log.contains(&format!("The pool is {place}")), "{log}");
     }
 }

@@ -313,7 +313,7 @@ fn there_is_no_backup_while_slots_move() {
     assert!(
         run("backup", first, folder, &[])
             .failure()
-            .contains("slot 7 is on its way")
+            .contains("slot 7 is migrating")
     );
     client.call(&["CLUSTER", "SETSLOT", "7", "STABLE"]).ok();
 
@@ -328,7 +328,10 @@ fn there_is_no_backup_while_slots_move() {
             .ok();
     }
     let said = backup.finish().failure();
-    assert!(said.contains("at rest") && !folder.exists(), "{said}");
+    assert!(
+        said.contains("no slots are migrating") && !folder.exists(),
+        "{said}"
+    );
 }
 
 #[test]

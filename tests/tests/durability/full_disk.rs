@@ -76,7 +76,7 @@ fn a_pool_on_a_full_btrfs_goes_on() {
     let mut server = Launch::eagledb()
         .option("pool-path", &pool.display().to_string())
         .start();
-    if server.log().contains("have Linux 6.17 or later") {
+    if server.log().contains("use Linux 6.17 or later") {
         skip("this system does not write a pool on btrfs in place, and the log says so");
         return;
     }

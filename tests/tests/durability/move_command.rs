@@ -120,7 +120,7 @@ fn a_move_that_is_cut_short_goes_on_where_it_was() {
     // The end of the input is no answer.
     let declined = run(&old, &new, &[]);
     assert!(
-        declined.code == 3 && declined.text.contains("goes on following"),
+        declined.code == 3 && declined.text.contains("keeps replicating"),
         "{declined:?}"
     );
     let running = until_asked(&old, &new, &[]);
@@ -170,7 +170,7 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
     let causes = [
         "sentinels",
         "has 1 key",
-        "lets no replica follow",
+        "does not allow replication",
         "write with RPUSH",
         "database 1",
         "lacks: shop",

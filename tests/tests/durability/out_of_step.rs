@@ -115,7 +115,7 @@ fn fall_out_of_step(kind: Kind, ways: &[&str]) -> Server {
         assert_eq!(client.call(&["EXISTS", &key]).int(), 1, "{what}");
         if kind == Kind::EagleDb {
             wait_until("the log to tell why", LONG, || {
-                server.log().matches("is out of step with it").count() == number + 1
+                server.log().matches("is out of sync with it").count() == number + 1
             });
         }
         if kind == Kind::EagleDb && number == 0 {

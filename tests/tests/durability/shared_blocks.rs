@@ -149,7 +149,7 @@ fn a_pool_on_overlayfs_over_btrfs_is_written_in_place() {
         return;
     };
     let server = launch_on(&disk).start();
-    if server.log().contains("have Linux 6.17 or later") {
+    if server.log().contains("use Linux 6.17 or later") {
         return skip("this system does not write a pool on btrfs in place");
     }
     with_keys(&server);

@@ -72,7 +72,7 @@ fn a_replica_says_why_it_has_no_link() {
         client.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
         wait_until(why, LONG, || replica.log().contains(why));
         assert_eq!(client.info("master_link_status"), "down");
-        assert!(!replica.log().contains("out of step"));
+        assert!(!replica.log().contains("out of sync"));
     }
 }
 

@@ -31,7 +31,7 @@ fn follow_with_base(replica: &Server, primary: &Server) {
     follow(replica, primary);
     wait_until("a new base", LONG, || {
         let log = replica.log_since_start();
-        let later = log.split_once("the append-only file begins anew");
+        let later = log.split_once("a new append-only file is started");
         later.is_some_and(|(_, later)| later.contains("AOF rewrite finished successfully"))
     });
 }

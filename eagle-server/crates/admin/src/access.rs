@@ -15,12 +15,12 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 #[derive(Args, Clone, Default)]
-#[command(next_help_heading = "Signing in")]
+#[command(next_help_heading = "Authentication")]
 pub struct Access {
-    /// The ACL user to sign in as.
+    /// The ACL user to authenticate as.
     #[arg(long)]
     pub user: Option<String>,
-    /// The password; otherwise that in the environment variable REDISCLI_AUTH, which is safer.
+    /// The password. The default is the environment variable REDISCLI_AUTH, which is safer than this option.
     #[arg(long, short = 'a', alias = "password", value_name = "PASSWORD")]
     #[arg(value_parser = secret, allow_hyphen_values = true)]
     pub pass: Option<Secret>,
@@ -31,22 +31,22 @@ pub struct Access {
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "TLS")]
 pub struct TlsOptions {
-    /// Speak TLS.
+    /// Connect with TLS.
     #[arg(long)]
     pub tls: bool,
-    /// The authorities that vouch for the servers. As with redis-cli, the name in a certificate is not compared.
+    /// The CA certificates that verify the servers. As with redis-cli, the host name in a certificate is not checked.
     #[arg(long, value_name = "FILE", requires = "tls")]
     pub cacert: Option<PathBuf>,
-    /// A folder of such authorities.
-    #[arg(long, value_name = "FOLDER", requires = "tls")]
+    /// A directory of CA certificates.
+    #[arg(long, value_name = "DIR", requires = "tls")]
     pub cacertdir: Option<PathBuf>,
-    /// The certificate to show to the servers.
+    /// The client certificate.
     #[arg(long, value_name = "FILE", requires_all = ["tls", "key"])]
     pub cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of the client certificate.
     #[arg(long, value_name = "FILE", requires = "cert")]
     pub key: Option<PathBuf>,
-    /// The name to tell the servers, if it is not their address.
+    /// The server name to send (SNI). The default is the host.
     #[arg(long, value_name = "NAME", requires = "tls")]
     sni: Option<String>,
     /// The files are read once.
@@ -173,8 +173,8 @@ impl Access {
         let reply = reply.map_err(|error| {
             let hint = match (self.tls.tls, &self.tls.cert) {
                 _ if error.kind() == ErrorKind::TimedOut => "",
-                (false, _) => "; if it speaks TLS, give --tls",
-                (true, None) => "; if it wants a certificate of its clients, give --cert and --key",
+                (false, _) => "; if it uses TLS, give --tls",
+                (true, None) => "; if it requires a client certificate, give --cert and --key",
                 (true, Some(_)) => "",
             };
             io::Error::new(error.kind(), format!("{error}{hint}"))
@@ -188,8 +188,8 @@ impl Access {
         let refusal = String::from_utf8_lossy(&refusal);
         let denied = |text: &str| Err(io::Error::new(ErrorKind::PermissionDenied, text));
         match refusal.split(' ').next().unwrap_or_default() {
-            "NOAUTH" => denied("it wants a password: give it by REDISCLI_AUTH or --pass"),
-            "DENIED" => denied("it is in protected mode, and lets only its own machine in"),
+            "NOAUTH" => denied("it requires a password: set REDISCLI_AUTH or give --pass"),
+            "DENIED" => denied("it is in protected mode, and accepts only local connections"),
             _ if refusal.contains("max number of clients") => Err(io::Error::other(refusal)),
             _ if !has_tried => Ok(false),
             _ if refusal.contains("without any password")

@@ -40,7 +40,7 @@ impl FromStr for Address {
 
     fn from_str(text: &str) -> Result<Address, &'static str> {
         if text.contains(['/', '@']) {
-            return Err("write HOST:PORT, not a URL; --tls, --user and --pass say the rest");
+            return Err("write HOST:PORT, not a URL; use --tls, --user and --pass for the rest");
         }
         let (host, port) = text.rsplit_once(':').unwrap_or(("127.0.0.1", text));
         let host = host.trim_start_matches('[').trim_end_matches(']');

@@ -186,10 +186,11 @@ fn huge_pages(enabled: &str) -> Option<String> {
 
 fn no_io_uring(error: &io::Error) -> String {
     format!(
-        "The server may not use io_uring ({error}). It works all the same, but sends each reply by a call of its own, \
-         which takes up to a third more processor time where a thread has many clients that do not pipeline. It \
-         needs Linux 6.1 or newer, kernel.io_uring_disabled = 0, and in a container a seccomp profile that \
-         allows io_uring_setup and io_uring_enter."
+        "The server cannot use io_uring ({error}), through which it receives requests and sends replies in batches. \
+         It still works, but makes a system call for each read and each reply, which takes up to a third more \
+         processor time where a thread has many clients that do not pipeline. It needs Linux 6.1 or newer, \
+         kernel.io_uring_disabled = 0, and in a container a seccomp profile that allows io_uring_setup and \
+         io_uring_enter."
     )
 }
 

@@ -57,9 +57,9 @@ impl Verdict {
             _ => Verdict::Incomplete {
                 client_id: part(line, "client_id").to_owned(),
                 reason: format!(
-                    "{} is not a full copy of {}: it lacks {} ({} and {}), as it is taken for a server that reads \
-                     RDB version {}. Remove these data, or use a version that has them; `repl-oldest-redis` at the \
-                     primary says which Redis its replicas are",
+                    "{} is not a full copy of {}: it lacks {} ({} and {}), as it is assumed to read RDB version {}. \
+                     Remove these data, or use a version that has them; `repl-oldest-redis` at the primary says which \
+                     Redis its replicas are",
                     replica.address,
                     primary.address,
                     part(line, "lacks"),

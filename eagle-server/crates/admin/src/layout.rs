@@ -94,13 +94,14 @@ impl Layout {
             let (own, address) = (&own.myself().line, &primary.address);
             if let Some((slot, _)) = own.open_slots.first() {
                 return fail(format!(
-                    "slot {slot} is on its way from or to {address}; wait for the resharding to end, or end it by \
+                    "slot {slot} is migrating from or to {address}; wait for the resharding to end, or finish it with \
                      `redis-cli --cluster fix {address}`"
                 ));
             }
             if own.id != primary.line.id || own.slots != primary.line.slots {
                 return fail(format!(
-                    "{address} has other slots than the cluster said a moment ago; try again when it is at rest"
+                    "{address} has other slots than the cluster said a moment ago; try again when no slots are \
+                     migrating"
                 ));
             }
             Ok(own.config_epoch)
@@ -123,7 +124,8 @@ impl Layout {
             let address = &member.address;
             if member.is_failing() {
                 return fail(format!(
-                    "the cluster takes {address} for failed; start it, or remove it (CLUSTER FORGET {} at each node)",
+                    "the cluster has marked {address} as failed; start it, or remove it (CLUSTER FORGET {} at each \
+                     node)",
                     member.line.id
                 ));
             }

@@ -40,13 +40,13 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Topic {
-    /// Run a cluster on this machine; look at any cluster, or upgrade it.
+    /// Run a local cluster, or inspect or upgrade any cluster.
     #[command(subcommand)]
     Cluster(cluster::Action),
     Backup(backup::Backup),
     Restore(backup::Restore),
     Move(moving::Move),
-    /// Look at the pool file of a node that is not running.
+    /// Inspect the pool file of a server that is not running.
     #[command(subcommand)]
     Pool(pool::Action),
 }

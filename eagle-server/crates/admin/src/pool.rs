@@ -12,16 +12,17 @@ use std::process::ExitCode;
 
 #[derive(Subcommand)]
 pub enum Action {
-    /// Check a pool file: every allocated block reachable exactly once, counters and tables sound.
+    /// Check a pool file: every allocated block must be reachable exactly once, and the counters and tables must be
+    /// consistent.
     Check {
         /// The pool file.
         file: PathBuf,
     },
-    /// Print the commands in the log ring of a pool file, one a line, each behind its position in the stream.
+    /// Print the replication stream that a pool file keeps: one command per line, after its offset.
     Log {
         /// The pool file.
         file: PathBuf,
-        /// Write the bytes as they are, as replicas and `redis-cli --pipe` read them.
+        /// Write raw RESP, as replicas and `redis-cli --pipe` read it.
         #[arg(long)]
         raw: bool,
     },
@@ -67,7 +68,7 @@ fn log(file: &Path, raw: bool) -> ExitCode {
     };
     if bytes.is_empty() {
         eprintln!(
-            "{} keeps no stream of changes: that is for replicas, append-only files, and 'pool-log yes'",
+            "{} keeps no replication stream: it is kept only for replicas, append-only files, and 'pool-log yes'",
             file.display()
         );
         return ExitCode::SUCCESS;

@@ -331,7 +331,7 @@ fn write_or_exit(store: &mut ConfigStore, write: impl FnOnce(&mut ConfigStore) -
     let took = began.elapsed();
     if took >= SLOW_SAVE {
         tracing::warn!(
-            "Writing the cluster config file took {} ms: on such a disk other nodes may take this one for failed",
+            "Writing the cluster config file took {} ms: on such a disk other nodes may mark this one as failed",
             took.as_millis()
         );
     }

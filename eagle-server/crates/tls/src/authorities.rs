@@ -34,7 +34,7 @@ impl Authorities {
                 }
             }
             if all.is_empty() {
-                return Err(failed(dir, "the folder has no certificate"));
+                return Err(failed(dir, "the directory has no certificate"));
             }
         }
         Ok(Authorities(all))

@@ -97,7 +97,7 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
             );
         }
         Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-            tracing::warn!("Writing the snapshot was called off");
+            tracing::warn!("Writing the snapshot was cancelled");
         }
         Err(error) => tracing::warn!("Error saving DB on disk: {error}"),
     }

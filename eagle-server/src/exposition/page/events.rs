@@ -207,7 +207,7 @@ fn cluster(before: &Members, now: &Members) -> Vec<Event> {
                 failovers.push(format!("{name} took over from {}", address(old)))
             }
             (old, Some(new)) if old != Some(new) => {
-                replicas.push(format!("{name} follows {}", address(new)))
+                replicas.push(format!("{name} replicates from {}", address(new)))
             }
             _ => {}
         }

@@ -188,7 +188,7 @@ fn hint(refusal: &str) -> &'static str {
         "MOVED" | "ASK" | "READONLY" => " (slots or roles have changed meanwhile)",
         "BUSYKEY" => " (a client has written it meanwhile)",
         _ if refusal.contains("payload version") => {
-            " (it is older than the server that the backup is of)"
+            " (it is older than the server that the backup came from)"
         }
         _ => "",
     }

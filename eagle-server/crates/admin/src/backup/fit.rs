@@ -45,7 +45,7 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
             .is_some_and(|bytes| bytes < longest + REQUEST_BYTES)
         {
             return fail(format!(
-                "the backup has a value of {}, more than {limit} of {} lets in; raise that",
+                "the backup has a value of {}, more than {limit} of {} allows; raise that limit",
                 human_bytes(longest),
                 peer.address
             ));
@@ -56,7 +56,8 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
         .is_some_and(|format| format.version == VERSION_MAX);
     if !keeps_stream_extras && stored.contents().any(|contents| contents.has_later_streams) {
         warn(&format!(
-            "the backup has streams of Redis 8.6 or later. {} does not keep what they remember of idempotent producers.",
+            "the backup has streams of Redis 8.6 or later. {} does not keep the message IDs of their idempotent \
+             producers.",
             peer.address
         ));
     }

@@ -40,7 +40,7 @@ impl Folder {
                 _ if name == "lost+found" => {}
                 _ => {
                     return Err(io::Error::other(
-                        "it is not empty, and a backup replaces nothing; name a new folder",
+                        "it is not empty, and a backup overwrites nothing; name a new directory",
                     ));
                 }
             }

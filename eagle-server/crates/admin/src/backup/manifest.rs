@@ -66,7 +66,7 @@ impl Manifest {
                 ["files", count] if count.parse() == Ok(manifest.files.len()) => {
                     return Ok(manifest);
                 }
-                ["files", _] => return Err("it has lost a line".to_owned()),
+                ["files", _] => return Err("a line is missing".to_owned()),
                 _ => return Err(damaged()),
             }
         }

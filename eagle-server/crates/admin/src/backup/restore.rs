@@ -16,36 +16,36 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Put a backup into a running server, or a cluster of any number of nodes.
+/// Restore a backup into a running server, or into a cluster of any size.
 ///
-/// Each key goes to the node that owns its slot, with its database and its times of expiry; functions go to all nodes.
-/// The whole backup is checked first. Servers that have keys or functions are refused, unless --replace or --merge says
-/// what becomes of these; they are changed only if they have the types, the rights and the room for the whole backup.
-/// Keep applications away meanwhile: they would see a part of the data.
+/// Each key goes to the node that owns its slot, with its database and its expiry times; functions go to all nodes. The
+/// whole backup is verified first. Servers that have keys or functions are refused unless --replace or --merge is
+/// given. Nothing is changed unless the servers have the data types, the permissions and the space for the whole
+/// backup. Keep applications away during the restore, because they would see partial data.
 ///
-/// A user who lives in a namespace (user-namespaces) restores into that, and leaves all other keys alone.
+/// A user with a namespace (user-namespaces) restores into that namespace and does not touch other keys.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 #[command(after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
 pub struct Restore {
-    /// The folder that `eagledb backup` has written, or a single RDB file.
+    /// A directory that `eagledb backup` wrote, or a single RDB file.
     backup: PathBuf,
-    /// Address of the server, or of any node of the cluster.
+    /// The host of the server, or of any node of the cluster.
     #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
-    /// Its port.
+    /// The port of that server.
     #[arg(long, short, default_value_t = 6379)]
     port: u16,
-    /// DELETE all keys and functions that are there first.
+    /// DELETE all existing keys and functions first.
     #[arg(long, conflicts_with = "merge")]
     replace: bool,
-    /// Keep the keys and functions that are there, but overwrite those that the backup has too.
+    /// Keep existing keys and functions, but overwrite those that are also in the backup.
     #[arg(long)]
     merge: bool,
     /// Accept a backup that lacks slots, because they had no owner when it was taken.
     #[arg(long)]
     allow_gaps: bool,
-    /// Go on although the backup is estimated not to fit into maxmemory or the pool.
+    /// Restore even if the estimated size exceeds maxmemory or the pool.
     #[arg(long)]
     ignore_size: bool,
     #[command(flatten)]
@@ -122,7 +122,7 @@ impl Restore {
             match fit::lack_of_room(target, stored, self.replace && owns_all)? {
                 Some(lack) if has_data && !self.ignore_size => {
                     return fail(format!(
-                        "{lack}. Raise that limit. The size is an estimate: --ignore-size tries it all the same"
+                        "{lack}. Raise that limit. The size is an estimate: --ignore-size tries anyway"
                     ));
                 }
                 Some(lack) => warn(&format!("{lack}.")),
@@ -161,7 +161,7 @@ impl Restore {
                 if refusal.starts_with("NOPERM") && seed.info()?.product().0 == "EagleDB" =>
             {
                 return fail(format!(
-                    "can't tell whether the user lives in a namespace: {refusal}"
+                    "can't tell whether the user has a namespace: {refusal}"
                 ));
             }
             _ => None,
@@ -189,7 +189,7 @@ impl Restore {
                 (keys, _) => counted(keys, "key"),
             };
             return fail(format!(
-                "{} has {found} already. --replace deletes all that is there first; --merge keeps what the backup \
+                "{} has {found} already. --replace deletes the existing data first; --merge keeps what the backup \
                  does not have",
                 peer.address
             ));
@@ -204,7 +204,7 @@ impl Restore {
             .sum();
         if owned < SLOT_COUNT.into() {
             return fail(format!(
-                "only {owned} of {SLOT_COUNT} slots have an owner; `redis-cli --cluster create` or `fix` deals them out"
+                "only {owned} of {SLOT_COUNT} slots have an owner; `redis-cli --cluster create` or `fix` assigns them"
             ));
         }
         layout.check_slots_rest(&self.access)?;

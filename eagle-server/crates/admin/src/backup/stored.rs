@@ -42,7 +42,7 @@ impl Stored {
                 .is_some_and(|ending| *ending == PARTIAL[1..])
             {
                 return fail(format!(
-                    "{} is of a backup that was not finished",
+                    "{} belongs to a backup that was not finished",
                     path.display()
                 ));
             }
@@ -109,7 +109,8 @@ fn read_manifest(folder: &Path) -> Result<Manifest, String> {
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(format!(
-                "{} has no {}: it is no backup, or one that was not finished. A single RDB file is named itself",
+                "{} has no {}: it is not a backup, or the backup was not finished. For a single RDB file, give the \
+                 path of the file",
                 folder.display(),
                 manifest::NAME
             ));
@@ -125,7 +126,7 @@ fn check_file(folder: &Path, entry: &ShardSnapshot) -> Result<StoredFile, Failur
     let path = folder.join(&entry.name);
     let differs = |how: String| {
         fail(format!(
-            "{} is not as it was written: {how}",
+            "{} is damaged or was changed: {how}",
             path.display()
         ))
     };
@@ -140,7 +141,7 @@ fn check_file(folder: &Path, entry: &ShardSnapshot) -> Result<StoredFile, Failur
     }
     let file = survey(&path, &entry.slots)?;
     if file.contents.sha256 != entry.sha256 {
-        return differs("its SHA-256 is not that in the manifest".to_owned());
+        return differs("its SHA-256 differs from the manifest".to_owned());
     }
     if file.contents.keys != entry.keys {
         return differs(format!(

@@ -19,27 +19,29 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Copy the data of a running server, or of its whole cluster, into a folder.
+/// Back up a running server, or its whole cluster, into a directory.
 ///
-/// The folder gets one RDB file for each shard, with all databases, times of expiry and functions, and a manifest with
-/// their checksums. Each file is checked while it is written. The server may be EagleDB, Redis, Valkey or KeyDB, and
-/// goes on serving.
+/// The directory gets one RDB file for each shard, with all databases, expiry times and functions, and a manifest with
+/// their checksums. Each file is checked while it is written. The server may be EagleDB, Redis, Valkey or KeyDB, and it
+/// keeps serving.
 ///
-/// Each file is of one instant, but the shards of a cluster are not of the same one. While slots move there is no
-/// backup. Users and the configuration are not in it. If the command fails, it leaves no file behind.
+/// Each file is a point-in-time snapshot, but the shards of a cluster are not captured at the same instant. The command
+/// fails while slots are migrating. Users and the configuration are not backed up. If the command fails, it leaves no
+/// file behind.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 #[command(after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
 pub struct Backup {
-    /// A new or empty folder.
+    /// A new or empty directory.
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Address of the server, or of any node of the cluster.
+    /// The host of the server, or of any node of the cluster.
     #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
-    /// Its port.
+    /// The port of that server.
     #[arg(long, short, default_value_t = 6379)]
     port: u16,
-    /// Take no backup; check that the one in the folder is whole.
+    /// Verify the backup in the directory instead of taking one.
     #[arg(long)]
     check: bool,
     /// Accept that some slots have no owner. The backup lacks their keys, and says so.
@@ -80,7 +82,7 @@ impl Backup {
         let gaps = manifest.gaps();
         let option = if gaps.is_empty() { "" } else { " --allow-gaps" };
         say(&format!(
-            "The backup in {folder} {}: {keys}. `{} restore{option} {folder}` brings it back.",
+            "The backup in {folder} {}: {keys}. `{} restore{option} {folder}` restores it.",
             wholeness(&gaps),
             program()
         ));
@@ -127,7 +129,7 @@ impl Backup {
         // A key that moved between the snapshots of two shards would be in both files, or in neither.
         if epochs()? != epochs_before {
             return fail(
-                "slots have changed their owner meanwhile; try again when the cluster is at rest",
+                "slots have changed their owner meanwhile; try again when no slots are migrating",
             );
         }
         waiting::go_on()?;

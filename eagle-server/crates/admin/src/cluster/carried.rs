@@ -153,7 +153,7 @@ fn strings(node: &mut Peer<'_>, words: &[&str]) -> Result<Vec<Vec<u8>>, Failure>
         Ok(reply) => Ok(items_of(&reply).iter().map(bytes).collect()),
         Err(refusal) if refusal.contains("unknown command") => Ok(Vec::new()),
         Err(refusal) => fail(format!(
-            "can't tell which settings and users a restart of {} would lose: {refusal}. --from-files does without",
+            "can't tell which settings and users a restart of {} would lose: {refusal}. --from-files skips this check",
             node.address
         )),
     }

@@ -42,7 +42,7 @@ impl Certificates {
             }
             (None, None, None, None) => {}
             _ => {
-                let rule = "give --cacert, --cert and --key for the nodes to use, or only --tls to have them made";
+                let rule = "give --cacert, --cert and --key for the nodes to use, or only --tls to generate them";
                 return Err(rule.to_owned().into());
             }
         }
@@ -52,10 +52,13 @@ impl Certificates {
                 return Ok(None);
             }
             make(&folder).map_err(|error| {
-                format!("can't make certificates in {}: {error}", folder.display())
+                format!(
+                    "can't generate certificates in {}: {error}",
+                    folder.display()
+                )
             })?;
             say(&format!(
-                "Made an authority and certificates in {}",
+                "Generated a CA and certificates in {}",
                 folder.display()
             ));
         }

@@ -72,7 +72,7 @@ pub fn command_line(order: &str, dir: &Path) -> String {
 pub fn give(dir: &Path, order: Order) -> Result<(), Failure> {
     let failed = |error: io::Error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::ConnectionRefused => format!(
-            "no `cluster start` is running for {}; --dir names another folder",
+            "no `cluster start` is running for {}; --dir names another directory",
             dir.display()
         ),
         _ => format!(
@@ -88,7 +88,8 @@ pub fn give(dir: &Path, order: Order) -> Result<(), Failure> {
         if error.kind() != ErrorKind::WouldBlock {
             return fail(failed(error));
         }
-        waiting::go_on().map_err(|failure| failure.and("The order is still carried out."))?;
+        waiting::go_on()
+            .map_err(|failure| failure.and("The request is still being carried out."))?;
     }
     match String::from_utf8_lossy(&answer).split_at_checked(1) {
         Some(("+", text)) => {
@@ -111,7 +112,7 @@ pub fn check_unused(dir: &Path) -> Result<(), Failure> {
 fn running_already(dir: &Path) -> String {
     let stop = command_line("stop", dir);
     format!(
-        "the cluster in {} is running already; `{stop}` ends it",
+        "the cluster in {} is running already; `{stop}` stops it",
         dir.display()
     )
 }

@@ -35,30 +35,30 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Subcommand)]
 pub enum Action {
     Start(Start),
-    /// Stop one node of a local cluster and leave it down, or stop the whole cluster.
+    /// Stop one node of a local cluster, or the whole cluster.
     #[command(after_help = EXIT_CODES)]
     Stop {
-        /// The port of the node; all nodes if it is not given.
+        /// The port of the node. Without it, all nodes are stopped.
         port: Option<u16>,
-        /// End the node by SIGKILL, as a crash would.
+        /// Kill the node with SIGKILL, to simulate a crash.
         #[arg(long, requires = "port")]
         kill: bool,
-        /// The folder that `cluster start` was given.
+        /// The directory that was given to `cluster start`.
         #[arg(long, default_value = DEFAULT_DIR)]
         dir: PathBuf,
     },
-    /// Bring back a node of a local cluster. One that runs is stopped first.
+    /// Restart a node of a local cluster, whether it is running or stopped.
     #[command(after_help = EXIT_CODES)]
     Restart {
         /// The port of the node.
         port: u16,
-        /// The folder that `cluster start` was given.
+        /// The directory that was given to `cluster start`.
         #[arg(long, default_value = DEFAULT_DIR)]
         dir: PathBuf,
     },
-    /// Show the nodes of a running cluster, and what they do.
+    /// Show the role, load and health of each node of a running cluster.
     #[command(
-        after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node cannot be asked, 2 wrong command line."
+        after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node is unreachable, 2 wrong command line."
     )]
     Status(Status),
     Upgrade(Upgrade),

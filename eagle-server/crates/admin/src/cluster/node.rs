@@ -177,7 +177,7 @@ pub fn check_ports(manifest: &Manifest, dir: &Path, is_new: bool) -> Result<(), 
         .collect();
     if !running.is_empty() {
         return fail(format!(
-            "the cluster in {} is running already: redis-cli -c -p {}\n`kill {}` ends it",
+            "the cluster in {} is running already: redis-cli -c -p {}\n`kill {}` stops it",
             dir.display(),
             manifest.base_port,
             running.join(" ")

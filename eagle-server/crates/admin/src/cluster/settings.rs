@@ -190,7 +190,8 @@ fn sign_in_by(startup: &Startup, given: &Access, lines: &mut Vec<u8>) -> Access 
     if !has_login(startup) {
         if given.pass.is_some() {
             warn(
-                "--pass only signs in, and the nodes have no password. `-- --requirepass PASSWORD` gives them one.",
+                "--pass only authenticates this command, and the nodes have no password. `-- --requirepass PASSWORD` \
+                 gives them one.",
             );
         }
         return access;

@@ -14,34 +14,37 @@ use std::path::PathBuf;
 
 const PORT_MAX: u32 = 55_535;
 
-/// Start a local cluster, and stop it on Ctrl-C. Started again, it has its data again.
+/// Start a local cluster, which runs until Ctrl-C and keeps its data for the next start.
 ///
-/// A node that crashes is started again; the others go on meanwhile. One that is shut down stays down, until `cluster
-/// restart` brings it back.
+/// A node that crashes is restarted while the others keep running. A node that is shut down stays down until `cluster
+/// restart`.
 ///
-/// With `-- --requirepass PASSWORD` the nodes have a password, and sign in to each other with it. Options after `--`
-/// are not remembered for the next start.
+/// `-- --requirepass PASSWORD` sets a password, which the nodes also use to authenticate to each other. Options after
+/// `--` are not remembered for the next start.
 ///
-/// With --tls, clients and nodes speak only TLS. A small authority and certificates are made in the folder `tls` of the
-/// cluster, which speaks TLS for as long as that is there. With --cacert, --cert and --key the nodes use yours instead.
+/// With --tls, clients and nodes use only TLS. A CA and certificates are generated in the cluster's directory `tls`,
+/// and the cluster uses TLS as long as that directory exists. With --cacert, --cert and --key, the nodes use your
+/// certificates instead.
 #[derive(Args)]
 pub struct Start {
-    /// Number of nodes that own slots (3 for a new cluster).
+    /// The number of primaries (3 for a new cluster).
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
     nodes: Option<u16>,
-    /// Replicas of each of them, which take over when it fails (0 for a new cluster).
+    /// The number of replicas of each primary (0 for a new cluster).
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=10))]
     replicas: Option<u16>,
-    /// Folder of the nodes' data.
+    /// The directory for the data and logs of the nodes.
     #[arg(long, default_value = DEFAULT_DIR)]
     dir: PathBuf,
-    /// Port of the first node; the others follow (7000 for a new cluster). Bus ports are 10000 higher.
+    /// The port of the first node (7000 for a new cluster). The other nodes get the next ports. Bus ports are 10000
+    /// higher.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     base_port: Option<u16>,
-    /// Port of the first node's page for people and of its metrics; the others follow. None if it is not given.
+    /// The port of the first node's status page and metrics. The other nodes get the next ports. Without it, no node
+    /// serves them.
     #[arg(long)]
     metrics_port: Option<u16>,
-    /// More options for every node, as on the command line of a server: `-- --maxclients 100`.
+    /// Server options for every node, as in `-- --maxclients 100`.
     #[arg(last = true)]
     options: Vec<String>,
     #[command(flatten)]
@@ -60,7 +63,7 @@ impl Start {
         let control = Control::open(&self.dir)?;
         if control.is_none() {
             warn(
-                "the folder can hold no socket, so `cluster stop` and `cluster restart` will not work.",
+                "the directory cannot hold a Unix socket, so `cluster stop` and `cluster restart` will not work.",
             );
         }
         let mut settings =
@@ -109,7 +112,7 @@ impl Start {
         if !is_formed {
             form::form(settings, manifest)?;
             say(&format!(
-                "{} slots dealt out to {}",
+                "{} slots assigned to {}",
                 form::SLOTS,
                 members(manifest)
             ));
@@ -148,8 +151,8 @@ impl Start {
             std::fs::write(&mark, "").map_err(|error| format!("{}: {error}", mark.display()))?;
         } else if mark.exists() {
             warn(&format!(
-                "this cluster had a password or users, and now has NO PASSWORD: options after `--` are not remembered. \
-                 Give them again, or delete {} if that is meant.",
+                "this cluster had a password or users, and now has NO PASSWORD: options after `--` are not \
+                 remembered. Give them again, or delete {} if you want no password.",
                 mark.display()
             ));
         }
@@ -205,15 +208,15 @@ impl Start {
             ),
             (
                 format!("{} cluster status -p {port}{options}", program()),
-                "who follows whom, and what they do",
+                "show roles, load and health",
             ),
             (order("stop"), "stop one node"),
-            (order("restart"), "bring it back"),
+            (order("restart"), "restart it"),
         ];
         if let Some(offset) = settings.metrics_offset {
             lines.push((
                 format!("http://127.0.0.1:{}/", i32::from(port) + offset),
-                "the cluster as a page",
+                "the status page",
             ));
         }
         // A command longer than this gets its comment on the line above instead of after it.

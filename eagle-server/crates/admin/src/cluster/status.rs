@@ -15,10 +15,10 @@ use std::io;
 
 #[derive(Args)]
 pub struct Status {
-    /// Address of any of its nodes.
+    /// The host of any node of the cluster.
     #[arg(long, default_value = "127.0.0.1")]
     host: String,
-    /// Port of that node.
+    /// The port of that node.
     #[arg(long, short, default_value_t = 7000)]
     port: u16,
     #[command(flatten)]
@@ -75,7 +75,7 @@ impl Status {
             for (node, load) in nodes.iter().zip(self.loads(nodes)) {
                 let name = format!("{}:{}", self.ip_of(node), node.port);
                 tell(&mut text, &name, node, &load);
-                let silence = || vec!["warning: a node cannot be asked from here.".to_owned()];
+                let silence = || vec!["warning: a node is unreachable from here.".to_owned()];
                 let found = match load {
                     Err(_) if node.flags.contains(NodeFlags::FAIL) => Vec::new(),
                     load => load.map_or_else(|_| silence(), |load| load.findings),

@@ -111,7 +111,7 @@ impl<'a> Supervisor<'a> {
                 };
                 match &outcome {
                     Ok(text) => say(text),
-                    Err(failure) => say(&format!("An order has failed: {failure}")),
+                    Err(failure) => say(&format!("A request has failed: {failure}")),
                 }
                 caller.answer(&outcome);
             }
@@ -153,7 +153,7 @@ impl<'a> Supervisor<'a> {
     fn after_shutdown(&self, port: u16) -> ProcessState {
         let back = brings_it_back(port, self.dir);
         say(&format!(
-            "Node 127.0.0.1:{port} was shut down. The others go on; {back}"
+            "Node 127.0.0.1:{port} was shut down. The others keep running; {back}"
         ));
         ProcessState::Down
     }
@@ -173,7 +173,7 @@ impl<'a> Supervisor<'a> {
             false => (started_at + START_INTERVAL, String::new()),
         };
         say(&format!(
-            "The {death}\n  The others go on. It is started again{when}."
+            "The {death}\n  The others keep running. It is started again{when}."
         ));
         ProcessState::Due { at, attempt: 1 }
     }
@@ -218,7 +218,7 @@ impl<'a> Supervisor<'a> {
         }
         let back = brings_it_back(port, self.dir);
         Ok(format!(
-            "Node 127.0.0.1:{port} is stopped. The others go on; {back}"
+            "Node 127.0.0.1:{port} is stopped. The others keep running; {back}"
         ))
     }
 }
@@ -236,7 +236,7 @@ impl Drop for Supervisor<'_> {
 
 fn brings_it_back(port: u16, dir: &Path) -> String {
     format!(
-        "`{}` brings it back.",
+        "`{}` restarts it.",
         control::command_line(&format!("restart {port}"), dir)
     )
 }

@@ -13,41 +13,41 @@ use eagle_cluster::NodeId;
 use std::process::Command;
 use std::time::Duration;
 
-/// Restart all nodes of a cluster one by one, while clients go on working.
+/// Restart all nodes of a cluster one by one, while it keeps serving clients.
 ///
-/// Replicas come first. A primary hands its slots to a replica, is restarted, and takes them back; no acknowledged
-/// write is lost. The next node's turn comes only when the whole cluster is healthy again. At the first failure the
-/// command stops, and the cluster goes on serving.
+/// Replicas are restarted first. Each primary fails over to a replica, is restarted, and takes its slots back; no
+/// acknowledged write is lost. The next node is restarted only when the whole cluster is healthy again. The command
+/// stops at the first failure, and the cluster keeps serving.
 ///
-/// Each node gets the settings and users again that it had before its restart, unless --from-files is given.
+/// After its restart, each node gets its previous settings and users back, unless --from-files is given.
 #[derive(Args)]
 #[command(disable_help_flag = true, after_help = format!(
     "Example: eagledb cluster upgrade --host db1 --port 6379 --to-version 0.2.0 \\\n           \
      --restart 'ssh \"$NODE_HOST\" sudo apt-get install --yes eagledb=0.2.0'\n{EXIT_CODES}"
 ))]
 pub struct Upgrade {
-    /// Address of any of its nodes.
+    /// The host of any node of the cluster.
     #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
-    /// Port of that node.
+    /// The port of that node.
     #[arg(long, short, default_value_t = 7000)]
     port: u16,
-    /// A shell command that upgrades and restarts the node $NODE_HOST:$NODE_PORT. Without it, you are told when to do
-    /// that yourself.
+    /// A shell command that upgrades and restarts the node $NODE_HOST:$NODE_PORT. Without it, you are prompted to
+    /// restart each node.
     #[arg(long, value_name = "COMMAND")]
     restart: Option<String>,
-    /// Leave out nodes that have this version, and stop if one comes back with another. With it, a second run goes on
-    /// where the first has stopped.
+    /// Skip nodes that have this version, and stop if a node restarts with another version. This lets a second run
+    /// resume where the first stopped.
     #[arg(long, value_name = "VERSION")]
     to_version: Option<String>,
-    /// Restart primaries without a replica too. Their slots are not served meanwhile.
+    /// Also restart primaries that have no replica. Their slots are unavailable during the restart.
     #[arg(long)]
     allow_gaps: bool,
-    /// Let each node keep the settings and users that it starts with. What CONFIG SET and ACL SETUSER have made is LOST,
-    /// unless it was saved. Use it to bring edited files into force.
+    /// Let each node keep the settings and users that it starts with. Unsaved changes by CONFIG SET and ACL SETUSER are
+    /// LOST. Use this to apply edited files.
     #[arg(long)]
     from_files: bool,
-    /// How long a node may take to come back, and again to catch up with its primary.
+    /// The timeout for a node to restart, and again for it to catch up with its primary.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u32,
     #[command(flatten)]
@@ -66,8 +66,8 @@ impl Upgrade {
             say(&format!("[{}/{}] {}", index + 1, due.len(), member.address));
             has_unsaved |= self.upgrade(member).map_err(|failure| {
                 failure.and(format!(
-                    "The upgrade has stopped at {}, after {index} of {} nodes; `cluster status` shows how they \
-                     are. With --to-version, a second run leaves out those that are done.",
+                    "The upgrade has stopped at {}, after {index} of {} nodes; `cluster status` shows their state. \
+                     With --to-version, a second run skips the nodes that are done.",
                     member.address,
                     due.len()
                 ))
@@ -213,8 +213,8 @@ impl Upgrade {
         })?;
         let after = after.map_err(|failure| {
             failure.and(
-                "This login worked before the restart, so it was made at run time and is lost at this node. The other \
-                 nodes still have it: keep it there by CONFIG REWRITE or ACL SAVE, and make it again here.",
+                "This login worked before the restart, so it was created at run time and is lost at this node. The \
+                 other nodes still have it: keep it there by CONFIG REWRITE or ACL SAVE, and create it again here.",
             )
         })?;
         let ((product, version), (_, old_version)) = (after.product(), before.product());

@@ -134,7 +134,7 @@ impl Findings {
         let is_allowed = old.try_call(&["REPLCONF"])?.is_ok();
         if !is_allowed || matches!(flags_of(old, "psync")?, Known::No) {
             self.obstacle(format!(
-                "{address} lets no replica follow: the user needs +psync +replconf, and neither may be renamed. \
+                "{address} does not allow replication: the user needs +psync +replconf, and neither may be renamed. \
                  Managed services forbid them; take an RDB file from there, and use `restore`"
             ));
         }
@@ -148,7 +148,8 @@ impl Findings {
             let names: Vec<String> = names.map(text_of).filter(is_loaded).collect();
             if !names.is_empty() {
                 self.warning(format!(
-                    "the old server has modules ({}). EagleDB has none, and cannot follow if they have data.",
+                    "the old server has modules ({}). EagleDB does not support modules, and cannot replicate their \
+                     data.",
                     names.join(", ")
                 ));
             }

@@ -69,7 +69,7 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     work().map_err(|failure: Failure| {
         failure.and(format!(
             "{moved} of {} shards are handed over, and the cluster serves. New nodes that have joined stay as \
-             replicas, and may take over if their primary fails. The same command goes on from here; `redis-cli \
+             replicas, and may take over if their primary fails. The same command resumes from here; `redis-cli \
              --cluster del-node` removes a node.",
             shards.len()
         ))
@@ -124,7 +124,7 @@ fn newcomers(
         let mut peer = Peer::new(address, &options.access);
         if !peer.info()?.is_cluster() {
             findings.obstacle(format!(
-                "{address} is no cluster node; start it with `cluster-enabled yes`"
+                "{address} is not a cluster node; start it with `cluster-enabled yes`"
             ));
             continue;
         }
@@ -140,8 +140,8 @@ fn newcomers(
         } else if layout.find(id).is_none() && (is_in_use() || peer.section("keyspace")?.keys() > 0)
         {
             findings.obstacle(format!(
-                "{address} has keys, slots or nodes of another cluster; start it with an empty folder. `backup` and \
-                 `restore` copy from one cluster to another"
+                "{address} has keys, slots or nodes of another cluster; start it with an empty directory. `backup` \
+                 and `restore` copy from one cluster to another"
             ));
         }
         newcomers.push(member);
@@ -238,7 +238,7 @@ fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), 
             Peer::new(&member.address, access),
         );
         follow::wait_until_whole(&mut old, &mut new)?;
-        say(&format!("{} is in step with {}", new.address, old.address));
+        say(&format!("{} is in sync with {}", new.address, old.address));
     }
     Ok(())
 }
@@ -292,12 +292,12 @@ fn join(
     })?;
     wait_for(&what, AGREE_TIMEOUT, || {
         match new.section("replication")?.is_primary() {
-            true => fail("it is no replica yet"),
+            true => fail("it is not a replica yet"),
             false => Ok(()),
         }
     })?;
     say(&format!(
-        "{} has joined, and follows {}",
+        "{} has joined as a replica of {}",
         new.address, old.address
     ));
     Ok(())
@@ -337,7 +337,7 @@ fn hand_over(shard: &Shard, access: &Access) -> Result<(), Failure> {
     );
     let layout = Layout::of(&mut old)?;
     if layout.myself().line.slots.is_empty() {
-        return fail(format!("{} is no primary any more", old.address));
+        return fail(format!("{} is no longer a primary", old.address));
     }
     follow::wait_until_whole(&mut old, &mut new)?;
     waiting::go_on()?;
@@ -365,9 +365,7 @@ fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
             .iter()
             .all(|shard| shard.primary.line.id != member.line.id)
     });
-    say(
-        "All shards are handed over. Give clients the new nodes as the addresses that they start with.",
-    );
+    say("All shards are handed over. Give clients the new nodes as their seed addresses.");
     if old.is_empty() {
         return;
     }

@@ -9,18 +9,18 @@ use eagle_base::config::Secret;
 
 /// Move a running Redis, Valkey or KeyDB to EagleDB, or back, without losing an acknowledged write.
 ///
-/// The command checks both ends, lets the new server follow the old one, and asks before it hands over. Afterwards the
-/// old server follows the new one and refuses writes; the same command with --from and --to exchanged goes back.
-/// It may be interrupted at any time, and goes on where it was when it is run again.
+/// The command checks both servers, makes the new server a replica of the old one, and asks before it hands over.
+/// Afterwards the old server replicates from the new one and refuses writes. To go back, swap --from and --to. You can
+/// interrupt the command at any time; it resumes when you run it again.
 ///
-/// For a cluster, --from is any of its nodes, and --to are new, empty nodes with cluster-enabled: one for each primary,
-/// and more to be their replicas. Clients of a cluster follow by themselves; those of a single server need the new
+/// For a cluster, --from is any of its nodes, and --to lists new, empty nodes with cluster-enabled: one for each
+/// primary, and more to be their replicas. Clients of a cluster are redirected; clients of a single server need the new
 /// address. Users and the configuration are not moved.
 #[derive(Args)]
 #[command(
-    after_help = "Examples: eagledb move --from 6379 --to 6380\n          \
-    eagledb move --from old1:6379 --to new1:6379,new2:6379,new3:6379\n\
-    Exit code: 0 done, 1 failed, 2 wrong command line, 3 following but not handed over, 130 interrupted."
+    after_help = "Examples: eagledb move --from 6379 --to 6380\n          eagledb move --from old1:6379 --to \
+         new1:6379,new2:6379,new3:6379\nExit code: 0 done, 1 failed, 2 wrong command line, 3 replicating but not \
+         handed over, 130 interrupted."
 )]
 pub struct Move {
     /// The old server.
@@ -29,25 +29,26 @@ pub struct Move {
     /// The new server, or the new nodes.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', required = true)]
     pub to: Vec<Address>,
-    /// Change nothing: only check both ends, and read all data of the old one to see that they can be moved.
+    /// Change nothing: check both servers, and read all data of the old one to verify that it can be moved.
     #[arg(long, conflicts_with = "yes")]
     pub check: bool,
     /// Hand over without asking.
     #[arg(long)]
     pub yes: bool,
-    /// DELETE the keys that the new server has.
+    /// DELETE the existing keys of the new server.
     #[arg(long)]
     pub replace: bool,
-    /// Where the new server finds the old one, if that is not --from.
+    /// The address at which the new server reaches the old one. The default is --from.
     #[arg(long, value_name = "HOST:PORT")]
     pub follow: Option<Address>,
     #[command(flatten)]
     pub access: Access,
-    /// The user at the new server, if it is not that at the old one.
-    #[arg(long, value_name = "USER", help_heading = "Signing in")]
+    /// The ACL user at the new server, if it differs from the user at the old one.
+    #[arg(long, value_name = "USER", help_heading = "Authentication")]
     to_user: Option<String>,
-    /// The password there; otherwise that in the environment variable EAGLEDB_TO_AUTH, or that of the old server.
-    #[arg(long, value_name = "PASSWORD", help_heading = "Signing in")]
+    /// The password of the new server. The default is the environment variable EAGLEDB_TO_AUTH, or else the password of
+    /// the old server.
+    #[arg(long, value_name = "PASSWORD", help_heading = "Authentication")]
     #[arg(value_parser = secret, allow_hyphen_values = true)]
     to_pass: Option<Secret>,
 }

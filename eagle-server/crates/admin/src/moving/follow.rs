@@ -73,8 +73,8 @@ pub fn warn_of_unsaved_login(servers: &[Address]) {
     let servers: Vec<String> = servers.iter().map(Address::to_string).collect();
     if !servers.is_empty() {
         warn(&format!(
-            "`masterauth` was set at {} only until a restart; after that, a replica cannot sign in to its primary. \
-             Put it into the configuration file, with `masteruser` if there is one, or send CONFIG REWRITE.",
+            "`masterauth` was set at {} only until a restart; after that, a replica cannot authenticate to its \
+             primary. Put it into the configuration file, with `masteruser` if there is one, or send CONFIG REWRITE.",
             servers.join(", ")
         ));
     }
@@ -97,7 +97,7 @@ fn wait_until_linked(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failu
         check_nothing_refused(new)?;
         if replica.is_primary() {
             return fail(format!(
-                "{} follows no more: it was restarted, or told so",
+                "{} has stopped replicating: it was restarted or reconfigured",
                 new.address
             ));
         }
@@ -162,9 +162,9 @@ fn state_of(replica: &Info, primary: &Info) -> String {
 fn why_not_loaded(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Failure {
     let address = new.address.clone();
     match checks::read_all_data(old, new) {
-        Err(failure) => failure.and(format!("So {address} cannot follow it.")),
+        Err(failure) => failure.and(format!("So {address} cannot replicate from it.")),
         Ok(_) => Failure::from(format!(
-            "{address} begins to synchronise again and again; its log says why. It may lack room, or \
+            "{address} keeps restarting its synchronization; its log says why. It may lack room, or \
              `client-output-buffer-limit replica` of {} may be too small for the writes that come meanwhile",
             old.address
         )),
@@ -236,7 +236,7 @@ pub fn check_nothing_refused(new: &mut Peer<'_>) -> Result<(), Failure> {
         0 => Ok(()),
         count => fail(format!(
             "{} has refused {count} of the old server's writes, so its data differ; its log names them. When clients \
-             send no more of those, start the new server afresh with an empty folder",
+             send no more of those, start the new server afresh with an empty directory",
             new.address
         )),
     }

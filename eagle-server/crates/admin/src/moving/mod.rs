@@ -33,7 +33,7 @@ pub fn run(options: &Move) -> Result<(), Failure> {
             Peer::new(to, to_access.as_ref().unwrap_or(&options.access)),
         ),
         (false, _) => fail(format!(
-            "{} is a single server, so --to is one server; `backup` and `restore` bring its keys into a cluster",
+            "{} is a single server, so --to is one server; `backup` and `restore` copy its keys into a cluster",
             options.from
         )),
     }

@@ -96,7 +96,8 @@ impl Single<'_> {
             && self.new.is_on("tls-replication")? != speaks_tls
         {
             findings.obstacle(format!(
-                "{} could not follow at {}: set `tls-replication {}` at both servers, or name another port by --follow",
+                "{} could not replicate from {}: set `tls-replication {}` at both servers, or name another port by \
+                 --follow",
                 self.new.address,
                 self.old_at,
                 if speaks_tls { "yes" } else { "no" }
@@ -112,15 +113,15 @@ impl Single<'_> {
         let is_cut_short = handover::is_cut_short(old, info)?;
         match info.text("role") {
             _ if is_cut_short => findings.obstacle(format!(
-                "a handover was cut short, and {address} refuses writes. If ROLE of the new server is `master`, \
-                 the move is made. Otherwise {}",
+                "a handover was interrupted, and {address} refuses writes. If ROLE of the new server is `master`, the \
+                 move is complete. Otherwise {}",
                 handover::way_out(old)
             )),
             "master" => {}
             "slave" => findings.obstacle(format!("{address} is a replica; move its primary, {}", info.primary())),
             role => findings.obstacle(format!(
-                "{address} has the role '{role}'. KeyDB's active replicas cannot be followed: make one of them \
-                 the only primary first"
+                "{address} has the role '{role}'. Replicating from KeyDB's active replicas is unsupported: make one \
+                 of them the only primary first"
             )),
         }
         let hellos = old.try_call(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?;
@@ -144,24 +145,25 @@ impl Single<'_> {
         let (address, replaces) = (&self.new.address, self.options.replace);
         if info.is_cluster() {
             findings.obstacle(format!(
-                "{address} is a node of a cluster, and the old server is none; `backup` and `restore` bring its \
-                 keys there"
+                "{address} is a node of a cluster, and the old server is not; `backup` and `restore` copy its keys \
+                 there"
             ));
         } else if !info.is_primary() && !replaces {
             findings.obstacle(format!(
-                "{address} follows {}; --replace takes it from there",
+                "{address} is a replica of {}; --replace detaches it",
                 info.primary()
             ));
         } else if info.keys() > 0 && !replaces {
             findings.obstacle(format!(
-                "{address} has {}, which following would delete. Are --from and --to the right way round? --replace \
+                "{address} has {}, which replication would delete. Are --from and --to the right way round? --replace \
                  allows it",
                 counted(info.keys(), "key")
             ));
         }
         if self.options.follow.is_none() && self.old_at.is_loopback() && !address.is_loopback() {
             findings.obstacle(format!(
-                "{address} may be on another machine, where {} is not the old server; --follow says where it finds it",
+                "{address} may be on another machine, where {} is not the old server; give the address that it can \
+                 reach with --follow",
                 self.old_at
             ));
         }
@@ -215,7 +217,7 @@ impl Single<'_> {
             .and_then(|_| changed.undo(&mut self.new));
         Err(failure.and(match stopped {
             Ok(()) => format!(
-                "{} follows no more, and may have a part of the data. The old server was not changed.",
+                "{} has stopped replicating, and may have a part of the data. The old server was not changed.",
                 self.new.address
             ),
             Err(_) => self.still_following(),
@@ -225,7 +227,7 @@ impl Single<'_> {
     fn agree(&mut self) -> Result<(), Failure> {
         let (old, new) = (self.old.address.clone(), self.new.address.clone());
         let keys = counted(self.new.section("keyspace")?.keys(), "key");
-        say(&format!("{new} is in step, with {keys}."));
+        say(&format!("{new} is in sync, with {keys}."));
         self.options.agree(&format!(
             "After the handover {old} refuses writes, and clients must use {new}. Hand over now?"
         ))?;
@@ -246,12 +248,14 @@ impl Single<'_> {
             "Handed over: {} is the primary. Give clients this address now.",
             self.new.address
         ));
-        let linked = wait_for("the old server to follow", LINK_TIMEOUT, || {
-            match self.old.section("replication")?.is_linked() {
+        let linked = wait_for(
+            "the old server to become a replica",
+            LINK_TIMEOUT,
+            || match self.old.section("replication")?.is_linked() {
                 true => Ok(()),
                 false => fail("its log says why. Until it does, there is no way back"),
-            }
-        });
+            },
+        );
         if let Err(failure) = linked {
             warn(&failure.to_string());
         }
@@ -263,8 +267,8 @@ impl Single<'_> {
 
     fn still_following(&self) -> String {
         format!(
-            "The old server was not changed, and {} goes on following it. The same command goes on from here; `{} \
-             replicaof no one` ends it.",
+            "The old server was not changed, and {} keeps replicating from it. The same command resumes from here; \
+             `{} replicaof no one` stops the replication.",
             self.new.address,
             self.new.redis_cli()
         )
@@ -277,9 +281,9 @@ impl Single<'_> {
             None => self.options.access.options_to_type(),
         };
         say(&format!(
-            "{old} follows it, and refuses writes until it is restarted: then it is a primary again, with old data.\n\
-             To go back:  {} move --from {new} --to {old}{login}\n\
-             To stay:     stop the old server and keep it from starting again; first let its replicas follow {new}",
+            "{old} replicates from it, and refuses writes until it is restarted: then it is a primary again, with old \
+             data.\nTo go back:  {} move --from {new} --to {old}{login}\nTo stay:     stop the old server and keep it \
+             from starting again; first point its replicas to {new}",
             program()
         ));
     }

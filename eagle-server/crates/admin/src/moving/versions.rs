@@ -25,7 +25,7 @@ pub fn tell(server: &mut Peer<'_>, replicas: &[Release], may_raise: bool) -> Res
     if must_lower || (may_raise && wanted.as_bytes() > &present[..]) {
         server.set(DIRECTIVE, wanted.as_bytes())?;
         say(&format!(
-            "Set `{DIRECTIVE} {wanted}` at {}, until it restarts: that is the Redis that follows it.",
+            "Set `{DIRECTIVE} {wanted}` at {}, until it restarts: that is the Redis version of its replica.",
             server.address
         ));
     }

@@ -66,7 +66,7 @@ impl ClusterState {
         let Some(primary) = above.filter(|key| *key != self.myself) else {
             return false;
         };
-        let text = "My primary is a replica now: following its primary.";
+        let text = "My primary is a replica now: replicating from its primary.";
         self.log(LogLevel::Warning, text);
         self.become_replica_of(primary, false);
         true

@@ -438,7 +438,7 @@ impl AppendLog {
         let mut state = self.state.lock();
         state.base_at = None;
         if state.ends_at.is_none() {
-            tracing::warn!("The dataset is another one: the append-only file begins anew");
+            tracing::warn!("The dataset was replaced: a new append-only file is started");
             (state.mode, state.is_scheduled) = (Mode::First, true);
             // Earlier failures concern the old files, and the next writer would not know of them.
             self.trouble.store(0, Relaxed);

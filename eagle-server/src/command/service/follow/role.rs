@@ -116,9 +116,7 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
             (node.sources.follow_primary)(&node, &link);
         });
         thread
-            .map_err(|error| {
-                tracing::warn!("Can't start the thread that follows the primary: {error}")
-            })
+            .map_err(|error| tracing::warn!("Can't start the replication thread: {error}"))
             .ok()
     });
 }

@@ -68,7 +68,10 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     } else if needs_all && unserved > 0 {
         (slots, false)
     } else {
-        ("this node waits for news from the others".to_owned(), true)
+        (
+            "this node is waiting to hear from the other nodes".to_owned(),
+            true,
+        )
     };
     let detail = format!("Commands are refused with CLUSTERDOWN: {cause}.");
     Some(Finding::critical(Reason::ClusterDown, detail).sending_away(is_own))
@@ -77,7 +80,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
 pub(super) fn failed(case: &Case<'_>) -> Option<Finding> {
     let topology = case.node.cluster.as_ref()?.topology();
     let names = named(&topology, |_, node| has_failed(node))?;
-    let detail = format!("The cluster has given up on {names}.");
+    let detail = format!("The cluster has marked {names} as failed.");
     Some(Finding::warning(Reason::NodeFailed, detail))
 }
 

@@ -38,7 +38,11 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         for (reason, is_logged) in LOGGED.into_iter().zip(&mut is_logged) {
             let found = judgement.find(reason);
             if let Some(found) = found.filter(|_| !*is_logged) {
-                tracing::warn!("Room runs out, {}. {}", reason.summary(), found.detail);
+                tracing::warn!(
+                    "Space is running out, {}. {}",
+                    reason.summary(),
+                    found.detail
+                );
             }
             *is_logged = found.is_some();
         }

@@ -78,7 +78,7 @@ pub fn starting(node: Option<&Node>) -> Finding {
 }
 
 fn ending(case: &Case<'_>) -> Option<Finding> {
-    let detail = "It was told to end, and takes no more writes.";
+    let detail = "It is shutting down, and accepts no more writes.";
     let is_ending = case.node.shutdown.is_scheduled();
     is_ending.then(|| Finding::warning(Reason::ShuttingDown, detail).sending_away(true))
 }

@@ -24,8 +24,8 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
     let has_copy = link.data_age_ms(case.now_ms).is_some();
     let reads = match (has_copy, replication.replica_serve_stale_data) {
         (_, false) => "Reads are refused with MASTERDOWN",
-        (true, true) => "Reads get old data",
-        (false, true) => "This replica has no whole copy of its data",
+        (true, true) => "Reads return stale data",
+        (false, true) => "This replica has no complete copy of its data",
     };
     let finding = match link.phase() {
         LinkPhase::Sync => {
@@ -75,7 +75,7 @@ pub(super) fn lost(case: &Case<'_>) -> Option<Finding> {
     );
     (!names.is_empty()).then(|| {
         let detail = format!(
-            "{} left within the last hour. If that was meant, CONFIG RESETSTAT forgets it.",
+            "{} left within the last hour. If that was intended, CONFIG RESETSTAT clears this finding.",
             listed(&names)
         );
         Finding::warning(Reason::ReplicaLost, detail)
@@ -92,7 +92,7 @@ fn incomplete(case: &Case<'_>) -> Option<Finding> {
         false if !case.config.replication.replica_read_only => {
             "Set replica-read-only to yes to start one, which deletes the keys that were written here"
         }
-        false => "It asks for one by itself",
+        false => "It requests one automatically",
     };
     let detail = format!(
         "This replica could not run a write of its primary; the log names it. It does not count for WAIT and is not \
@@ -119,10 +119,10 @@ fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
                 "is not a full copy: its version cannot hold {}",
                 omissions.names()
             ),
-            Phase::Online if silent_s > BEHIND_S => format!("has said nothing for {silent_s} s"),
+            Phase::Online if silent_s > BEHIND_S => format!("has been silent for {silent_s} s"),
             Phase::Online if bytes > BEHIND_BYTES => format!("lacks {}", size(bytes)),
             Phase::Online => return None,
-            _ => "needs a whole snapshot".to_owned(),
+            _ => "needs a full synchronization".to_owned(),
         };
         Some(format!("{} {how}", replica.name()))
     });

@@ -417,7 +417,7 @@ impl<'t> Applier<'t> {
                 }
                 _ => {
                     tracing::warn!(
-                        "The master has sent a request that none sends: {}",
+                        "The master has sent a request that is invalid in a replication stream: {}",
                         shown(argv)
                     );
                     ran = Ran::Refused;

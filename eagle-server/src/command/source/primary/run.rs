@@ -66,7 +66,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
                 tracing::warn!("{}", silence(phase))
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => tracing::warn!(
-                "Connection with master lost: {error}. This node is out of step with it, so it will ask for a full \
+                "Connection with master lost: {error}. This node is out of sync with it, so it will ask for a full \
                  resynchronization"
             ),
             Err(error) if was_up => tracing::info!("Connection with master lost: {error}"),
