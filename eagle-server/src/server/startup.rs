@@ -2,7 +2,7 @@
 
 use crate::command;
 use crate::server;
-use eagle_acl::{Acl, Declaration};
+use eagle_acl::{Acl, Declaration, RuleError, syntax_error_cause};
 use eagle_admin as admin;
 use eagle_base::config::command_line::{
     Invocation, Sources, help_text, test_memory_usage, version_text_of,
@@ -34,14 +34,24 @@ pub fn main() -> ExitCode {
         return admin::run(&args);
     }
     // If a file with this name exists, the word names a configuration file.
-    if let Some(word) = words.first().filter(|_| !Path::new(&args[1]).exists()) {
+    if let Some(word) = words.first().filter(|word| is_word(word))
+        && !Path::new(&args[1]).exists()
+    {
         if *word == b"help" {
+            if words.get(1).is_some_and(|name| admin::is_subcommand(name)) {
+                return admin::run(&args);
+            }
             print!("{}", help_text(&program));
             return ExitCode::SUCCESS;
         }
-        if let Some(hint) = admin::hint_for_missing_file(&program, word) {
-            eprintln!("{hint}");
+        let word = String::from_utf8_lossy(word);
+        let unknown = format!("'{word}' is neither a command nor a configuration file.");
+        if let Some(meant) = admin::command_meant_by(&word) {
+            eprintln!("{unknown} Did you mean `{program} {meant}`?");
+            return ExitCode::FAILURE;
         }
+        // It may be meant as a file, so the error of Redis for a missing file follows.
+        eprintln!("{unknown} `{program} --help` lists the commands.");
     }
     match Invocation::from_args(&words) {
         Invocation::Version => {
@@ -64,6 +74,12 @@ pub fn main() -> ExitCode {
         }
     }
     ExitCode::SUCCESS
+}
+
+/// Whether an argument looks like the name of a command: letters, with dashes only between them.
+fn is_word(argument: &[u8]) -> bool {
+    let mut parts = argument.split(|byte| *byte == b'-');
+    parts.all(|part| !part.is_empty() && part.iter().all(u8::is_ascii_alphabetic))
 }
 
 fn run(program: &str, sources: &Sources) -> ExitCode {
@@ -123,9 +139,15 @@ fn load(sources: &Sources) -> Result<Startup, ConfigError> {
 
 /// Checks a `user` line. As in Redis, the rule's index in an error counts from the first word of the line.
 fn check_user(words: &[Vec<u8>]) -> Result<(), (usize, String)> {
-    Declaration::read(words)
-        .and_then(|user| Acl::check_declaration(command::acl_catalogue(), &user))
-        .map_err(|(index, error)| (index, error.to_string()))
+    let catalogue = command::acl_catalogue();
+    let user = Declaration::read(words).map_err(|(index, error)| (index, error.to_string()))?;
+    Acl::check_declaration(catalogue, &user).map_err(|(index, error)| match error {
+        RuleError::Syntax => {
+            let cause = syntax_error_cause(catalogue, &user.rules[index]);
+            (index, format!("{error} (rule {}: {cause})", index + 1))
+        }
+        _ => (index, error.to_string()),
+    })
 }
 
 /// Starts this program again, in its own session, and leaves it running. This does not fork: the child starts like

@@ -230,15 +230,67 @@ fn a_local_cluster_says_that_it_has_lost_its_password() {
 }
 
 #[test]
-fn a_wrong_command_line_names_its_cause() {
+fn a_mistyped_command_names_the_right_one() {
     assert!(admin::run(&["help"]).success().contains("Usage:"));
+    let said = admin::run(&["help", "cluster", "start"]).success();
+    assert!(said.contains("--replicas"), "{said}");
+    for (word, meant) in [
+        ("status", "cluster status"),
+        ("stats", "cluster status"),
+        ("clsuter", "cluster"),
+        ("Backups", "backup"),
+        ("pool-check", "pool check"),
+        ("version", "--version"),
+    ] {
+        let said = admin::run(&[word]).failure();
+        assert!(said.ends_with(&format!(" {meant}`?\n")), "{said}");
+        assert!(!said.contains("can't open"), "{said}");
+    }
+    let said = admin::run(&["nonsense"]).failure();
+    assert!(said.contains("--help` lists the commands"), "{said}");
+    let said = admin::run(&["missing.conf"]).failure();
     assert!(
-        admin::run(&["status"])
-            .failure()
-            .contains("cluster status`?")
+        said.contains("can't open config file") && !said.contains("neither"),
+        "{said}"
     );
-    let (plain, certificates) = (Launch::eagledb().start(), Certificates::make());
+    let said = admin::run(&["-p", "0"]).failure();
+    assert!(said.contains("two dashes"), "{said}");
+}
+
+#[test]
+fn dash_h_is_the_help_alone_and_the_host_with_a_value() {
+    for command in [
+        "cluster status",
+        "cluster upgrade",
+        "cluster stop",
+        "backup",
+        "restore",
+        "move",
+    ] {
+        let line: Vec<&str> = command.split(' ').chain(["-h"]).collect();
+        let said = admin::run(&line).success();
+        assert!(said.contains(&format!(" {command} [OPTIONS]")), "{said}");
+    }
+    let node = Launch::eagledb().start_alone();
+    let port = node.port().to_string();
+    let said = admin::run(&["cluster", "status", "-h", "127.0.0.1", "-p", &port]).success();
+    assert!(said.starts_with("cluster_state:ok"), "{said}");
+    for line in [
+        ["cluster", "stop", "-h", "127.0.0.1"],
+        ["cluster", "-h", "127.0.0.1", "status"],
+    ] {
+        let said = admin::run(&line).failure();
+        assert!(said.contains("-h takes no host here"), "{said}");
+    }
+    // As in a script whose variable for the host is empty.
+    admin::run(&["backup", "-p", &port, "directory", "-h"]).failure();
+}
+
+#[test]
+fn tls_at_a_plain_port_is_named_as_the_cause() {
+    let certificates = Certificates::make();
+    let plain = Launch::eagledb().option("requirepass", "sesame").start();
     let (port, ca) = (plain.port().to_string(), certificates.path("ca.crt"));
     let said = admin::run(&["cluster", "status", "-p", &port, "--tls", "--cacert", &ca]).failure();
-    assert!(said.contains("leave out --tls"), "{said}");
+    assert!(said.contains("does not use TLS; leave out --tls"), "{said}");
 }

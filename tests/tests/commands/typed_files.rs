@@ -46,6 +46,24 @@ fn an_option_behind_a_typographic_dash_is_refused_with_it() {
 }
 
 #[test]
+fn a_wrong_user_is_refused_with_the_cause() {
+    let said = refusal("a.conf", "user a on @read\n", &["a.conf"]);
+    assert_says(&said, &["Syntax error (rule 2: a category needs '+'"]);
+    let users = "# The shop\nuser a on @read\n";
+    let said = refusal("users.acl", users, &["--aclfile", "users.acl"]);
+    assert_says(
+        &said,
+        &["errors: users.acl:2: Syntax error. Rule 2: a category needs '+'"],
+    );
+}
+
+#[test]
+fn a_damaged_snapshot_is_refused_with_the_cause() {
+    let said = refusal("dump.rdb", "REDIS0010\0\x09key", &[]);
+    assert_says(&said, &["Internal error in RDB", "The snapshot is damaged"]);
+}
+
+#[test]
 fn other_files_are_refused_with_the_character() {
     let users = "user a on\nuser\u{a0}b on\n";
     let said = refusal("users.acl", users, &["--aclfile", "users.acl"]);

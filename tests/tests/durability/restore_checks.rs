@@ -249,8 +249,8 @@ fn a_flipped_byte_is_called_damage() {
         .windows(4)
         .position(|bytes| bytes == b"\x03key")
         .unwrap();
-    // The type of the value, the length of the key, and the key.
-    for at in [key - 1, key, key + 1] {
+    // The signature, the version, the type of the value, the length of the key, and the key.
+    for at in [0, 8, key - 1, key, key + 1] {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x70;
         fs::write(&path, bytes).unwrap();

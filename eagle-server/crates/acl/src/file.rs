@@ -1,6 +1,6 @@
 //! Reading and writing users: `user` lines of redis.conf, and the ACL file.
 
-use super::rule_error::RuleError;
+use super::rule_error::{RuleError, syntax_error_cause};
 use super::selector::has_spaces;
 use super::user::{Setting, User};
 use eagle_base::config::special::os_error_text;
@@ -67,6 +67,8 @@ pub(super) fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Zeroizing<Vec<u8>>>
 }
 
 /// Reads the users of the ACL file `path`. The error lists everything that is wrong with the file, in one line.
+///
+/// Lines that begin with `#` are comments in every dialect, as in Redis 8.8.
 pub(super) fn read_file(
     path: &str,
     setting: Setting<'_>,
@@ -79,6 +81,9 @@ pub(super) fn read_file(
     let mut faults = Vec::new();
     for (number, written) in (1..).zip(text.split(|byte| *byte == b'\n')) {
         let (line, faults_before) = (trim(written, b" \t\r\n"), faults.len());
+        if line.starts_with(b"#") {
+            continue;
+        }
         if !line.is_empty() {
             read_line(path, number, line, setting, &mut users, &mut faults);
         }
@@ -127,6 +132,10 @@ fn read_line(
             format!("{path}:{number} should start with user keyword followed by the username. ")
                 .bytes(),
         );
+        let first = line.split(u8::is_ascii_whitespace).next().unwrap_or(line);
+        if first.len() < line.len() && first.eq_ignore_ascii_case(b"user") {
+            faults.extend_from_slice(b"Write 'user' in lower case, with a space after it. ");
+        }
         return;
     };
     debug_assert_eq!(*keyword, b"user");
@@ -150,7 +159,8 @@ fn read_line(
         return;
     };
     let mut told = false;
-    for rule in &rules {
+    // Two spaces in a row make an empty rule, which does nothing.
+    for (position, rule) in (1..).zip(rules.iter().filter(|rule| !rule.is_empty())) {
         let rule = trim(rule, b"\t\r\n");
         match user.apply(setting, rule) {
             Ok(()) => {}
@@ -163,10 +173,34 @@ fn read_line(
             // Only the first error of a line, as the others may follow from it.
             Err(error) if !told => {
                 faults.extend(format!("{path}:{number}: {error}. ").bytes());
+                if let Some(cause) = likely_cause(setting, name, rule, error) {
+                    faults.extend(format!("Rule {position}: {cause}. ").bytes());
+                }
                 told = true;
             }
             Err(_) => {}
         }
+    }
+}
+
+/// The likely cause of an error in a rule of the user `name`, if the text of the error does not name it.
+fn likely_cause(
+    setting: Setting<'_>,
+    name: &[u8],
+    rule: &[u8],
+    error: RuleError,
+) -> Option<&'static str> {
+    match (error, rule) {
+        (RuleError::Syntax, _) if name.is_empty() => {
+            Some("only one space may stand between 'user' and the name")
+        }
+        (RuleError::Syntax, _) => Some(syntax_error_cause(setting.catalogue, rule)),
+        (RuleError::NotAHash, [b'#', hash @ ..])
+            if hash.is_empty() || !hash.iter().all(u8::is_ascii_hexdigit) =>
+        {
+            Some("a comment needs a line of its own, and a plain password needs '>' before it")
+        }
+        _ => None,
     }
 }
 

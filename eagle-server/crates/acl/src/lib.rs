@@ -36,7 +36,7 @@ pub use databases::Databases;
 pub use file::Declaration;
 pub use identity::Identity;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
-pub use rule_error::RuleError;
+pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::User;
 pub use users::Acl;

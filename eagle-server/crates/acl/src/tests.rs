@@ -217,6 +217,64 @@ fn requirepass_is_the_default_users_password() {
     assert!(acl.default_user().is_open());
 }
 
+/// Loads an ACL file with this text. Returns the number of users, the default user included, or the error.
+fn load_text(text: &str) -> Result<usize, String> {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, text).unwrap();
+    let acl = Acl::new(catalogue());
+    let loaded = acl.load(file.path().to_str().unwrap(), false);
+    loaded.map_err(|faults| String::from_utf8(faults).unwrap())?;
+    Ok(acl.all().len())
+}
+
+#[test]
+fn an_acl_file_may_have_comments() {
+    let text = "# The shop\u{a0}\nuser a on\n \t#user b on\r\n#";
+    assert_eq!(load_text(text), Ok(2));
+    let faults = load_text("# The shop\nuser a 1\n").unwrap_err();
+    assert!(faults.contains(":2: Syntax error"), "{faults}");
+}
+
+#[test]
+fn a_wrong_acl_file_names_the_cause_but_no_password() {
+    let hash = format!("user a {}", "0f".repeat(32));
+    for (line, cause) in [
+        (
+            "user a on  sesame",
+            "Syntax error. Rule 2: there is no such",
+        ),
+        ("user a \">open sesame\"", "Rule 1: rules are not quoted"),
+        ("user a on\t>sesame", "not by tabs"),
+        ("user a on,>sesame", "not by commas"),
+        (
+            "user a on (~k >sesame) +get",
+            "Rule 2: a selector takes only",
+        ),
+        (
+            "user a +get ~k\x0bl",
+            "a pattern cannot contain white space",
+        ),
+        ("user a on keys:*", "a key pattern needs '~'"),
+        ("user a %X~k", "begins with %R~"),
+        ("user a db=one", "as in db=0,1"),
+        ("user a @read", "a category needs '+'"),
+        ("user a GET", "a command needs '+'"),
+        ("user a +get|", "a subcommand must follow"),
+        ("user a ~k get)", "a selector needs '('"),
+        ("user a on user b", "each user needs a line"),
+        (&hash, "a password hash needs '#'"),
+        ("user a on # the shop", "Rule 2: a comment needs a line"),
+        ("user a #sesame", "a plain password needs '>'"),
+        ("user  a on", "only one space"),
+        ("USER a on", "in lower case"),
+        ("user\ta on", "with a space after it"),
+    ] {
+        let faults = load_text(line).unwrap_err();
+        assert!(faults.contains(cause), "{line}: {faults}");
+        assert!(!faults.contains("sesame"), "{line}: {faults}");
+    }
+}
+
 #[test]
 fn an_acl_file_is_loaded_whole_or_not_at_all() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -233,8 +291,8 @@ fn an_acl_file_is_loaded_whole_or_not_at_all() {
         format!(
             "WARNING: Duplicate user 'a' found on line 2. {path}:4 should start with user keyword followed by the \
              username. {path}:5: Error in applying operation '+nosuch': Unknown command or category name in ACL. \
-             {path}:5: Syntax error. WARNING: ACL errors detected, no change to the previously active ACL rules was \
-             performed"
+             {path}:5: Syntax error. Rule 2: there is no such rule; a password needs '>' before it. WARNING: ACL errors \
+             detected, no change to the previously active ACL rules was performed"
         )
     );
     assert!(acl.find(b"old").is_some() && acl.find(b"a").is_none());

@@ -10,9 +10,12 @@ use eagle_tls::{BlockingStream, ClientFiles, Connector};
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
+use std::time::Duration;
 
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Authentication")]
@@ -143,19 +146,11 @@ impl Access {
     pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
         let name = self.tls.sni.as_deref().unwrap_or(host);
         let connector = self.tls.connector()?;
-        let stream = BlockingStream::connect(client::connect(host, port)?, connector, name);
-        Client::over(stream.map_err(|error| {
-            // A port without TLS waits for the end of a line. If the handshake happens to contain one, the server
-            // replies with an error.
-            let may_be_plain = error.kind() == ErrorKind::TimedOut
-                || error.to_string().contains("does not speak TLS");
-            let hint = if may_be_plain {
-                "; if this is a port without TLS, leave out --tls"
-            } else {
-                ""
-            };
-            io::Error::new(error.kind(), format!("{error}{hint}"))
-        })?)
+        let socket = client::connect(host, port)?;
+        Client::over(match connector {
+            Some(connector) => handshake(socket, connector, name)?,
+            None => BlockingStream::Plain(socket),
+        })
     }
 
     /// Authenticates. Returns whether the server accepted a password; a server that has none is used without one. An
@@ -201,6 +196,51 @@ impl Access {
                 denied("it does not accept this user and password (--user, --pass, REDISCLI_AUTH)")
             }
         }
+    }
+}
+
+/// Makes the TLS handshake, and fails early if the port turns out not to use TLS.
+///
+/// Such a port waits for the end of a line, so the handshake would only time out. If it takes long, a second connection
+/// tests whether the port answers without TLS.
+fn handshake(socket: TcpStream, connector: &Connector, name: &str) -> io::Result<BlockingStream> {
+    const PROBE_AFTER: Duration = Duration::from_secs(1);
+    let (address, same_socket) = (socket.peer_addr()?, socket.try_clone()?);
+    let (running, ended) = mpsc::channel::<()>();
+    let (found_plain, is_plain) = mpsc::channel();
+    // The thread is not joined, so that a slow handshake that succeeds need not wait for it.
+    std::thread::Builder::new().spawn(move || {
+        if ended.recv_timeout(PROBE_AFTER) == Err(RecvTimeoutError::Timeout)
+            && answers_without_tls(address)
+            && ended.try_recv() == Err(TryRecvError::Empty)
+        {
+            let _ = found_plain.send(());
+            let _ = same_socket.shutdown(Shutdown::Both);
+        }
+    })?;
+    let stream = BlockingStream::connect(socket, Some(connector), name);
+    drop(running);
+    stream.map_err(|error| {
+        // If the handshake happens to contain the end of a line, the server replies with an error at once.
+        match is_plain.try_recv().is_ok() || error.to_string().contains("does not speak TLS") {
+            true => io::Error::new(
+                ErrorKind::InvalidData,
+                "this port does not use TLS; leave out --tls, or give the TLS port",
+            ),
+            false => error,
+        }
+    })
+}
+
+/// Whether a server replies to a PING in plain text. Nothing else is sent, least of all a password.
+fn answers_without_tls(address: SocketAddr) -> bool {
+    let reply = client::connect(&address.ip().to_string(), address.port())
+        .and_then(|socket| Client::over(BlockingStream::Plain(socket)))
+        .and_then(|mut client| client.request(&["PING"]));
+    match reply {
+        // Some servers answer plain text on their TLS port with ERR.
+        Ok(Reply::Error(text)) => !text.starts_with(b"ERR"),
+        other => other.is_ok(),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `move` and `pool`, and system checks.
 //!
 //! The commands that talk to servers build on `layout` (a cluster), `peer` (one server), `access` (authentication, TLS)
-//! and `client` (the connection). `waiting` handles Ctrl-C, and `outcome` messages and exit codes.
+//! and `client` (the connection). `command_line` parses the arguments, `waiting` handles Ctrl-C, and `outcome` messages
+//! and exit codes.
 
 #![forbid(unsafe_code)]
 
@@ -10,6 +11,7 @@ mod address;
 mod backup;
 mod client;
 mod cluster;
+mod command_line;
 mod diagnose;
 mod footprint;
 mod full_copy;
@@ -23,59 +25,17 @@ mod snapshot;
 mod system;
 mod waiting;
 
+pub use command_line::{command_meant_by, commands, is_subcommand};
 pub use system::{check_system, test_memory};
 
-use clap::{Parser, Subcommand};
+use command_line::Topic;
 use outcome::Failure;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// Administration of EagleDB nodes and their pools.
-#[derive(Parser)]
-#[command(name = "eagledb", version, about)]
-struct Cli {
-    #[command(subcommand)]
-    command: Topic,
-}
-
-#[derive(Subcommand)]
-enum Topic {
-    /// Run a local cluster, or inspect or upgrade any cluster.
-    #[command(subcommand)]
-    Cluster(cluster::Action),
-    Backup(backup::Backup),
-    Restore(backup::Restore),
-    Move(moving::Move),
-    /// Inspect the pool file of a server that is not running.
-    #[command(subcommand)]
-    Pool(pool::Action),
-}
-
-/// Whether `word`, the first argument, is an administrative command and not the name of a configuration file.
-pub fn is_subcommand(word: &[u8]) -> bool {
-    matches!(
-        word,
-        b"cluster" | b"backup" | b"restore" | b"move" | b"pool"
-    )
-}
-
-/// A hint for a user who typed `word` as a command, where the name of a configuration file is expected.
-pub fn hint_for_missing_file(program: &str, word: &[u8]) -> Option<String> {
-    let word = std::str::from_utf8(word).ok()?;
-    match word {
-        "start" | "stop" | "restart" | "status" | "upgrade" => Some(format!(
-            "'{word}' is no command of {program} and no file. Did you mean `{program} cluster {word}`?"
-        )),
-        _ if word.bytes().all(|byte| byte.is_ascii_alphabetic()) => Some(format!(
-            "'{word}' is no command of {program} and no file. `{program} --help` lists the commands."
-        )),
-        _ => None,
-    }
-}
-
 /// Runs the administrative command in `args`, which include the program's name.
 pub fn run(args: &[OsString]) -> ExitCode {
-    let command = Cli::parse_from(args).command;
+    let command = command_line::parse(args);
     outcome::program();
     access::hide_passwords(args);
     match command {

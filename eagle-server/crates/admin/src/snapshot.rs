@@ -171,6 +171,12 @@ fn explained(error: ReadError) -> io::Error {
             "the snapshot is damaged, or of a later version: unknown record {opcode} at byte {at}{writer}"
         )),
         ReadError::Checksum { .. } => damaged("its checksum does not match its content".to_owned()),
+        ReadError::Signature(None) => io::Error::other(format!(
+            "{error}: the snapshot is damaged, or it is not an RDB file"
+        )),
+        ReadError::Version { .. } => io::Error::other(format!(
+            "{error}: the snapshot is damaged, or of a later version"
+        )),
         other => io::Error::other(other),
     }
 }

@@ -111,11 +111,15 @@ impl fmt::Display for ReadError {
                 write!(f, "Can't handle RDB format version {version}{writer}")
             }
             ReadError::Damaged { at, error } => {
-                write!(f, "Internal error in RDB reading offset {at}: {error}")
+                write!(
+                    f,
+                    "Internal error in RDB reading offset {at}: {error}. The snapshot is damaged or incomplete"
+                )
             }
             ReadError::Unknown { at, opcode, writer } => write!(
                 f,
-                "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}"
+                "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}. The snapshot is damaged, \
+                 or of a later version"
             ),
             ReadError::Module { name, key } => {
                 let known_as = module::explained(name);

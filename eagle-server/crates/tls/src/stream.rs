@@ -63,7 +63,8 @@ impl Stream {
             return Ok(Stream::Plain(socket));
         };
         let connecting = TlsConnector::from(config.clone()).connect(server_name(host), socket);
-        Ok(Stream::Tls(Box::new(handshake(connecting).await?.into())))
+        let stream = handshake(connecting).await.map_err(of_client)?;
+        Ok(Stream::Tls(Box::new(stream.into())))
     }
 
     /// The socket, for its addresses and options.
@@ -166,7 +167,8 @@ impl BlockingStream {
             ends: Instant::now() + HANDSHAKE_TIME_MAX,
         };
         while connection.is_handshaking() || connection.wants_write() {
-            connection.complete_io(&mut timed).map_err(of_handshake)?;
+            let step = connection.complete_io(&mut timed);
+            step.map_err(|error| of_client(of_handshake(error)))?;
         }
         socket.set_read_timeout(limits.0)?;
         socket.set_write_timeout(limits.1)?;
@@ -261,6 +263,16 @@ pub(super) fn of_handshake(error: io::Error) -> io::Error {
             io::Error::new(kind, "the peer has left during the TLS handshake")
         }
         _ => explained_io(error),
+    }
+}
+
+/// Adds the likely cause to the timeout of a client's handshake: a Redis port without TLS does not answer one.
+fn of_client(error: io::Error) -> io::Error {
+    match error.kind() {
+        kind @ io::ErrorKind::TimedOut => {
+            io::Error::new(kind, format!("{error}; the port may not use TLS"))
+        }
+        _ => error,
     }
 }
 

@@ -58,7 +58,7 @@ pub enum Action {
     },
     /// Show the role, load and health of each node of a running cluster.
     #[command(
-        after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node is unreachable, 2 wrong command line."
+        after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node cannot be queried, 2 wrong command line."
     )]
     Status(Status),
     Upgrade(Upgrade),

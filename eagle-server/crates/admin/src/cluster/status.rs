@@ -1,7 +1,7 @@
 //! `eagledb cluster status`: the nodes of a running cluster, each primary with its replicas, what they do,
 //! and what they find wrong.
 
-use super::super::access::Access;
+use super::super::access::{Access, LongHelp};
 use super::super::client::Client;
 use super::super::outcome::{Failure, fail, say};
 use super::form::{SLOTS, field};
@@ -14,13 +14,16 @@ use std::fmt::Write;
 use std::io;
 
 #[derive(Args)]
+#[command(disable_help_flag = true)]
 pub struct Status {
     /// The host of any node of the cluster.
-    #[arg(long, default_value = "127.0.0.1")]
+    #[arg(long, short, default_value = "127.0.0.1")]
     host: String,
     /// The port of that node.
     #[arg(long, short, default_value_t = 7000)]
     port: u16,
+    #[command(flatten)]
+    help: LongHelp,
     #[command(flatten)]
     access: Access,
 }
@@ -75,7 +78,7 @@ impl Status {
             for (node, load) in nodes.iter().zip(self.loads(nodes)) {
                 let name = format!("{}:{}", self.ip_of(node), node.port);
                 tell(&mut text, &name, node, &load);
-                let silence = || vec!["warning: a node is unreachable from here.".to_owned()];
+                let silence = || vec!["warning: a node cannot be queried from here.".to_owned()];
                 let found = match load {
                     Err(_) if node.flags.contains(NodeFlags::FAIL) => Vec::new(),
                     load => load.map_or_else(|_| silence(), |load| load.findings),

@@ -13,7 +13,7 @@ use eagle_cluster::NodeId;
 use std::process::Command;
 use std::time::Duration;
 
-/// Restart all nodes of a cluster one by one, while it keeps serving clients.
+/// Restart all nodes of a cluster one by one, while the cluster keeps serving clients.
 ///
 /// Replicas are restarted first. Each primary fails over to a replica, is restarted, and takes its slots back; no
 /// acknowledged write is lost. The next node is restarted only when the whole cluster is healthy again. The command

@@ -18,9 +18,9 @@ use eagle_base::config::Secret;
 /// address. Users and the configuration are not moved.
 #[derive(Args)]
 #[command(
-    after_help = "Examples: eagledb move --from 6379 --to 6380\n          eagledb move --from old1:6379 --to \
-         new1:6379,new2:6379,new3:6379\nExit code: 0 done, 1 failed, 2 wrong command line, 3 replicating but not \
-         handed over, 130 interrupted."
+    after_help = "Examples: eagledb move --from 6379 --to 6380\n          \
+    eagledb move --from old1:6379 --to new1:6379,new2:6379,new3:6379\n\
+    Exit code: 0 done, 1 failed, 2 wrong command line, 3 replicating but not handed over, 130 interrupted."
 )]
 pub struct Move {
     /// The old server.

@@ -148,7 +148,14 @@ pub fn help_text(program: &str) -> String {
          \x20      {program} -h, --help\n\
          \x20      {program} --test-memory <megabytes>\n\
          \x20      {program} --check-system\n\
-         \x20      {program} cluster|backup|restore|move|pool --help    administration\n\
+         \x20      {program} <command> [options]\n\
+         \n\
+         Commands (`{program} help <command>` lists the options of each):\n\
+         \x20      cluster start|stop|restart   run a cluster on this machine\n\
+         \x20      cluster status|upgrade       inspect any cluster, or restart its nodes one by one\n\
+         \x20      backup, restore              back up a running server or cluster, or restore a backup\n\
+         \x20      move                         move a running Redis, Valkey or KeyDB to EagleDB, or back\n\
+         \x20      pool check|log               inspect the pool file of a server that is not running\n\
          \n\
          Every directive of the configuration file is an option: --name value ...\n\
          \n\

@@ -374,6 +374,11 @@ fn likely_cause(line: &[u8]) -> Option<String> {
     }
     // In a line built from the command line, misleading characters are escaped, so check the parsed words.
     let words = split_args(line).unwrap_or_default();
+    if words.first().is_some_and(|name| name.starts_with(b"-")) {
+        let cause =
+            "a directive has two dashes on the command line, as in --port 6379, and none in a file";
+        return Some(cause.to_owned());
+    }
     words.iter().skip(1).find_map(|word| match word.first() {
         Some(b'#') => Some("a comment needs a line of its own".to_owned()),
         _ => misleading_in(word),

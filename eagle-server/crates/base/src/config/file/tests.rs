@@ -189,7 +189,8 @@ fn errors_quote_the_line() {
             &["-x"],
             2,
             "\"-x\"",
-            "Bad directive or wrong number of arguments",
+            "Bad directive or wrong number of arguments (a directive has two dashes on the command line, as in \
+             --port 6379, and none in a file)",
         ),
         (
             "rename-command foo bar",
