@@ -5,6 +5,7 @@ mod cluster_interop;
 mod dump_redis;
 mod fuzz_seeds;
 mod redis_rs;
+mod references;
 mod released_items;
 mod restore;
 mod scripts;

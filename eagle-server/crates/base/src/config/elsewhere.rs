@@ -82,11 +82,19 @@ pub(super) fn directive(name: &[u8]) -> Option<(&'static str, Later)> {
 }
 
 /// The names that later versions have given to the directive `name`.
-pub(super) fn later_names(name: &'static str) -> impl Iterator<Item = &'static str> {
+pub fn later_names(name: &'static str) -> impl Iterator<Item = &'static str> {
     let same = DIRECTIVES
         .iter()
         .filter(move |(_, later)| *later == Later::Is(name));
     same.map(|(later_name, _)| *later_name)
+}
+
+/// The directives of later versions that only a configuration file may have, and that have no effect.
+pub fn ignored_directives() -> impl Iterator<Item = &'static str> {
+    let ignored = DIRECTIVES
+        .iter()
+        .filter(|(_, later)| *later == Later::Inert);
+    ignored.map(|(name, _)| *name)
 }
 
 /// Whether `value` is the default of this directive of a later version.
