@@ -10,17 +10,20 @@ use eagle_tls::{BlockingStream, ClientFiles, Connector};
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
+use std::time::Duration;
 
 #[derive(Args, Clone, Default)]
-#[command(next_help_heading = "Signing in")]
+#[command(next_help_heading = "Authentication")]
 pub struct Access {
-    /// The ACL user to sign in as.
+    /// The ACL user to authenticate as.
     #[arg(long)]
     pub user: Option<String>,
-    /// The password; otherwise that in the environment variable REDISCLI_AUTH, which is safer.
+    /// The password. The default is the environment variable REDISCLI_AUTH, which is safer than this option.
     #[arg(long, short = 'a', alias = "password", value_name = "PASSWORD")]
     #[arg(value_parser = secret, allow_hyphen_values = true)]
     pub pass: Option<Secret>,
@@ -31,22 +34,22 @@ pub struct Access {
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "TLS")]
 pub struct TlsOptions {
-    /// Speak TLS.
+    /// Connect with TLS.
     #[arg(long)]
     pub tls: bool,
-    /// The authorities that vouch for the servers. As with redis-cli, the name in a certificate is not compared.
+    /// The CA certificates that verify the servers. As with redis-cli, the host name in a certificate is not checked.
     #[arg(long, value_name = "FILE", requires = "tls")]
     pub cacert: Option<PathBuf>,
-    /// A folder of such authorities.
-    #[arg(long, value_name = "FOLDER", requires = "tls")]
+    /// A directory of CA certificates.
+    #[arg(long, value_name = "DIR", requires = "tls")]
     pub cacertdir: Option<PathBuf>,
-    /// The certificate to show to the servers.
+    /// The client certificate.
     #[arg(long, value_name = "FILE", requires_all = ["tls", "key"])]
     pub cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of the client certificate.
     #[arg(long, value_name = "FILE", requires = "cert")]
     pub key: Option<PathBuf>,
-    /// The name to tell the servers, if it is not their address.
+    /// The server name to send (SNI). The default is the host.
     #[arg(long, value_name = "NAME", requires = "tls")]
     sni: Option<String>,
     /// The files are read once.
@@ -143,19 +146,11 @@ impl Access {
     pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
         let name = self.tls.sni.as_deref().unwrap_or(host);
         let connector = self.tls.connector()?;
-        let stream = BlockingStream::connect(client::connect(host, port)?, connector, name);
-        Client::over(stream.map_err(|error| {
-            // A port without TLS waits for the end of a line. If the handshake happens to contain one, the server
-            // replies with an error.
-            let may_be_plain = error.kind() == ErrorKind::TimedOut
-                || error.to_string().contains("does not speak TLS");
-            let hint = if may_be_plain {
-                "; if this is a port without TLS, leave out --tls"
-            } else {
-                ""
-            };
-            io::Error::new(error.kind(), format!("{error}{hint}"))
-        })?)
+        let socket = client::connect(host, port)?;
+        Client::over(match connector {
+            Some(connector) => handshake(socket, connector, name)?,
+            None => BlockingStream::Plain(socket),
+        })
     }
 
     /// Authenticates. Returns whether the server accepted a password; a server that has none is used without one. An
@@ -173,8 +168,8 @@ impl Access {
         let reply = reply.map_err(|error| {
             let hint = match (self.tls.tls, &self.tls.cert) {
                 _ if error.kind() == ErrorKind::TimedOut => "",
-                (false, _) => "; if it speaks TLS, give --tls",
-                (true, None) => "; if it wants a certificate of its clients, give --cert and --key",
+                (false, _) => "; if it uses TLS, give --tls",
+                (true, None) => "; if it requires a client certificate, give --cert and --key",
                 (true, Some(_)) => "",
             };
             io::Error::new(error.kind(), format!("{error}{hint}"))
@@ -188,8 +183,8 @@ impl Access {
         let refusal = String::from_utf8_lossy(&refusal);
         let denied = |text: &str| Err(io::Error::new(ErrorKind::PermissionDenied, text));
         match refusal.split(' ').next().unwrap_or_default() {
-            "NOAUTH" => denied("it wants a password: give it by REDISCLI_AUTH or --pass"),
-            "DENIED" => denied("it is in protected mode, and lets only its own machine in"),
+            "NOAUTH" => denied("it requires a password: set REDISCLI_AUTH or give --pass"),
+            "DENIED" => denied("it is in protected mode, and accepts only local connections"),
             _ if refusal.contains("max number of clients") => Err(io::Error::other(refusal)),
             _ if !has_tried => Ok(false),
             _ if refusal.contains("without any password")
@@ -201,6 +196,51 @@ impl Access {
                 denied("it does not accept this user and password (--user, --pass, REDISCLI_AUTH)")
             }
         }
+    }
+}
+
+/// Makes the TLS handshake, and fails early if the port turns out not to use TLS.
+///
+/// Such a port waits for the end of a line, so the handshake would only time out. If it takes long, a second connection
+/// tests whether the port answers without TLS.
+fn handshake(socket: TcpStream, connector: &Connector, name: &str) -> io::Result<BlockingStream> {
+    const PROBE_AFTER: Duration = Duration::from_secs(1);
+    let (address, same_socket) = (socket.peer_addr()?, socket.try_clone()?);
+    let (running, ended) = mpsc::channel::<()>();
+    let (found_plain, is_plain) = mpsc::channel();
+    // The thread is not joined, so that a slow handshake that succeeds need not wait for it.
+    std::thread::Builder::new().spawn(move || {
+        if ended.recv_timeout(PROBE_AFTER) == Err(RecvTimeoutError::Timeout)
+            && answers_without_tls(address)
+            && ended.try_recv() == Err(TryRecvError::Empty)
+        {
+            let _ = found_plain.send(());
+            let _ = same_socket.shutdown(Shutdown::Both);
+        }
+    })?;
+    let stream = BlockingStream::connect(socket, Some(connector), name);
+    drop(running);
+    stream.map_err(|error| {
+        // If the handshake happens to contain the end of a line, the server replies with an error at once.
+        match is_plain.try_recv().is_ok() || error.to_string().contains("does not speak TLS") {
+            true => io::Error::new(
+                ErrorKind::InvalidData,
+                "this port does not use TLS; leave out --tls, or give the TLS port",
+            ),
+            false => error,
+        }
+    })
+}
+
+/// Whether a server replies to a PING in plain text. Nothing else is sent, least of all a password.
+fn answers_without_tls(address: SocketAddr) -> bool {
+    let reply = client::connect(&address.ip().to_string(), address.port())
+        .and_then(|socket| Client::over(BlockingStream::Plain(socket)))
+        .and_then(|mut client| client.request(&["PING"]));
+    match reply {
+        // Some servers answer plain text on their TLS port with ERR.
+        Ok(Reply::Error(text)) => !text.starts_with(b"ERR"),
+        other => other.is_ok(),
     }
 }
 
