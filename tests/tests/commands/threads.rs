@@ -63,6 +63,15 @@ fn status(server: &Server, names: &[&str], field: &str) -> Vec<String> {
     threads(server, names).into_iter().map(read).collect()
 }
 
+/// Stops the server, so that it finds the next requests all at once.
+fn stop(server: &Server) {
+    server.signal(Signal::STOP);
+    wait_until("the workers to stop", PATIENCE, || {
+        let states = status(server, &["worker"], "State:");
+        states.iter().all(|state| state.starts_with('T'))
+    });
+}
+
 #[test]
 fn a_script_that_never_ends_holds_up_no_other_client() {
     let certificates = Certificates::make();
@@ -104,11 +113,7 @@ fn what_a_thread_had_begun_before_a_script_is_done_by_another() {
     for launch in [launch(), with_disk] {
         let server = launch.start();
         let [mut before, mut runs, mut behind] = clients(&server);
-        server.signal(Signal::STOP);
-        wait_until("the workers to stop", PATIENCE, || {
-            let states = status(&server, &["worker"], "State:");
-            states.iter().all(|state| state.starts_with('T'))
-        });
+        stop(&server);
         send(&mut before, &["INCR", "b"]);
         send(&mut runs, &["EVAL", ENDLESS, "1", "a"]);
         send(&mut behind, &["INCR", "c"]);
@@ -116,6 +121,33 @@ fn what_a_thread_had_begun_before_a_script_is_done_by_another() {
         assert_eq!(before.receive().unwrap(), Reply::Int(1));
         assert_eq!(behind.receive().unwrap(), Reply::Int(1));
     }
+}
+
+#[test]
+fn the_only_thread_answers_a_request_that_it_has_received_together_with_a_slow_script() {
+    let launch = launch().option("worker-threads", "1");
+    let server = launch.option("busy-reply-threshold", "10").start();
+    let [mut runs, mut kills] = clients(&server);
+    // Connections that only wait for requests are parked, and then they are read together.
+    for _ in 0..20 {
+        kills.call(&["PING"]);
+        runs.call(&["PING"]);
+    }
+    stop(&server);
+    send(&mut runs, &["EVAL", ENDLESS, "1", "a"]);
+    send(&mut kills, &["PING"]);
+    server.signal(Signal::CONT);
+    let mut reply = kills.receive().unwrap();
+    // The system may report the two sockets in either order.
+    if reply.error().is_none() {
+        wait_until("the script to count as slow", PATIENCE, || {
+            reply = kills.call(&["PING"]);
+            reply.error().is_some()
+        });
+    }
+    assert!(reply.expect_error().starts_with("BUSY"));
+    kills.call(&["SCRIPT", "KILL"]).ok();
+    runs.receive().unwrap().expect_error();
 }
 
 #[test]

@@ -280,11 +280,14 @@ impl Connection {
         let records = tls.as_deref();
         let mut socket = Wire { socket, records };
         let mut bytes = [0; READ_BYTES];
+        // Requests may have been received before the script began, together with its own.
+        let mut has_unseen = !self.input.is_empty();
         while self.unfinished.is_none() && self.input.len() < self.query_bytes_max() {
             // The task will see that the connection has ended.
-            let Ok(count @ 1..) = socket.read(&mut bytes) else {
+            let count = socket.read(&mut bytes).unwrap_or(0);
+            if !std::mem::take(&mut has_unseen) && count == 0 {
                 break;
-            };
+            }
             self.input.extend_from_slice(&bytes[..count]);
             // The request may hold a password.
             bytes[..count].zeroize();
