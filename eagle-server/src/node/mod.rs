@@ -529,11 +529,17 @@ impl Thread {
         }
     }
 
-    /// Ends a turn: tells the clients in broadcast mode of all its changes at once.
+    /// Ends a turn: tells the clients in broadcast mode of all its changes at once, and frees values that it has removed.
     #[inline]
     pub fn end_turn(&self) {
         if !self.turn.borrow().is_empty() {
             self.send_broadcasts();
+        }
+        // A slow script has the worker while its hook serves other connections.
+        if !self.node.cron_paused.load(Ordering::Relaxed)
+            && let Ok(mut worker) = self.worker.try_borrow_mut()
+        {
+            self.node.keyspace.reap_own(&mut worker);
         }
     }
 

@@ -87,6 +87,8 @@ pub struct Keyspace {
     trash: [Mutex<()>; TRASH_LISTS],
     /// Whether the list was last locked by a reaper, not by a writer.
     is_reaped: [AtomicBool; TRASH_LISTS],
+    /// For each list, whether a writer has added to it since [`Keyspace::reap_own`] looked.
+    has_new_trash: [AtomicBool; TRASH_LISTS],
     /// Keys of databases flushed by this process that have not been freed yet.
     flushed_keys: AtomicU64,
     workers: AtomicUsize,
@@ -131,6 +133,7 @@ impl Keyspace {
             expire_cursor: AtomicUsize::new(0),
             field_cursor: AtomicUsize::new(0),
             trash: std::array::from_fn(|_| Mutex::new(())),
+            has_new_trash: std::array::from_fn(|_| AtomicBool::new(false)),
             is_reaped: std::array::from_fn(|_| AtomicBool::new(false)),
             flushed_keys: AtomicU64::new(0),
             workers: AtomicUsize::new(0),

@@ -3,7 +3,7 @@
 use parking_lot::MutexGuard;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::Keyspace;
+use super::{Keyspace, Worker};
 use crate::store::dash::Words;
 use crate::store::root::{self, TRASH_LISTS};
 
@@ -13,6 +13,21 @@ impl Keyspace {
         let guard = self.pin();
         let reader = self.reader(&guard);
         (0..TRASH_LISTS).any(|list| reader.load(root::trash_at(self.root(), list)) != 0)
+    }
+
+    /// Frees the first blocks of the values that `worker` has removed since the last call. Call it with no view open.
+    ///
+    /// A worker that replaces large values again and again then gets the same memory back, which is still in the cache. Otherwise
+    /// the pool would grow by all that it writes until a background thread comes by.
+    #[inline]
+    pub fn reap_own(&self, worker: &mut Worker) {
+        /// Some tens of microseconds.
+        const BLOCKS_MAX: usize = 512;
+        let has_new = &self.has_new_trash[worker.trash_list];
+        // In a paged pool, the worker could have to wait for the disk.
+        if has_new.load(Relaxed) && has_new.swap(false, Relaxed) && !self.is_paging() {
+            self.reap(worker, BLOCKS_MAX);
+        }
     }
 
     /// Notes that databases with so many keys were flushed.
@@ -37,6 +52,7 @@ impl Keyspace {
     pub(in crate::store) fn lock_trash(&self, list: usize) -> MutexGuard<'_, ()> {
         let lock = self.trash[list].lock();
         self.is_reaped[list].store(false, Relaxed);
+        self.has_new_trash[list].store(true, Relaxed);
         lock
     }
 
