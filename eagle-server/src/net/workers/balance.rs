@@ -6,9 +6,10 @@
 //!
 //! | condition | step |
 //! |---|---|
-//! | the worker is saturated, not hindered, and another has time | *split*: some clients move to the other |
+//! | the worker is saturated and not hindered, another has time, and a core is idle | *split*: some clients move to the other |
 //! | two workers are so lightly loaded that one is enough | *merge*: one gets the clients of both |
 //! | two workers wait for locks or cores, and repeatedly do little more than one would, or did | merge, and pause splits |
+//! | two workers are busier than one can be, and repeatedly run fewer commands than one did | merge, and pause splits |
 //!
 //! So a split is a trial. It is undone if the clients want the same slot, if there is no core for the second thread, or if
 //! the second thread takes its processor time from the clients.
@@ -23,7 +24,7 @@ const SETTLE_NS: u64 = WINDOW_NS * 3 / 2;
 const STALE_NS: u64 = 4 * WINDOW_NS;
 
 /// A worker that is busy for this share of the time is saturated.
-const SATURATED: f32 = 0.85;
+pub(in crate::net) const SATURATED: f32 = 0.85;
 
 /// A worker that is busy for less than this share takes clients from a saturated worker. Two workers merge if the sum
 /// of their shares is less.
@@ -42,6 +43,10 @@ const WORTH_TWO: f32 = 1.0;
 
 /// Two workers that wait also merge if they run fewer commands than this many times those before their split.
 const GAIN_MIN: f32 = 1.05;
+
+/// The same threshold for two busy workers that do not wait. They may undo each other's work, as scripts do that begin again
+/// with all slots locked. It is below 1, since a steady demand that has just saturated one worker is served sooner by two.
+const GAIN_MIN_UNHINDERED: f32 = 0.9;
 
 /// A worker merges after it has found a reason to in this many consecutive windows. A single window may have been
 /// disturbed by other processes, or be the pause before a burst.
@@ -66,6 +71,8 @@ pub(in crate::net) struct Load {
     pub(in crate::net) rate: f32,
     /// The worker served more than one client.
     pub(in crate::net) has_several: bool,
+    /// The machine had an idle core at the beginning and at the end of the window. Only a saturated worker finds out.
+    pub(in crate::net) has_idle_core: bool,
 }
 
 /// The load assumed for a worker that must not be given more clients.
@@ -76,6 +83,7 @@ const FULL: Load = Load {
     locked_out: 0.0,
     rate: 0.0,
     has_several: false,
+    has_idle_core: true,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,10 +153,12 @@ impl Balance {
                 true => WORTH_TWO_WITH_LOCKS,
                 false => WORTH_TWO,
             };
-            let gains_nothing = (self.rate_before_split(own, index))
-                .is_some_and(|before| load.rate + other.rate < GAIN_MIN * before);
-            load.hindered + other.hindered >= HINDERED
-                && (load.worked + other.worked < worth || gains_nothing)
+            let before = self.rate_before_split(own, index);
+            let gains_less = |gain| before.is_some_and(|rate| load.rate + other.rate < gain * rate);
+            match load.hindered + other.hindered >= HINDERED {
+                true => load.worked + other.worked < worth || gains_less(GAIN_MIN),
+                false => load.busy + other.busy > 1.0 && gains_less(GAIN_MIN_UNHINDERED),
+            }
         };
         let mut open = others.iter().filter(|(other, _)| {
             let report = &self.0[*other];
@@ -174,7 +184,7 @@ impl Balance {
             load, splits_at_ns, ..
         } = self.0[own];
         let wants_help = load.busy >= SATURATED && load.has_several && load.hindered < HINDERED;
-        if !wants_help || now_ns < splits_at_ns {
+        if !wants_help || !load.has_idle_core || now_ns < splits_at_ns {
             return None;
         }
         // Groups that are in use are filled first.
@@ -294,6 +304,7 @@ mod tests {
                         locked_out: if self.is_one_lock { hindered } else { 0.0 },
                         rate: 1e5 * busy * speed / cost,
                         has_several: true,
+                        has_idle_core: true,
                     };
                     let step = self.balance.report(own, load, self.now_ns, |_| false);
                     step.into_iter().for_each(|step| self.make(own, step));
@@ -378,13 +389,27 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_to_a_stalled_worker_and_one_client_is_not_split() {
+    fn threads_that_undo_each_others_work_end_up_as_one_and_a_steady_demand_keeps_two() {
+        let mut machine = Machine::new(2, 1000.0, 1000.0);
+        machine.cost_of_several = 2.5;
+        machine.run(10 * SECOND);
+        assert!(machine.run(60 * SECOND) < 1.07);
+        assert!(Machine::new(2, 1.02, 1000.0).run(10 * SECOND) > 1.99);
+    }
+
+    #[test]
+    fn a_split_needs_several_clients_an_idle_core_and_a_worker_that_is_not_stalled() {
         let mut balance = Balance::new(3);
         assert_eq!(balance.report(0, FULL, SECOND, |_| false), None);
         let crowded = Load {
             has_several: true,
             ..FULL
         };
+        let without_core = Load {
+            has_idle_core: false,
+            ..crowded
+        };
+        assert_eq!(balance.report(0, without_core, SECOND, |_| false), None);
         let step = balance.report(0, crowded, SECOND, |other| other == 1);
         assert_eq!(step, Some(Step::Split { to: 2, one_in: 2 }));
     }

@@ -1,6 +1,7 @@
 //! Worker threads: they serve parked connections, and share the connections among each other.
 
 pub(super) mod balance;
+mod cores;
 pub(super) mod group;
 pub(super) mod heartbeat;
 pub(super) mod parked;

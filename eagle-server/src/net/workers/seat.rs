@@ -1,7 +1,8 @@
 //! A worker's own view of its [`Team`]: it keeps its heartbeat going, measures its load, and knows where its parked
 //! connections are to go.
 
-use crate::net::workers::balance::{HINDERED, Load, Step, WINDOW_NS};
+use crate::net::workers::balance::{HINDERED, Load, SATURATED, Step, WINDOW_NS};
+use crate::net::workers::cores::has_idle_core;
 use crate::net::workers::group::{Group, Place};
 use crate::net::workers::heartbeat::{nanos, now_ns};
 use crate::net::workers::team::{Member, Team};
@@ -40,6 +41,8 @@ struct Clocks {
     waited_for_core: Option<u64>,
     /// The number of commands that the thread has run.
     commands: u64,
+    /// The thread was saturated, and the machine had an idle core.
+    saw_idle_core: bool,
 }
 
 /// A split in progress: one in `one_in` of the connections that are served moves to worker `to`.
@@ -135,6 +138,7 @@ impl Seat {
             waited_for_locks: waited_ns(),
             waited_for_core: waited.map(|waited| waited.as_nanos() as u64),
             commands,
+            saw_idle_core: busy >= SATURATED && has_idle_core(),
         };
         self.window_began.set(ended);
         let for_locks = share(ended.waited_for_locks - began.waited_for_locks);
@@ -150,6 +154,7 @@ impl Seat {
             locked_out: for_locks,
             rate: 1e9 * share(commands.saturating_sub(began.commands)),
             has_several: self.switches.take() > 1,
+            has_idle_core: began.saw_idle_core && ended.saw_idle_core,
         };
         self.split.set(match team.report(*index, load, now_ns) {
             Some(Step::Split { to, one_in }) => Some(Split {
