@@ -36,6 +36,7 @@ mod proxy_sessions;
 mod proxy_whole;
 mod redis_cli;
 mod replica_validity;
+mod reshape;
 mod slot_moves;
 mod tls_cluster;
 mod tutorial;

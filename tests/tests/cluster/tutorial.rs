@@ -22,9 +22,8 @@ fn one_server_becomes_a_grown_cluster() {
     reader.follow(&PAGE.block("tutorial failover"));
     reader.follow(&PAGE.block("tutorial cluster"));
     reader.follow(&PAGE.block("tutorial restore"));
-    reader.follow(&PAGE.block("tutorial new primary"));
-    reader.follow(&PAGE.block("tutorial new replica"));
-    let status = reader.follow(&PAGE.block("tutorial move slots"));
+    reader.follow(&PAGE.block("tutorial new nodes"));
+    let status = reader.follow(&PAGE.block("tutorial new shard"));
     reader.follow(&PAGE.block("tutorial end"));
 
     let is_shard = |row: &&str| {

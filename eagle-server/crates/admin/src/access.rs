@@ -142,6 +142,12 @@ impl Access {
         Ok(client)
     }
 
+    /// Whether a connection has failed because of this client's credentials or certificate.
+    pub(crate) fn is_denial(error: &io::Error) -> bool {
+        // `InvalidData` is the TLS error for a certificate that either side rejects.
+        [ErrorKind::PermissionDenied, ErrorKind::InvalidData].contains(&error.kind())
+    }
+
     /// Connects without authenticating.
     pub fn open(&self, host: &str, port: u16) -> io::Result<Client> {
         let name = self.tls.sni.as_deref().unwrap_or(host);

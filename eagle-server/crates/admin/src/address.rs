@@ -29,6 +29,17 @@ impl Address {
         found.into_iter().flatten().map(|at| at.ip()).collect()
     }
 
+    /// One IP address of the host, of version 4 if it has one.
+    pub(crate) fn ip(&self) -> Option<IpAddr> {
+        self.ips().into_iter().min_by_key(IpAddr::is_ipv6)
+    }
+
+    /// Whether both lead to the same port of the same host, by whatever name.
+    pub(crate) fn is_same(&self, other: &Address) -> bool {
+        let share_ip = || self.ips().iter().any(|ip| other.ips().contains(ip));
+        self.port == other.port && (self.host == other.host || share_ip())
+    }
+
     pub fn is_loopback(&self) -> bool {
         self.ips().iter().any(IpAddr::is_loopback)
     }

@@ -8,8 +8,8 @@ use std::ffi::OsString;
 /// The options that the server takes in place of a configuration, without their dashes.
 const SERVER_OPTIONS: [&str; 4] = ["help", "version", "check-system", "test-memory"];
 
-const NO_HOST: &str = "-h takes no host here; without a value it prints the help. `cluster status`, `cluster upgrade`, \
-                       `backup` and `restore` take -h HOST after their name\n";
+const NO_HOST: &str = "-h takes no host here; without a value it prints the help. `backup`, `restore` and the \
+                       `cluster` commands that ask a running node take -h HOST after their name\n";
 
 /// Administration of EagleDB nodes and their pools.
 #[derive(Parser)]
@@ -21,7 +21,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 pub enum Topic {
-    /// Run a local cluster, or inspect or upgrade any cluster.
+    /// Run a local cluster, or create, inspect, resize or upgrade any cluster.
     #[command(subcommand)]
     Cluster(cluster::Action),
     Backup(backup::Backup),

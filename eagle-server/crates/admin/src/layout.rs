@@ -215,6 +215,42 @@ impl Layout {
     }
 }
 
+/// Gives a node its own epoch, so that no two nodes have the same one and must resolve that. A node accepts this only
+/// while it knows no other.
+pub(crate) fn give_epoch(node: &mut Peer<'_>, epoch: u32) -> Result<(), Failure> {
+    let info = node.cluster_info()?;
+    if info.number("cluster_known_nodes") == 1 && info.number("cluster_my_epoch") == 0 {
+        node.call(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()])?;
+    }
+    Ok(())
+}
+
+/// Waits until each node has answered a ping of every other node.
+///
+/// The first ping on a new link can be read after the news of a later failover. Redis 8 then takes the old and the new primary for
+/// each other's replicas, and follows that circle for ever, because a first ping has no shard ID.
+pub(crate) fn wait_until_all_have_met(nodes: &[&Member], access: &Access) -> Result<(), Failure> {
+    for node in nodes {
+        let mut peer = Peer::new(&node.address, access);
+        let mut silent = nodes.to_vec();
+        silent.retain(|other| other.line.id != node.line.id);
+        let what = format!("{} to meet all nodes", node.address);
+        wait_for(&what, AGREE_TIMEOUT, || {
+            let layout = Layout::of(&mut peer)?;
+            // The time of the last pong alone proves nothing, as gossip sets it too.
+            let has_answered = |Member { line, .. }: &Member| {
+                line.connected && line.ping_sent_ms == 0 && line.pong_received_ms != 0
+            };
+            silent.retain(|other| !layout.find(other.line.id).is_some_and(has_answered));
+            match silent.first() {
+                Some(other) => fail(format!("it has no answer from {}", other.address)),
+                None => Ok(()),
+            }
+        })?;
+    }
+    Ok(())
+}
+
 /// `0-99,200`.
 pub fn slot_ranges(slots: &SlotSet) -> String {
     let range = |(first, last): (u16, u16)| match first == last {

@@ -21,6 +21,7 @@ mod outcome;
 mod peer;
 mod pool;
 mod release;
+mod reshape;
 mod snapshot;
 mod system;
 mod waiting;

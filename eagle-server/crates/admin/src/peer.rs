@@ -2,10 +2,10 @@
 
 use super::access::Access;
 use super::address::Address;
-use super::client::Client;
+use super::client::{Client, append_request};
 use super::outcome::{Failure, fail, shell_word};
 use super::waiting;
-use eagle_core::resp::Reply;
+use eagle_core::resp::{Protocol, Reply, Writer};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection that was idle for longer is not used again: a server with `timeout 1` may close it at any moment.
 const IDLE_MAX: Duration = Duration::from_millis(500);
+
+/// The most requests that are sent before their replies are read. A server may stop reading while its replies wait.
+const PIPELINE_MAX: usize = 256;
+
+/// The words of a command.
+pub(crate) type Request = Vec<Vec<u8>>;
 
 /// A connection to one server. It connects on first use, and reconnects after the connection was lost or idle. No
 /// request is sent twice. A new connection has database 0 selected.
@@ -73,11 +79,7 @@ impl<'a> Peer<'a> {
             Ok((has_password, client))
         };
         let connected: io::Result<_> = connect();
-        // `InvalidData` is the TLS error for a certificate that either side rejects.
-        let denials = [io::ErrorKind::PermissionDenied, io::ErrorKind::InvalidData];
-        self.is_denied = connected
-            .as_ref()
-            .is_err_and(|error| denials.contains(&error.kind()));
+        self.is_denied = connected.as_ref().is_err_and(Access::is_denial);
         let (has_password, client) = connected?;
         self.has_password = has_password;
         Ok(client)
@@ -126,10 +128,8 @@ impl<'a> Peer<'a> {
         words: &[impl AsRef<[u8]>],
     ) -> Result<Result<Reply, String>, Failure> {
         self.close_if_idle();
-        Ok(match self.with(|client| client.request(words))? {
-            Reply::Error(text) => Err(String::from_utf8_lossy(&text).into_owned()),
-            reply => Ok(reply),
-        })
+        self.with(|client| client.request(words))
+            .map(unless_refused)
     }
 
     pub fn call(&mut self, words: &[&str]) -> Result<Reply, Failure> {
@@ -137,6 +137,60 @@ impl<'a> Peer<'a> {
             let name = words[..words.len().min(2)].join(" ");
             fail(format!("{} refuses {name}: {refusal}", self.address))
         })
+    }
+
+    /// Runs commands as a pipeline, in the database `db`. The inner errors are refusals. Database 0 is selected afterwards.
+    pub(crate) fn try_call_all(
+        &mut self,
+        db: u64,
+        requests: &[Request],
+    ) -> Result<Vec<Result<Reply, String>>, Failure> {
+        self.close_if_idle();
+        self.with(|client| {
+            if db != 0 {
+                client.call(&["SELECT", &db.to_string()])?;
+            }
+            let mut replies = Vec::with_capacity(requests.len());
+            for requests in requests.chunks(PIPELINE_MAX) {
+                let mut encoded = Writer::new(Protocol::Resp2);
+                requests
+                    .iter()
+                    .for_each(|words| append_request(&mut encoded, words));
+                client.send(encoded.as_bytes())?;
+                for _ in requests {
+                    replies.push(unless_refused(client.receive()?));
+                }
+            }
+            if db != 0 {
+                client.call(&["SELECT", "0"])?;
+            }
+            Ok(replies)
+        })
+    }
+
+    /// Like `try_call_all`, but fails if a command is refused. The later ones have run all the same.
+    pub(crate) fn call_all(
+        &mut self,
+        db: u64,
+        requests: impl IntoIterator<Item = Request>,
+    ) -> Result<Vec<Reply>, Failure> {
+        let requests: Vec<Request> = requests.into_iter().collect();
+        let replies = self.try_call_all(db, &requests)?;
+        let check = |(reply, words): (Result<Reply, String>, &Request)| {
+            reply.or_else(|refusal| {
+                let name = words[..words.len().min(2)].join(&b' ');
+                let name = String::from_utf8_lossy(&name);
+                fail(format!("{} refuses {name}: {refusal}", self.address))
+            })
+        };
+        replies.into_iter().zip(&requests).map(check).collect()
+    }
+
+    /// The databases in which this cluster node has keys.
+    pub(crate) fn filled_databases(&mut self) -> Result<Vec<u64>, Failure> {
+        self.cluster_info()?;
+        let keyspace = self.section("keyspace")?;
+        Ok(keyspace.numbered("db").map(|(db, _)| db).collect())
     }
 
     pub fn text(&mut self, words: &[&str]) -> Result<String, Failure> {
@@ -206,6 +260,41 @@ impl<'a> Peer<'a> {
         }
         Ok(has_it)
     }
+}
+
+pub(crate) fn request(words: &[impl AsRef<[u8]>]) -> Request {
+    words.iter().map(|word| word.as_ref().to_vec()).collect()
+}
+
+fn unless_refused(reply: Reply) -> Result<Reply, String> {
+    match reply {
+        Reply::Error(text) => Err(String::from_utf8_lossy(&text).into_owned()),
+        reply => Ok(reply),
+    }
+}
+
+/// The value of an integer reply that is not negative.
+pub(crate) fn number_of(reply: &Reply) -> Option<u64> {
+    match reply {
+        Reply::Integer(number) => u64::try_from(*number).ok(),
+        _ => None,
+    }
+}
+
+/// The strings of an array reply.
+pub(crate) fn strings_of(reply: &Reply) -> impl Iterator<Item = &[u8]> {
+    items_of(reply).iter().filter_map(|item| match item {
+        Reply::Bulk(bytes) => Some(&bytes[..]),
+        _ => None,
+    })
+}
+
+/// The value after `name` in an array of names and values.
+pub(crate) fn field_of<'r>(reply: &'r Reply, name: &str) -> Option<&'r Reply> {
+    let mut pairs = items_of(reply).chunks_exact(2);
+    pairs
+        .find(|pair| text_of(&pair[0]) == name)
+        .map(|pair| &pair[1])
 }
 
 /// The text of a string reply; empty for any other.

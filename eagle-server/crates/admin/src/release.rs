@@ -2,6 +2,7 @@
 
 use super::peer::Info;
 use eagle_rdb::{Format, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY};
+use std::fmt;
 
 /// A server's product, and the first two numbers of its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +40,20 @@ impl Release {
         Some(Format::limited(version))
     }
 
+    /// Whether this release loads the snapshots and MIGRATE payloads of `writer`. EagleDB reads all, and writes for its reader.
+    pub(crate) fn reads(self, writer: Release) -> bool {
+        // The releases whose RDB version is newer than that of Redis 7.0, in order. The two products part after Redis 7.2.
+        const REDIS_STEPS: [(u32, u32); 4] = [(7, 2), (7, 4), (8, 6), (8, 8)];
+        let steps = |version| REDIS_STEPS.iter().filter(|step| **step <= version).count();
+        match (self, writer) {
+            (Release::EagleDb, _) | (_, Release::EagleDb) => true,
+            (Release::Redis(a, b), Release::Redis(c, d)) => steps((a, b)) >= steps((c, d)),
+            (Release::Redis(a, b), Release::Valkey(major, _)) => (a, b) >= (7, 2) && major < 9,
+            (Release::Valkey(..), Release::Redis(c, d)) => (c, d) < (7, 4),
+            (Release::Valkey(own, _), Release::Valkey(major, _)) => own >= major || major < 9,
+        }
+    }
+
     /// The value of `repl-oldest-redis` for a replica of this release; `None` if it reports its version in the
     /// handshake.
     pub fn oldest_redis(self) -> Option<&'static str> {
@@ -57,6 +72,16 @@ impl Release {
             Release::Valkey(..) => Some("valkey-9.1"),
             Release::Redis(8.., _) => Some("redis-8.0"),
             Release::Redis(..) => Some("redis-7.0"),
+        }
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Release::EagleDb => f.write_str("EagleDB"),
+            Release::Valkey(major, minor) => write!(f, "Valkey {major}.{minor}"),
+            Release::Redis(major, minor) => write!(f, "Redis {major}.{minor}"),
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::READY_TIMEOUT;
 use super::manifest::Manifest;
 use super::settings::Settings;
-use crate::layout::Layout;
+use crate::layout::{Layout, give_epoch};
 use crate::outcome::{Failure, fail};
 use crate::peer::Peer;
 use crate::waiting::wait_for;
@@ -56,16 +56,6 @@ pub fn form(settings: &Settings, manifest: &Manifest) -> Result<(), Failure> {
                 )),
             }
         })?;
-    }
-    Ok(())
-}
-
-/// Gives a node its own epoch, so that no two nodes have the same one and must resolve that. A node accepts this only
-/// while it knows no other.
-fn give_epoch(node: &mut Peer<'_>, epoch: u32) -> Result<(), Failure> {
-    let info = node.cluster_info()?;
-    if info.number("cluster_known_nodes") == 1 && info.number("cluster_my_epoch") == 0 {
-        node.call(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()])?;
     }
     Ok(())
 }

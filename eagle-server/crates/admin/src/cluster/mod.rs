@@ -1,5 +1,6 @@
 //! `eagledb cluster`: `start` runs a whole cluster on this machine, and `stop` and `restart` give it orders. `status`
-//! shows any cluster, and `upgrade` restarts its nodes one by one.
+//! shows any cluster, and `upgrade` restarts its nodes one by one. The commands that change its nodes and slots are in
+//! `reshape`.
 //!
 //! Each node of a local cluster is a separate process in its own folder, exactly as if started by hand (`node`,
 //! `settings`). The first run connects them, assigns replicas and distributes the slots (`form`), and records the size
@@ -20,6 +21,7 @@ mod supervisor;
 mod upgrade;
 
 use super::outcome::{EXIT_CODES, Failure};
+use super::reshape::{self, Reshape};
 use clap::Subcommand;
 use control::Order;
 use start::Start;
@@ -61,6 +63,8 @@ pub enum Action {
         after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node cannot be queried, 2 wrong command line."
     )]
     Status(Status),
+    #[command(flatten)]
+    Reshape(Reshape),
     Upgrade(Upgrade),
 }
 
@@ -77,6 +81,7 @@ pub fn run(action: &Action) -> Result<(), Failure> {
         }
         Action::Restart { port, dir } => control::give(dir, Order::Restart(*port)),
         Action::Status(status) => status.run(),
+        Action::Reshape(command) => reshape::run(command),
         Action::Upgrade(upgrade) => upgrade.run(),
     }
 }

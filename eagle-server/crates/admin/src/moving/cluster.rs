@@ -6,7 +6,7 @@ use super::follow::{self, Changed};
 use super::versions;
 use crate::access::Access;
 use crate::address::Address;
-use crate::layout::{AGREE_TIMEOUT, Layout, Member};
+use crate::layout::{AGREE_TIMEOUT, Layout, Member, wait_until_all_have_met};
 use crate::outcome::{Failure, counted, fail, program, say};
 use crate::peer::Peer;
 use crate::release::Release;
@@ -272,8 +272,7 @@ fn join(
     if changed.has_password() && old.has_password() {
         given_login.push(new.address.clone());
     }
-    let ips = primary.address.ips();
-    let ip = ips.iter().find(|ip| ip.is_ipv4()).or(ips.first());
+    let ip = primary.address.ip();
     let ip = ip
         .ok_or_else(|| format!("{} has no IP address", primary.address))?
         .to_string();
@@ -300,32 +299,6 @@ fn join(
         "{} has joined as a replica of {}",
         new.address, old.address
     ));
-    Ok(())
-}
-
-/// Waits until each node has answered a ping of every other node.
-///
-/// The first ping on a new link can be read after the news of a later failover. Redis 8 then takes the old and the new primary for
-/// each other's replicas, and follows that circle for ever, because a first ping has no shard ID.
-fn wait_until_all_have_met(nodes: &[&Member], access: &Access) -> Result<(), Failure> {
-    for node in nodes {
-        let mut peer = Peer::new(&node.address, access);
-        let mut silent = nodes.to_vec();
-        silent.retain(|other| other.line.id != node.line.id);
-        let what = format!("{} to meet all nodes", node.address);
-        wait_for(&what, AGREE_TIMEOUT, || {
-            let layout = Layout::of(&mut peer)?;
-            // The time of the last pong alone proves nothing, as gossip sets it too.
-            let has_answered = |Member { line, .. }: &Member| {
-                line.connected && line.ping_sent_ms == 0 && line.pong_received_ms != 0
-            };
-            silent.retain(|other| !layout.find(other.line.id).is_some_and(has_answered));
-            match silent.first() {
-                Some(other) => fail(format!("it has no answer from {}", other.address)),
-                None => Ok(()),
-            }
-        })?;
-    }
     Ok(())
 }
 

@@ -1,0 +1,28 @@
+//! `eagledb cluster create`, `add`, `remove`, `replace` and `rebalance`: the commands that change the shape of a cluster.
+//!
+//! ```text
+//!   survey, weigh  ---->  plan  ---->  show  ---->  membership, moves
+//!   read the nodes        no I/O       the plan     carry out its steps
+//! ```
+//!
+//! - Nothing is remembered between two runs. A plan follows from the command line and the cluster alone, and begins with
+//!   the moves that an earlier run has left unfinished. So a command may be killed at any point, and run again.
+//! - No node is changed before the operator has agreed to the plan.
+//! - A plan may be outdated when its step runs. So a step that could lose data checks the nodes again.
+
+mod atomic;
+mod command;
+mod key_by_key;
+mod membership;
+mod migrations;
+mod moves;
+mod nodes;
+mod plan;
+mod report;
+mod run;
+mod show;
+mod survey;
+mod weigh;
+
+pub(crate) use command::Reshape;
+pub(crate) use run::run;

@@ -1,0 +1,50 @@
+//! The step that moves slots, by either method.
+
+use super::nodes::Nodes;
+use super::plan::{Method, Transfer};
+use super::{atomic, key_by_key};
+use crate::outcome::{Failure, fail};
+use crate::peer::{Peer, field_of, items_of, text_of};
+use eagle_core::resp::Reply;
+
+pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Result<(), Failure> {
+    copy_libraries(
+        &mut nodes.peer(transfer.source),
+        &mut nodes.peer(transfer.target),
+    )?;
+    match method {
+        Method::Atomic(protocol) => atomic::run(nodes, transfer, protocol)?,
+        Method::KeyByKey => key_by_key::run(nodes, transfer)?,
+    }
+    // The target of the next move must know this target's new epoch, to choose a higher one.
+    nodes.wait_until_all_know(transfer.target, "the new slots", |seen| {
+        seen.line.slots.contains_all(&transfer.slots)
+    })
+}
+
+/// Gives the target the function libraries that it lacks, because clients will call them for the moved keys.
+fn copy_libraries(source: &mut Peer<'_>, target: &mut Peer<'_>) -> Result<(), Failure> {
+    let list = |peer: &mut Peer<'_>| {
+        // After a CLUSTER command, a proxying node answers for itself.
+        peer.cluster_info()?;
+        peer.call(&["FUNCTION", "LIST", "WITHCODE"])
+    };
+    let (wanted, present) = (list(source)?, list(target)?);
+    let name = |library: &Reply| field_of(library, "library_name").map(text_of);
+    for library in items_of(&wanted) {
+        let is_present = items_of(&present)
+            .iter()
+            .any(|other| name(other) == name(library));
+        if let (false, Some(Reply::Bulk(code))) = (is_present, field_of(library, "library_code"))
+            && let Err(refusal) = target.try_call(&[&b"FUNCTION"[..], b"LOAD", code])?
+        {
+            return fail(format!(
+                "{} refuses the function library {} of {}: {refusal}",
+                target.address,
+                name(library).unwrap_or_default(),
+                source.address
+            ));
+        }
+    }
+    Ok(())
+}

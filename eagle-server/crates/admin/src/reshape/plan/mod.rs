@@ -1,0 +1,16 @@
+//! Planning, without I/O: from a cluster as it is to the steps that make it what the operator has asked for.
+
+mod balance;
+mod commands;
+mod model;
+mod open_slots;
+mod placement;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+pub(super) use balance::Weights;
+pub(super) use commands::{Growth, add, create, rebalance, remove, replace};
+pub(super) use model::{Cluster, Method, Node, Protocol, Site, Step, Transfer, common};
+pub(super) use open_slots::close_open_slots;
+pub(super) use steps::Plan;

@@ -1,0 +1,129 @@
+//! Measures the slots: the size of their keys, or the CPU time of their commands.
+
+use super::command::{Measure, Weighing};
+use super::plan::{Cluster, Node, Weights};
+use crate::access::Access;
+use crate::outcome::{Failure, Progress, fail, say};
+use crate::peer::{Peer, field_of, items_of, number_of, request, strings_of};
+use crate::waiting;
+use eagle_cluster::SLOT_COUNT;
+use eagle_core::resp::Reply;
+use std::time::{Duration, Instant};
+
+/// How many keys of a slot are measured. The others are taken to have their mean size.
+const SAMPLES: &str = "16";
+/// How many slots are measured by one pipeline.
+const SLOTS_AT_ONCE: usize = 64;
+
+pub(super) fn slots(
+    access: &Access,
+    cluster: &Cluster,
+    weighing: &Weighing,
+) -> Result<Weights, Failure> {
+    let amounts = match weighing.by {
+        Measure::Slots => return Ok(Weights::equal()),
+        Measure::Bytes => bytes(access, cluster)?,
+        Measure::Load => load(access, cluster, weighing.measure_for)?,
+    };
+    Ok(Weights::measured(&amounts, weighing.tolerance))
+}
+
+fn bytes(access: &Access, cluster: &Cluster) -> Result<Vec<u64>, Failure> {
+    let (mut bytes, mut progress) = (vec![0; SLOT_COUNT.into()], Progress::begin());
+    for node in cluster.owners() {
+        let mut peer = Peer::new(&node.address, access);
+        let slots: Vec<u16> = node.slots.iter().collect();
+        for db in peer.filled_databases()? {
+            for slots in slots.chunks(SLOTS_AT_ONCE) {
+                progress.show(|| format!("Measuring slot {} at {}", slots[0], node.address));
+                for (slot, size) in slots.iter().zip(sizes(&mut peer, db, slots)?) {
+                    bytes[usize::from(*slot)] += size;
+                }
+            }
+        }
+    }
+    Ok(bytes)
+}
+
+/// The estimated bytes of each slot in one database.
+fn sizes(peer: &mut Peer<'_>, db: u64, slots: &[u16]) -> Result<Vec<u64>, Failure> {
+    let ask = |slot: &u16| {
+        let slot = slot.to_string();
+        let count = request(&["CLUSTER", "COUNTKEYSINSLOT", &slot]);
+        [
+            count,
+            request(&["CLUSTER", "GETKEYSINSLOT", &slot, SAMPLES]),
+        ]
+    };
+    let listed = peer.call_all(db, slots.iter().flat_map(ask))?;
+    let usage = |key| request(&[&b"MEMORY"[..], b"USAGE", key]);
+    let requests: Vec<_> = listed.iter().flat_map(strings_of).map(usage).collect();
+    let usages = peer.try_call_all(db, &requests)?;
+    // A key may have been deleted or moved meanwhile, which is answered with null or with a redirection.
+    let is_denial = |refusal: &&String| refusal.starts_with("NOPERM") || refusal.starts_with("ERR");
+    if let Some(refusal) = usages
+        .iter()
+        .filter_map(|usage| usage.as_ref().err())
+        .find(is_denial)
+    {
+        return fail(format!("{} refuses MEMORY USAGE: {refusal}", peer.address));
+    }
+    let mut usages = usages.iter();
+    let estimate = |replies: &[Reply]| {
+        let samples = usages.by_ref().take(strings_of(&replies[1]).count());
+        let samples: Vec<u64> = samples.flatten().filter_map(number_of).collect();
+        let mean = samples.iter().sum::<u64>() / samples.len().max(1) as u64;
+        mean.saturating_mul(number_of(&replies[0]).unwrap_or(0))
+    };
+    Ok(listed.chunks_exact(2).map(estimate).collect())
+}
+
+fn load(access: &Access, cluster: &Cluster, seconds: u16) -> Result<Vec<u64>, Failure> {
+    let read = || {
+        let mut times = vec![0; SLOT_COUNT.into()];
+        for node in cluster.owners() {
+            read_cpu_times(&mut Peer::new(&node.address, access), node, &mut times)?;
+        }
+        Ok::<_, Failure>(times)
+    };
+    let (before, begun) = (read()?, Instant::now());
+    say(&format!("Measuring the load for {seconds} s."));
+    while begun.elapsed() < Duration::from_secs(seconds.into()) {
+        waiting::pause()?;
+    }
+    let spent = |(after, before): (u64, u64)| after.saturating_sub(before);
+    let load: Vec<u64> = read()?.into_iter().zip(before).map(spent).collect();
+    match load.iter().any(|spent| *spent > 0) {
+        true => Ok(load),
+        false => fail(format!(
+            "no command has used a key in {seconds} s; measure while clients work, or use --by bytes"
+        )),
+    }
+}
+
+/// Notes how many microseconds each slot of the node has taken so far.
+fn read_cpu_times(peer: &mut Peer<'_>, node: &Node, times: &mut [u64]) -> Result<(), Failure> {
+    const DIRECTIVE: &str = "cluster-slot-stats-enabled";
+    let address = &node.address;
+    if peer.setting(DIRECTIVE)?.is_none() {
+        return fail(format!(
+            "{address} ({}) does not count the load of its slots; use --by bytes or --by slots",
+            node.release
+        ));
+    }
+    let last = (SLOT_COUNT - 1).to_string();
+    for row in items_of(&peer.call(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", &last])?) {
+        let [slot, statistics] = items_of(row) else {
+            continue;
+        };
+        let Some(time) = field_of(statistics, "cpu-usec").and_then(number_of) else {
+            return fail(format!(
+                "{address} does not count the load of its slots; send CONFIG SET {DIRECTIVE} yes to all nodes"
+            ));
+        };
+        if let Some(noted) = number_of(slot).and_then(|slot| times.get_mut(slot as usize)) {
+            *noted = time;
+        }
+    }
+    Ok(())
+}
