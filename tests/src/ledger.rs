@@ -36,7 +36,7 @@ struct Shared {
 }
 
 impl Ledger {
-    /// Starts to write to `keys` in turn, and returns when each has been written. Every request goes first to the node at
+    /// Starts to write to `keys` in turn, and returns as [`Ledger::resume`] does. Every request goes first to the node at
     /// `seed`, which must stay in the cluster.
     pub fn start(
         seed: u16,

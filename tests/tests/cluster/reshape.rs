@@ -10,6 +10,7 @@ use eagledb_tests::{
     Certificates, Client, Cluster, Launch, Peer, Reply, Server, moves, wait_for, wait_until,
 };
 use rustix::process::Signal;
+use std::collections::BTreeSet;
 
 /// A node timeout that no test reaches.
 const NEVER_MS: u32 = 300_000;
@@ -179,12 +180,11 @@ fn a_dead_machine_is_replaced_amid_kills() {
     nodes[5].kill9();
     ledger.go_on();
     call(&nodes[heir], "CONFIG SET cluster-replica-no-failover no").ok();
-    for node in &nodes[..4] {
-        call(
-            node,
-            &format!("CONFIG SET cluster-node-timeout {NODE_TIMEOUT_MS}"),
-        )
-        .ok();
+    for node in nodes.iter_mut().filter(|node| node.is_running()) {
+        let timeout = NODE_TIMEOUT_MS.to_string();
+        node.set_option("cluster-node-timeout", &timeout);
+        call(node, &format!("CONFIG SET cluster-node-timeout {timeout}")).ok();
+        // The command cannot get past the synchronisation before it is killed.
         call(node, "CONFIG SET repl-diskless-sync-delay 300").ok();
     }
 
@@ -203,11 +203,9 @@ fn a_dead_machine_is_replaced_amid_kills() {
     }
     check_says(&run(&replace).success(), "6 nodes in 3 shards");
 
-    let mut served = [1 + 3 - heir, 6, 7].map(|replica| primary_of(&nodes, replica));
-    served.sort_unstable();
-    let mut primaries = [0, 2, heir];
-    primaries.sort_unstable();
-    assert_eq!(served, primaries);
+    let replicas = [1, 3, 6, 7].into_iter().filter(|node| *node != heir);
+    let served: BTreeSet<usize> = replicas.map(|node| primary_of(&nodes, node)).collect();
+    assert_eq!(served, BTreeSet::from([0, 2, heir]));
     ledger.resume();
     ledger.check();
 }

@@ -65,14 +65,6 @@ pub(super) fn meet(nodes: &Nodes<'_>) -> Result<(), Failure> {
     for owner in nodes.cluster.owners() {
         nodes.wait_until_all_know(owner.id, "the slots", |seen| !seen.line.slots.is_empty())?;
     }
-    for (node, peer) in &mut peers {
-        wait_for("the cluster to be up", AGREE_TIMEOUT, || {
-            match peer.cluster_info()?.text("cluster_state") {
-                "ok" => Ok(()),
-                _ => fail(format!("{} says that the cluster is down", node.address)),
-            }
-        })?;
-    }
     Ok(())
 }
 

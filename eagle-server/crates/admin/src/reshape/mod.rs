@@ -11,6 +11,7 @@
 //! - A plan may be outdated when its step runs. So a step that could lose data checks the nodes again.
 
 mod atomic;
+mod census;
 mod command;
 mod key_by_key;
 mod membership;

@@ -3,11 +3,14 @@
 use super::nodes::Nodes;
 use super::plan::{Method, Transfer};
 use super::{atomic, key_by_key};
+use crate::layout::{AGREE_TIMEOUT, Layout};
 use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, field_of, items_of, text_of};
+use crate::waiting::wait_for;
 use eagle_core::resp::Reply;
 
 pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Result<(), Failure> {
+    wait_until_up(&mut nodes.peer(transfer.target))?;
     copy_libraries(
         &mut nodes.peer(transfer.source),
         &mut nodes.peer(transfer.target),
@@ -20,6 +23,22 @@ pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Res
     nodes.wait_until_all_know(transfer.target, "the new slots", |seen| {
         seen.line.slots.contains_all(&transfer.slots)
     })
+}
+
+/// A primary that has just joined or started refuses clients for some seconds, so it must not get slots yet.
+fn wait_until_up(target: &mut Peer<'_>) -> Result<(), Failure> {
+    wait_for(
+        &format!("{} to serve clients", target.address),
+        AGREE_TIMEOUT,
+        || {
+            // A node that imports a slot may be down until that move is finished, because it ignores news of the slot's owner.
+            let is_importing = !Layout::of(target)?.myself().line.open_slots.is_empty();
+            match is_importing || target.cluster_info()?.text("cluster_state") == "ok" {
+                true => Ok(()),
+                false => fail("it says that the cluster is down"),
+            }
+        },
+    )
 }
 
 /// Gives the target the function libraries that it lacks, because clients will call them for the moved keys.

@@ -3,7 +3,7 @@
 use super::migrations::Migration;
 use super::plan::{Node, Protocol, Site};
 use crate::layout::Layout;
-use crate::outcome::{Failure, fail};
+use crate::outcome::{Failure, counted, fail};
 use crate::peer::Peer;
 use crate::release::Release;
 use eagle_cluster::NodeId;
@@ -71,6 +71,22 @@ impl Report {
             migrations,
         };
         Ok((report, layout))
+    }
+
+    /// Fails if the node has keys outside of a shard, or knows nodes other than `companions`.
+    pub fn check_unused(&self, companions: &BTreeSet<NodeId>) -> Result<(), Failure> {
+        let address = &self.node.address;
+        if self.has_stray_keys() {
+            let keys = counted(self.keys, "key");
+            return fail(format!("{address} has {keys}; a new node must be empty"));
+        }
+        match self.known.difference(companions).count() {
+            0 => Ok(()),
+            count => fail(format!(
+                "{address} belongs to a cluster with {}; a new node must be empty",
+                counted(count as u64, "other node")
+            )),
+        }
     }
 
     /// Whether the node has keys that belong neither to its slots, nor to a primary, nor to a move.

@@ -1,9 +1,10 @@
 //! The course of each command: survey, plan, ask, and carry out.
 
+use super::census::Leaver;
 use super::command::{Measure, Name, Options, Reshape, Seed, Weighing};
 use super::nodes::Nodes;
 use super::plan::{self, Cluster, Growth, Plan, Step, Weights};
-use super::survey::{self, Leaver, Survey};
+use super::survey::{self, Survey};
 use super::{key_by_key, membership, moves, show, weigh};
 use crate::access::Access;
 use crate::address::Address;

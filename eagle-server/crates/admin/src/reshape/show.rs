@@ -124,8 +124,12 @@ fn risks_of_steps(before: &Cluster, plan: &Plan) -> Vec<String> {
                 pairs.iter().any(is_move)
             };
             let is_exposed = |primary: &&Node| {
-                cluster.replicas_of(primary.id).any(moves)
-                    && cluster.replicas_of(primary.id).all(moves)
+                let synced = || {
+                    cluster
+                        .replicas_of(primary.id)
+                        .filter(|node| node.is_synced)
+                };
+                synced().any(moves) && synced().all(moves)
             };
             risks.extend(cluster.owners().filter(is_exposed).map(|primary| {
                 format!(

@@ -199,7 +199,7 @@ pub(crate) fn replace(
                 old.name()
             ));
         }
-        if cluster.node(primary).slots.is_empty() {
+        if cluster.owners().all(|owner| owner.id != primary) {
             return fail(format!(
                 "the shard of {} has no slots, so there is nothing to take over; use `cluster remove`",
                 old.name()
