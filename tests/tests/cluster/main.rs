@@ -38,5 +38,6 @@ mod redis_cli;
 mod replica_validity;
 mod reshape;
 mod slot_moves;
+mod taken_address;
 mod tls_cluster;
 mod tutorial;

@@ -96,6 +96,16 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     wire.line().map(drop)
 }
 
+/// Asks the server for its ID in the cluster; `None` if it does not tell, as the user may not be allowed to ask.
+pub(crate) fn node_id(wire: &mut Wire) -> io::Result<Option<Vec<u8>>> {
+    wire.send(&[&[b"CLUSTER", b"MYID"]])?;
+    match wire.line()?.as_slice() {
+        b"$40" => wire.line().map(Some),
+        [b'-', ..] => Ok(None),
+        _ => Err(io::Error::other("Wrong reply to CLUSTER MYID from master")),
+    }
+}
+
 /// Asks the primary how many bytes its keys take; `None` if it does not tell, as the user may not be allowed to ask.
 pub fn keyspace_bytes(wire: &mut Wire) -> io::Result<Option<u64>> {
     const REPLY_BYTES_MAX: usize = 1 << 20;

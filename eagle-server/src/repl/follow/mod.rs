@@ -14,6 +14,7 @@ mod payload;
 mod socket;
 mod wire;
 
+pub(crate) use handshake::node_id;
 pub use handshake::{AS_VALKEY, Answer, Introduction, ask, greet, keyspace_bytes};
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};

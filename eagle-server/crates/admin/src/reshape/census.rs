@@ -180,10 +180,10 @@ impl Census {
                 && member.address.port == 0
                 && !member.line.flags.contains(NodeFlags::FAIL)
             {
-                return lasting(format!(
-                    "another node has taken the address of the primary {id} before the cluster has marked that as \
-                     failed, so no replica is elected. Check that a replica still has the keys, and send it CLUSTER \
-                     FAILOVER FORCE"
+                return passing(format!(
+                    "another node has taken the address of the primary {id}, which is not marked as failed yet. Redis \
+                     nodes never mark it; then check that a replica still has the keys, and send it CLUSTER FAILOVER \
+                     FORCE"
                 ));
             }
             if !going.contains(&id) {

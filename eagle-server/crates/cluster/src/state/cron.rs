@@ -86,10 +86,15 @@ impl ClusterState {
         let timeout_ms = self.config.node_timeout_ms;
         let since = |then_ms: u64| now_ms.saturating_sub(then_ms);
         let node = self.node(key);
-        if node
-            .flags
-            .intersects(NodeFlags::NOADDR | NodeFlags::HANDSHAKE)
-        {
+        if node.in_handshake() {
+            return;
+        }
+        if node.flags.contains(NodeFlags::NOADDR) {
+            // It cannot be pinged. If it were alive at another address, its own pings would have told that.
+            let heard_ms = node.data_received_ms.max(node.created_ms);
+            if since(heard_ms) > timeout_ms && !node.is_unreachable() {
+                self.suspect(key);
+            }
             return;
         }
         let pinged = node.ping_sent_ms != 0;

@@ -12,8 +12,8 @@ use rand::seq::IndexedRandom;
 /// A pong time in gossip may be this far ahead of the local clock, in milliseconds.
 const CLOCK_TOLERANCE_MS: u64 = 500;
 
-/// Nodes that are not included in gossip, because their ID or address is not reliable.
-const UNSPEAKABLE: NodeFlags = NodeFlags::HANDSHAKE.with(NodeFlags::NOADDR);
+/// An unknown node with one of these flags is not added, because its ID or address is not reliable.
+const UNRELIABLE: NodeFlags = NodeFlags::HANDSHAKE.with(NodeFlags::NOADDR);
 
 /// Flags taken over from gossip about an unknown node. PFAIL and the like are only the sender's opinion.
 const ADOPTED: NodeFlags = NodeFlags::PRIMARY
@@ -82,7 +82,9 @@ impl ClusterState {
         let fresh = self.nodes.len().saturating_sub(2);
         let wanted = (self.nodes.len() / 10).max(3).min(fresh);
         let speakable = |key: &NodeKey, node: &Node| {
-            *key != self.myself && Some(*key) != peer && !node.flags.intersects(UNSPEAKABLE)
+            // Of a node without an address, only the failure is worth telling: its replicas need a quorum for that.
+            let is_told = !node.flags.contains(NodeFlags::NOADDR) || node.is_unreachable();
+            *key != self.myself && Some(*key) != peer && !node.in_handshake() && is_told
         };
         let (suspects, healthy): (Vec<_>, Vec<_>) = self
             .nodes
@@ -187,7 +189,7 @@ impl ClusterState {
     /// Adds an unknown node from the gossip of a known node.
     fn digest_unknown(&mut self, sender: Option<NodeKey>, entry: &GossipEntry) {
         let usable =
-            !entry.flags.intersects(UNSPEAKABLE) && !entry.ip.is_empty() && entry.cport != 0;
+            !entry.flags.intersects(UNRELIABLE) && !entry.ip.is_empty() && entry.cport != 0;
         if sender.is_none()
             || !usable
             || self.nodes.len() >= NODES_MAX

@@ -6,9 +6,10 @@ use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::command::source::primary::{load, obstacle, while_followed};
 use crate::node::{Node, Thread};
-use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet};
+use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet, node_id};
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
+use eagle_cluster::NodeFlags;
 use eagle_persist::load::LoadError;
 use std::io;
 use std::rc::Rc;
@@ -152,6 +153,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
     greet(&mut wire, &introduction(&config))?;
+    check_identity(node, &mut wire)?;
     let starts_over = match shortage.course(node, &mut wire)? {
         Course::GoOn => false,
         Course::StartOver => true,
@@ -237,6 +239,30 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         incomplete::mark(node, link)?;
     }
     ended
+}
+
+/// In a cluster, fails if another node answers at the primary's address, such as the primary started with an empty directory.
+/// That node's snapshot would replace what may be the last copy of the shard's keys.
+fn check_identity(node: &Node, wire: &mut Wire) -> io::Result<()> {
+    let Some(cluster) = &node.cluster else {
+        return Ok(());
+    };
+    let found = node_id(wire)?;
+    let topology = cluster.topology();
+    let Some(primary) = topology.my_primary().map(|index| topology.node(index)) else {
+        return Ok(());
+    };
+    let is_other = match found {
+        Some(id) => id != primary.id.as_bytes(),
+        None => primary.flags.contains(NodeFlags::NOADDR),
+    };
+    match is_other {
+        true => Err(io::Error::other(format!(
+            "another node answers at the address of the primary {}, so this replica keeps its data",
+            primary.id
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// Records that the stream is the primary's from here on, with the replication ID `id`.

@@ -80,6 +80,28 @@ fn another_name_at_a_nodes_address_takes_the_address_away_and_nothing_else() {
 }
 
 #[test]
+fn a_node_whose_address_another_has_taken_fails_by_a_quorum() {
+    let mut bench = three_voters();
+    let (link, pong) = (bench.peers[0].outbound, Body::Pong(Heartbeat::default()));
+    bench.receive(link, &header(b'x', 0, 0..0), &pong);
+    bench.pass(T / 2, &[1]);
+    assert_eq!(
+        bench.flags(b'a'),
+        NodeFlags::PRIMARY | NodeFlags::NOADDR,
+        "it may be starting at another address"
+    );
+    let suspected = NodeFlags::PRIMARY | NodeFlags::NOADDR | NodeFlags::PFAIL;
+    let effects = bench.pass(T, &[1]);
+    assert_eq!(bench.flags(b'a'), suspected);
+    let is_about_it = |entry: &GossipEntry| entry.id == id(b'a') && entry.flags == suspected;
+    let tells =
+        |body: &Body| matches!(body, Body::Pong(told) if told.gossip.iter().any(is_about_it));
+    assert!(sent(&effects).iter().any(tells));
+    let effects = bench.gossip(1, about(b'a', suspected));
+    assert!(sent(&effects).contains(&Body::Fail(id(b'a'))));
+}
+
+#[test]
 fn a_message_with_my_own_name_changes_nothing() {
     let mut bench = three_voters();
     let before = bench.state.nodes_text(false);
