@@ -121,7 +121,7 @@ impl Sorted {
         members: &[(&[u8], MemberHash)],
     ) -> [Option<f64>; SOUGHT_MAX] {
         /// A smaller set is mostly in the cache, and prefetching would only cost time.
-        const PREFETCHED_LEN_MIN: u64 = 2048;
+        const PREFETCHED_LEN_MIN: u64 = if cfg!(test) { 16 } else { 32_768 };
         let root = self.root(reader);
         if members.len() > 1 && self.len(reader) >= PREFETCHED_LEN_MIN {
             table::prefetch(reader, root, members.iter().map(|(_, hash)| hash.0));
