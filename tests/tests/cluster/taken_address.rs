@@ -17,8 +17,8 @@ fn the_replica_keeps_its_keys_and_takes_over() {
     let replica = cluster.add_replica(replica, 1);
     wait_linked(&cluster.nodes[replica]);
 
-    cluster.nodes[1].kill9();
     let pool = cluster.nodes[1].pool_path().expect("a pool");
+    cluster.nodes[1].kill9();
     std::fs::remove_file(pool).unwrap();
     std::fs::remove_file(cluster.nodes[1].dir().join("nodes.conf")).unwrap();
     cluster.nodes[1].start();

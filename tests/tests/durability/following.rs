@@ -50,6 +50,22 @@ fn a_replica_gets_a_snapshot_in_every_way_and_follows() {
 }
 
 #[test]
+fn config_set_waits_for_a_short_snapshot_to_be_loaded() {
+    let primary = primary(Kind::EagleDb).start();
+    let mut client = primary.client();
+    for key in 0..50 {
+        client.call(&["SET", &key.to_string(), "value"]).ok();
+    }
+    let replica = configured(&primary).option("key-load-delay", "10000");
+    let replica = replica.start();
+    wait_until("the loading to begin", LONG, || {
+        replica.log().contains("sync: Loading DB in memory")
+    });
+    let request = ["CONFIG", "SET", "repl-diskless-load", "swapdb"];
+    replica.client().call(&request).ok();
+}
+
+#[test]
 fn a_dropped_link_and_killed_servers_cost_no_snapshot() {
     for kind in [Kind::Redis, Kind::EagleDb] {
         let mut primary = primary(kind).start();

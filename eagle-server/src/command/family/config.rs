@@ -1,7 +1,7 @@
 //! CONFIG: reading and changing the configuration.
 
 use crate::command::request::args::Args;
-use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
 use eagle_base::config::directive::{self, Flags as DirectiveFlags};
@@ -136,6 +136,8 @@ fn set(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         may_set_protected: may_set_protected(cx),
         is_loading: cx.node.loading.current().is_some(),
     };
+    let session = &*cx.session;
+    let may_wait = !(session.in_exec || session.in_script || session.is_primary || session.is_file);
     match cx.node.config.set_many(&pairs, caller) {
         Ok(()) => {
             let names = &mut pairs.iter().map(|(name, _)| name);
@@ -160,11 +162,20 @@ fn set(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 b"'",
             ]))
         }
+        // Redis serves no client while it loads a short file, so its clients wait instead of getting an error.
+        Err(SetError::Loading) if may_wait && !is_told_of_loading(cx) => Ok(Flow::Paused(Hold {
+            wait_ms: 1,
+            ends_with_client: true,
+        })),
         Err(error @ SetError::Loading) => Err(CommandError::owned(format!("LOADING {error}"))),
         Err(error) => Err(CommandError::owned(errors::one_line(
             format!("ERR {error}").as_bytes(),
         ))),
     }
+}
+
+fn is_told_of_loading(cx: &Context<'_>) -> bool {
+    cx.node.loading.is_shown() || cx.node.loading.is_aside()
 }
 
 fn may_set_protected(cx: &Context<'_>) -> bool {
