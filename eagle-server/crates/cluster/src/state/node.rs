@@ -59,6 +59,8 @@ pub(super) struct Node {
     /// The send time of the last ping that the node has answered directly (not by gossip) since this process started.
     pub answered_ms: u64,
     pub data_received_ms: u64,
+    /// When it was last seen to turn from a replica into a primary.
+    pub promoted_ms: u64,
     /// When it was marked FAIL.
     pub failed_ms: u64,
     /// When this node last voted for a replica of the described node.
@@ -97,6 +99,7 @@ impl Node {
             pong_received_ms: 0,
             answered_ms: 0,
             data_received_ms: 0,
+            promoted_ms: 0,
             failed_ms: 0,
             voted_ms: 0,
             offset: 0,

@@ -197,6 +197,9 @@ impl ClusterState {
                 if kind == HeartbeatKind::Pong && peer.is_some() {
                     self.note_pong(key);
                 }
+                if self.is_from_before_promotion(key, header) {
+                    return;
+                }
                 self.learn_role(key, header);
                 self.compare_slots(key, header, kind);
                 self.digest_gossip(Some(key), &heartbeat.gossip);

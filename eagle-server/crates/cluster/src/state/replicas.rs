@@ -7,6 +7,16 @@ use crate::bus::{Body, Header, MessageFlags, SlotClaim};
 use crate::{NodeFlags, NodeId};
 
 impl ClusterState {
+    /// Whether a heartbeat was sent while its sender was still a replica, and has been overtaken by the sender's claim on the
+    /// other connection. To believe it would leave the slots without an owner until the next heartbeat.
+    pub(super) fn is_from_before_promotion(&self, key: NodeKey, header: &Header) -> bool {
+        let node = self.node(key);
+        header.primary.is_some()
+            && header.config_epoch < node.config_epoch
+            && self.now_ms.saturating_sub(node.promoted_ms) < self.config.node_timeout_ms
+            && header.slots.intersects(&node.slots)
+    }
+
     /// Updates a known node's role from its message.
     pub(super) fn learn_role(&mut self, key: NodeKey, header: &Header) {
         let Some(primary_id) = header.primary else {
@@ -78,8 +88,9 @@ impl ClusterState {
             return;
         }
         self.detach_replica(key);
-        let not_me = key != self.myself;
+        let (not_me, now_ms) = (key != self.myself, self.now_ms);
         let node = self.node_mut(key);
+        node.promoted_ms = now_ms;
         node.flags.set(NodeFlags::REPLICA, false);
         node.flags |= NodeFlags::PRIMARY;
         if not_me {

@@ -105,6 +105,26 @@ fn an_overtaken_heartbeat_hands_a_slot_back_until_the_next() {
 }
 
 #[test]
+fn an_overtaken_heartbeat_of_an_elected_replica_leaves_no_slot_unserved() {
+    let mut bench = three_voters();
+    let mut replica = header(b'r', 2, 100..200);
+    (replica.primary, replica.flags) = (Some(id(b'a')), NodeFlags::REPLICA);
+    bench.join(&replica);
+    let place = bench.peers.len() - 1;
+    bench.peers[place].header = header(b'r', 8, 100..200);
+    bench.say(place, &ping());
+    let (link, pong) = (bench.peers[place].outbound, Heartbeat::default());
+    bench.receive(link, &replica, &Body::Pong(pong));
+    assert_eq!(bench.owner(150), Some(id(b'r')));
+    assert!(bench.flags(b'r').contains(NodeFlags::PRIMARY));
+    // A real failover back has a later epoch.
+    replica.config_epoch = 9;
+    bench.peers[place].header = replica;
+    bench.say(place, &ping());
+    assert!(bench.flags(b'r').contains(NodeFlags::REPLICA));
+}
+
+#[test]
 fn lost_slots_are_reported_and_who_loses_all_follows() {
     let mut bench = three_voters();
     (
