@@ -281,9 +281,13 @@ fn a_pool_is_not_trusted_after_its_file_system_has_shut_down() {
     let log = server.log();
     let cause = format!("of {place}/pool. The likely cause: its file system has failed");
     assert!(log.contains(&cause), "{log}");
-    run(&["umount", &place]);
     let image = below.image().display().to_string();
-    run(&["mount", "-o", "loop", &image, &place]);
+    // The mount namespace of another test may have a copy of the mount. Until it ends, `mount` finds the failed file system again.
+    wait_until("the file system to be mounted anew", LONG, || {
+        run(&["umount", &place]);
+        run(&["mount", "-o", "loop", &image, &place]);
+        std::fs::File::open(disk.dir().join("pool")).is_ok()
+    });
     let check = ["pool", "check", &format!("{place}/pool")];
     let checked = tool::run(binary::eagledb(), &check, "", LONG);
     assert_eq!(checked.code, 1);
