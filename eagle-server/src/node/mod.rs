@@ -22,7 +22,7 @@ use eagle_acl::Acl;
 pub use eagle_base::clock::{ExpiryClock, unix_ms};
 use eagle_base::config::kind::Secret;
 use eagle_base::config::topic::PoolLog;
-use eagle_base::config::{Config, Live, Snapshot};
+use eagle_base::config::{Added, Config, Live, Snapshot};
 use eagle_base::propagation::Stream;
 use eagle_base::shared::{Copied, Local};
 use eagle_cluster::migrate::{SlotsInTransfer, SocketCache};
@@ -464,6 +464,7 @@ pub struct Thread {
     /// The keys that this thread will evict next.
     pub candidates: RefCell<Candidates>,
     config: Local<Config>,
+    added: Local<Added>,
     topology: Local<Topology>,
 }
 
@@ -490,6 +491,13 @@ impl Thread {
     #[inline]
     pub fn with_config<T>(&self, read: impl FnOnce(&Config) -> T) -> T {
         self.config.with(self.node.config.shared(), read)
+    }
+
+    /// Reads one thing from the directives that have no field in [`Config`].
+    #[inline]
+    #[allow(dead_code)]
+    pub(crate) fn with_added<T>(&self, read: impl FnOnce(&Added) -> T) -> T {
+        self.added.with(self.node.config.added(), read)
     }
 
     /// The present topology of the cluster. Cheaper than asking the cluster.
@@ -614,6 +622,7 @@ impl Thread {
             turn: RefCell::default(),
             candidates: RefCell::default(),
             config: Local::default(),
+            added: Local::default(),
             topology: Local::default(),
         }
     }

@@ -35,6 +35,7 @@ use crate::opening;
 use crate::server::service_manager::ServiceManager;
 use eagle_acl::{Acl, Declaration};
 use eagle_base::clock::unix_ms;
+use eagle_base::config::Added;
 use eagle_base::config::file::Startup;
 use eagle_base::config::topic::PubsubDefault;
 use eagle_base::config::{Config, Live};
@@ -53,7 +54,7 @@ use zeroize::Zeroize;
 
 /// Runs a server until it is told to end. `title` is `None` if the process title cannot be changed. The process must
 /// already be in its working directory.
-pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
+pub fn run(startup: Startup, added: Added, title: Option<ProcTitle>) -> ExitCode {
     let Startup {
         config,
         file,
@@ -64,7 +65,7 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
     } = startup;
     // Must be done before there are other threads.
     let signals = Signals::take(&SIGNALS).ok();
-    let config = Live::new(config);
+    let config = Live::with_added(config, added);
     let settings = config.snapshot();
     if let Err(error) = log::start(&settings.process.logfile, settings.process.loglevel as u8) {
         eprintln!("Can't open the log file: {error}");

@@ -4,6 +4,7 @@ use crate::command;
 use crate::server;
 use eagle_acl::{Acl, Declaration, RuleError, syntax_error_cause};
 use eagle_admin as admin;
+use eagle_base::config::Added;
 use eagle_base::config::command_line::{
     Invocation, Sources, help_text, test_memory_usage, version_text_of,
 };
@@ -83,8 +84,8 @@ fn is_word(argument: &[u8]) -> bool {
 }
 
 fn run(program: &str, sources: &Sources) -> ExitCode {
-    let startup = match load(sources) {
-        Ok(startup) => startup,
+    let (startup, added) = match load(sources) {
+        Ok(loaded) => loaded,
         // An unreadable file is reported in the log, which is still standard output.
         Err(error @ ConfigError::Unreadable { .. }) => {
             print!("{}", log::early_warning(&error.to_string()));
@@ -113,7 +114,7 @@ fn run(program: &str, sources: &Sources) -> ExitCode {
         .set_proc_title
         .then(|| proc_title(program, startup.file.as_deref()))
         .flatten();
-    server::run(startup, title)
+    server::run(startup, added, title)
 }
 
 /// The process title, if it can be changed.
@@ -123,10 +124,10 @@ fn proc_title(program: &str, config_file: Option<&Path>) -> Option<ProcTitle> {
     Some(ProcTitle::new(area, program.to_owned(), config_file))
 }
 
-fn load(sources: &Sources) -> Result<Startup, ConfigError> {
+fn load(sources: &Sources) -> Result<(Startup, Added), ConfigError> {
     let dir = std::env::current_dir()
         .map_or_else(|_| "/".to_owned(), |dir| dir.to_string_lossy().into_owned());
-    file::load(
+    file::load_all(
         sources,
         &mut Surroundings {
             dir: &dir,

@@ -87,11 +87,11 @@ const GET: Command = admin(
 fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let found = matching(args.rest(), cx.config.manners());
     // This must include a CONFIG SET earlier in the same pipeline.
-    let config = cx.node.config.snapshot();
+    let settings = cx.node.config.settings();
     cx.out.map(found.len());
     for (name, directive) in found {
         cx.out.bulk(name);
-        cx.out.bulk(directive.show(&config));
+        cx.out.bulk(settings.show(directive));
     }
     Ok(Flow::Done)
 }

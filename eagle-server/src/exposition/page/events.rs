@@ -3,13 +3,12 @@
 
 use crate::command::health::address_of;
 use crate::node::Node;
-use eagle_base::config::Config;
+use eagle_base::config::Settings;
 use eagle_base::config::directive::{self, Flags};
 use eagle_cluster::{NodeFlags, NodeId, Topology};
 use eagle_metrics::health::{Judgement, Level, Reason, listed};
 use eagle_metrics::timeline::Tone;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 type Event = (Tone, String);
 
@@ -45,7 +44,7 @@ pub(super) fn start(node: &Node) -> Event {
 /// The node as it was last seen.
 pub(super) struct Events {
     judgement: Judgement,
-    config: Arc<Config>,
+    config: Settings,
     members: Members,
     primary: Option<String>,
     saves: u64,
@@ -57,7 +56,7 @@ impl Events {
         let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
         Events {
             judgement: Judgement::default(),
-            config: node.config.snapshot(),
+            config: node.config.settings(),
             members: topology.map_or_else(Members::new, |topology| members(&topology)),
             primary: link.map(|link| format!("{}:{}", link.primary.host, link.primary.port)),
             saves: node.saving.past().saves,
@@ -125,15 +124,15 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
 }
 
 /// The event for changed directives. The page is public, so it shows only numbers, `yes` and `no`, and never a secret.
-fn settings(before: &Arc<Config>, now: &Arc<Config>) -> Option<Event> {
-    if Arc::ptr_eq(before, now) {
+fn settings(before: &Settings, now: &Settings) -> Option<Event> {
+    if before == now {
         return None;
     }
     let changed =
-        directive::all().filter(|row| row.name != "replicaof" && !row.is_same(before, now));
+        directive::all().filter(|row| row.name != "replicaof" && !before.is_same(row, now));
     let changed = changed.map(|row| {
         // A secret is not even copied: the copy would not be wiped.
-        let value = (!row.flags.has(Flags::SENSITIVE)).then(|| row.show(now));
+        let value = (!row.flags.has(Flags::SENSITIVE)).then(|| now.show(row));
         let value = String::from_utf8(value.unwrap_or_default()).unwrap_or_default();
         match value == "yes" || value == "no" || value.parse::<i64>().is_ok() {
             true => format!("{} {value}", row.name),

@@ -1,6 +1,6 @@
 //! The table of all directives: names, aliases, flags, and access to the typed fields.
 //!
-//! Each directive is declared once, as an entry of a `topic!` block in a file of `topic/`, with the field of the
+//! Each directive is declared once, as an entry of a `topic!` block in a file of `topic/` or `added/`, with the field of the
 //! typed struct, its documentation, type and default, and its name and kind. The file parser, the command line, and
 //! CONFIG GET, SET and REWRITE all use this table.
 
@@ -8,9 +8,9 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
-use super::Config;
 use super::elsewhere;
 use super::kind::{Line, Reject, ValueSyntax};
+use super::{Config, Settings};
 
 /// One directive of the configuration.
 pub struct Directive {
@@ -20,7 +20,14 @@ pub struct Directive {
     pub aliases: &'static [&'static str],
     /// Its properties.
     pub flags: Flags,
-    pub(super) access: &'static dyn Access,
+    pub(super) place: Place,
+}
+
+/// Where the value of a directive is kept.
+#[derive(Clone, Copy)]
+pub(super) enum Place {
+    Config(&'static dyn Access<Config>),
+    Added(&'static dyn Access<Settings>),
 }
 
 /// Properties of a directive.
@@ -61,41 +68,55 @@ impl Flags {
     }
 }
 
+/// These methods see only a [`Config`]. For them, a directive that has no field there always has its default value. The server
+/// uses the methods of `Settings`.
 impl Directive {
     /// Whether the directive takes several arguments.
     pub fn is_many(&self) -> bool {
-        self.access.is_many()
+        match self.place {
+            Place::Config(field) => field.is_many(),
+            Place::Added(field) => field.is_many(),
+        }
     }
 
     /// Parses `words` into `config`. After an error, `config` is unchanged.
     pub fn assign(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
-        self.access.assign(config, words)
+        change(config, |settings| settings.assign(self, words))
     }
 
     /// Parses `words` from another line, and adds them to the value in `config`.
     pub fn append(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
-        self.access.append(config, words)
+        change(config, |settings| settings.append(self, words))
     }
 
     /// The value as CONFIG GET shows it.
     pub fn show(&self, config: &Config) -> Vec<u8> {
-        self.access.show(config)
+        Settings::from(config.clone()).show(self)
     }
 
     /// The lines that CONFIG REWRITE writes, without the name.
     pub fn lines(&self, config: &Config, default: &Config) -> Vec<Line> {
-        self.access.lines(config, default)
+        Settings::from(config.clone()).lines(self, &default.clone().into())
     }
 
     /// Whether both configurations have the same value for this directive.
     pub fn is_same(&self, one: &Config, other: &Config) -> bool {
-        self.access.is_same(one, other)
+        Settings::from(one.clone()).is_same(self, &other.clone().into())
     }
 }
 
-/// All directives, in the order of the modules in `topic/`.
+/// Applies to `config` a change that is written for [`Settings`].
+fn change<R>(config: &mut Config, apply: impl FnOnce(&mut Settings) -> R) -> R {
+    let mut settings = Settings::from(std::mem::take(config));
+    let outcome = apply(&mut settings);
+    *config = settings.config;
+    outcome
+}
+
+/// All directives, in the order of the modules in `topic/` and `added/`.
 pub fn all() -> impl Iterator<Item = &'static Directive> {
-    super::topic::ALL.iter().copied().flatten()
+    let topics = super::topic::ALL.iter().chain(super::added::ALL);
+    topics.copied().flatten()
 }
 
 /// The directive with this name or alias, ignoring case.
@@ -114,49 +135,49 @@ pub fn find(name: &[u8]) -> Option<&'static Directive> {
     BY_NAME.get(name.to_ascii_lowercase().as_slice()).copied()
 }
 
-/// Access from a directive to its field.
-pub(super) trait Access: Sync {
+/// Access from a directive to its field in the values `V`.
+pub(super) trait Access<V>: Sync {
     fn is_many(&self) -> bool;
-    fn assign(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject>;
-    fn append(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject>;
-    fn show(&self, config: &Config) -> Vec<u8>;
-    fn lines(&self, config: &Config, default: &Config) -> Vec<Line>;
-    fn is_same(&self, one: &Config, other: &Config) -> bool;
+    fn assign(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject>;
+    fn append(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject>;
+    fn show(&self, values: &V) -> Vec<u8>;
+    fn lines(&self, values: &V, default: &V) -> Vec<Line>;
+    fn is_same(&self, one: &V, other: &V) -> bool;
 }
 
-/// A field of [`Config`] and the kind of its value.
-pub(super) struct Field<T: 'static, K> {
-    pub get: fn(&Config) -> &T,
-    pub get_mut: fn(&mut Config) -> &mut T,
+/// A field of `V` and the kind of its value.
+pub(super) struct Field<V, T: 'static, K> {
+    pub get: fn(&V) -> &T,
+    pub get_mut: fn(&mut V) -> &mut T,
     pub kind: K,
 }
 
-impl<T: PartialEq, K: ValueSyntax<T>> Access for Field<T, K> {
+impl<V, T: PartialEq, K: ValueSyntax<T>> Access<V> for Field<V, T, K> {
     fn is_many(&self) -> bool {
         self.kind.is_many()
     }
 
-    fn assign(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
-        let value = self.kind.read(words, (self.get)(config))?;
-        *(self.get_mut)(config) = value;
+    fn assign(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject> {
+        let value = self.kind.read(words, (self.get)(values))?;
+        *(self.get_mut)(values) = value;
         Ok(())
     }
 
-    fn append(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
-        let value = self.kind.append(words, (self.get)(config))?;
-        *(self.get_mut)(config) = value;
+    fn append(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject> {
+        let value = self.kind.append(words, (self.get)(values))?;
+        *(self.get_mut)(values) = value;
         Ok(())
     }
 
-    fn show(&self, config: &Config) -> Vec<u8> {
-        self.kind.show((self.get)(config))
+    fn show(&self, values: &V) -> Vec<u8> {
+        self.kind.show((self.get)(values))
     }
 
-    fn lines(&self, config: &Config, default: &Config) -> Vec<Line> {
-        self.kind.lines((self.get)(config), (self.get)(default))
+    fn lines(&self, values: &V, default: &V) -> Vec<Line> {
+        self.kind.lines((self.get)(values), (self.get)(default))
     }
 
-    fn is_same(&self, one: &Config, other: &Config) -> bool {
+    fn is_same(&self, one: &V, other: &V) -> bool {
         (self.get)(one) == (self.get)(other)
     }
 }
@@ -165,8 +186,19 @@ impl<T: PartialEq, K: ValueSyntax<T>> Access for Field<T, K> {
 ///
 /// Each entry reads `field: Type = default, "name" | "alias", kind, FLAG, ...;`.
 macro_rules! topic {
+    ($(#[$meta:meta])* $topic:ident at added.$path:ident; $($entries:tt)+) => {
+        $crate::config::directive::topic! {
+            @in Added, $crate::config::Settings, (added.$path), $(#[$meta])* $topic; $($entries)+
+        }
+    };
+    ($(#[$meta:meta])* $topic:ident at $path:ident; $($entries:tt)+) => {
+        $crate::config::directive::topic! {
+            @in Config, $crate::config::Config, ($path), $(#[$meta])* $topic; $($entries)+
+        }
+    };
+    (@field $values:ident, ($($path:tt)+), $field:ident) => { $values.$($path)+.$field };
     (
-        $(#[$meta:meta])* $topic:ident at $path:ident;
+        @in $place:ident, $values:ty, $path:tt, $(#[$meta:meta])* $topic:ident;
         $($(#[$doc:meta])* $field:ident: $type:ty = $default:expr,
             $name:literal $(| $alias:literal)*, $kind:expr $(, $flag:ident)*;)+
     ) => {
@@ -187,11 +219,11 @@ macro_rules! topic {
                 aliases: &[$($alias),*],
                 flags: $crate::config::directive::Flags::NONE
                     $(.with($crate::config::directive::Flags::$flag))*,
-                access: &$crate::config::directive::Field {
-                    get: |config| &config.$path.$field,
-                    get_mut: |config| &mut config.$path.$field,
+                place: $crate::config::directive::Place::$place(&$crate::config::directive::Field::<$values, _, _> {
+                    get: |values| &$crate::config::directive::topic!(@field values, $path, $field),
+                    get_mut: |values| &mut $crate::config::directive::topic!(@field values, $path, $field),
                     kind: $kind,
-                },
+                }),
             },
         )+];
     };
@@ -218,9 +250,9 @@ mod tests {
     /// Tools save what CONFIG GET shows and set it again later. That must not change anything.
     #[test]
     fn every_directive_takes_the_value_it_shows() {
-        let config = Config::started_in("/");
+        let config = Settings::from(Config::started_in("/"));
         for directive in all() {
-            let shown = directive.show(&config);
+            let shown = config.show(directive);
             let words: Vec<&[u8]> = match directive.is_many() {
                 true if shown.is_empty() => Vec::new(),
                 true => shown.split(|byte| *byte == b' ').collect(),
@@ -230,21 +262,21 @@ mod tests {
             // Without a primary, `replicaof` is shown as an empty string, which cannot be set. That does not matter,
             // because the directive is immutable.
             if directive.name != "replicaof" {
-                directive
-                    .assign(&mut again, &words)
+                again
+                    .assign(directive, &words)
                     .unwrap_or_else(|e| panic!("{}: {e}", directive.name));
             }
-            assert!(directive.is_same(&config, &again), "{}", directive.name);
+            assert!(config.is_same(directive, &again), "{}", directive.name);
         }
     }
 
     #[test]
     fn a_refused_value_leaves_the_old_one() {
-        let config = Config::started_in("/");
+        let config = Settings::from(Config::started_in("/"));
         for directive in all().filter(|d| d.name != "replicaof") {
             let mut again = config.clone();
-            if directive
-                .assign(&mut again, &[b"\xff\xfe", b"\xff", b"3"])
+            if again
+                .assign(directive, &[b"\xff\xfe", b"\xff", b"3"])
                 .is_err()
             {
                 assert_eq!(again, config, "{}", directive.name);

@@ -17,13 +17,13 @@ use eagle_core::text::misleading::Misleading;
 use eagle_core::text::plain::plain;
 use eagle_core::text::split_args::split_args;
 
-use super::Config;
 use super::command_line::Sources;
 use super::directive::{Directive, Flags, find};
 use super::elsewhere::{self, Later};
 use super::kind::Reject;
 use super::special::os_error_text;
 use super::topic::pool_beside;
+use super::{Added, Config, Settings};
 
 /// The largest configuration accepted, far above any real one. It protects the memory if a device or a data file is
 /// named by mistake.
@@ -112,8 +112,16 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Reads the configuration from `sources`.
+/// Reads the configuration from `sources`. Directives without a field in [`Config`] are only checked.
 pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup, ConfigError> {
+    load_all(sources, around).map(|(startup, _)| startup)
+}
+
+/// Reads the configuration from `sources`, with the added directives.
+pub fn load_all(
+    sources: &Sources,
+    around: &mut Surroundings<'_>,
+) -> Result<(Startup, Added), ConfigError> {
     let mut text = Vec::new();
     let mut file = None;
     if let Some(name) = &sources.file {
@@ -136,13 +144,14 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
     }
     let mut loader = Loader {
         startup: Startup {
-            config: Config::started_in(around.dir),
+            config: Config::default(),
             file,
             users: Vec::new(),
             renames: Vec::new(),
             inert: Vec::new(),
             doubts: Vec::new(),
         },
+        settings: Config::started_in(around.dir).into(),
         accumulated: Vec::new(),
         named: Vec::new(),
         depth: 0,
@@ -152,8 +161,12 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
     loader.accumulated.clear();
     loader.read_text(&text)?;
     let Loader {
-        mut startup, named, ..
+        mut startup,
+        named,
+        settings,
+        ..
     } = loader;
+    startup.config = settings.config;
     let dialect = startup.config.process.dialect;
     startup
         .config
@@ -163,11 +176,13 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
     }
     startup.config.settle();
     check_whole(&startup.config)?;
-    Ok(startup)
+    Ok((startup, settings.added))
 }
 
 struct Loader<'a, 'b> {
+    /// Gets its `config` from `settings` in the end.
     startup: Startup,
+    settings: Settings,
     /// Directives that were read and whose further lines add up.
     accumulated: Vec<&'static str>,
     /// The directives for which there was a line.
@@ -255,17 +270,17 @@ impl Loader<'_, '_> {
         if !self.named.contains(&directive.name) {
             self.named.push(directive.name);
         }
-        let config = &mut self.startup.config;
+        let settings = &mut self.settings;
         if directive.flags.has(Flags::ACCUMULATES) {
             if !self.accumulated.contains(&directive.name) {
                 self.accumulated.push(directive.name);
-                directive.assign(config, &[])?;
+                settings.assign(directive, &[])?;
             }
-            return directive.append(config, &words);
+            return settings.append(directive, &words);
         }
-        directive.assign(config, &words)?;
+        settings.assign(directive, &words)?;
         if directive.flags.has(Flags::INERT) {
-            let is_default = directive.is_same(config, &Config::default());
+            let is_default = settings.is_same(directive, &Settings::default());
             self.set_inert(directive.name, is_default);
         }
         Ok(())
@@ -277,7 +292,7 @@ impl Loader<'_, '_> {
         }
         let pattern = std::str::from_utf8(pattern)
             .map_err(|_| Reject::from("argument must be valid UTF-8"))?;
-        let dir = PathBuf::from(&self.startup.config.process.dir);
+        let dir = PathBuf::from(&self.settings.config.process.dir);
         let text = read_matching(&dir, pattern, &dir.join(pattern))?;
         self.depth += 1;
         let outcome = self.read_text(&text);

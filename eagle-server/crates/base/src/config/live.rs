@@ -20,8 +20,8 @@ use parking_lot::{Mutex, RwLock};
 use super::directive::{Directive, Flags, all, find};
 use super::elsewhere::later_names;
 use super::kind::Reject;
-use super::rewrite::rewrite;
-use super::{Config, Manners};
+use super::rewrite::rewrite_all;
+use super::{Added, Config, Manners, Settings};
 use crate::shared::{Copied, Shared};
 
 /// A change that is about to be published.
@@ -45,8 +45,16 @@ impl Change<'_> {
     }
 }
 
+/// A change that is about to be published, with the added directives. The fields are those of [`Change`].
+pub struct AddedChange<'a> {
+    pub old: &'a Settings,
+    pub new: &'a mut Settings,
+    pub directives: &'a [&'static Directive],
+    pub is_undo: bool,
+}
+
 /// Acts on a change, or refuses it with a reason.
-type Act = dyn Fn(&mut Change<'_>) -> Result<(), Reject> + Send + Sync;
+type Act = dyn Fn(&mut AddedChange<'_>) -> Result<(), Reject> + Send + Sync;
 
 struct Hook {
     names: &'static [&'static str],
@@ -106,23 +114,31 @@ pub type Snapshot = Copied<Config>;
 /// The configuration of a running server.
 pub struct Live {
     current: Shared<Config>,
+    /// Published just before `current`.
+    added: Shared<Added>,
     writing: Mutex<()>,
     hooks: RwLock<Vec<Hook>>,
 }
 
 impl Live {
     pub fn new(config: Config) -> Live {
+        Live::with_added(config, Added::default())
+    }
+
+    /// As [`Live::new`], with values for the directives that have no field in `config`.
+    pub fn with_added(config: Config, added: Added) -> Live {
         Live {
             current: Shared::new(config.derive()),
+            added: Shared::new(added),
             writing: Mutex::new(()),
             hooks: RwLock::new(Vec::new()),
         }
     }
 
-    /// Updates `file` with the present values; see [`rewrite()`].
+    /// Updates `file` with the present values; see [`rewrite()`](super::rewrite::rewrite).
     pub fn rewrite(&self, file: &Path, users: &[Vec<u8>], forces_all: bool) -> io::Result<()> {
         let _writing = self.writing.lock();
-        rewrite(file, &self.current.load(), users, forces_all)
+        rewrite_all(file, &self.settings(), users, forces_all)
     }
 
     /// The present values. Cheap; keep the result for one command, not for the life of a connection.
@@ -140,6 +156,19 @@ impl Live {
         self.current.load_full()
     }
 
+    /// The present values of the directives that have no field in [`Config`].
+    pub fn added(&self) -> &Shared<Added> {
+        &self.added
+    }
+
+    /// A copy of the present values of all directives.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            config: Config::clone(&self.current.load()),
+            added: Added::clone(&self.added.load()),
+        }
+    }
+
     fn publish(&self, new: Config) {
         self.current.store(new.derive());
     }
@@ -150,6 +179,22 @@ impl Live {
         &self,
         names: &'static [&'static str],
         act: impl Fn(&mut Change<'_>) -> Result<(), Reject> + Send + Sync + 'static,
+    ) {
+        self.on_apply_added(names, move |change| {
+            act(&mut Change {
+                old: &change.old.config,
+                new: &mut change.new.config,
+                directives: change.directives,
+                is_undo: change.is_undo,
+            })
+        });
+    }
+
+    /// As [`Live::on_apply`], for a hook that needs directives without a field in [`Config`].
+    pub fn on_apply_added(
+        &self,
+        names: &'static [&'static str],
+        act: impl Fn(&mut AddedChange<'_>) -> Result<(), Reject> + Send + Sync + 'static,
     ) {
         debug_assert!(
             names
@@ -165,25 +210,25 @@ impl Live {
     /// CONFIG SET: sets all directives or none.
     pub fn set_many(&self, pairs: &[(&[u8], &[u8])], caller: Caller) -> Result<(), SetError> {
         let _writing = self.writing.lock();
-        let directives = admissible(pairs, caller, &self.current.load())?;
-        let old = self.snapshot();
-        let mut new = Config::clone(&old);
+        let old = self.settings();
+        let directives = admissible(pairs, caller, &old)?;
+        let mut new = old.clone();
         for (directive, (name, value)) in directives.iter().zip(pairs) {
             let words = if directive.is_many() {
                 words_of(value)
             } else {
                 vec![*value]
             };
-            directive
-                .assign(&mut new, &words)
+            new.assign(directive, &words)
                 .map_err(|reason| refusal(name, reason))?;
         }
-        new.settle();
+        new.config.settle();
         self.run_hooks(&old, &mut new, &directives).map_err(|(culprit, reason)| {
             tracing::warn!("Failed applying new configuration. Possibly related to new {culprit} setting. Restoring previous settings.");
             refusal(culprit.as_bytes(), reason)
         })?;
-        self.publish(new);
+        self.added.store(new.added);
+        self.publish(new.config);
         Ok(())
     }
 
@@ -205,8 +250,8 @@ impl Live {
     /// Runs the hooks for the directives of the change. If one refuses, also returns its first directive.
     fn run_hooks(
         &self,
-        old: &Config,
-        new: &mut Config,
+        old: &Settings,
+        new: &mut Settings,
         directives: &[&'static Directive],
     ) -> Result<(), (&'static str, Reject)> {
         let hooks = self.hooks.read();
@@ -221,7 +266,7 @@ impl Live {
             .filter_map(|hook| Some((hook, cause(hook)?)))
             .collect();
         for (index, (hook, cause)) in concerned.iter().enumerate() {
-            let Err(reason) = (hook.act)(&mut Change {
+            let Err(reason) = (hook.act)(&mut AddedChange {
                 old,
                 new,
                 directives,
@@ -231,7 +276,7 @@ impl Live {
             };
             let mut back = old.clone();
             for (hook, _) in concerned[..index].iter().rev() {
-                let mut change = Change {
+                let mut change = AddedChange {
                     old: new,
                     new: &mut back,
                     directives,
@@ -251,7 +296,7 @@ impl Live {
 fn admissible(
     pairs: &[(&[u8], &[u8])],
     caller: Caller,
-    current: &Config,
+    current: &Settings,
 ) -> Result<Vec<&'static Directive>, SetError> {
     let mut directives: Vec<&'static Directive> = Vec::with_capacity(pairs.len());
     for (name, value) in pairs {
@@ -264,10 +309,10 @@ fn admissible(
         // immutable, so setting the same value is allowed. The same holds for tools written for later versions, in
         // which some inert directives can be set.
         let is_inert =
-            directive.flags.has(Flags::INERT) && current.manners().lists_later_directives;
+            directive.flags.has(Flags::INERT) && current.config.manners().lists_later_directives;
         let is_unexpected =
             directive.flags.has(Flags::OWN) || directive.flags.has(Flags::LATER) || is_inert;
-        let changes_nothing = is_unexpected && directive.show(current) == *value;
+        let changes_nothing = is_unexpected && current.show(directive) == *value;
         if directive.flags.has(Flags::IMMUTABLE) && !changes_nothing {
             return Err(refusal(name, "can't set immutable config".into()));
         }

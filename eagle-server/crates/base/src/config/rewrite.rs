@@ -16,11 +16,11 @@ use std::path::Path;
 use eagle_core::text::split_args::split_args;
 use hashbrown::HashMap;
 
-use super::Config;
 use super::directive::{all, find};
 use super::file::trimmed;
 use super::kind::Line;
 use super::topic::pool_beside;
+use super::{Config, Settings};
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::text::plain::plain;
 
@@ -35,6 +35,16 @@ pub fn rewrite(
     users: &[Vec<u8>],
     forces_all: bool,
 ) -> io::Result<()> {
+    rewrite_all(path, &config.clone().into(), users, forces_all)
+}
+
+/// As [`rewrite`], with the added directives.
+pub(super) fn rewrite_all(
+    path: &Path,
+    settings: &Settings,
+    users: &[Vec<u8>],
+    forces_all: bool,
+) -> io::Result<()> {
     let old = match fs::read(path) {
         Ok(text) => match plain(&text) {
             Some(plain) => plain.into_owned(),
@@ -43,19 +53,21 @@ pub fn rewrite(
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(error),
     };
-    replace_file(path, &rewritten(&old, config, users, forces_all))
+    replace_file(path, &rewritten(&old, settings, users, forces_all))
 }
 
 /// Updates the text `old`.
-fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
+fn rewritten(old: &[u8], settings: &Settings, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
     let mut page = Page::read(old);
+    let config = &settings.config;
     let mut default = Config::defaults_of(config.process.dialect);
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.pool.pool_path = pool_beside(&config.persistence.dbfilename);
+    let default = Settings::from(default);
     for directive in all() {
         page.put(
             directive.name,
-            directive.lines(config, &default),
+            settings.lines(directive, &default),
             forces_all,
         );
     }
@@ -192,6 +204,10 @@ mod tests {
     }
 
     /// Sets directives like CONFIG SET.
+    fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
+        super::rewritten(old, &config.clone().into(), users, forces_all)
+    }
+
     fn assignments(config: &mut Config, pairs: &[(&str, &str)]) {
         for (name, value) in pairs {
             let directive = find(name.as_bytes()).unwrap();

@@ -1,0 +1,63 @@
+//! The values of all directives together, for the code that treats directives alike: files, CONFIG GET and CONFIG SET.
+
+use super::Config;
+use super::added::Added;
+use super::directive::{Directive, Place};
+use super::kind::{Line, Reject};
+
+/// The values of all directives.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Settings {
+    pub config: Config,
+    pub added: Added,
+}
+
+/// The added directives have their defaults.
+impl From<Config> for Settings {
+    fn from(config: Config) -> Settings {
+        let added = Added::default();
+        Settings { config, added }
+    }
+}
+
+impl Settings {
+    /// Parses `words` as the value of a directive. After an error, nothing has changed.
+    pub fn assign(&mut self, directive: &Directive, words: &[&[u8]]) -> Result<(), Reject> {
+        match directive.place {
+            Place::Config(field) => field.assign(&mut self.config, words),
+            Place::Added(field) => field.assign(self, words),
+        }
+    }
+
+    /// Parses `words` from another line, and adds them to the value of a directive.
+    pub fn append(&mut self, directive: &Directive, words: &[&[u8]]) -> Result<(), Reject> {
+        match directive.place {
+            Place::Config(field) => field.append(&mut self.config, words),
+            Place::Added(field) => field.append(self, words),
+        }
+    }
+
+    /// The value of a directive as CONFIG GET shows it.
+    pub fn show(&self, directive: &Directive) -> Vec<u8> {
+        match directive.place {
+            Place::Config(field) => field.show(&self.config),
+            Place::Added(field) => field.show(self),
+        }
+    }
+
+    /// The lines that CONFIG REWRITE writes for a directive, without the name.
+    pub fn lines(&self, directive: &Directive, default: &Settings) -> Vec<Line> {
+        match directive.place {
+            Place::Config(field) => field.lines(&self.config, &default.config),
+            Place::Added(field) => field.lines(self, default),
+        }
+    }
+
+    /// Whether `other` has the same value for a directive.
+    pub fn is_same(&self, directive: &Directive, other: &Settings) -> bool {
+        match directive.place {
+            Place::Config(field) => field.is_same(&self.config, &other.config),
+            Place::Added(field) => field.is_same(self, other),
+        }
+    }
+}
