@@ -27,7 +27,7 @@ use eagle_base::propagation::Stream;
 use eagle_base::shared::{Copied, Local};
 use eagle_cluster::migrate::{SlotsInTransfer, SocketCache};
 use eagle_cluster::proxy::{Login, Pool, ProxyShared, Relay};
-use eagle_cluster::{Cluster, Topology};
+use eagle_cluster::{Cluster, Topology, lossless};
 use eagle_core::store::{Keyspace, Lack, OpenReport, ReadSet, Worker};
 use eagle_metrics::DefragStats;
 use eagle_metrics::health::Signs;
@@ -463,6 +463,8 @@ pub struct Thread {
     pub turn: RefCell<TurnChanges>,
     /// The keys that this thread will evict next.
     pub candidates: RefCell<Candidates>,
+    /// Replies wait here for lossless failover. Outside a cluster it is always off.
+    pub(crate) lossless: Arc<lossless::Gate>,
     config: Local<Config>,
     added: Local<Added>,
     topology: Local<Topology>,
@@ -495,7 +497,6 @@ impl Thread {
 
     /// Reads one thing from the directives that have no field in [`Config`].
     #[inline]
-    #[allow(dead_code)]
     pub(crate) fn with_added<T>(&self, read: impl FnOnce(&Added) -> T) -> T {
         self.added.with(self.node.config.added(), read)
     }
@@ -605,7 +606,9 @@ impl Thread {
             node.proxy_shared.clone(),
         );
         let migrate_sockets = SocketCache::new(node.migrate_sockets_kept.clone());
+        let gate = node.cluster.as_deref().map(lossless::gate);
         Thread {
+            lossless: gate.cloned().unwrap_or_default(),
             node,
             worker,
             stats,

@@ -13,6 +13,7 @@
 mod bus_error;
 mod bus_listener;
 mod directives;
+mod lossless;
 mod new_node;
 mod process;
 mod service_manager;
@@ -216,6 +217,7 @@ fn serve(
         cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node), served)));
     }
     follow_config(&node);
+    lossless::configure(&node)?;
     append_log::watch(&node);
     command::follow::start(&node);
     command::moves::restore(&node);

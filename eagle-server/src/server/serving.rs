@@ -13,6 +13,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::reconfigure::worker_count;
 use eagle_cluster as cluster;
+use eagle_cluster::lossless::DataSource;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,6 +37,11 @@ pub(super) async fn serve_until_shutdown(
     tasks.spawn(cron::certificates(node.clone()));
     tasks.spawn(obey_halts(node.clone()));
     let signals = tasks.spawn(signals::obey(node.clone()));
+    let data_source = match &source {
+        None if !node.opened.0.created => DataSource::Pool,
+        Some(Source::Files(_)) => DataSource::AppendOnlyFiles,
+        _ => DataSource::Other,
+    };
     let mut loading = pin!(make_ready(node, source));
     // If the file is loaded quickly, clients get no LOADING errors: they wait to be accepted.
     let mut loaded = tokio::select! {
@@ -63,6 +69,7 @@ pub(super) async fn serve_until_shutdown(
             );
             command::moves::pause_restored(node);
             if let Some(bus) = bus {
+                tasks.spawn(super::lossless::start(node, &bus.cluster, data_source));
                 bus.spawn();
             }
             if let Some(link) = node.following.link() {

@@ -41,6 +41,8 @@ use bytes::Bytes;
 use eagle_acl::Identity;
 use eagle_base::config::Config;
 use eagle_cluster::Namespace;
+use eagle_cluster::NodeId;
+use eagle_cluster::lossless::{Term, Ticket};
 use eagle_cluster::moves::Inbound;
 use eagle_cluster::proxy::Order;
 use smallvec::SmallVec;
@@ -147,6 +149,12 @@ pub struct Session {
     pub written: u64,
     /// The client's requests that were forwarded to other nodes and are not answered yet.
     pub order: Arc<Order>,
+    /// The client's choice with CLIENT LOSSLESS.
+    pub(crate) lossless: Option<bool>,
+    /// Set if the replies that are being built must wait for lossless failover.
+    pub(crate) ticket: Cell<Option<Ticket>>,
+    /// The node ID that a replica has given with REPLCONF, and the term that it was told.
+    pub(crate) replica_term: Option<Box<(NodeId, Term)>>,
     /// The session runs one part of a client's command, so the reply does not go to the client.
     pub is_part: bool,
 
@@ -218,6 +226,9 @@ impl Session {
             asks_of_script_since: Cell::new(None),
             lock_wait: LockWait::default(),
             handover: Handover::default(),
+            lossless: None,
+            ticket: Cell::new(None),
+            replica_term: None,
             redacted: SmallVec::new(),
             held_secrets: false,
         }

@@ -76,6 +76,13 @@ impl From<io::Error> for OpenError {
 impl ConfigStore {
     /// Opens and locks the file, creating it if necessary. The content is `None` if the file is empty.
     pub fn open(path: &Path) -> Result<(Self, Option<ClusterFile>), OpenError> {
+        Self::open_with_text(path).map(|(store, content, _)| (store, content))
+    }
+
+    /// Also returns the text, for the variables that [`ClusterFile`] lacks.
+    pub(crate) fn open_with_text(
+        path: &Path,
+    ) -> Result<(Self, Option<ClusterFile>, String), OpenError> {
         let mut options = OpenOptions::new();
         let mut file = options.read(true).append(true).create(true).open(path)?;
         lock(&file, path)?;
@@ -93,7 +100,8 @@ impl ConfigStore {
         let text = plain(&bytes).and_then(|text| String::from_utf8(text.into_owned()).ok());
         let text = text.ok_or_else(|| io::Error::other("it is neither UTF-8 nor UTF-16 text"))?;
         let (journal, newer) = Journal::open(path, &text)?;
-        let content = ClusterFile::parse(&newer.unwrap_or(text)).map_err(OpenError::Corrupted)?;
+        let text = newer.unwrap_or(text);
+        let content = ClusterFile::parse(&text).map_err(OpenError::Corrupted)?;
         let mut heard = [0; 8];
         let is_known = fgetxattr(&file, HEARD, &mut heard) == Ok(heard.len());
         Ok((
@@ -108,6 +116,7 @@ impl ConfigStore {
                 journal,
             },
             content,
+            text,
         ))
     }
 

@@ -8,6 +8,7 @@ pub mod config_file;
 mod config_journal;
 pub mod config_store;
 mod endpoint;
+pub mod lossless;
 pub mod migrate;
 pub mod moves;
 mod namespace;

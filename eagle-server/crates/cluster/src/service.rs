@@ -11,6 +11,7 @@
 
 use super::bus::shell::{self, Links};
 use super::config_store::ConfigStore;
+use super::lossless::{self, Gate, Rules};
 use super::moves::Jobs;
 use super::state::{ClusterState, Effect, LinkId, LogLevel, ReplicationView};
 use super::{
@@ -40,6 +41,8 @@ pub struct Cluster {
     cleaner: SlotCleaner,
     /// The jobs of atomic slot migrations.
     pub jobs: Jobs,
+    /// Replies wait here for lossless failover.
+    pub(crate) gate: Arc<Gate>,
     /// Runs the links and the tick.
     runtime: Handle,
     /// `cluster-link-sendbuf-limit`; 0 sets no bound.
@@ -119,6 +122,7 @@ impl Cluster {
             links: Links::default(),
             cleaner,
             jobs: Jobs::default(),
+            gate: Arc::default(),
             runtime,
             link_bytes_max: AtomicU64::new(0),
             listener: OnceLock::new(),
@@ -186,18 +190,26 @@ impl Cluster {
             latest_ms,
         } = &mut *inner;
         *latest_ms = unix_ms().max(*latest_ms);
+        state.set_progress(self.gate.progress(lossless::clock_ms()));
         if let Some(listener) = self.listener.get() {
             // If `change` promotes this replica to primary, the replication offset must be up to date.
             state.set_replication(listener.replication());
         }
         let result = change(state, *latest_ms);
-        for effect in state.drain_effects() {
+        let mut effects = state.drain_effects().into_iter().peekable();
+        if let Some(save) = effects.next_if(|effect| matches!(effect, Effect::SaveConfig { .. })) {
+            self.carry_out(store, save);
+        }
+        let role = state.lossless_role();
+        self.gate.prepare(&role);
+        for effect in effects {
             if matches!(effect, Effect::SlotsLost(_)) && state.has_unsaved_changes() {
                 // Otherwise a restart would find slots of this node without their keys.
                 write_or_exit(store, |store| store.keep(&state.config_text()));
             }
             self.carry_out(store, effect);
         }
+        self.gate.settle(&role);
         result
     }
 

@@ -3,6 +3,7 @@
 use super::address::{HostName, IpText};
 use super::bus::shell;
 use super::config_store::ConfigStore;
+use super::lossless::Rules;
 use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::unix_ms;
@@ -32,8 +33,8 @@ pub struct Running {
 /// Reads `nodes.conf` and opens the bus port. Call it inside the runtime that will run the bus.
 pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, String> {
     let path = Path::new(&config.process.dir).join(&config.cluster.cluster_config_file);
-    let (store, saved) =
-        ConfigStore::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let (store, saved, text) = ConfigStore::open_with_text(&path)
+        .map_err(|error| format!("{}: {error}", path.display()))?;
     let port = bus_port(config)?;
     let backlog = i32::try_from(config.network.tcp_backlog).unwrap_or(i32::MAX);
     let listeners = socket::bind_all(&config.network.bind, port, backlog)
@@ -45,6 +46,9 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
         unix_ms(),
     );
     state.resume(store.heard_ms());
+    state
+        .load_lossless(&text)
+        .map_err(|what| format!("{}: corrupted cluster config file: {what}", path.display()))?;
     let id = state.my_id();
     match saved {
         Some(_) => tracing::info!("Node configuration loaded, I'm {id}"),

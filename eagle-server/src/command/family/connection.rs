@@ -347,7 +347,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     session.readonly = false;
     session.imports = false;
     session.knows_cluster.set(false);
-    session.routing = None;
+    (session.routing, session.lossless) = (None, None);
     session.log_out(cx.node.acl.default_user());
     session.enter_namespace(&cx.config);
     session.info.set_name("");

@@ -27,6 +27,7 @@ mod keyspace;
 mod latency;
 mod list;
 mod long_value;
+mod lossless;
 mod members;
 mod memory;
 mod migrate;

@@ -1,6 +1,7 @@
 //! Replication commands. For a primary: SYNC, PSYNC and REPLCONF, which its replicas send. To change roles: REPLICAOF
 //! and FAILOVER.
 
+use super::lossless;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::client_line::describe;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -102,6 +103,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             "ERR Filtered replica requires EOF capability",
         ));
     }
+    lossless::before_sync(cx)?;
     let replicas = &cx.node.replicas;
     let join = || replicas.join(&info, offer.clone(), from.is_some());
     let offset = from.map(|(id, offset, _)| Ok::<_, CommandError>((id, parse_integer(offset)?)));
@@ -308,6 +310,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 acknowledge(cx, value, &words[2 * at + 2..]);
                 return Ok(Flow::Done);
             }
+            b"lossless" => return lossless::offer(cx, value),
             // Only replicas reply to this.
             b"getack" => return Ok(Flow::Done),
             b"rdb-only" => {
@@ -365,6 +368,9 @@ fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
             replica.note_synced(synced);
         }
         replica.acknowledge(position, cx.now_ms / 1000);
+        if cx.session.replica_term.is_some() {
+            cx.thread.lossless.acknowledge(info.id, position);
+        }
         replicas.acknowledged.notify_waiters();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A gate that does not apply costs one test. What a gate does if it applies is in [`checks`].
 
-use super::{checks, disk, headroom, young_script};
+use super::{checks, disk, headroom, lossless, young_script};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
@@ -33,6 +33,14 @@ pub(super) fn admit(
         pass_gates(batch, session, request).map_err(Stop::Refuse)?;
         if let Err(error) = pass_gates_here(batch, session, request) {
             return refuse_unless_elsewhere(batch, session, request, error);
+        }
+        if batch.thread.lossless.is_on() {
+            match lossless::admit(batch, session, request) {
+                Err(Stop::Refuse(error)) => {
+                    return refuse_unless_elsewhere(batch, session, request, error);
+                }
+                admitted => admitted?,
+            }
         }
         if request.has(Flags::ALLOW_BUSY)
             && let Some(flow) = young_script::wait(&batch.thread.node, session, request.entry)
@@ -136,6 +144,11 @@ fn refuse_unless_elsewhere(
         return Err(Stop::Wait(routing::WAIT));
     }
     match is_elsewhere(batch, session, request) {
+        // This node may be elected before the request is routed, so the reply needs a ticket.
+        true if batch.thread.lossless.is_on() => match lossless::admit(batch, session, request) {
+            Err(Stop::Refuse(_)) => Ok(()),
+            admitted => admitted,
+        },
         true => Ok(()),
         false => Err(Stop::Refuse(error)),
     }

@@ -6,6 +6,7 @@ mod checks;
 pub(super) mod disk;
 mod headroom;
 mod importing;
+mod lossless;
 mod multi;
 mod perform;
 pub(super) mod released;

@@ -105,6 +105,7 @@ impl Connection {
                 Event::Ended => break,
             }
         }
+        self.thread.lossless.unlink(info.id);
         tracing::info!("Connection with replica {} lost.", feed.replica().name());
     }
 

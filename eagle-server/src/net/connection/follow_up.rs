@@ -119,8 +119,7 @@ impl Connection {
             };
             self.thread.node.slot_stats.add(slot, usage);
         }
-        self.replies.push(&mut self.out);
-        self.replies.push_message(answer.reply.into());
+        self.queue_late_reply(answer.reply.into());
         self.note_written();
         self.session.closing |= answer.closing;
         Next::Turn

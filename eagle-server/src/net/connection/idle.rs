@@ -10,8 +10,8 @@ use crate::net::workers::reactor::READ_BYTES;
 use crate::node::Thread;
 use crate::session::ClientInfo;
 use bytes::BytesMut;
+use eagle_cluster::lossless::{Confirmation, clock_ms};
 use eagle_core::resp::{Protocol, Writer};
-use eagle_persist::aof::Durable;
 use eagle_tls::Records;
 use socket2::Socket;
 use std::rc::Rc;
@@ -124,13 +124,26 @@ impl Idle {
         !self.out.is_empty()
     }
 
-    /// The position that the disk must reach before the replies may be sent. `None` if they may be sent now.
+    /// The position that the disk and the synchronous replicas must reach before the replies may be sent. `None` if they may be
+    /// sent now.
     #[inline]
-    pub(in crate::net) fn still_held_for(&mut self, durable: &Durable) -> Option<u64> {
-        if self.held_for != 0 && (!durable.is_awaited() || durable.has(self.held_for)) {
-            self.held_for = 0;
+    pub(in crate::net) fn still_held_for(&mut self, thread: &Thread) -> Option<u64> {
+        if self.held_for == 0 {
+            return None;
         }
-        (self.held_for != 0).then_some(self.held_for)
+        let (ticket, durable) = (self.session.ticket.get(), &thread.node.append_log.durable);
+        let position = self.held_for - u64::from(ticket.is_some());
+        let confirmation = ticket.map(|ticket| thread.lossless.confirm(ticket, position, clock_ms));
+        if confirmation == Some(Confirmation::Void) {
+            self.out.clear();
+            self.session.info.kill();
+        } else if confirmation == Some(Confirmation::Pending)
+            || durable.is_awaited() && !durable.has(position)
+        {
+            return Some(position);
+        }
+        self.held_for = 0;
+        None
     }
 
     /// Calls `send` with the replies in their wire form: encrypted for a TLS client.

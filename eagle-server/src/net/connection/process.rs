@@ -31,6 +31,9 @@ impl Connection {
         if self.input.is_empty() {
             return Progress::Drained { room: READ_BYTES };
         }
+        if self.out.is_empty() {
+            self.session.ticket.set(None);
+        }
         self.note_sizes();
         let mut done = 0;
         let progress = self.process_requests(batch, &mut done);
@@ -170,7 +173,7 @@ impl Connection {
             Flow::Blocked(blocked) => return Some(Progress::Blocked(blocked)),
             Flow::Replica(feed) => return Some(Progress::Replica(feed)),
             Flow::Forwarded(reply) => {
-                self.replies.push(&mut self.out);
+                self.queue_replies();
                 self.replies.push_pending(reply);
             }
         }

@@ -47,7 +47,7 @@ pub(in crate::net) struct Connection {
     pub(in crate::net) out: Writer,
     pub(in crate::net) replies: Replies,
     /// While the connection is parked: `out` is held until the disk has the replication stream up to this position. 0
-    /// if it is not held.
+    /// if it is not held. With a ticket of lossless failover, it is one more than the position.
     pub(in crate::net) held_for: u64,
     /// Set for a TLS client. All that is read from its socket or written to it must go through this.
     pub(in crate::net) tls: Option<Arc<Records>>,
@@ -173,7 +173,7 @@ impl Connection {
 
     #[inline(never)]
     fn take_mail(&mut self) {
-        self.replies.push(&mut self.out);
+        self.queue_replies();
         for message in self.session.info.outbox.take() {
             self.replies.push_message(message);
         }

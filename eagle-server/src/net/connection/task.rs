@@ -219,7 +219,7 @@ impl Connection {
         let unfinished = self.unfinished.take();
         let has_ended_turn = unfinished.as_ref().is_some_and(|work| work.has_ended_turn);
         let progress = unfinished.map_or_else(|| self.process(), |work| work.progress);
-        self.replies.push(&mut self.out);
+        self.queue_replies();
         if !has_ended_turn {
             self.end_turn(&progress);
         }
@@ -230,6 +230,10 @@ impl Connection {
         }
         self.count_memory();
         (!self.session.info.is_killed()).then_some(progress)
+    }
+
+    fn holds_replies(&self) -> bool {
+        self.replies.wait_for_disk() || self.session.ticket.get().is_some()
     }
 
     /// Whether no request waits to be run and no reply to be sent.
@@ -268,8 +272,8 @@ impl Connection {
         input: Option<&mut BytesMut>,
         waits: &mut Waits,
     ) -> Event<()> {
-        // Waiting for the disk counts like waiting for a request.
-        if !self.replies.wait_for_disk() {
+        // Waiting for the disk or for replicas counts like waiting for a request.
+        if !self.holds_replies() {
             waits.calm = 0;
         }
         match input {
@@ -299,8 +303,8 @@ impl Connection {
     ) -> bool {
         match event {
             // The client may have closed its side after its last request, and still expect replies that are held for
-            // the disk.
-            Event::Ended if self.replies.wait_for_disk() => {
+            // the disk or for replicas.
+            Event::Ended if self.holds_replies() => {
                 self.finish(stream).await;
                 return false;
             }

@@ -68,8 +68,7 @@ impl Connection {
         };
         info.blocked.store(false, Ordering::Relaxed);
         self.session.closing |= info.ends_after_reply();
-        self.replies.push(&mut self.out);
-        self.replies.push_message(reply.into());
+        self.queue_late_reply(reply.into());
         // The reply of WAIT reveals no change.
         if !reads_on {
             self.note_written();

@@ -220,7 +220,10 @@ impl Connection {
         if !is_short || self.thread.with_config(Config::client_bytes_max).is_some() {
             return self.reply_long(socket);
         }
-        if self.replies.wait_for_disk() && !self.out.is_empty() {
+        if self.session.ticket.get().is_some() && !self.out.is_empty() {
+            // One more than the position, which may be 0: the reply also waits for a lease.
+            self.held_for = self.thread.node.keyspace.ring_head().saturating_add(1);
+        } else if self.replies.wait_for_disk() && !self.out.is_empty() {
             self.held_for = self.replies.awaited_position();
         }
         self.note_sizes();
@@ -252,7 +255,7 @@ impl Connection {
     #[inline(never)]
     fn reply_long(&mut self, socket: &Socket) -> bool {
         self.collect_mail();
-        self.replies.push(&mut self.out);
+        self.queue_replies();
         self.note_sizes();
         if self.is_over_output_limit() {
             return false;
@@ -294,7 +297,7 @@ impl Connection {
             self.thread.stats.net_input_bytes.add(count as u64);
             self.session.info.bytes_in.add(count as u64);
             let progress = self.process();
-            self.replies.push(&mut self.out);
+            self.queue_replies();
             self.thread.send_stream();
             self.replies.send_now(&mut socket);
             if !matches!(progress, Progress::Drained { .. }) {
@@ -305,7 +308,7 @@ impl Connection {
             }
         }
         // The connection may have had unsent replies when it was parked.
-        self.replies.push(&mut self.out);
+        self.queue_replies();
         self.thread.send_stream();
         self.replies.send_arrived(&mut socket);
         self.unfinished.is_some()

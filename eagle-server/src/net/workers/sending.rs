@@ -11,12 +11,16 @@ use std::net::Shutdown;
 use std::os::fd::AsRawFd;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
+
+/// How often replies are looked at that wait for both the disk and replicas.
+const BOTH_WAIT_MAX: Duration = Duration::from_millis(1);
 
 /// What a reactor needs for sending.
 pub(in crate::net) struct Sending {
     buffers: RefCell<Buffers>,
-    /// Notified when replies begin to wait for the disk.
+    /// Notified when replies begin to wait for the disk or for replicas.
     is_holding: Notify,
 }
 
@@ -45,23 +49,33 @@ impl Sending {
 }
 
 impl Reactor {
-    /// Sends held replies once the disk has the changes they could reveal (`appendfsync always`). One sync releases
-    /// those of all connections of the group.
+    /// Sends held replies once the changes they could reveal are on the disk (`appendfsync always`), and at the synchronous
+    /// replicas (`cluster-lossless`). One sync or acknowledgement releases those of all connections of the group.
     pub(in crate::net) async fn send_held(self: Rc<Self>) {
         let (group, durable) = (self.group(), &self.thread.node.append_log.durable);
+        let gate = &self.thread.lossless;
         loop {
-            match group.first_held() {
-                None => self.sending.is_holding.notified().await,
-                Some(first) => {
-                    // Check after calling `until`: its future would never complete if replies had stopped waiting
-                    // before the call.
-                    let reached = durable.until(first);
-                    if durable.is_awaited() {
-                        reached.await;
-                    }
-                    group.release(|position| !durable.is_awaited() || durable.has(position));
-                    self.send_replies();
-                }
+            if group.first_held().is_none() {
+                self.sending.is_holding.notified().await;
+                continue;
+            }
+            // Replies that are held from here on have missed no change of the gate.
+            let changed = gate.changed.notified();
+            group.release(|position| !durable.is_awaited() || durable.has(position));
+            self.send_replies();
+            let Some(first) = group.first_held() else {
+                continue;
+            };
+            // Check after calling `until`: its future would never complete if replies had stopped waiting before the call.
+            let reached = durable.until(first);
+            let awaits_disk = durable.is_awaited() && !durable.has(first);
+            if awaits_disk {
+                reached.await;
+            } else if gate.is_on() && !durable.is_awaited() {
+                changed.await;
+            } else if gate.is_on() {
+                // The disk may have got there since the reply was held, or may release later replies.
+                let _ = tokio::time::timeout(BOTH_WAIT_MAX, changed).await;
             }
         }
     }
@@ -88,8 +102,7 @@ impl Reactor {
     fn take_for_sending(&self, place: &Arc<Place>) -> Option<Detached> {
         let mut connection = place.take()?;
         if connection.idle.has_reply() {
-            let durable = &self.thread.node.append_log.durable;
-            let Some(position) = connection.idle.still_held_for(durable) else {
+            let Some(position) = connection.idle.still_held_for(&self.thread) else {
                 return Some(connection);
             };
             self.group().hold(position, place.clone());

@@ -4,6 +4,7 @@
 //! passes in the facts about the keyspace: whether it is empty, and how many keys a slot has.
 
 use super::effect::{Effect, LogLevel};
+use super::lossless::WITNESS;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::address::IpText;
@@ -222,6 +223,9 @@ impl ClusterState {
 
     fn change_slots(&mut self, slots: Vec<u16>, add: bool, now_ms: u64) -> Result<(), AdminError> {
         self.now_ms = now_ms;
+        if add && self.me().is_witness() {
+            return Err(AdminError::Refused(WITNESS));
+        }
         let (mut seen, imported) = (SlotSet::new(), self.moves.slots_in(Stage::Import));
         for &slot in &slots {
             match self.slots.owner(slot) {
@@ -330,6 +334,14 @@ impl ClusterState {
                 SlotChange::GiveTo { node, has_keys }
             }
         };
+        let receiver = match change {
+            SlotChange::MigrateTo(node) | SlotChange::GiveTo { node, .. } => Some(node),
+            SlotChange::ImportFrom(_) => Some(self.myself),
+            SlotChange::Close => None,
+        };
+        if receiver.is_some_and(|key| self.node(key).is_witness()) {
+            return Err(AdminError::Refused(WITNESS));
+        }
         Ok((slot, change))
     }
 
@@ -431,6 +443,9 @@ impl ClusterState {
         if key == self.myself {
             return Err(AdminError::Refused("Can't replicate myself"));
         }
+        if self.me().is_witness() || self.node(key).is_witness() {
+            return Err(AdminError::Refused(WITNESS));
+        }
         if self.node(key).is_replica() {
             return Err(AdminError::Refused(
                 "I can only replicate a master, not a replica.",
@@ -494,6 +509,7 @@ impl ClusterState {
             self.remove_node(key);
         }
         self.unassign_all(self.myself);
+        self.forget_records();
         if hard {
             (self.current_epoch, self.last_vote_epoch) = (0, 0);
             let id = NodeId::random(&mut self.rng);

@@ -33,6 +33,7 @@ impl ClusterState {
         for key in others {
             self.watch(key);
         }
+        self.tick_lossless();
         self.tick_manual();
         self.tick_moves();
         self.tick_joining();
@@ -96,6 +97,9 @@ impl ClusterState {
                 self.suspect(key);
             }
             return;
+        }
+        if node.has_crashed() && !node.is_unreachable() {
+            return self.suspect(key);
         }
         let pinged = node.ping_sent_ms != 0;
         if let Some(link) = node.outbound {

@@ -31,6 +31,8 @@ const DELAY_BEST_MS: (u64, u64) = (200, 200);
 const DELAY_MS: (u64, u64) = (500, 500);
 const DELAY_PER_RANK_MS: u64 = 1000;
 const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
+/// With lossless failover, the second attempt comes about this long after the first. Each further wait is twice as long.
+const QUICK_RETRY_MS: u64 = 400;
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
@@ -42,6 +44,8 @@ pub(super) struct Election {
     voters: BTreeSet<NodeKey>,
     /// Votes no longer count. The next attempt comes at the usual time.
     is_void: bool,
+    /// How long after `due_ms` the next attempt begins.
+    retry_ms: u64,
 }
 
 impl Election {
@@ -62,9 +66,18 @@ impl ClusterState {
         };
         let auth_timeout_ms = self.auth_timeout_ms();
         let now_ms = self.now_ms;
-        if self.election.due_ms == 0
-            || now_ms.saturating_sub(self.election.due_ms) > auth_timeout_ms * 2
-        {
+        let waited_ms = now_ms.saturating_sub(self.election.due_ms);
+        if self.election.due_ms == 0 || waited_ms > self.election.retry_ms {
+            let mut retry_ms = auth_timeout_ms * 2;
+            if self.has_quick_elections(self.myself) {
+                let before_ms = if waited_ms > retry_ms {
+                    0
+                } else {
+                    self.election.retry_ms
+                };
+                let least_ms = QUICK_RETRY_MS.max(2 * before_ms);
+                retry_ms = retry_ms.min(least_ms + self.rng.random_range(0..QUICK_RETRY_MS));
+            }
             let rank = self.rank(primary);
             let (rank, delay_ms) = if self.takes_over() || self.rivals(primary).next().is_none() {
                 (0, 0)
@@ -80,6 +93,7 @@ impl ClusterState {
             self.election = Election {
                 due_ms: now_ms + delay_ms,
                 rank,
+                retry_ms,
                 ..Election::default()
             };
             self.log(
@@ -117,7 +131,13 @@ impl ClusterState {
                 let news = Body::Fail(failed.id);
                 self.broadcast(MessageFlags::default(), &news);
             }
+            self.pass_on_record();
             self.broadcast(flags, &Body::AuthRequest);
+            if self.me().is_voter() {
+                self.last_vote_epoch = epoch;
+                self.node_mut(primary).voted_ms = now_ms;
+                self.election.voters.insert(self.myself);
+            }
         }
     }
 
@@ -126,10 +146,14 @@ impl ClusterState {
         let Some(primary) = self.me().primary.map(|primary| self.node(primary)) else {
             return false;
         };
+        let has_all_writes = self.has_all_writes();
+        if has_all_writes == Some(false) {
+            return false;
+        }
         if self.is_called() {
             return primary.slot_count > 0;
         }
-        let Some(data_age_ms) = self.replication.data_age_ms else {
+        let Some(data_age_ms) = has_all_writes.map(|_| 0).or(self.replication.data_age_ms) else {
             return false;
         };
         let timeout_ms = self.config.node_timeout_ms;
@@ -139,13 +163,14 @@ impl ClusterState {
         let fresh = self.config.replica_validity_factor == 0
             || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
         let is_fit = fresh && !self.config.replica_no_failover;
-        primary.is_failed() && primary.slot_count > 0 && is_fit && !self.may_lack_imports()
+        let has_imports = has_all_writes.is_some() || !self.may_lack_imports();
+        primary.is_failed() && primary.slot_count > 0 && is_fit && has_imports
     }
 
     /// The other replicas of this primary that could start an election.
     fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
         let siblings = self.node(primary).replicas.iter();
-        let siblings = siblings.filter(|key| **key != self.myself);
+        let siblings = siblings.filter(|key| **key != self.myself && self.is_electable(**key));
         siblings
             .map(|key| self.node(*key))
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())

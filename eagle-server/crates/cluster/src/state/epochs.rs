@@ -30,7 +30,7 @@ impl ClusterState {
         }
         // Another node may serve some of this node's slots by now. If so, a new epoch must not take them back.
         let may_be_stale = !self.me().replicas.is_empty() || !self.moves().is_empty();
-        if self.me().is_voter() && may_be_stale {
+        if self.me().serves_slots() && may_be_stale {
             self.raise.above(self.me().config_epoch);
             return self.advance_moves();
         }

@@ -92,7 +92,7 @@ impl ClusterState {
         let now_ms = self.now_ms;
         let node = self.node_mut(key);
         node.flags = node.flags.with(NodeFlags::FAIL).without(NodeFlags::PFAIL);
-        node.failed_ms = now_ms;
+        (node.failed_ms, node.failed_replaceable) = (now_ms, node.is_replaceable());
         self.slots_changed();
         self.save(false);
     }
@@ -139,7 +139,9 @@ impl ClusterState {
     /// Records the answer to a ping.
     pub(super) fn note_pong(&mut self, key: NodeKey) {
         let now_ms = self.now_ms;
-        let undo_ms = self.failure_validity_ms();
+        let undo_ms = self
+            .failure_validity_ms()
+            .min(self.node(key).failed_ms_max());
         let link = self
             .node(key)
             .outbound
@@ -155,7 +157,7 @@ impl ClusterState {
         let recovered = if node.flags.contains(NodeFlags::PFAIL) {
             node.flags.set(NodeFlags::PFAIL, false)
         } else if node.is_failed()
-            && (!node.is_voter() || now_ms.saturating_sub(node.failed_ms) > undo_ms)
+            && (!node.serves_slots() || now_ms.saturating_sub(node.failed_ms) > undo_ms)
         {
             node.flags.set(NodeFlags::FAIL, false)
         } else {

@@ -149,7 +149,8 @@ impl ClusterState {
 
     fn digest_known(&mut self, sender: Option<NodeKey>, key: NodeKey, entry: &GossipEntry) {
         let suspected = entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
-        if let Some(reporter) = sender.filter(|sender| self.node(*sender).is_primary()) {
+        let may_report = |key: &NodeKey| self.node(*key).is_primary() || self.node(*key).is_voter();
+        if let Some(reporter) = sender.filter(may_report) {
             if suspected {
                 self.add_failure_report(key, reporter);
                 self.consider_failed(key);

@@ -9,7 +9,7 @@ use super::open::ClusterState;
 use super::rounds::Tally;
 use crate::NodeFlags;
 use crate::address::IpText;
-use crate::bus::{Body, Header, MessageFlags, encode};
+use crate::bus::{Body, Header, MessageFlags, encode_marked};
 use bytes::Bytes;
 use std::net::IpAddr;
 
@@ -77,6 +77,13 @@ impl ClusterState {
     /// A connection has ended or could not be opened.
     pub fn on_link_down(&mut self, link: LinkId, now_ms: u64) {
         self.now_ms = now_ms;
+        let outbound = self
+            .links
+            .get(&link)
+            .filter(|entry| entry.direction == Direction::Outbound);
+        if let Some(node) = outbound.and_then(|entry| self.nodes.get_mut(&entry.node?)) {
+            node.refusals = node.refusals.saturating_add(1);
+        }
         self.detach_link(link);
     }
 
@@ -164,14 +171,14 @@ impl ClusterState {
     pub(super) fn send(&mut self, link: LinkId, flags: MessageFlags, body: &Body) {
         if let Some(entry) = self.links.get_mut(&link) {
             entry.tally.pings += u64::from(matches!(body, Body::Ping(_) | Body::Meet(_)));
-            let frame = encode(&self.header(flags), body);
+            let frame = self.frame(flags, body);
             self.send_frame(link, body, frame);
         }
     }
 
     /// Sends one message to all nodes with a link, except those in handshake.
     pub(super) fn broadcast(&mut self, flags: MessageFlags, body: &Body) {
-        let frame = encode(&self.header(flags), body);
+        let frame = self.frame(flags, body);
         for link in self.settled_links() {
             self.send_frame(link, body, frame.clone());
         }
@@ -197,10 +204,14 @@ impl ClusterState {
             return;
         }
         let body = Body::PublishShard { channel, message };
-        let frame = encode(&self.header(MessageFlags::default()), &body);
+        let frame = self.frame(MessageFlags::default(), &body);
         for link in links {
             self.send_frame(link, &body, frame.clone());
         }
+    }
+
+    fn frame(&self, flags: MessageFlags, body: &Body) -> Bytes {
+        encode_marked(&self.header(flags), self.own_marks().0, body)
     }
 
     fn send_frame(&mut self, link: LinkId, body: &Body, frame: Bytes) {

@@ -68,6 +68,7 @@ impl ClusterState {
                 self.bump_epoch();
                 let epoch = self.me().config_epoch;
                 self.become_primary_in_place_of(primary, epoch);
+                self.force_term();
             }
             (Takeover::Forced, _) => {
                 self.log(LogLevel::Warning, "Forced failover user request accepted.");

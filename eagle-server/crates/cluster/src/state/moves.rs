@@ -16,6 +16,7 @@
 use super::claims::{Claim, Taken};
 use super::copies::Copies;
 use super::effect::{Effect, LogLevel};
+use super::lossless::WITNESS;
 use super::manual::Manual;
 use super::node::NodeKey;
 use super::open::ClusterState;
@@ -103,6 +104,8 @@ impl ClusterState {
     pub fn may_move(&self) -> Result<(), &'static str> {
         if self.me().is_replica() {
             Err("Slot migration can only be used on primary nodes.")
+        } else if self.me().is_witness() {
+            Err(WITNESS)
         } else if !self.slots.importing_from.is_empty() {
             Err("Slots are being manually imported")
         } else if !self.slots.migrating_to.is_empty() {
@@ -175,7 +178,9 @@ impl ClusterState {
     /// Whether slots may change their owner now.
     pub(super) fn is_steady(&self) -> Result<(), &'static str> {
         let yields = matches!(self.manual, Manual::Yields { .. });
-        (self.health.ok && !yields).then_some(()).ok_or(NOT_NOW)
+        (self.health.ok && !yields && self.lossless_allows_handover())
+            .then_some(())
+            .ok_or(NOT_NOW)
     }
 
     /// Grants the slots (rule 1) to a target that serves them as soon as it claims them.

@@ -1,6 +1,7 @@
 //! What this node knows about one node.
 
 use super::effect::LinkId;
+use super::lossless::Marks;
 use crate::address::{HostName, HumanName, IpText};
 use crate::endpoint::Announced;
 use crate::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet};
@@ -68,6 +69,14 @@ pub(super) struct Node {
     /// Replication offset in bytes, as announced.
     pub offset: u64,
     pub failure_reports: Vec<FailureReport>,
+    /// From the header of its last message; `None` if none has come since this process started.
+    pub marks: Option<Marks>,
+    /// It votes without having slots, since the cluster has a witness.
+    pub has_seat: bool,
+    /// How many connections to it have ended or failed since it was last heard.
+    pub refusals: u32,
+    /// When it was marked FAIL, it had a synchronous replica.
+    pub failed_replaceable: bool,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,
 }
@@ -104,6 +113,10 @@ impl Node {
             voted_ms: 0,
             offset: 0,
             failure_reports: Vec::new(),
+            marks: None,
+            has_seat: false,
+            refusals: 0,
+            failed_replaceable: false,
             outbound: None,
             inbound: None,
         }
@@ -128,6 +141,10 @@ impl Node {
 
     /// Whether the node counts in elections and failure reports.
     pub fn is_voter(&self) -> bool {
+        self.serves_slots() || self.has_seat
+    }
+
+    pub fn serves_slots(&self) -> bool {
         self.is_primary() && self.slot_count > 0
     }
 

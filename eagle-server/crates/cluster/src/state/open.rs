@@ -5,6 +5,7 @@ use super::election::Election;
 use super::health::HealthClock;
 use super::joining::Joining;
 use super::links::Link;
+use super::lossless::Lossless;
 use super::manual::Manual;
 use super::moves::Moves;
 use super::node::{Node, NodeKey};
@@ -118,6 +119,7 @@ pub struct ClusterState {
     pub(super) health: HealthClock,
     pub(super) election: Election,
     pub(super) joining: Joining,
+    pub(super) lossless: Lossless,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
     pub(super) raise: Raise,
@@ -182,6 +184,7 @@ impl ClusterState {
             health: HealthClock::default(),
             election: Election::default(),
             joining: Joining::default(),
+            lossless: Lossless::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),
             raise: Raise::default(),
@@ -372,6 +375,10 @@ impl ClusterState {
 
     /// The effects since the last call, in order.
     pub fn drain_effects(&mut self) -> Vec<Effect> {
+        if self.pending.topology {
+            self.count_seats();
+        }
+        self.advance_lossless();
         if std::mem::take(&mut self.pending.health) {
             self.evaluate_health();
         }

@@ -2,10 +2,12 @@
 
 use super::effect::{Effect, LinkId, LogLevel};
 use super::links::Direction;
+use super::lossless::Marks;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::NodeFlags;
-use crate::bus::{Body, Header, Heartbeat, MessageFlags, decode};
+use crate::bus::{Body, Header, Heartbeat, MessageFlags, decode, marks};
+use crate::lossless::message::MODULE;
 use bytes::Bytes;
 
 /// No cluster ever reaches this epoch by counting, so such a message is damaged or forged. If it were accepted, the
@@ -55,6 +57,13 @@ impl ClusterState {
             }
         }
         self.process(link, &header, body);
+        // A handshake may have made the sender known only now.
+        if let Some(key) = self
+            .lookup(&header.sender)
+            .filter(|key| *key != self.myself)
+        {
+            self.note_marks(key, Marks(marks(frame)));
+        }
     }
 
     fn process(&mut self, link: LinkId, header: &Header, body: Body) {
@@ -147,7 +156,7 @@ impl ClusterState {
         self.witness_epoch(header.current_epoch.max(header.config_epoch));
         let now_ms = self.now_ms;
         let node = self.node_mut(key);
-        node.data_received_ms = now_ms;
+        (node.data_received_ms, node.refusals) = (now_ms, 0);
         node.offset = header.offset;
         if node.is_retiring {
             node.is_retiring = header.primary.is_none() && !header.slots.is_empty();
@@ -265,6 +274,11 @@ impl ClusterState {
                 LogLevel::Debug,
                 format!("Ignoring a message of the unknown type {kind}."),
             ),
+            Body::Module {
+                module: MODULE,
+                payload,
+                ..
+            } => self.on_lossless(sender, header, &payload),
             // There are no modules here.
             Body::Update(_) | Body::Module { .. } => {}
             Body::ManualFailoverStart => self.on_manual_start(sender),

@@ -90,7 +90,8 @@ impl ClusterState {
         self.detach_replica(key);
         let (not_me, now_ms) = (key != self.myself, self.now_ms);
         let node = self.node_mut(key);
-        node.promoted_ms = now_ms;
+        // Votes for its replicas of an earlier time say nothing about its next failover.
+        (node.promoted_ms, node.voted_ms) = (now_ms, 0);
         node.flags.set(NodeFlags::REPLICA, false);
         node.flags |= NodeFlags::PRIMARY;
         if not_me {

@@ -202,14 +202,17 @@ impl ClusterState {
             slots: self.slots.kept_by(self.node(*key)),
             ..self.line(*key)
         };
-        ClusterFile {
+        let file = ClusterFile {
             nodes: settled.map(saved_line).collect(),
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             shard_id: self.me().shard_id,
             moves: self.moves.saved.clone(),
-        }
-        .to_string()
+        };
+        // The file ends with the line of the variables.
+        let mut text = file.to_string();
+        text.insert_str(text.len() - 1, &self.lossless_variables());
+        text
     }
 
     fn line(&self, key: NodeKey) -> NodeLine {
@@ -286,7 +289,10 @@ impl ClusterState {
             count(|node| node.flags.contains(NodeFlags::PFAIL) && !node.is_failed()),
             count(Node::is_failed),
             self.nodes.len(),
-            self.nodes.values().filter(|node| node.is_voter()).count(),
+            self.nodes
+                .values()
+                .filter(|node| node.serves_slots())
+                .count(),
             self.current_epoch,
             speaks_for.config_epoch,
         );
@@ -315,7 +321,7 @@ impl ClusterState {
             text,
             "total_cluster_links_buffer_limit_exceeded:{exceeded}\r\n"
         );
-        text
+        text + &self.lossless_info()
     }
 
     /// The lines of `CLUSTER INFO` that count suspected and failed nodes: all of them, and the voters.

@@ -227,7 +227,7 @@ impl ClusterState {
         let shard = self.shard_of(primary);
         let mut others = self.nodes.iter().filter(|(key, _)| **key != primary);
         let found = others.find(|(_, node)| {
-            node.is_voter() && (node.succeeds == Some(primary) || node.shard_id == Some(shard))
+            node.serves_slots() && (node.succeeds == Some(primary) || node.shard_id == Some(shard))
         });
         found.map(|(key, _)| *key)
     }

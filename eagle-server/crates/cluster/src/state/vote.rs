@@ -67,8 +67,11 @@ impl ClusterState {
         if !self.node(primary).is_failed() && !force {
             return Err("its primary is up".into());
         }
+        if let Some(reason) = self.lossless_refusal(candidate, force) {
+            return Err(reason.into());
+        }
         let since_vote_ms = self.now_ms.saturating_sub(self.node(primary).voted_ms);
-        if since_vote_ms < self.config.node_timeout_ms * 2 {
+        if since_vote_ms < self.vote_pause_ms(candidate) {
             return Err(format!(
                 "voted for a replica of its primary {since_vote_ms} ms ago"
             ));

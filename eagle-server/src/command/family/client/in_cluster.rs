@@ -1,4 +1,5 @@
-//! CLIENT ROUTING and NAMESPACE, which only EagleDB has: where the keys of a connection are, and how they are reached.
+//! CLIENT ROUTING, NAMESPACE and LOSSLESS, which only EagleDB has: where the keys of a connection are, how they are reached,
+//! and whether its replies wait for replicas.
 
 use super::own;
 use crate::command::request::args::Args;
@@ -41,6 +42,38 @@ fn routing(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             ));
         }
         Some(Routing::Proxy)
+    } else if args.accept("DEFAULT") {
+        None
+    } else {
+        return Err(errors::SYNTAX);
+    };
+    cx.reply_ok()
+}
+
+/// CLIENT LOSSLESS <ON | OFF | DEFAULT> -- EagleDB's own: whether the replies of this connection wait for the synchronous
+/// replicas; DEFAULT goes by `cluster-lossless`.
+pub(super) const LOSSLESS: Command = {
+    let mut row = own(
+        "lossless",
+        3,
+        lossless,
+        "7.0.0",
+        "Choose whether replies wait for the synchronous replicas",
+    );
+    row.docs = row.docs.syntax("<ON | OFF | DEFAULT>");
+    row
+};
+
+fn lossless(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    cx.session.lossless = if args.accept("ON") {
+        if !cx.thread.lossless.is_on() {
+            return Err(CommandError::new(
+                "ERR cluster-lossless is off at this node",
+            ));
+        }
+        Some(true)
+    } else if args.accept("OFF") {
+        Some(false)
     } else if args.accept("DEFAULT") {
         None
     } else {

@@ -8,6 +8,7 @@ use crate::command::service::replication::ask_for_acks;
 use crate::command::service::saving::{self, SaveError};
 use crate::node::Node;
 use eagle_base::config::Config;
+use eagle_cluster::lossless::{self, Confirmation};
 use eagle_cluster::moves::Job;
 use eagle_cluster::{Cluster, NodeFlags, Topology};
 use std::sync::Arc;
@@ -44,6 +45,11 @@ pub(super) fn secure(
     ask_for_acks(node, head);
     sync_append_log(node, job, head)?;
     await_replicas(node, cluster, job, head)?;
+    // A synchronous replica that is marked as failed may still be elected.
+    let gate = lossless::gate(cluster);
+    wait_until(node, job, || {
+        Ok(gate.confirm(gate.ticket(), head, lossless::clock_ms) == Confirmation::Given)
+    })?;
     if let Some(error) = pool_file::refusal(node) {
         let why = format!("The target cannot write its pool: {}", error.text());
         return Err(Failure::Lasting(why));

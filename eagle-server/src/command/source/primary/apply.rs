@@ -14,7 +14,7 @@ use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
 use crate::command::source::primary::framing::{Framing, OutOfStep, Piece};
 use crate::command::source::primary::incomplete::{self, FailedWrite};
-use crate::command::source::primary::obstacle;
+use crate::command::source::primary::{lossless, obstacle};
 use crate::command::source::{failure, idempotent};
 use crate::node::{Thread, unix_ms};
 use crate::repl::follow::Wire;
@@ -136,8 +136,12 @@ impl<'t> Applier<'t> {
         })
     }
 
-    /// Runs requests until the connection ends.
-    pub(in crate::command) fn follow(mut self, wire: &mut Wire) -> io::Result<()> {
+    /// Runs requests until the connection ends. `is_awaited`: the primary's replies wait for this replica.
+    pub(in crate::command) fn follow(
+        mut self,
+        wire: &mut Wire,
+        is_awaited: bool,
+    ) -> io::Result<()> {
         let node = &self.thread.node;
         let info = self.session.info.clone();
         let killed = || io::Error::other("it was killed");
@@ -154,6 +158,7 @@ impl<'t> Applier<'t> {
         }
         // The offset at the primary's GETACK, until that offset is synced to disk: a WAITAOF may wait for it.
         let mut asked_at = None;
+        let mut acknowledged = None;
         loop {
             node.halt.sit_out();
             // Register the waker each time, as an alert wakes it only once.
@@ -184,12 +189,20 @@ impl<'t> Applier<'t> {
             let has_synced = asked_at
                 .take_if(|at| on_disk.position() >= Some(*at))
                 .is_some();
-            if std::mem::take(&mut self.is_asked) || has_synced || wire.is_due() {
+            let offset = match is_awaited {
+                true => lossless::offset_to_acknowledge(node),
+                false => Some(node.keyspace.ring_head()),
+            };
+            let Some(offset) = offset else {
+                continue;
+            };
+            let is_news = is_awaited && acknowledged.replace(offset) != Some(offset);
+            if std::mem::take(&mut self.is_asked) || has_synced || is_news || wire.is_due() {
                 // Ignore send errors: the data that the primary had sent are still read, and EOF then ends the link.
                 let _ = match self.is_incomplete {
                     // The primary keeps the link, but counts this replica for no further write.
                     true => wire.acknowledge(0),
-                    false => wire.acknowledge_with(node.keyspace.ring_head(), on_disk.position()),
+                    false => wire.acknowledge_with(offset, on_disk.position()),
                 };
             }
             if is_drained {

@@ -112,6 +112,7 @@ fn drop_data(
     const REAP_BLOCKS: usize = 4096;
     load_guard.show();
     tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
+    super::lossless::note_full_sync(node, true);
     link.drop_copy();
     replace(node, link, &[], Identity::fresh(), 0, None)?;
     let keyspace = &node.keyspace;

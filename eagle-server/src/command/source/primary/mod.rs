@@ -15,6 +15,7 @@ mod apply;
 mod framing;
 mod incomplete;
 mod load;
+mod lossless;
 mod obstacle;
 mod run;
 mod shortage;

@@ -4,7 +4,7 @@ use crate::command::service::failover;
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
-use crate::command::source::primary::{load, obstacle, while_followed};
+use crate::command::source::primary::{load, lossless, obstacle, while_followed};
 use crate::node::{Node, Thread};
 use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet, node_id};
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
@@ -19,6 +19,10 @@ use std::time::{Duration, Instant};
 /// Pause between two attempts.
 const REST: Duration = Duration::from_secs(1);
 
+/// With lossless failover the primary's clients wait for this replica, so the first pauses are shorter.
+const SHORT_REST: Duration = Duration::from_millis(100);
+const SHORT_RESTS: u64 = 10;
+
 /// How often to check whether the primary must still be followed.
 const LOOK: Duration = Duration::from_millis(10);
 
@@ -27,7 +31,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let thread = Rc::new(Thread::new(node.clone()));
     let is_over = || link.has_ended() || node.shutdown.is_requested();
     let mut shortage = Shortage::default();
-    let mut refused_snapshots = 0;
+    let (mut refused_snapshots, mut attempts) = (0, 0);
     let mut failures = Failures::default();
     while !is_over() {
         let began = Instant::now();
@@ -45,7 +49,9 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         if was_up {
             refused_snapshots = 0;
         }
-        let mut rest = REST;
+        attempts = if was_up { 0 } else { attempts + 1 };
+        let is_awaited = lossless::is_on(node) && attempts < SHORT_RESTS;
+        let mut rest = if is_awaited { SHORT_REST } else { REST };
         match ended {
             Ok(()) => {}
             // The copy is marked now, so the next connection leaves the write out.
@@ -154,6 +160,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_phase(LinkPhase::Handshake);
     greet(&mut wire, &introduction(&config))?;
     check_identity(node, &mut wire)?;
+    let term = lossless::agree(node, &mut wire)?;
     let starts_over = match shortage.course(node, &mut wire)? {
         Course::GoOn => false,
         Course::StartOver => true,
@@ -225,7 +232,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     };
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
-    let ended = Applier::new(thread, &wire, selected)?.follow(&mut wire);
+    let applier = Applier::new(thread, &wire, selected)?;
+    thread.lossless.set_linked(term);
+    let ended = applier.follow(&mut wire, term.is_some());
+    thread.lossless.set_linked(None);
     let is_incomplete = History::is_incomplete(&node.keyspace)
         || ended.as_ref().is_err_and(FailedWrite::is_cause_of);
     if matches!(&ended, Err(error) if error.kind() == io::ErrorKind::InvalidData) {
@@ -296,6 +306,7 @@ fn synchronize(
     offset: u64,
     starts_over: bool,
 ) -> io::Result<u8> {
+    lossless::note_full_sync(node, false);
     wire.link().set_phase(LinkPhase::Sync);
     let link = wire.link().clone();
     let mut payload = Payload::begin(wire)?;

@@ -1,0 +1,292 @@
+//! The gate between the state machine and the threads that serve clients: a reply leaves only when the gate confirms it.
+//!
+//! A request takes a [`Ticket`] before it runs. Its reply is confirmed when all awaited replicas have the stream up to its end
+//! at that time, and the lease holds (rules 1 and 8). If the node stops being the primary first, the ticket is void.
+//!
+//! Requests read only atomics. The state machine and acknowledgements of replicas take a short lock.
+
+use super::{Progress, Role, Term, Verdict};
+use crate::NodeId;
+use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, fence};
+use tokio::sync::Notify;
+
+/// Milliseconds of the clock for leases. It never jumps, and also counts while the machine is suspended.
+pub fn clock_ms() -> u64 {
+    let now = clock_gettime(ClockId::Boottime);
+    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
+}
+
+/// Names the period in which a request began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Ticket(u64);
+
+/// Whether a request may run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Admission {
+    Run,
+    /// The owner of its slot is being decided.
+    Wait,
+    Refuse(String),
+}
+
+/// Whether a reply may leave.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Confirmation {
+    Given,
+    Pending,
+    /// The reply may show writes that will be undone. The client must not get it.
+    Void,
+}
+
+#[derive(Default)]
+pub struct Gate {
+    is_on: AtomicBool,
+    is_primary: AtomicBool,
+    /// The verdict has a refusal or unsettled slots.
+    is_troubled: AtomicBool,
+    /// The number of the valid tickets.
+    period: AtomicU64,
+    /// All awaited replicas have the stream up to here.
+    position: AtomicU64,
+    /// 0 without a term.
+    lease_until_ms: AtomicU64,
+    inner: Mutex<Inner>,
+    /// Notified when a pending reply may have become confirmed or void.
+    pub changed: Notify,
+}
+
+#[derive(Default)]
+struct Inner {
+    verdict: Verdict,
+    /// The connections of replicas in the present term, by client ID.
+    links: BTreeMap<u64, Link>,
+    linked_in: Option<Term>,
+    is_fsynced: bool,
+}
+
+struct Link {
+    replica: NodeId,
+    acknowledged: Option<u64>,
+    close: Box<dyn Fn() + Send>,
+}
+
+impl Inner {
+    fn acknowledged(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let links = self.links.values();
+        links.filter_map(|link| Some((link.replica, link.acknowledged?)))
+    }
+
+    fn position(&self) -> u64 {
+        let of_replica = |id: &NodeId| {
+            let mut acknowledged = self.acknowledged();
+            acknowledged
+                .find(|(replica, _)| replica == id)
+                .map_or(0, |(_, offset)| offset)
+        };
+        self.verdict
+            .awaited
+            .iter()
+            .map(of_replica)
+            .min()
+            .unwrap_or(u64::MAX)
+    }
+}
+
+impl Gate {
+    /// Whether `cluster-lossless` is on at this node.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.is_primary.load(SeqCst)
+    }
+
+    /// Call it before the request is routed.
+    #[inline]
+    pub fn ticket(&self) -> Ticket {
+        Ticket(self.period.load(SeqCst))
+    }
+
+    /// Whether a request may run. `slot` gives its slot, if it has exactly one.
+    #[inline]
+    pub fn admit(&self, slot: impl FnOnce() -> Option<u16>) -> Admission {
+        if !self.is_troubled.load(SeqCst) {
+            return Admission::Run;
+        }
+        let verdict = &self.inner.lock().verdict;
+        match (&verdict.refusal, &verdict.unsettled) {
+            (Some(reason), _) => Admission::Refuse(reason.clone()),
+            (None, Some(slots)) if slot().is_none_or(|slot| slots.contains(slot)) => {
+                Admission::Wait
+            }
+            _ => Admission::Run,
+        }
+    }
+
+    /// Whether a reply may leave. `position` is the end of the stream after the reply was made. `now_ms` reads the clock.
+    #[inline]
+    pub fn confirm(
+        &self,
+        ticket: Ticket,
+        position: u64,
+        now_ms: impl FnOnce() -> u64,
+    ) -> Confirmation {
+        // If this thread misses a newly awaited replica, the state machine sees this thread's writes (rule 3).
+        fence(SeqCst);
+        let is_given = !self.is_primary.load(SeqCst)
+            || self.position.load(SeqCst) >= position
+                && now_ms() < self.lease_until_ms.load(SeqCst);
+        // Read last: the period ends before the node counts as a replica.
+        match (self.ticket() == ticket, is_given) {
+            (false, _) => Confirmation::Void,
+            (true, true) => Confirmation::Given,
+            (true, false) => Confirmation::Pending,
+        }
+    }
+
+    /// Waits until a reply is confirmed or void, and returns whether it is confirmed.
+    pub async fn confirmed(&self, ticket: Ticket, position: u64) -> bool {
+        loop {
+            let changed = self.changed.notified();
+            match self.confirm(ticket, position, clock_ms) {
+                Confirmation::Pending => changed.await,
+                decided => return decided == Confirmation::Given,
+            }
+        }
+    }
+
+    /// The term that this node holds.
+    pub fn term(&self) -> Option<Term> {
+        self.inner.lock().verdict.term
+    }
+
+    /// Registers the connection of a replica, unless the term has ended. `close` is called when it does.
+    pub fn link(
+        &self,
+        client: u64,
+        replica: NodeId,
+        term: Term,
+        close: Box<dyn Fn() + Send>,
+    ) -> bool {
+        let mut inner = self.inner.lock();
+        if inner.verdict.term != Some(term) {
+            return false;
+        }
+        let earlier = inner
+            .links
+            .extract_if(.., |_, link| link.replica == replica);
+        earlier.for_each(|(_, link)| (link.close)());
+        let acknowledged = None;
+        inner.links.insert(
+            client,
+            Link {
+                replica,
+                acknowledged,
+                close,
+            },
+        );
+        true
+    }
+
+    pub fn unlink(&self, client: u64) {
+        self.inner.lock().links.remove(&client);
+    }
+
+    /// The replica on this connection has the stream up to `offset`.
+    pub fn acknowledge(&self, client: u64, offset: u64) {
+        let mut inner = self.inner.lock();
+        let Some(link) = inner.links.get_mut(&client) else {
+            return;
+        };
+        link.acknowledged = link.acknowledged.max(Some(offset));
+        let position = inner.position();
+        let has_grown = self.position.fetch_max(position, SeqCst) < position;
+        drop(inner);
+        if has_grown {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// See [`Progress::linked_in`].
+    pub fn set_linked(&self, term: Option<Term>) {
+        self.inner.lock().linked_in = term;
+    }
+
+    /// See [`Progress::is_fsynced`].
+    pub fn set_fsynced(&self, is_fsynced: bool) {
+        self.inner.lock().is_fsynced = is_fsynced;
+    }
+
+    /// The input of the state machine.
+    pub fn progress(&self, clock_ms: u64) -> Progress {
+        fence(SeqCst);
+        let inner = self.inner.lock();
+        Progress {
+            clock_ms,
+            acknowledged: inner.acknowledged().collect(),
+            linked_in: inner.linked_in,
+            is_fsynced: inner.is_fsynced,
+        }
+    }
+
+    /// Takes the state machine's role, after its changes are saved, and before routing or other nodes learn of them. A node that
+    /// has become a replica stays closed until [`Gate::settle`].
+    pub fn prepare(&self, role: &Role) {
+        match role {
+            Role::Primary(verdict) => {
+                self.take(verdict);
+                self.is_primary.store(true, SeqCst);
+                self.is_on.store(true, SeqCst);
+            }
+            Role::Replica => {
+                self.take(&Verdict::default());
+                self.is_on.store(true, SeqCst);
+            }
+            Role::Off if self.is_on() => {
+                self.is_on.store(false, SeqCst);
+                self.is_primary.store(false, SeqCst);
+                self.take(&Verdict::default());
+                self.changed.notify_waiters();
+            }
+            Role::Off => {}
+        }
+    }
+
+    /// Call it with the same role, when routing follows that role.
+    pub fn settle(&self, role: &Role) {
+        if *role == Role::Replica && self.is_primary() {
+            self.period.fetch_add(1, SeqCst);
+            self.is_primary.store(false, SeqCst);
+            self.changed.notify_waiters();
+        }
+    }
+
+    fn take(&self, verdict: &Verdict) {
+        let mut inner = self.inner.lock();
+        if inner.verdict == *verdict {
+            return;
+        }
+        let before = std::mem::replace(&mut inner.verdict, verdict.clone());
+        if before.term != verdict.term {
+            self.lease_until_ms.store(0, SeqCst);
+            // Replicas learn the next term when they connect again (rule 6).
+            let links = std::mem::take(&mut inner.links);
+            links.values().for_each(|link| (link.close)());
+        }
+        self.position.store(inner.position(), SeqCst);
+        self.lease_until_ms.store(verdict.lease_until_ms, SeqCst);
+        let is_troubled = verdict.refusal.is_some() || verdict.unsettled.is_some();
+        self.is_troubled.store(is_troubled, SeqCst);
+        if verdict.gives_up && !before.gives_up {
+            self.period.fetch_add(1, SeqCst);
+        }
+        drop(inner);
+        self.changed.notify_waiters();
+    }
+}

@@ -1,0 +1,313 @@
+//! How a primary gets a term: it asks the keepers for the latest record, which must name it (rules 4, 5 and 7).
+//!
+//! ```text
+//!   Idle --- granted leases have ended ---> Preparing --- a quorum has promised ---> Holding
+//!    ^                                          | the record does not name this node, or it has lost data
+//!    '-------------- tries again ------------ Unfit: asks a member to take over
+//! ```
+
+use super::holder::Holder;
+use super::{LEASE_HONOURED_MS, TICK_MS};
+use crate::NodeId;
+use crate::lossless::message::Message;
+use crate::lossless::record::{Record, ids_text};
+use crate::lossless::{Rules, Term};
+use crate::state::effect::LogLevel;
+use crate::state::node::NodeKey;
+use crate::state::open::ClusterState;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A forced term is this far above the known ones, so that it also beats terms of nodes that cannot be reached.
+const FORCED_STEP: u64 = 1 << 32;
+
+/// An unfit primary turns to the next member after this time. After some turns it asks the keepers again.
+const TURN_MS: u64 = 2000;
+const TURNS: u64 = 4;
+
+#[derive(Debug, Default)]
+pub(super) enum Phase {
+    #[default]
+    Idle,
+    Preparing(Attempt),
+    Unfit(Unfit),
+    Holding(Box<Holder>),
+}
+
+#[derive(Debug)]
+pub(super) struct Attempt {
+    term: Term,
+    promised: BTreeSet<NodeId>,
+    /// The latest record in their answers.
+    latest: Option<Record>,
+}
+
+#[derive(Debug)]
+pub(super) struct Unfit {
+    term: Term,
+    latest: Record,
+    /// Whether the other nodes of the shard have kept their data, as far as they have answered.
+    standings: BTreeMap<NodeId, bool>,
+    ticks: u64,
+}
+
+impl ClusterState {
+    /// Whether this node needs a term: to serve, or to record that lossless failover is off.
+    pub(super) fn wants_term(&self) -> bool {
+        let (me, record) = (self.me(), self.own_record());
+        if !me.is_primary() || !self.lossless.has_started || self.lossless.settings.is_witness {
+            return false;
+        }
+        if let Phase::Holding(holder) = &self.lossless.phase
+            && holder.latest.shard != self.my_shard()
+        {
+            return false;
+        }
+        if !self.lossless.settings.is_on {
+            let is_storing =
+                matches!(&self.lossless.phase, Phase::Holding(holder) if !holder.is_settled());
+            return me.slot_count > 0
+                && (is_storing || record.is_some_and(|record| !record.members.is_empty()));
+        }
+        // A primary without slots may have been replaced.
+        let is_own = record.is_none_or(|record| record.term.primary == Some(me.id));
+        let has_use = !me.replicas.is_empty()
+            || !self.moves().is_empty()
+            || !self.slots.importing_from.is_empty();
+        me.slot_count > 0 || is_own && (has_use || record.is_some())
+    }
+
+    /// Gives up the present term, or the attempt to get one.
+    pub(super) fn leave_term(&mut self) {
+        self.lossless.is_replaceable = false;
+        if let Phase::Holding(holder) = std::mem::take(&mut self.lossless.phase) {
+            for id in holder.replicas() {
+                self.tell(id, &Message::Release(holder.latest.term));
+            }
+        }
+    }
+
+    /// Another node knows this term. A lower term of this node is of no use any more.
+    pub(super) fn note_later_term(&mut self, term: Term) {
+        let own = match &self.lossless.phase {
+            Phase::Idle => None,
+            Phase::Preparing(Attempt { term, .. }) | Phase::Unfit(Unfit { term, .. }) => {
+                Some(*term)
+            }
+            Phase::Holding(holder) => Some(holder.latest.term),
+        };
+        self.lossless.term_floor = self.lossless.term_floor.max(term);
+        if own.is_some_and(|own| own < term) {
+            self.leave_term();
+        }
+    }
+
+    pub(super) fn begin_preparing(&mut self) {
+        let lossless = &self.lossless;
+        // Rule 8.
+        let has_granted = (lossless.granted)
+            .is_some_and(|(_, at_ms)| lossless.progress.clock_ms < at_ms + LEASE_HONOURED_MS);
+        if !matches!(lossless.phase, Phase::Idle) || has_granted {
+            return;
+        }
+        let (shard, id) = (self.my_shard(), self.my_id());
+        let promised = lossless.kept.get(&shard).map(|kept| kept.promised);
+        let known = promised
+            .unwrap_or_default()
+            .max(lossless.term_floor)
+            .max(self.known_term());
+        let term = Term {
+            number: known.number + if lossless.is_forced { FORCED_STEP } else { 1 },
+            primary: Some(id),
+        };
+        // The promise is saved, so no later run of this node uses the term again.
+        if self.promise(shard, term) {
+            self.lossless.phase = Phase::Preparing(Attempt {
+                term,
+                promised: [id].into(),
+                latest: self.own_record().cloned(),
+            });
+            self.send_prepares();
+        }
+    }
+
+    pub(super) fn send_prepares(&mut self) {
+        let Phase::Preparing(attempt) = &self.lossless.phase else {
+            return;
+        };
+        let base = self.base_record(attempt);
+        let message = Message::Prepare {
+            shard: base.shard,
+            term: attempt.term,
+        };
+        let silent = base
+            .all_keepers()
+            .filter(|id| !attempt.promised.contains(id));
+        for id in silent.collect::<Vec<_>>() {
+            self.tell(id, &message);
+        }
+    }
+
+    /// The record that an attempt continues: the latest one, or an empty one that the voters keep.
+    fn base_record(&self, attempt: &Attempt) -> Record {
+        let latest = attempt.latest.clone().filter(|_| !self.lossless.is_forced);
+        latest.unwrap_or_else(|| Record {
+            shard: self.my_shard(),
+            term: Term::default(),
+            serial: 0,
+            members: BTreeSet::new(),
+            keepers: self.wanted_keepers(&BTreeSet::new()),
+            former_keepers: BTreeSet::new(),
+            is_moving: false,
+        })
+    }
+
+    pub(super) fn on_kept(&mut self, keeper: NodeId, promised: Term, record: Option<Record>) {
+        self.note_later_term(promised);
+        match &mut self.lossless.phase {
+            Phase::Preparing(attempt) if promised == attempt.term => {
+                attempt.promised.insert(keeper);
+                if record.as_ref().map(Record::version)
+                    > attempt.latest.as_ref().map(Record::version)
+                {
+                    attempt.latest = record;
+                    self.send_prepares();
+                }
+            }
+            Phase::Holding(holder)
+                if record.is_some_and(|record| record.version() == holder.latest.version()) =>
+            {
+                holder.stored_at.insert(keeper);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn finish_preparing(&mut self) {
+        let Phase::Preparing(attempt) = &self.lossless.phase else {
+            return;
+        };
+        let (term, latest) = (attempt.term, self.base_record(attempt));
+        if !latest.is_quorum(&attempt.promised) || self.blocking_voter().is_some() {
+            return;
+        }
+        let is_fit = latest.members.is_empty()
+            || latest.members.contains(&self.my_id()) && self.is_complete();
+        if is_fit || !self.lossless.settings.is_on {
+            return self.begin_term(term, latest);
+        }
+        let standings = BTreeMap::new();
+        self.lossless.phase = Phase::Unfit(Unfit {
+            term,
+            latest,
+            standings,
+            ticks: 0,
+        });
+    }
+
+    /// The voter that keeps a shard from turning lossless failover on.
+    fn blocking_voter(&self) -> Option<String> {
+        let is_new = self
+            .own_record()
+            .is_none_or(|record| record.members.is_empty());
+        (self.lossless.settings.is_on && is_new)
+            .then(|| self.foreign_voter())
+            .flatten()
+    }
+
+    fn begin_term(&mut self, term: Term, mut record: Record) {
+        let is_on = self.lossless.settings.is_on;
+        if self.lossless.is_forced {
+            let text = "Lossless failover: taking over by force. Acknowledged writes that this node lacks are lost.";
+            self.log(LogLevel::Warning, text);
+        }
+        self.set_standing(term, is_on);
+        (record.term, record.serial) = (term, 0);
+        record.members.insert(self.my_id());
+        if !is_on {
+            record.members.clear();
+        }
+        self.begin_holding(record);
+    }
+
+    /// The nodes that may have writes that this unfit primary lacks.
+    fn better_nodes(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
+        let mut nodes = unfit.latest.members.clone();
+        if !self.is_complete() {
+            // Even a replica that was late has more than a primary without data.
+            nodes.extend(self.replica_ids());
+        }
+        nodes.retain(|id| {
+            *id != self.my_id()
+                && self.lookup(id).is_some()
+                && unfit.standings.get(id) != Some(&false)
+        });
+        nodes
+    }
+
+    pub(super) fn tick_unfit(&mut self) {
+        let Phase::Unfit(unfit) = &self.lossless.phase else {
+            return;
+        };
+        let better = self.better_nodes(unfit);
+        if better.is_empty() {
+            let (term, mut record) = (unfit.term, unfit.latest.clone());
+            record.members.clear();
+            let text = "Lossless failover: no node of this shard has kept all its data. Going on with the data of this node; \
+                        acknowledged writes may be lost.";
+            self.log(LogLevel::Warning, text);
+            return self.begin_term(term, record);
+        }
+        let (turn, record) = (unfit.ticks * TICK_MS / TURN_MS, unfit.latest.clone());
+        let fit = better
+            .iter()
+            .filter(|id| record.members.contains(id) && unfit.standings.contains_key(id));
+        let fit: Vec<NodeId> = fit.copied().collect();
+        let chosen = fit.get(turn as usize % fit.len().max(1));
+        if unfit.ticks == 0 {
+            let text = format!(
+                "Lossless failover: not serving, because {}.",
+                self.reason_not_to_serve()
+            );
+            self.log(LogLevel::Warning, text);
+        }
+        for id in better {
+            self.tell(
+                id,
+                &Message::Resign {
+                    is_chosen: chosen == Some(&id),
+                },
+            );
+        }
+        match &mut self.lossless.phase {
+            Phase::Unfit(unfit) if turn < TURNS => unfit.ticks += 1,
+            _ => self.leave_term(),
+        }
+    }
+
+    pub(super) fn on_standing(&mut self, sender: NodeKey, is_complete: bool) {
+        let id = self.node(sender).id;
+        if let Phase::Unfit(unfit) = &mut self.lossless.phase {
+            unfit.standings.insert(id, is_complete);
+        }
+    }
+
+    /// Why this primary cannot confirm replies, for clients and the log.
+    pub(super) fn reason_not_to_serve(&self) -> String {
+        if let Some(voter) = self.blocking_voter() {
+            return format!(
+                "the voter {voter} is Redis, Valkey or an earlier EagleDB, which cluster-lossless does not support"
+            );
+        }
+        match &self.lossless.phase {
+            Phase::Unfit(unfit) => format!(
+                "this primary may lack acknowledged writes that these nodes have: {}. If none of them takes over, run CLUSTER \
+                 FAILOVER TAKEOVER at the best replica, or CLUSTER FORGET them here to accept the loss",
+                ids_text(&self.better_nodes(unfit), ", ")
+            ),
+            Phase::Holding(holder) if holder.is_settled() => {
+                "fewer replicas than min-replicas-to-write keep up".to_owned()
+            }
+            _ => "this primary cannot reach a majority of the voters".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,393 @@
+//! The primary that holds a term: it chooses the members of its record, and decides which replies may leave.
+//!
+//! ```text
+//!   asynchronous --- keeps up ---> awaited --- has all earlier writes ---> member in the next record
+//!        ^                                                                         | late
+//!        '------------- a quorum has stored a record without it <------------------'
+//! ```
+
+use super::acquire::Phase;
+use super::{LEASE_MS, TICK_MS};
+use crate::NodeId;
+use crate::lossless::message::Message;
+use crate::lossless::record::{NODES_MAX, Record, ids_text};
+use crate::lossless::{Term, Verdict};
+use crate::moves::Stage;
+use crate::state::effect::LogLevel;
+use crate::state::node::NodeKey;
+use crate::state::open::ClusterState;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// After this time without a way to confirm replies, new requests are refused.
+const PATIENCE_MS: u64 = 1000;
+
+/// A replica is awaited after it has kept up for this many ticks.
+const STEADY_TICKS: u64 = 2;
+
+#[derive(Debug)]
+pub(super) struct Holder {
+    /// The latest record of this term, and the nodes that have stored it.
+    pub latest: Record,
+    pub stored_at: BTreeSet<NodeId>,
+    /// The latest record of this term that a quorum has stored.
+    committed: Option<Record>,
+    /// The members of `committed` and of all later records. Any of them may be the next primary (rule 2).
+    named: BTreeSet<NodeId>,
+    replicas: BTreeMap<NodeId, Replica>,
+    /// When slots last were moving.
+    moved_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Replica {
+    lease_until_ms: u64,
+    is_complete: bool,
+    /// The offset that it must reach next, and whether it has granted a lease since that was set.
+    target: u64,
+    has_granted: bool,
+    /// For how many ticks in a row it has missed its target, or met it.
+    behind_ticks: u64,
+    steady_ticks: u64,
+    joining: Joining,
+}
+
+/// The steps by which a replica becomes a member (rule 3).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Joining {
+    #[default]
+    No,
+    /// The gate awaits it from the next verdict on.
+    Announced,
+    /// No reply that did not wait for it shows anything after this offset.
+    Needs(u64),
+}
+
+impl Holder {
+    pub fn is_settled(&self) -> bool {
+        self.committed.as_ref() == Some(&self.latest)
+    }
+
+    pub fn replicas(&self) -> Vec<NodeId> {
+        self.replicas.keys().copied().collect()
+    }
+
+    fn awaited(&self) -> impl Iterator<Item = (&NodeId, &Replica)> {
+        let replicas = self.replicas.iter();
+        replicas.filter(|(id, replica)| self.named.contains(id) || replica.joining != Joining::No)
+    }
+
+    fn lease_until_ms(&self) -> u64 {
+        let leases = self.awaited().map(|(_, replica)| replica.lease_until_ms);
+        leases.min().unwrap_or(u64::MAX)
+    }
+}
+
+impl ClusterState {
+    fn holder(&self) -> Option<&Holder> {
+        match &self.lossless.phase {
+            Phase::Holding(holder) => Some(holder),
+            _ => None,
+        }
+    }
+
+    /// Runs `work` with the holder taken out of the state, if there is one.
+    fn with_holder(&mut self, work: impl FnOnce(&mut ClusterState, &mut Holder)) {
+        match std::mem::take(&mut self.lossless.phase) {
+            Phase::Holding(mut holder) => {
+                work(self, &mut holder);
+                self.lossless.phase = Phase::Holding(holder);
+            }
+            other => self.lossless.phase = other,
+        }
+    }
+
+    pub(super) fn committed_record(&self) -> Option<&Record> {
+        self.holder()?.committed.as_ref()
+    }
+
+    pub(super) fn held_term(&self) -> Option<Term> {
+        self.committed_record().map(|record| record.term)
+    }
+
+    /// Stores the first record of a term. It has the keepers of the record before it, and no new member.
+    pub(super) fn begin_holding(&mut self, mut record: Record) {
+        let mut holder = Holder {
+            latest: record.clone(),
+            stored_at: BTreeSet::new(),
+            committed: None,
+            named: BTreeSet::new(),
+            replicas: BTreeMap::new(),
+            moved_ms: None,
+        };
+        self.remove_late(&holder, &mut record.members);
+        record.is_moving = !self.moves().is_empty();
+        self.propose(&mut holder, record);
+        self.lossless.phase = Phase::Holding(Box::new(holder));
+    }
+
+    fn propose(&mut self, holder: &mut Holder, mut record: Record) {
+        record.serial = holder.latest.serial + 1;
+        let others = record.members.iter().filter(|id| **id != self.my_id());
+        for id in others {
+            holder.named.insert(*id);
+            holder.replicas.entry(*id).or_default().joining = Joining::No;
+        }
+        holder.stored_at.clear();
+        if self.keep(record.clone()) {
+            holder.stored_at.insert(self.my_id());
+        }
+        holder.latest = record;
+        self.send_stores(holder);
+    }
+
+    fn send_stores(&mut self, holder: &Holder) {
+        let nodes: BTreeSet<NodeId> = holder
+            .latest
+            .all_keepers()
+            .chain(self.replica_ids())
+            .collect();
+        let message = Message::Store(holder.latest.clone());
+        for id in nodes.difference(&holder.stored_at) {
+            self.tell(*id, &message);
+        }
+    }
+
+    pub(super) fn advance_holder(&mut self) {
+        let promised = self
+            .lossless
+            .kept
+            .get(&self.my_shard())
+            .map(|kept| kept.promised);
+        self.note_later_term(promised.unwrap_or_default());
+        self.with_holder(|state, holder| {
+            state.commit(holder);
+            if holder.committed.is_some() && state.lossless.settings.is_on {
+                let wanted = state.wanted_record(holder);
+                if wanted != holder.latest {
+                    state.propose(holder, wanted);
+                    state.commit(holder);
+                }
+                state.lossless.is_replaceable =
+                    holder.latest.members.len() > 1 && !holder.latest.is_moving;
+            }
+        });
+    }
+
+    fn commit(&mut self, holder: &mut Holder) {
+        if holder.is_settled() || !holder.latest.is_quorum(&holder.stored_at) {
+            return;
+        }
+        let before = holder.committed.replace(holder.latest.clone());
+        holder.named.clone_from(&holder.latest.members);
+        holder.named.remove(&self.my_id());
+        self.lossless.is_forced = false;
+        if before.is_none() {
+            self.send_probes(holder);
+        }
+        if before.is_none_or(|before| before.members != holder.latest.members) {
+            let (level, text) = match (holder.latest.members.len(), ids_text(&holder.named, ", ")) {
+                (0, _) => (LogLevel::Notice, "turned off for this shard".to_owned()),
+                (1, _) => (
+                    LogLevel::Warning,
+                    "no replica is synchronous, so none can be elected".to_owned(),
+                ),
+                (_, ids) => (
+                    LogLevel::Notice,
+                    format!("the synchronous replicas are {ids}"),
+                ),
+            };
+            self.log(level, format!("Lossless failover: {text}."));
+        }
+    }
+
+    /// The next record, with the serial of the latest one.
+    fn wanted_record(&self, holder: &mut Holder) -> Record {
+        let mut record = holder.latest.clone();
+        for (id, replica) in &holder.replicas {
+            let has_all = matches!(replica.joining, Joining::Needs(offset) if self.acknowledged(id) >= Some(offset));
+            if has_all && record.members.len() < NODES_MAX {
+                record.members.insert(*id);
+            }
+        }
+        self.remove_late(holder, &mut record.members);
+        if !self.moves().is_empty() {
+            holder.moved_ms = Some(self.now_ms);
+        }
+        record.is_moving = (holder.moved_ms)
+            .is_some_and(|at_ms| self.now_ms < at_ms + self.config.node_timeout_ms);
+        if holder.is_settled() {
+            record.former_keepers.clear();
+        }
+        record
+    }
+
+    /// Removes the members that are late or gone, as far as `min-replicas-to-write` allows.
+    fn remove_late(&self, holder: &Holder, members: &mut BTreeSet<NodeId>) {
+        let is_gone = |id: &NodeId| {
+            let node = self.lookup(id).map(|key| self.node(key));
+            self.acknowledged(id).is_none()
+                && node.is_none_or(|node| node.is_failed() || node.refuses_connections())
+        };
+        let is_late = |id: &&NodeId| {
+            holder
+                .replicas
+                .get(id)
+                .is_some_and(|replica| self.is_late(replica))
+                || is_gone(id)
+        };
+        let late: Vec<NodeId> = members
+            .iter()
+            .filter(|id| **id != self.my_id())
+            .filter(is_late)
+            .copied()
+            .collect();
+        let spare = members
+            .len()
+            .saturating_sub(1 + self.lossless.settings.replicas_min);
+        for id in late.iter().take(spare) {
+            members.remove(id);
+        }
+    }
+
+    fn is_late(&self, replica: &Replica) -> bool {
+        replica.behind_ticks * TICK_MS >= self.lossless.settings.timeout_ms
+    }
+
+    fn acknowledged(&self, replica: &NodeId) -> Option<u64> {
+        let mut all = self.lossless.progress.acknowledged.iter();
+        all.find(|(id, _)| id == replica).map(|(_, offset)| *offset)
+    }
+
+    pub(super) fn tick_holder(&mut self) {
+        self.with_holder(|state, holder| {
+            if !holder.is_settled() || state.ticks.is_multiple_of(10) {
+                state.send_stores(holder);
+            }
+            if holder.committed.is_some() && state.lossless.settings.is_on {
+                state.watch_replicas(holder);
+                state.send_probes(holder);
+                state.follow_voters(holder);
+            }
+        });
+    }
+
+    fn watch_replicas(&mut self, holder: &mut Holder) {
+        let known = self.replica_ids();
+        holder
+            .replicas
+            .retain(|id, _| known.contains(id) || holder.named.contains(id));
+        for id in known {
+            holder.replicas.entry(id).or_default();
+        }
+        let head = self.replication.offset;
+        for (id, replica) in &mut holder.replicas {
+            if replica.has_granted
+                && replica.is_complete
+                && self.acknowledged(id) >= Some(replica.target)
+            {
+                (replica.target, replica.has_granted, replica.behind_ticks) = (head, false, 0);
+                replica.steady_ticks += 1;
+            } else {
+                replica.behind_ticks += 1;
+                replica.steady_ticks = 0;
+            }
+            replica.joining = match replica.joining {
+                _ if holder.latest.members.contains(id) || self.is_late(replica) => Joining::No,
+                Joining::No if replica.steady_ticks >= STEADY_TICKS => Joining::Announced,
+                // The offset was read after the last verdict had reached the gate.
+                Joining::Announced => Joining::Needs(head),
+                unchanged => unchanged,
+            };
+        }
+    }
+
+    fn send_probes(&mut self, holder: &Holder) {
+        let (term, sent_ms) = (holder.latest.term, self.lossless.progress.clock_ms);
+        for id in holder.replicas.keys() {
+            self.tell(*id, &Message::Probe { term, sent_ms });
+        }
+    }
+
+    /// Makes the present voters the keepers, by way of a record that has both sets (rule 9).
+    fn follow_voters(&mut self, holder: &mut Holder) {
+        if !holder.is_settled() || !holder.latest.former_keepers.is_empty() {
+            return;
+        }
+        let mut record = holder.latest.clone();
+        let wanted = self.wanted_keepers(&record.keepers);
+        let nodes = wanted
+            .iter()
+            .filter_map(|id| self.lookup(id))
+            .map(|key| self.node(key));
+        let reachable = nodes
+            .filter(|node| !node.is_unreachable() && node.marks.is_some())
+            .count();
+        if wanted != record.keepers && reachable > wanted.len() / 2 {
+            record.former_keepers = std::mem::replace(&mut record.keepers, wanted);
+            self.propose(holder, record);
+        }
+    }
+
+    pub(super) fn on_grant(
+        &mut self,
+        sender: NodeKey,
+        term: Term,
+        sent_ms: u64,
+        is_complete: bool,
+    ) {
+        let (id, now_ms) = (self.node(sender).id, self.lossless.progress.clock_ms);
+        if let Phase::Holding(holder) = &mut self.lossless.phase
+            && holder.latest.term == term
+            && sent_ms <= now_ms
+            && let Some(replica) = holder.replicas.get_mut(&id)
+        {
+            replica.lease_until_ms = replica.lease_until_ms.max(sent_ms + LEASE_MS);
+            replica.has_granted |= now_ms < sent_ms + LEASE_MS;
+            replica.is_complete = is_complete;
+        }
+    }
+
+    /// Whether this primary lacks a term, or waits for a replica that is late.
+    pub(super) fn is_stalled(&self) -> bool {
+        match self.holder().filter(|holder| holder.committed.is_some()) {
+            Some(holder) => holder.awaited().any(|(_, replica)| self.is_late(replica)),
+            None => self.wants_term(),
+        }
+    }
+
+    pub(super) fn verdict(&self) -> Verdict {
+        let holder = self.holder().filter(|holder| holder.committed.is_some());
+        let stalled_ms = self.lossless.stalled_ticks * TICK_MS;
+        let is_unfit = matches!(self.lossless.phase, Phase::Unfit(_));
+        let is_unsettled = |stage| matches!(stage, Stage::Granted | Stage::Import);
+        let mut unsettled = None;
+        for one in self
+            .moves()
+            .iter()
+            .filter(|one| is_unsettled(one.stage) && self.me().slots.intersects(&one.slots))
+        {
+            unsettled
+                .get_or_insert_with(Box::<crate::SlotSet>::default)
+                .union_with(&one.slots);
+        }
+        Verdict {
+            term: self.held_term(),
+            awaited: holder
+                .iter()
+                .flat_map(|holder| holder.awaited().map(|(id, _)| *id))
+                .collect(),
+            lease_until_ms: holder.map_or(0, Holder::lease_until_ms),
+            refusal: (is_unfit || stalled_ms >= PATIENCE_MS).then(|| self.reason_not_to_serve()),
+            gives_up: is_unfit || stalled_ms >= PATIENCE_MS + self.config.node_timeout_ms,
+            unsettled,
+        }
+    }
+
+    /// Whether the keepers know that slots move here, so that no election can come sooner than the rules of moves expect.
+    pub(in crate::state) fn lossless_allows_handover(&self) -> bool {
+        let is_known = |holder: &Holder| {
+            holder.latest.is_moving && holder.committed.as_ref().is_some_and(|it| it.is_moving)
+        };
+        !self.lossless.settings.is_on || self.holder().is_some_and(is_known)
+    }
+}

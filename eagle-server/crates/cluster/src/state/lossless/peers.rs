@@ -1,0 +1,125 @@
+//! What nodes tell each other in every header: support for lossless failover, witnesses, and whether a crash needs a timeout.
+
+use crate::NodeId;
+use crate::state::node::{Node, NodeKey};
+use crate::state::open::ClusterState;
+use std::collections::BTreeSet;
+
+/// The most keepers of one shard. A larger cluster spreads its records over its voters.
+const KEEPERS_MAX: usize = 31;
+
+/// A node counts as crashed after this many failed connections in a row. They are a tick apart.
+const REFUSALS_MIN: u32 = 2;
+
+/// A primary that is replaceable is suspected after this many. So a restart within 0.4 s causes no failover.
+const REFUSALS_OF_PRIMARY: u32 = 5;
+
+/// How long such a primary stays failed if it returns, and no replica was elected.
+const FAILED_MS: u64 = 2000;
+
+/// Bits of the last byte of the header.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::state) struct Marks(pub u8);
+
+impl Marks {
+    const SUPPORTS: u8 = 0x40;
+    const WITNESS: u8 = 0x20;
+    /// The node is a primary with a synchronous replica, and none of its slots moves.
+    const REPLACEABLE: u8 = 0x10;
+
+    pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
+}
+
+impl Node {
+    fn has_mark(&self, mark: u8) -> bool {
+        self.marks.is_some_and(|marks| marks.0 & mark != 0)
+    }
+
+    /// Whether it is known not to support lossless failover.
+    pub(super) fn is_foreign(&self) -> bool {
+        self.marks.is_some() && !self.has_mark(Marks::SUPPORTS)
+    }
+
+    pub(in crate::state) fn is_witness(&self) -> bool {
+        self.has_mark(Marks::WITNESS)
+    }
+
+    pub(super) fn refuses_connections(&self) -> bool {
+        self.refusals >= REFUSALS_MIN
+    }
+
+    pub(in crate::state) fn is_replaceable(&self) -> bool {
+        self.has_mark(Marks::REPLACEABLE)
+    }
+
+    /// Whether it is a primary that may be replaced before the node timeout, and its process is gone.
+    pub(in crate::state) fn has_crashed(&self) -> bool {
+        self.refusals >= REFUSALS_OF_PRIMARY && self.is_replaceable()
+    }
+
+    /// How long it stays failed if it answers again, where that is less than usual.
+    pub(in crate::state) fn failed_ms_max(&self) -> u64 {
+        if self.failed_replaceable {
+            FAILED_MS
+        } else {
+            u64::MAX
+        }
+    }
+}
+
+impl ClusterState {
+    pub(in crate::state) fn own_marks(&self) -> Marks {
+        let witness = if self.lossless.settings.is_witness {
+            Marks::WITNESS
+        } else {
+            0
+        };
+        let replaceable = if self.lossless.is_replaceable {
+            Marks::REPLACEABLE
+        } else {
+            0
+        };
+        Marks(Marks::SUPPORTS | witness | replaceable)
+    }
+
+    pub(in crate::state) fn note_marks(&mut self, key: NodeKey, marks: Marks) {
+        let node = self.node_mut(key);
+        let before = (node.is_witness(), node.is_foreign());
+        node.marks = Some(marks);
+        let after = (node.is_witness(), node.is_foreign());
+        if after.0 != before.0 {
+            self.save(true);
+        }
+        if after.0 != before.0 || after.1 != before.1 && self.me().has_seat {
+            self.slots_changed();
+        }
+    }
+
+    /// In a cluster with a witness, every node votes that can. So the witness decides between two machines, wherever the
+    /// primaries are.
+    pub(in crate::state) fn count_seats(&mut self) {
+        let has_witness = self.nodes.values().any(Node::is_witness);
+        for node in self.nodes.values_mut() {
+            node.has_seat = has_witness && !node.in_handshake() && !node.is_foreign();
+        }
+    }
+
+    /// The voters that should keep this shard's record: all, or those whose IDs follow that of the shard. A voter that has not been
+    /// heard since the start is among them only if it is in `present`, or if there is no record yet.
+    pub(super) fn wanted_keepers(&self, present: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let is_known =
+            |node: &Node| node.marks.is_some() || present.is_empty() || present.contains(&node.id);
+        let voters = self
+            .nodes
+            .values()
+            .filter(|node| node.is_voter() && !node.is_foreign() && is_known(node));
+        let mut voters: Vec<NodeId> = voters.map(|node| node.id).collect();
+        let shard = self.my_shard();
+        voters.sort_unstable_by_key(|id| (*id < shard, *id));
+        voters.truncate(KEEPERS_MAX);
+        if voters.is_empty() {
+            voters.push(self.my_id());
+        }
+        voters.into_iter().collect()
+    }
+}

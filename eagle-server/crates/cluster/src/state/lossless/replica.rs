@@ -1,0 +1,97 @@
+//! A replica's part: it follows no earlier term than it knows, grants leases, and knows whether it has all writes.
+
+use crate::bus::Header;
+use crate::lossless::message::Message;
+use crate::lossless::{Rules, Term};
+use crate::state::effect::LogLevel;
+use crate::state::manual::Takeover;
+use crate::state::node::NodeKey;
+use crate::state::open::ClusterState;
+
+impl ClusterState {
+    /// Saves the term of this replica's primary, unless it knows a later one (rule 6). Returns whether it has.
+    pub(super) fn follow_term(&mut self, term: Term) -> bool {
+        let primary = self.me().primary.map(|primary| self.node(primary).id);
+        let may_follow = self.lossless.settings.is_on
+            && primary.is_some()
+            && term.primary == primary
+            && term >= self.known_term();
+        if may_follow {
+            // After a restart, this node must find its record without its primary.
+            self.me_mut().shard_id = Some(self.my_shard());
+            self.set_standing(term, self.is_complete());
+        }
+        may_follow
+    }
+
+    pub(super) fn on_probe(&mut self, sender: NodeKey, header: &Header, term: Term, sent_ms: u64) {
+        if self.me().primary != Some(sender) || !self.follow_term(term) {
+            return;
+        }
+        self.lossless.granted = Some((term, self.lossless.progress.clock_ms));
+        if !self.is_complete() && self.lossless.goal.is_none_or(|(of, _)| of != term) {
+            self.lossless.goal = Some((term, header.offset));
+        }
+        self.check_goal();
+        let is_complete = self.is_complete();
+        self.tell(
+            header.sender,
+            &Message::Grant {
+                term,
+                sent_ms,
+                is_complete,
+            },
+        );
+    }
+
+    /// A replica that has lost data is complete again when it has all that its primary had afterwards (rule 7).
+    pub(super) fn check_goal(&mut self) {
+        let Some((term, offset)) = self.lossless.goal else {
+            return;
+        };
+        if self.lossless.progress.linked_in == Some(term)
+            && self.known_term() == term
+            && self.replication.offset >= offset
+        {
+            self.lossless.goal = None;
+            self.set_standing(term, true);
+        }
+    }
+
+    pub(super) fn on_resign(&mut self, sender: NodeKey, is_chosen: bool) {
+        let is_complete = self.is_complete() && self.my_shard() == self.shard_of(sender);
+        self.tell(self.node(sender).id, &Message::Standing { is_complete });
+        if is_chosen && is_complete && self.me().primary == Some(sender) && !self.takes_over() {
+            let text = "Lossless failover: my primary may lack acknowledged writes, and has asked me to replace it.";
+            self.log(LogLevel::Warning, text);
+            // This cannot fail at a replica that knows its primary.
+            let _ = self.fail_over(Takeover::Forced, self.now_ms);
+        }
+    }
+
+    /// Whether this replica has all acknowledged writes, however long it has not heard of its primary. `None` if its shard has no
+    /// lossless failover, so that the usual rules decide.
+    pub(in crate::state) fn has_all_writes(&self) -> Option<bool> {
+        let is_on = self.lossless.settings.is_on
+            && self
+                .own_record()
+                .is_some_and(|record| !record.members.is_empty());
+        let is_allowed = || {
+            self.lossless_refusal(self.myself, self.takes_over())
+                .is_none()
+        };
+        is_on.then(|| self.is_complete() && is_allowed())
+    }
+
+    /// Before an election: the primary may have failed before all keepers had the record that names this replica.
+    pub(in crate::state) fn pass_on_record(&mut self) {
+        if let Some(record) = self
+            .own_record()
+            .filter(|record| !record.members.is_empty())
+            .cloned()
+        {
+            let message = Message::Store(record.clone());
+            record.all_keepers().for_each(|id| self.tell(id, &message));
+        }
+    }
+}

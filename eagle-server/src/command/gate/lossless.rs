@@ -1,0 +1,63 @@
+//! The gate of lossless failover: refuses requests while the shard cannot keep its promise, and marks the replies that must wait.
+
+use super::admit::Stop;
+use crate::command::request::Request;
+use crate::command::request::errors::CommandError;
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::run::batch::Batch;
+use crate::command::run::routing;
+use crate::session::{Routing, Session};
+use eagle_base::config::added::lossless::LosslessMode;
+use eagle_cluster::lossless::Admission;
+
+#[inline(never)]
+pub(super) fn admit(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Result<(), Stop> {
+    if !shows_data(session, request) || !is_wanted(batch, session, request) {
+        return Ok(());
+    }
+    let (gate, node) = (&batch.thread.lossless, &batch.thread.node);
+    let ticket = gate.ticket();
+    match gate.admit(|| request.only_slot()) {
+        Admission::Refuse(reason) => {
+            return Err(Stop::Refuse(CommandError::owned(format!(
+                "CLUSTERDOWN {reason}"
+            ))));
+        }
+        Admission::Wait => return Err(Stop::Wait(routing::WAIT)),
+        // The cluster has changed this node's role, and the data have not followed yet.
+        Admission::Run if node.following.is_recast() => return Err(Stop::Wait(routing::WAIT)),
+        Admission::Run => {}
+    }
+    // The replies of a connection leave together, so the oldest ticket counts.
+    session.ticket.set(session.ticket.get().or(Some(ticket)));
+    Ok(())
+}
+
+/// Whether the reply depends on the data. Other commands are answered whatever the shard's state, such as INFO.
+fn shows_data(session: &Session, request: &Request<'_>) -> bool {
+    let is_queued = session.in_multi() && !request.is(Traits::NEVER_QUEUED);
+    let uses_data =
+        request.has(Flags::WRITE) || request.has(Flags::READONLY) || request.entry.runs_script();
+    request.is(Traits::RUNS_QUEUE) || uses_data && !is_queued
+}
+
+fn is_wanted(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
+    if let Some(choice) = session.lossless {
+        return choice;
+    }
+    // Another node may act for a client that wants it: when it forwards a command, or sends keys by MIGRATE.
+    let is_from_node = || session.routing == Some(Routing::Redirect) || request.has(Flags::ASKING);
+    batch.thread.with_added(|added| {
+        let mut users = added
+            .lossless
+            .cluster_lossless_users
+            .split_ascii_whitespace();
+        added.lossless.cluster_lossless != LosslessMode::OnRequest
+            || is_from_node()
+            || users.any(|user| user.as_bytes() == session.user.name())
+    })
+}

@@ -1,0 +1,92 @@
+//! A replica's side of lossless failover: it agrees on a term with its primary, and acknowledges each batch at once.
+
+use crate::node::Node;
+use crate::repl::follow::Wire;
+use eagle_cluster::lossless::{self, Rules, Term};
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::thread::Thread;
+use std::time::Duration;
+
+/// The pause before the primary is asked again for its term.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// The longest time for which the replica does nothing but wait for its disk.
+const DISK_WAIT_MAX: Duration = Duration::from_millis(100);
+
+pub(super) fn is_on(node: &Node) -> bool {
+    node.cluster
+        .as_deref()
+        .is_some_and(|cluster| lossless::gate(cluster).is_on())
+}
+
+/// Waits until the primary holds a term that this replica may follow (rule 6). `None` if one of them has lossless failover off.
+pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
+    let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) else {
+        return Ok(None);
+    };
+    let offer = cluster.look(|state| format!("{}/{}", state.my_id(), state.known_term()));
+    let line = loop {
+        wire.send(&[&[b"REPLCONF", b"lossless", offer.as_bytes()]])?;
+        let line = wire.line()?;
+        if !line.starts_with(b"-TRYAGAIN") {
+            break String::from_utf8_lossy(&line).into_owned();
+        }
+        std::thread::sleep(PAUSE);
+    };
+    let term = line.strip_prefix('+').and_then(Term::parse);
+    if term.is_none() {
+        if line != "+OFF" && !line.starts_with("-ERR Unrecognized") {
+            return Err(io::Error::other(format!(
+                "the primary does not tell its term: {}",
+                line.escape_debug()
+            )));
+        }
+        tracing::warn!(
+            "cluster-lossless is on here, but not at the primary: a failover may lose acknowledged writes"
+        );
+    }
+    match cluster.act(|state, _| state.accept_stream(term)) {
+        true => Ok(term),
+        false => Err(io::Error::other(
+            "the primary's term is out of date, so this replica keeps its data",
+        )),
+    }
+}
+
+/// Call it before a full synchronisation, and again with `deletes` before that deletes the old data (rule 7).
+pub(super) fn note_full_sync(node: &Node, deletes: bool) {
+    if let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) {
+        lossless::gate(cluster).set_fsynced(false);
+        cluster.act(|state, _| state.note_full_sync(deletes));
+    }
+}
+
+/// The offset that this replica may acknowledge. With `appendfsync always` that is the offset on its disk, and `None` while the
+/// disk is slow.
+pub(super) fn offset_to_acknowledge(node: &Node) -> Option<u64> {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let (head, durable) = (node.keyspace.ring_head(), &node.append_log.durable);
+    let is_ready = || !durable.is_awaited() || durable.has(head);
+    let began = std::time::Instant::now();
+    if !is_ready() {
+        let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+        let mut reached = pin!(durable.until(head));
+        while reached
+            .as_mut()
+            .poll(&mut Context::from_waker(&waker))
+            .is_pending()
+            && !is_ready()
+        {
+            std::thread::park_timeout(DISK_WAIT_MAX.checked_sub(began.elapsed())?);
+        }
+    }
+    Some(head)
+}

@@ -1,0 +1,101 @@
+//! Connects lossless failover with the node's configuration, its start, and its append-only files.
+
+use crate::node::Node;
+use eagle_base::config::added::lossless::LosslessMode;
+use eagle_base::config::{Fsync, Settings};
+use eagle_cluster::Cluster;
+use eagle_cluster::lossless::{self, DataSource, Rules};
+use std::sync::Arc;
+use std::time::Duration;
+
+const DIRECTIVES: &[&str] = &[
+    "cluster-lossless",
+    "cluster-lossless-timeout",
+    "min-replicas-to-write",
+];
+
+/// How often the append-only files are looked at.
+const PERIOD: Duration = Duration::from_millis(100);
+
+/// Applies the directives now, and whenever they change.
+pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
+    apply(node, &node.config.settings())?;
+    let weak = Arc::downgrade(node);
+    node.config.on_apply_added(DIRECTIVES, move |change| {
+        let Some(node) = weak.upgrade() else {
+            return Ok(());
+        };
+        let is_toggled = is_on(change.new) != is_on(change.old);
+        let foreign = node
+            .cluster
+            .as_ref()
+            .and_then(|cluster| cluster.look(Rules::foreign_voter));
+        if let Some(voter) = foreign.filter(|_| is_toggled && is_on(change.new) && !change.is_undo)
+        {
+            return Err(format!("the voter {voter} is Redis, Valkey or an earlier EagleDB").into());
+        }
+        apply(&node, change.new)?;
+        if is_toggled {
+            // Both ends of a link agree on lossless failover when they connect.
+            node.replicas
+                .all()
+                .iter()
+                .for_each(|replica| replica.client.kill());
+            node.following.link().inspect(|link| link.hang_up());
+        }
+        Ok(())
+    });
+    Ok(())
+}
+
+fn is_on(settings: &Settings) -> bool {
+    settings.added.lossless.cluster_lossless != LosslessMode::No
+}
+
+fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
+    let wanted = lossless::Settings {
+        is_on: is_on(settings),
+        is_witness: settings.added.lossless.cluster_witness,
+        timeout_ms: settings.added.lossless.cluster_lossless_timeout,
+        replicas_min: settings.config.replication.min_replicas_to_write as usize,
+    };
+    match &node.cluster {
+        Some(cluster) => Ok(cluster.act(|state, _| state.configure_lossless(wanted))?),
+        None if wanted.is_on || wanted.is_witness => {
+            Err("cluster-lossless and cluster-witness need cluster-enabled yes".to_owned())
+        }
+        None => Ok(()),
+    }
+}
+
+/// Reports the source of the data, which are loaded now. The task that it returns watches the append-only files.
+pub(super) fn start(
+    node: &Arc<Node>,
+    cluster: &Arc<Cluster>,
+    source: DataSource,
+) -> impl Future<Output = ()> + use<> {
+    cluster.act(|state, _| state.note_data_source(source));
+    let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
+    async move {
+        let mut is_fsynced = false;
+        // The end of the stream when replies began to wait for the disk.
+        let mut earlier_end = None;
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            let durable = &node.append_log.durable;
+            let waits = gate.is_on() && durable.is_awaited() && fsyncs_always(&node);
+            earlier_end = earlier_end
+                .or(Some(node.keyspace.ring_head()))
+                .filter(|_| waits);
+            let has_all = earlier_end.is_some_and(|end| durable.has(end));
+            if std::mem::replace(&mut is_fsynced, has_all) || has_all {
+                gate.set_fsynced(has_all);
+            }
+        }
+    }
+}
+
+fn fsyncs_always(node: &Node) -> bool {
+    let persistence = &node.config.load().persistence;
+    persistence.appendfsync == Fsync::Always && !persistence.no_appendfsync_on_rewrite
+}
