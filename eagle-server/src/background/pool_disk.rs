@@ -113,7 +113,7 @@ impl Watcher<'_> {
                     self.retry_at = None;
                     failure_note(self.node).remove();
                     self.node.saving.note_pool(self.lacks_room);
-                    tracing::warn!("The disk has all pages of the pool again, and writes go on");
+                    tracing::warn!("The disk has all pages of the pool again, and writes resume");
                 }
                 _ => self.retry_at = Some(Instant::now() + RETRY),
             }

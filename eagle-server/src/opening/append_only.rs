@@ -68,7 +68,7 @@ impl Files {
             .map_err(|error| format!("Can't read the append-only files: {error}"))?;
         match standing {
             Standing::Held => tracing::info!(
-                "The append-only files are not loaded: the pool has all that is in them, and what came later"
+                "The append-only files are not loaded: the pool has all their data, and any later writes"
             ),
             Standing::Foreign => return Ok(false),
             // An older version of the server used this pool without reading the files, or they were put there later.

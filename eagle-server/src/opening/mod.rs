@@ -122,7 +122,7 @@ fn choose(
         // The old pool holds only part of a file that still exists, so it can be deleted.
         std::fs::remove_file(&aside)
             .map_err(|error| format!("Can't remove {}: {error}", aside.display()))?;
-        tracing::warn!("A file was being loaded when the server ended; it is loaded anew");
+        tracing::warn!("A file was being loaded when the server ended; it is loaded again");
     }
     let path = saving::file(settings);
     let found = look_at(&path, &keyspace.origin()).map_err(|error| {
@@ -179,7 +179,7 @@ fn choose(
         let fingerprint = *fingerprint;
         if is_own == Some(true) {
             tracing::info!(
-                "{} is not loaded: the pool has all that is in it, and what came later",
+                "{} is not loaded: the pool has all its data, and any later writes",
                 path.display()
             );
         } else {

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 const WRONG_PASS: &str = "the pass phrase is wrong";
 const NO_PASS: &str = "the key is encrypted, and no pass phrase is set";
-const OTHER_CIPHER: &str = "encrypt it anew with 'openssl pkcs8 -topk8 -v2 aes256'";
+const OTHER_CIPHER: &str = "encrypt it again with 'openssl pkcs8 -topk8 -v2 aes256'";
 
 /// The kinds of keys that this side can sign with.
 const SUPPORTED: &str =

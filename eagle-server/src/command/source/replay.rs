@@ -382,7 +382,7 @@ fn cut_back(path: &Path, name: &str, whole: u64) -> Result<(), String> {
         )
     })?;
     if let Some(copy) = copy {
-        tracing::warn!("What was cut off was copied to {}", copy.display());
+        tracing::warn!("The truncated bytes were copied to {}", copy.display());
     }
     tracing::warn!("AOF {name} loaded anyway because aof-load-truncated is enabled");
     Ok(())

@@ -79,7 +79,7 @@ pub fn exchange<'a>(
             Err(failure.and(format!("Not handed over: {} is still the primary.", old.address)))
         }
         _ => Err(failure.and(format!(
-            "It is not known how far the handover has come. Ask both servers for their ROLE. If neither is `master`, \
+            "The state of the handover is unknown. Ask both servers for their ROLE. If neither is `master`, \
              {}",
             way_out(old)
         ))),

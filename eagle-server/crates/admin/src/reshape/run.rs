@@ -186,7 +186,7 @@ fn carry_out(Proposal { before, plan, .. }: Proposal, options: &Options) -> Resu
         say(&format!("[{number}/{count}] {text}"));
         take(&nodes, step).map_err(|failure| {
             failure.and(format!(
-                "The command has stopped in step {number} of {count}. Run it again to go on from there."
+                "The command has stopped in step {number} of {count}. Run it again to continue from there."
             ))
         })?;
         nodes.cluster.apply(step);

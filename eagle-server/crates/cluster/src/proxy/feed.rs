@@ -190,7 +190,7 @@ impl Feed {
     }
 
     pub(super) fn hear(&mut self, reply: Reply) -> Result<(), String> {
-        const NONSENSE: &str = "the node answered what nobody asked";
+        const NONSENSE: &str = "the node sent an unexpected reply";
         let words = match reply {
             Reply::Error(text) => {
                 let text = String::from_utf8_lossy(&text).into_owned();

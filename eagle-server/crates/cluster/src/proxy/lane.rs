@@ -365,7 +365,7 @@ impl<'a> Wire<'a> {
             let Some(first) = self.sent.front_mut() else {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the node answered what nobody asked",
+                    "the node sent an unexpected reply",
                 ));
             };
             if first.skipped > 0 {

@@ -71,9 +71,8 @@ async fn id_by_greeting(stream: &mut Stream, protocol: Protocol) -> Result<i64, 
         Protocol::Resp3 => b"3",
     };
     let answer = ask(stream, &mut BytesMut::new(), &[b"HELLO", version]).await?;
-    id_said(&answer).ok_or_else(|| {
-        LinkError::Failed("the node does not say what it calls the connection".to_owned())
-    })
+    id_said(&answer)
+        .ok_or_else(|| LinkError::Failed("the node's reply to HELLO has no client ID".to_owned()))
 }
 
 /// The connection ID in a reply to HELLO.

@@ -50,7 +50,7 @@ impl Sealer {
         is_update_asked: &mut bool,
     ) -> Result<(), Error> {
         if plain.len() < self.covered {
-            return Err(Error::General("a write was given up halfway".to_owned()));
+            return Err(Error::General("a write was abandoned halfway".to_owned()));
         }
         if self.covered > 0 || plain.is_empty() {
             return Ok(());

@@ -85,7 +85,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
 /// Waits, after an [obstacle] in the stream, until the operator has decided.
 fn stand_still(node: &Node, link: &Link, cause: &str) {
     tracing::warn!(
-        "The link to the master is ended: {cause}. This replica has all before that, and does not ask again. To go on \
+        "The link to the master is ended: {cause}. This replica has all earlier writes, and does not reconnect. To continue \
          without it, set replica-skip-unknown-commands yes"
     );
     link.set_obstacle(Some(obstacle::without_secrets(cause)));
@@ -98,7 +98,7 @@ fn stand_still(node: &Node, link: &Link, cause: &str) {
 fn await_snapshot(node: &Node, link: &Link, cause: &str, pause: Duration) {
     tracing::warn!(
         "The link to the master is ended: {cause}. This replica's copy is incomplete, so it asks for a full \
-         resynchronization in {:.1} s. To go on without such writes, set replica-skip-unknown-commands yes",
+         resynchronization in {:.1} s. To skip such writes, set replica-skip-unknown-commands yes",
         pause.as_secs_f64()
     );
     link.set_obstacle(Some(cause.to_owned()));
