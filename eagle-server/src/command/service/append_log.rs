@@ -69,7 +69,7 @@ fn turn(node: &Arc<Node>, change: &Change<'_>) -> io::Result<()> {
 fn tell_if_unnoted(noted: io::Result<()>) {
     if let Err(error) = noted {
         tracing::warn!(
-            "Can't note in the AOF manifest that the dataset goes on without it: {error}"
+            "Can't note in the AOF manifest that writes continue without the AOF: {error}"
         );
     }
 }

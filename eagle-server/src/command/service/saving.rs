@@ -248,7 +248,7 @@ fn resume(node: &Node, config: &Config, path: &Path) -> bool {
         .resume(&node.keyspace, &from, follows, kept_bytes);
     if resumed.is_ok() {
         tracing::info!(
-            "The stream of changes goes on behind the snapshot, at offset {} of the history {}",
+            "The stream of changes continues after the snapshot, at offset {} of the history {}",
             from.offset,
             from.history
         );

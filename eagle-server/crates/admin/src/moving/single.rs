@@ -198,7 +198,7 @@ impl Single<'_> {
             })?;
         }
         say(&format!(
-            "{} follows {}",
+            "{} replicates from {}",
             self.new.address, self.old.address
         ));
         let Err(failure) = follow::wait_until_whole(&mut self.old, &mut self.new) else {

@@ -36,7 +36,7 @@ pub fn restore(node: &Node) {
         let job = Job::new(one.name, role, one.peer, one.slots, phase);
         job.status().retries = 1;
         job.status().is_claiming = one.stage == Stage::Import;
-        tracing::info!("{job} goes on");
+        tracing::info!("{job} resumes");
         cluster.jobs.add(&job);
     }
 }

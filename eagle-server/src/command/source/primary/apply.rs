@@ -209,7 +209,7 @@ impl<'t> Applier<'t> {
     /// From now on writes that cannot be run are left out. The copy must be marked already.
     fn go_on_incomplete(&mut self) {
         tracing::warn!(
-            "This replica goes on without writes of its master (replica-skip-unknown-commands, or replica-read-only no). It \
+            "This replica skips writes of its master (replica-skip-unknown-commands, or replica-read-only no). It \
              does not count for WAIT and is not elected until it has had a full resynchronization"
         );
         self.is_incomplete = true;
