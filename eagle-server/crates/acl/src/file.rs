@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -214,7 +215,7 @@ fn trim<'a>(text: &'a [u8], blanks: &[u8]) -> &'a [u8] {
     &text[start..end]
 }
 
-/// Replaces the ACL file `path` by one with these `lines`, which lack the word `user`.
+/// Replaces the ACL file `path` by one with these `lines`, which lack the word `user`. The file keeps its mode.
 pub(super) fn write_file(path: &str, lines: &[Vec<u8>]) -> io::Result<()> {
     let mut text = Vec::new();
     for line in lines {
@@ -224,7 +225,11 @@ pub(super) fn write_file(path: &str, lines: &[Vec<u8>]) -> io::Result<()> {
     }
     let target = Path::new(path);
     let beside = PathBuf::from(format!("{path}.tmp-{}", std::process::id()));
-    let mut draft = Draft::create(beside, target, 0o644)?;
+    let mode = target
+        .metadata()
+        .map_or(0o600, |old| old.permissions().mode() & 0o777);
+    let mut draft = Draft::create(beside, target, 0o600)?;
+    draft.set_mode(mode)?;
     draft.write_all(&text)?;
     draft.replace()?;
     sync_folder(target)
