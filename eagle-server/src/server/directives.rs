@@ -66,6 +66,23 @@ fn set_thresholds(keyspace: &Keyspace, config: &Config) {
         .store(bound(encoding.zset_max_listpack_value), Ordering::Relaxed);
 }
 
+/// Gives the bus its secrets before its first link, and whenever they change.
+fn follow_bus_secret(node: &Node) {
+    use cluster::bus::secret;
+    let Some(cluster) = &node.cluster else {
+        return;
+    };
+    secret::apply(cluster, &node.config.added().load().bus_secret);
+    let cluster = Arc::downgrade(cluster);
+    node.config
+        .on_apply_added(secret::DIRECTIVES, move |change| {
+            if let Some(cluster) = cluster.upgrade() {
+                secret::apply(&cluster, &change.new.added.bus_secret);
+            }
+            Ok(())
+        });
+}
+
 /// Connects the parts of the server that must act when directives change.
 pub(super) fn follow_config(node: &Arc<Node>) {
     node.config.on_apply(&["loglevel"], |change| {
@@ -111,6 +128,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
         }
         Ok(())
     });
+    follow_bus_secret(node);
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };

@@ -3,6 +3,7 @@
 mod admin_commands;
 mod announced_values;
 mod atomic_moves;
+mod bus_secret;
 mod client_networks;
 mod cluster_later;
 mod cluster_replicas;

@@ -55,6 +55,16 @@ pub(super) fn meet(nodes: &Nodes<'_>) -> Result<(), Failure> {
             greet_at = Instant::now() + TELL_AGAIN_AFTER;
         }
         gap.map_or(Ok(()), |(node, other)| {
+            for (member, peer) in &mut peers {
+                let is_in_gap = member.id == node.id || member.id == other.id;
+                if is_in_gap && peer.cluster_info()?.number("cluster_bus_links_refused") > 0 {
+                    return fail(format!(
+                        "{} has not met {}, and {} has refused links; `cluster-bus-secret` must be the same on both, \
+                         and Redis and Valkey cannot have one",
+                        node.address, other.address, member.address
+                    ));
+                }
+            }
             fail(format!(
                 "{} has not reached the bus of {} (port {}); firewalls must admit it, and `tls-cluster` must be the \
                  same on both",

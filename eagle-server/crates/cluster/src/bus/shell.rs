@@ -3,6 +3,8 @@
 
 use super::FrameSplitter;
 use super::complaints::Complaints;
+use super::gate::End;
+use super::secret::{Admission, Guard};
 use crate::service::Cluster;
 use crate::state::LinkId;
 use bytes::Bytes;
@@ -38,6 +40,7 @@ pub(crate) struct Links {
     port: AtomicU16,
     tls: OnceLock<Arc<LiveTls>>,
     complaints: Complaints,
+    pub(super) admission: Admission,
 }
 
 struct Queue {
@@ -190,7 +193,9 @@ fn take_in(cluster: &Arc<Cluster>, stream: Stream, peer: IpAddr) {
     let link = cluster.act(|state, now_ms| state.on_accept(peer, local.ip(), now_ms));
     let frames = cluster.links().open(link);
     let (cluster, name) = (cluster.clone(), format!("from {peer}"));
-    tokio::spawn(async move { run_and_report(&cluster, link, stream, frames, &name).await });
+    tokio::spawn(async move {
+        run_and_report(&cluster, link, End::Acceptor, stream, frames, &name).await
+    });
 }
 
 /// Calls the state machine's tick, for as long as the task runs.
@@ -223,7 +228,8 @@ pub(crate) async fn connect(
     if let Ok(local) = stream.socket().local_addr() {
         cluster.act(|state, now_ms| state.on_connected(link, local.ip(), now_ms));
     }
-    run_and_report(&cluster, link, stream, frames, &format!("to {ip}:{cport}")).await;
+    let name = format!("to {ip}:{cport}");
+    run_and_report(&cluster, link, End::Connector, stream, frames, &name).await;
 }
 
 /// Connects, and makes the handshake if `tls-cluster` is set.
@@ -250,15 +256,21 @@ async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
 async fn run_and_report(
     cluster: &Arc<Cluster>,
     link: LinkId,
+    end: End,
     stream: Stream,
     frames: Frames,
     name: &str,
 ) {
     let hear = |frame: &Bytes| cluster.act(|state, now_ms| state.on_frame(link, frame, now_ms));
-    if let Err(error) = run(stream, frames, hear).await {
+    let guard = Guard::new(&cluster.links().admission, end);
+    let error = match run(stream, frames, &guard, hear).await {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error),
+        ended => guard.unanswered().or(ended.err()),
+    };
+    if let Some(error) = error {
         let text = format!("Error on the cluster bus link {name}: {error}");
         match error.kind() {
-            // A TLS failure does not go away by itself, so it deserves a warning.
+            // A failure of TLS or of the secret does not go away by itself, so it deserves a warning.
             io::ErrorKind::InvalidData => cluster.links().complaints.warn(text),
             _ => tracing::trace!("{text}"),
         }
@@ -273,7 +285,12 @@ fn report_down(cluster: &Arc<Cluster>, link: LinkId) {
 
 /// Moves frames in both directions until the peer or this node closes the link. The rest of the queue is then
 /// dropped: the link may have been closed because the peer reads nothing.
-async fn run(stream: Stream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Result<()> {
+async fn run(
+    stream: Stream,
+    frames: Frames,
+    guard: &Guard<'_>,
+    hear: impl Fn(&Bytes),
+) -> io::Result<()> {
     let Frames {
         mut queue,
         bytes,
@@ -281,27 +298,46 @@ async fn run(stream: Stream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Resul
     } = frames;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let sending = async {
-        while let Some(frame) = queue.recv().await {
+        loop {
+            let (own, is_open) = guard.to_send();
+            if let Some(frame) = own {
+                writer.write_all(&frame).await?;
+                writer.flush().await?;
+                continue;
+            }
+            let frame = tokio::select! {
+                biased;
+                () = guard.news.notified() => continue,
+                frame = queue.recv(), if is_open => frame,
+            };
+            let Some(frame) = frame else { return Ok(()) };
             writer.write_all(&frame).await?;
             writer.flush().await?;
             bytes.fetch_sub(frame.len() as u64, Ordering::Relaxed);
         }
-        Ok(())
     };
     let receiving = async {
-        let mut splitter = FrameSplitter::new();
+        let (mut splitter, mut changes) = (FrameSplitter::new(), guard.changes());
         loop {
+            let (held, deadline) = guard.judge()?;
+            held.iter().for_each(&hear);
             let buffer = splitter.buffer_mut();
             buffer.reserve(READ_BYTES);
-            if reader.read_buf(buffer).await? == 0 {
-                return Ok(());
+            tokio::select! {
+                biased;
+                Ok(()) = changes.changed() => guard.note_change(),
+                read = reader.read_buf(buffer) => match read? {
+                    0 => return Ok(()),
+                    count => guard.note_read(count),
+                },
+                () = wait_until(deadline) => {}
             }
             if buffer.starts_with(TLS_HELLO) {
                 let text = "the peer speaks TLS, but tls-cluster is off here";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             while let Some(frame) = splitter.next_frame().map_err(io::Error::other)? {
-                hear(&frame);
+                guard.pass(frame).iter().for_each(&hear);
             }
         }
     };
@@ -309,6 +345,14 @@ async fn run(stream: Stream, frames: Frames, hear: impl Fn(&Bytes)) -> io::Resul
         ended = sending => ended,
         ended = receiving => ended,
         _ = closed => Ok(()),
+    }
+}
+
+/// Never ends if there is no deadline.
+async fn wait_until(deadline: Option<tokio::time::Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -339,7 +383,8 @@ mod tests {
                 tokio::task::yield_now().await;
                 links.close(link);
             };
-            let ended = async { tokio::join!(run(stream.into(), frames, |_| ()), close).0 };
+            let guard = Guard::new(&links.admission, End::Connector);
+            let ended = async { tokio::join!(run(stream.into(), frames, &guard, |_| ()), close).0 };
             let ended = tokio::time::timeout(Duration::from_secs(60), ended).await;
             assert!(ended.is_ok_and(|ended| ended.is_ok()), "it still stands");
         });

@@ -43,6 +43,7 @@ fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         }
         text
     });
+    let text = text + &eagle_cluster::bus::secret::info_text(cluster(cx)?);
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }
