@@ -16,7 +16,7 @@ use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
 /// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: [Page; 31] = [
+pub const CHECKED_PAGES: [Page; 32] = [
     Page("../../README.md"),
     Page("applications.md"),
     Page("architecture.md"),
@@ -41,6 +41,7 @@ pub const CHECKED_PAGES: [Page; 31] = [
     Page("production.md"),
     Page("resharding.md"),
     Page("security.md"),
+    Page("sharing.md"),
     Page("streams.md"),
     Page("testing.md"),
     Page("threads.md"),

@@ -197,11 +197,12 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 5] = [
+        let jobs: [(&str, Job); 6] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
             ("moves", moves::watch),
+            ("sharing", crate::command::sharing::watch),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         Background::of(node, &jobs)

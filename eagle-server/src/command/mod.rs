@@ -48,6 +48,7 @@ pub use route::forward::serve_relay;
 pub use run::batch::{Batch, Counted};
 pub use run::bulk;
 pub use service::moves;
+pub(crate) use service::sharing;
 pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
     replication,

@@ -217,6 +217,7 @@ fn serve(
     }
     follow_config(&node);
     append_log::watch(&node);
+    command::sharing::restore(&node)?;
     command::follow::start(&node);
     command::moves::restore(&node);
     node.follow_ring();

@@ -38,6 +38,7 @@ mod proxy_whole;
 mod redis_cli;
 mod replica_validity;
 mod reshape;
+mod sharing;
 mod slot_moves;
 mod taken_address;
 mod tls_cluster;

@@ -86,6 +86,12 @@ impl Acl {
         self.users.read().values().map(line).collect()
     }
 
+    /// The rules that recreate the user `name`, with hashes for passwords.
+    pub fn rules_of(&self, name: &[u8]) -> Option<Vec<u8>> {
+        let identity = self.find(name)?;
+        Some(identity.user().rules_in(self.catalogue, self.manners))
+    }
+
     /// Changes or creates the user `name`, applying all `rules` or none. Then calls `changed` with the user, the old
     /// rules and the new ones. By that time, no request is checked by the old rules any more.
     ///

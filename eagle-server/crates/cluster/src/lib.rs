@@ -17,6 +17,7 @@ pub mod proxy;
 pub mod route;
 mod self_test;
 mod service;
+pub mod sharing;
 mod slot_cleaner;
 mod slot_set;
 pub mod slot_tag;

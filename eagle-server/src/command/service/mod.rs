@@ -15,4 +15,5 @@ pub(crate) mod older_replicas;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;
+pub(crate) mod sharing;
 pub mod step_down;

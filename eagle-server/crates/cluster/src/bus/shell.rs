@@ -6,6 +6,7 @@ use super::complaints::Complaints;
 use super::gate::End;
 use super::secret::{Admission, Guard};
 use crate::service::Cluster;
+use crate::sharing::{Sharing, wire};
 use crate::state::LinkId;
 use bytes::Bytes;
 use eagle_tls::{Acceptor, LiveTls, Stream};
@@ -40,7 +41,8 @@ pub(crate) struct Links {
     port: AtomicU16,
     tls: OnceLock<Arc<LiveTls>>,
     complaints: Complaints,
-    pub(super) admission: Admission,
+    pub admission: Admission,
+    pub sharing: Sharing,
 }
 
 struct Queue {
@@ -261,8 +263,14 @@ async fn run_and_report(
     frames: Frames,
     name: &str,
 ) {
-    let hear = |frame: &Bytes| cluster.act(|state, now_ms| state.on_frame(link, frame, now_ms));
-    let guard = Guard::new(&cluster.links().admission, end);
+    let hear = |frame: &Bytes| {
+        if !wire::is_frame(frame) {
+            cluster.act(|state, now_ms| state.on_frame(link, frame, now_ms));
+        } else if cluster.links().admission.is_proved(link) {
+            cluster.links().sharing.receive(frame);
+        }
+    };
+    let guard = Guard::new(&cluster.links().admission, link, end);
     let error = match run(stream, frames, &guard, hear).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error),
         ended => guard.unanswered().or(ended.err()),
@@ -383,7 +391,7 @@ mod tests {
                 tokio::task::yield_now().await;
                 links.close(link);
             };
-            let guard = Guard::new(&links.admission, End::Connector);
+            let guard = Guard::new(&links.admission, link, End::Connector);
             let ended = async { tokio::join!(run(stream.into(), frames, &guard, |_| ()), close).0 };
             let ended = tokio::time::timeout(Duration::from_secs(60), ended).await;
             assert!(ended.is_ok_and(|ended| ended.is_ok()), "it still stands");

@@ -5,9 +5,12 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs};
+use crate::command::service::sharing::{Recorder, apply_values, is_hearing_too_much};
 use crate::node::Node;
-use eagle_acl::{Identity, User};
+use bytes::Bytes;
+use eagle_acl::{Acl, Identity, User};
 use eagle_base::config::topic::PubsubDefault;
+use eagle_cluster::sharing::{self, Key, Kind};
 use std::sync::Arc;
 
 /// ACL SETUSER username [rule ...] -- changes a user, or creates one.
@@ -39,6 +42,9 @@ fn setuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         ));
     }
     let all_channels = new_users_hear_all(cx);
+    if let Some(recorder) = Recorder::of(cx)? {
+        return set_shared_user(cx, recorder, name, args.rest());
+    }
     let (node, own) = (cx.node, cx.session.info.id);
     let mut kills_itself = false;
     let changed = |identity: &Arc<Identity>, old: &User, new: &User| {
@@ -51,6 +57,40 @@ fn setuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     match outcome {
         Ok(()) => cx.reply_ok(),
         Err(error) => Err(CommandError::quoting(&[b"ERR ", &error])),
+    }
+}
+
+fn key_of(name: &[u8]) -> Key {
+    (Kind::User, Bytes::copy_from_slice(name))
+}
+
+/// Works out the new rules on a copy of the user, so that they are stored before they are in force.
+fn set_shared_user(
+    cx: &mut Context<'_>,
+    mut recorder: Recorder<'_>,
+    name: &[u8],
+    rules: &[&[u8]],
+) -> Outcome {
+    let refused = |error: Vec<u8>| CommandError::quoting(&[b"ERR ", &error]);
+    let (acl, own) = (&cx.node.acl, Some(cx.session.info.id));
+    // A change of another node may have arrived a moment ago.
+    cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
+    let draft = Acl::new(acl.catalogue()).showing(cx.config.manners());
+    if let Some(present) = acl.rules_of(name) {
+        let words = present.split(|byte| *byte == b' ');
+        let words: Vec<&[u8]> = std::iter::once(&b"reset"[..]).chain(words).collect();
+        draft
+            .set(name, &words, false, |_, _, _| ())
+            .map_err(refused)?;
+    }
+    draft
+        .set(name, rules, new_users_hear_all(cx), |_, _, _| ())
+        .map_err(refused)?;
+    recorder.record(vec![(key_of(name), draft.rules_of(name).map(Bytes::from))])?;
+    cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
+    match recorder.state.problems.get(&key_of(name)) {
+        Some(why) => Err(refused(why.clone().into_bytes())),
+        None => cx.reply_ok(),
     }
 }
 
@@ -69,20 +109,7 @@ fn has_spaces(name: &[u8]) -> bool {
 fn end_subscribers(node: &Node, own: u64, identity: &Arc<Identity>, new: &User) -> bool {
     let mut kills_itself = false;
     for client in node.clients.all() {
-        if !client.is_user(identity) {
-            continue;
-        }
-        // A client that subscribes after this check locks its topics later, and then sees the new rules (SUBSCRIBE
-        // checks again).
-        let topics = client.subscriptions.lock();
-        let plain = topics.channels.iter().chain(&topics.shard_channels);
-        let is_allowed = plain.clone().all(|name| new.may_use_channel(name, false))
-            && topics
-                .patterns
-                .keys()
-                .all(|name| new.may_use_channel(name, true));
-        drop(topics);
-        if is_allowed {
+        if !client.is_user(identity) || !is_hearing_too_much(&client, new) {
             continue;
         }
         if client.id == own {
@@ -115,6 +142,16 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return Err(CommandError::new(
             "ERR The 'default' user cannot be removed",
         ));
+    }
+    let mut recorder = Recorder::of(cx)?;
+    if let Some(recorder) = &mut recorder {
+        // Also for a name that is unknown here: other nodes may have that user.
+        recorder.record(
+            args.rest()
+                .iter()
+                .map(|name| (key_of(name), None))
+                .collect(),
+        )?;
     }
     let gone = cx.node.acl.delete(args.rest());
     end_connections(cx, &gone);
@@ -181,9 +218,15 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             kills_itself |= end_subscribers(node, own, identity, new);
         }
     };
+    let mut shared = node.cluster.as_deref().map(sharing::lock);
     let outcome = node
         .acl
         .load_and_tell(file, new_users_hear_all(cx), changed);
+    if let Some(state) = &mut shared {
+        // Shared users take precedence over those of the file.
+        state.applied.retain(|key, _| key.0 != Kind::User);
+        kills_itself |= apply_values(node, state, Some(own));
+    }
     cx.session.closing |= kills_itself;
     match outcome {
         Ok(gone) => {

@@ -9,6 +9,7 @@ mod order;
 mod report;
 mod scan;
 mod set_slot;
+mod shared;
 mod slot_stats;
 mod sync_slots;
 
@@ -65,6 +66,7 @@ const CLUSTER: Command = Command::new(
     &order::SET_CONFIG_EPOCH,
     &set_slot::SETSLOT,
     &report::SHARDS,
+    &shared::SHARED,
     &report::SLAVES,
     &slot_stats::SLOT_STATS,
     &report::SLOTS_REPORT,
@@ -164,6 +166,8 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "    End all such migrations from this node.",
         "MIGRATION (IMPORT <start slot> <end slot> [...]|STATUS (ID <id>|ALL)|CANCEL (ID <id>|ALL))",
         "    Fetch slots from their owner in the same way, list migrations, or end them.",
+        "SHARED (SET <directive> <value> [...]|UNSET <directive> [...]|LIST|STATUS)",
+        "    Set directives for the whole cluster, or report on shared users, libraries and settings.",
         "FLUSHSLOT <slot> [ASYNC|SYNC]",
         "    Delete all keys of <slot>.",
         "LINKS",

@@ -294,6 +294,10 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let is_empty = (0..DATABASES_MAX as u8).all(|db| view.len(db) == 0);
         state.reset(hard, is_empty, now_ms)
     })?;
+    if cluster.topology().nodes().count() == 1 && cluster.topology().serving().is_empty() {
+        // The shared values of the old cluster must not reach the next one.
+        eagle_cluster::sharing::lock(cluster).clear();
+    }
     // The same applies to keys of a former replica. If the pool is too full to delete them now, that happens in the
     // background.
     let _ = cluster

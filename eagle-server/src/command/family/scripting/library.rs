@@ -11,6 +11,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::command::service::saving;
+use crate::command::service::sharing::{is_shared_library, record_libraries};
 use eagle_core::text::glob::{self, Case};
 use eagle_rdb::{Compression, dump, function};
 use eagle_script::{Busy, Libraries, Library, Policy};
@@ -41,6 +42,7 @@ fn replace(cx: &mut Context<'_>, libraries: Libraries) -> Result<(), CommandErro
         function::write(&mut bytes, &library.code, Compression::Off);
     }
     cx.view.set_catalogue(&bytes)?;
+    record_libraries(cx, &libraries)?;
     cx.node.scripts.replace_libraries(libraries);
     Ok(())
 }
@@ -83,6 +85,9 @@ fn load(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let mut libraries = Libraries::clone(&scripts.functions.snapshot());
     // Whether the name is free is said before the code is run.
     let name = Library::name_in(code)?;
+    if is_shared_library(cx.node, name.as_bytes(), Some(code)) {
+        policy = Policy::Replace;
+    }
     if policy == Policy::Append && libraries.library(&name).is_some() {
         return Err(CommandError::owned(format!(
             "ERR Library '{name}' already exists"
@@ -115,7 +120,9 @@ const DELETE: Command = Command::new(
 fn delete(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
     let mut libraries = Libraries::clone(&cx.node.scripts.functions.snapshot());
-    if !std::str::from_utf8(name).is_ok_and(|name| libraries.remove(name)) {
+    if !std::str::from_utf8(name).is_ok_and(|name| libraries.remove(name))
+        && !is_shared_library(cx.node, name, None)
+    {
         return Err(CommandError::new("ERR Library not found"));
     }
     replace(cx, libraries)?;
@@ -387,6 +394,11 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             .map_err(CommandError::owned)?;
     }
     let mut libraries = Libraries::clone(&scripts.functions.snapshot());
+    for library in restored.iter() {
+        if is_shared_library(cx.node, library.name.as_bytes(), Some(&library.code)) {
+            libraries.remove(&library.name);
+        }
+    }
     libraries
         .join(restored, policy)
         .map_err(CommandError::owned)?;
