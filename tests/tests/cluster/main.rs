@@ -3,6 +3,7 @@
 mod admin_commands;
 mod announced_values;
 mod atomic_moves;
+mod bus_secret;
 mod client_networks;
 mod cluster_later;
 mod cluster_replicas;
@@ -37,6 +38,7 @@ mod proxy_whole;
 mod redis_cli;
 mod replica_validity;
 mod reshape;
+mod sharing;
 mod slot_moves;
 mod taken_address;
 mod tls_cluster;
