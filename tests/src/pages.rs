@@ -16,7 +16,7 @@ use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
 /// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: [Page; 31] = [
+pub const CHECKED_PAGES: [Page; 32] = [
     Page("../../README.md"),
     Page("applications.md"),
     Page("architecture.md"),
@@ -33,6 +33,7 @@ pub const CHECKED_PAGES: [Page; 31] = [
     Page("disk.md"),
     Page("durability.md"),
     Page("figures.md"),
+    Page("forming.md"),
     Page("forwarding.md"),
     Page("installing.md"),
     Page("monitoring.md"),

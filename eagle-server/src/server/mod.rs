@@ -191,6 +191,10 @@ fn serve(
         running = Some(started);
     }
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
+    {
+        let _inside = runtime.enter();
+        cluster::seeds::start(of_cluster.as_ref(), &config.settings())?;
+    }
     let node = Node::new(
         config,
         config_file,

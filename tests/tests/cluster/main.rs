@@ -10,6 +10,7 @@ mod cross_slot;
 mod differential_cluster;
 mod empty_slots;
 mod failures;
+mod forming;
 mod forwarding;
 mod handovers;
 mod health;

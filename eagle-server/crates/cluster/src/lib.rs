@@ -15,6 +15,7 @@ mod node_flags;
 mod node_id;
 pub mod proxy;
 pub mod route;
+pub mod seeds;
 mod self_test;
 mod service;
 mod slot_cleaner;

@@ -3,7 +3,7 @@
 use super::address::{HostName, IpText};
 use super::bus::shell;
 use super::config_store::ConfigStore;
-use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint};
+use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, forming};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EndpointType};
@@ -45,6 +45,8 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
         unix_ms(),
     );
     state.resume(store.heard_ms());
+    let text = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    forming::resume(&mut state, &String::from_utf8_lossy(&text));
     let id = state.my_id();
     match saved {
         Some(_) => tracing::info!("Node configuration loaded, I'm {id}"),

@@ -478,6 +478,7 @@ impl ClusterState {
                 "CLUSTER RESET can't be called with master nodes containing keys",
             ));
         }
+        self.reset_forming();
         if self.me().is_replica() {
             self.leave_shard();
         }

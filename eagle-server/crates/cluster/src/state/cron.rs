@@ -23,6 +23,7 @@ impl ClusterState {
         if self.ticks.is_multiple_of(RANDOM_PING_TICKS) {
             self.ping_at_random();
         }
+        self.tick_forming();
         self.ticks += 1;
         let others: Vec<NodeKey> = self
             .nodes

@@ -183,6 +183,9 @@ impl ClusterState {
                 (entry.ip, entry.port, entry.cport, entry.pport);
             node.flags.set(NodeFlags::NOADDR, false);
             self.pending.topology = true;
+            if self.me().primary == Some(key) {
+                self.follow(key, true);
+            }
         }
     }
 
@@ -194,6 +197,7 @@ impl ClusterState {
             || !usable
             || self.nodes.len() >= NODES_MAX
             || self.is_blacklisted(&entry.id)
+            || self.is_ghost(entry)
         {
             return;
         }

@@ -51,7 +51,7 @@ impl ClusterState {
     }
 
     /// The sender's address: the announced one, or else that of the socket.
-    fn address_of(&self, link: LinkId, header: &Header) -> IpText {
+    pub(super) fn address_of(&self, link: LinkId, header: &Header) -> IpText {
         if !header.ip.is_empty() {
             return header.ip;
         }

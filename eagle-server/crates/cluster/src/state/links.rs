@@ -25,10 +25,10 @@ pub enum Direction {
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     pub direction: Direction,
-    /// The peer. Always set for outbound links; for inbound ones once a known node has sent a message.
+    /// The peer. Set for outbound links, except probes of forming; for inbound ones once a known node has sent a message.
     pub node: Option<NodeKey>,
     pub created_ms: u64,
-    /// The peer's address; empty for outbound links, which use the node's.
+    /// The peer's address; empty for outbound links to a node, which use the node's.
     pub peer_ip: IpText,
     /// The address of this end, once connected.
     pub local_ip: IpText,
@@ -106,7 +106,7 @@ impl ClusterState {
         });
     }
 
-    fn new_link(&mut self, link: Link) -> LinkId {
+    pub(super) fn new_link(&mut self, link: Link) -> LinkId {
         self.links_made += 1;
         let id = LinkId(self.links_made);
         self.links.insert(id, link);
@@ -203,7 +203,7 @@ impl ClusterState {
         }
     }
 
-    fn send_frame(&mut self, link: LinkId, body: &Body, frame: Bytes) {
+    pub(super) fn send_frame(&mut self, link: LinkId, body: &Body, frame: Bytes) {
         if let Some(kind) = body.kind() {
             self.counters.sent[usize::from(kind.wire())] += 1;
         }
@@ -220,7 +220,7 @@ impl ClusterState {
     }
 
     /// The header of this node's messages. A replica has its primary's slots and epoch in it.
-    fn header(&self, message_flags: MessageFlags) -> Header {
+    pub(super) fn header(&self, message_flags: MessageFlags) -> Header {
         let me = self.me();
         let speaks_for = me.primary.map_or(me, |primary| self.node(primary));
         let message_flags = match self.has_paused() {

@@ -2,6 +2,7 @@
 
 use super::effect::{Effect, LinkId, LogLevel};
 use super::election::Election;
+use super::forming::Forming;
 use super::health::HealthClock;
 use super::joining::Joining;
 use super::links::Link;
@@ -117,6 +118,7 @@ pub struct ClusterState {
     pub(super) last_vote_epoch: u64,
     pub(super) health: HealthClock,
     pub(super) election: Election,
+    pub(super) forming: Forming,
     pub(super) joining: Joining,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
@@ -181,6 +183,7 @@ impl ClusterState {
             last_vote_epoch: saved.last_vote_epoch,
             health: HealthClock::default(),
             election: Election::default(),
+            forming: Forming::default(),
             joining: Joining::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),
@@ -221,7 +224,7 @@ impl ClusterState {
         self.health.heard_ms = heard_ms;
     }
 
-    fn load_node(&mut self, line: &NodeLine) {
+    pub(super) fn load_node(&mut self, line: &NodeLine) {
         let mut node = Node::new(line.id, line.flags, self.now_ms);
         (node.ip, node.port, node.cport) = (line.ip, line.port, line.cport);
         let by_kind = line
@@ -252,7 +255,7 @@ impl ClusterState {
         }
     }
 
-    fn load_relations(&mut self, line: &NodeLine) {
+    pub(super) fn load_relations(&mut self, line: &NodeLine) {
         let Some(key) = self.lookup(&line.id) else {
             return;
         };

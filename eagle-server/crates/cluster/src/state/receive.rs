@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 /// No cluster ever reaches this epoch by counting, so such a message is damaged or forged. If it were accepted, the
 /// epochs of the whole cluster would be stuck at the maximum forever.
-const EPOCH_MAX: u64 = 1 << 62;
+pub(super) const EPOCH_MAX: u64 = 1 << 62;
 
 /// Who sent a message.
 enum Sender {
@@ -54,7 +54,9 @@ impl ClusterState {
                 return;
             }
         }
-        self.process(link, &header, body);
+        if !self.on_forming_frame(link, &header, &body) {
+            self.process(link, &header, body);
+        }
     }
 
     fn process(&mut self, link: LinkId, header: &Header, body: Body) {

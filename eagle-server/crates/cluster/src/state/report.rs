@@ -202,14 +202,14 @@ impl ClusterState {
             slots: self.slots.kept_by(self.node(*key)),
             ..self.line(*key)
         };
-        ClusterFile {
+        let file = ClusterFile {
             nodes: settled.map(saved_line).collect(),
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             shard_id: self.me().shard_id,
             moves: self.moves.saved.clone(),
-        }
-        .to_string()
+        };
+        self.with_promise(file.to_string())
     }
 
     fn line(&self, key: NodeKey) -> NodeLine {
@@ -315,7 +315,7 @@ impl ClusterState {
             text,
             "total_cluster_links_buffer_limit_exceeded:{exceeded}\r\n"
         );
-        text
+        text + &self.forming_info()
     }
 
     /// The lines of `CLUSTER INFO` that count suspected and failed nodes: all of them, and the voters.

@@ -9,6 +9,7 @@
 
 mod checks;
 mod data;
+mod forming;
 mod moves;
 mod network;
 mod scenario;
@@ -47,6 +48,14 @@ fn slots_that_move_amid_faults_lose_no_write() {
     let first = number("CLUSTER_SIM_SEED");
     let count = number("CLUSTER_SIM_MOVES").unwrap_or(if first.is_some() { 1 } else { 100 });
     moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count);
+}
+
+/// `CLUSTER_SIM_FORMING=n` runs n seeds, from `CLUSTER_SIM_SEED` on.
+#[test]
+fn nodes_with_one_line_form_one_cluster() {
+    let first = number("CLUSTER_SIM_SEED");
+    let count = number("CLUSTER_SIM_FORMING").unwrap_or(if first.is_some() { 1 } else { 48 });
+    forming::run(first.unwrap_or(0)..first.unwrap_or(0) + count);
 }
 
 #[test]

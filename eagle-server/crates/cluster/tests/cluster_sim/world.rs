@@ -5,7 +5,7 @@ use crate::data::Data;
 use crate::network::{Agenda, Conn, ConnIndex, End, Event, Way};
 use bytes::Bytes;
 use eagle_cluster::config_file::ClusterFile;
-use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView};
+use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView, forming};
 use eagle_cluster::{NodeId, SLOT_COUNT};
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
@@ -17,7 +17,7 @@ pub type HostIndex = usize;
 const TICK_MS: u64 = 100;
 /// Unix time at the beginning of a run.
 const EPOCH_MS: u64 = 1_700_000_000_000;
-const BUS_PORT: u16 = 17_000;
+pub const BUS_PORT: u16 = 17_000;
 
 /// How bad the network and the hosts are; each value is a probability per event out of a million.
 #[derive(Clone, Copy, Default)]
@@ -34,6 +34,10 @@ pub struct Weather {
 
 pub struct Host {
     pub id: NodeId,
+    /// Change it only while the host is down.
+    pub ip: IpAddr,
+    /// `cluster-form`, from the next start on.
+    pub line: Option<forming::Line>,
     pub state: Option<ClusterState>,
     /// Counts restarts.
     pub life: u32,
@@ -59,6 +63,13 @@ pub struct Host {
 }
 
 impl Host {
+    /// Gives a host that is down an empty disk, on which it will have this ID.
+    pub fn wipe(&mut self, id: NodeId) {
+        (self.id, self.heard_ms) = (id, 0);
+        self.disk = ClusterFile::fresh(id).to_string();
+        self.disk_synced.clone_from(&self.disk);
+    }
+
     /// Whether its process exists and is not stopped.
     pub fn is_running(&self) -> bool {
         self.state.is_some() && self.deferred.is_none()
@@ -124,6 +135,8 @@ impl World {
         let gain_ppm = self.rng.random_range(-500..=500);
         self.hosts.push(Host {
             id,
+            ip: ip_of(self.hosts.len()),
+            line: None,
             state: None,
             life: 0,
             side: 0,
@@ -266,6 +279,10 @@ impl World {
         let saved = ClusterFile::parse(&host.disk).expect("a node reads what it wrote");
         let mut state = ClusterState::new(host.config.clone(), saved.as_ref(), seed, now_ms);
         state.resume(host.heard_ms);
+        if let Some(line) = &host.line {
+            forming::resume(&mut state, &host.disk);
+            forming::begin(&mut state, line);
+        }
         self.checks.on_restart(host, index, &state);
         assert_eq!(state.my_id(), host.id, "a restart does not change the name");
         host.state = Some(state);
@@ -462,9 +479,19 @@ impl World {
         }
     }
 
+    fn host_at(&self, ip: Ipv4Addr) -> Option<HostIndex> {
+        let is_there = |index: &HostIndex| self.hosts.get(*index).is_some_and(|host| host.ip == ip);
+        std::iter::once(target_of(ip))
+            .chain(0..self.hosts.len())
+            .find(is_there)
+    }
+
     fn connect(&mut self, index: HostIndex, link: LinkId, ip: &str, cport: u16) {
-        let target = target_of(ip.parse().expect("hosts have IPv4 addresses"));
-        assert_eq!((cport, target < self.hosts.len()), (BUS_PORT, true));
+        assert_eq!(cport, BUS_PORT);
+        let Some(target) = ip.parse().ok().and_then(|ip| self.host_at(ip)) else {
+            // No host answers, so the link never opens.
+            return;
+        };
         let conn = self.conns.len();
         let initiator = End {
             host: index,
@@ -494,14 +521,14 @@ impl World {
             return;
         }
         let at_ms = self.now_ms + self.delay_ms();
-        let peer_ip = ip_of(initiator.host);
+        let peer_ip = self.hosts[initiator.host].ip;
         let now_ms = self.host_time(target);
         let host = &mut self.hosts[target];
         let Some(state) = host.state.as_mut() else {
             self.conns[conn].broken = true;
             return self.agenda.add(at_ms, Event::Down { conn, end: 0 });
         };
-        let link = state.on_accept(peer_ip, ip_of(target), now_ms);
+        let link = state.on_accept(peer_ip, host.ip, now_ms);
         host.links.insert(link, (conn, 1));
         self.conns[conn].ends[1] = Some(End {
             host: target,
@@ -519,8 +546,9 @@ impl World {
         for frame in std::mem::take(&mut self.conns[conn].early) {
             self.schedule_frame(conn, 0, frame, 0);
         }
+        let ip = self.hosts[end.host].ip;
         self.with(end.host, |state, now_ms| {
-            state.on_connected(end.link, ip_of(end.host), now_ms)
+            state.on_connected(end.link, ip, now_ms)
         });
     }
 

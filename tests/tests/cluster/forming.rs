@@ -1,0 +1,141 @@
+//! `cluster-form`: nodes with the same line form one cluster, join it, and take their places again.
+
+use eagledb_tests::cluster::NODE_TIMEOUT_MS;
+use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::{Certificates, Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
+
+/// Nodes with the same line, not yet started. The first three are the seeds.
+fn nodes(launch: Launch, shape: &str, count: usize) -> Vec<Server> {
+    let launch = (launch.cluster_node(NODE_TIMEOUT_MS))
+        .option("repl-diskless-sync-delay", "0")
+        .option("cluster-replica-validity-factor", "0");
+    let mut nodes: Vec<Server> = (0..count).map(|_| launch.clone().settle()).collect();
+    let seeds = nodes
+        .iter()
+        .take(3)
+        .map(|node| format!(" localhost:{}", node.port()));
+    let line = shape.to_owned() + &seeds.collect::<String>();
+    for (index, node) in nodes.iter_mut().enumerate() {
+        node.set_option("cluster-form", &line);
+        node.set_option("availability-zone", &format!("zone-{}", index % 3));
+    }
+    nodes
+}
+
+fn start_together(mut nodes: Vec<Server>) -> Cluster {
+    nodes.iter_mut().for_each(Server::spawn);
+    nodes.iter_mut().for_each(Server::wait_ready);
+    let cluster = Cluster { nodes };
+    cluster.wait_agreed();
+    cluster
+}
+
+fn wait_reason(node: &Server, text: &str) {
+    wait_until(text, LONG, || {
+        node.client()
+            .cluster_info("cluster_form_reason")
+            .contains(text)
+    });
+}
+
+fn restart_empty(node: &mut Server) {
+    let pool = node.pool_path().expect("a pool");
+    node.kill9();
+    std::fs::remove_file(pool).unwrap();
+    std::fs::remove_file(node.dir().join("nodes.conf")).unwrap();
+    node.start();
+}
+
+fn primary_of(nodes: &[Server], replica: &Server) -> Option<usize> {
+    let port = replica.client().info("master_port");
+    nodes
+        .iter()
+        .position(|node| node.port().to_string() == port)
+}
+
+fn is_replica(node: &Server) -> bool {
+    node.client().info("role") == "slave"
+}
+
+#[test]
+fn nodes_that_start_together_form_a_cluster_and_an_emptied_primary_returns_as_a_replica() {
+    let mut cluster = start_together(nodes(Launch::eagledb(), "3 1", 6));
+    let mut client = cluster.client();
+    for key in KEYS_OF_ALL {
+        client.call(&["SET", key, "value"]).unwrap().ok();
+    }
+    let mut primaries = Vec::new();
+    for (index, node) in cluster
+        .nodes
+        .iter()
+        .enumerate()
+        .filter(|(_, node)| is_replica(node))
+    {
+        wait_linked(node);
+        wait_until("the key to be copied", LONG, || {
+            node.client().call(&["DBSIZE"]).int() == 1
+        });
+        let primary = primary_of(&cluster.nodes, node).unwrap();
+        assert_ne!(primary % 3, index % 3, "a replica is in its primary's zone");
+        assert!(!primaries.contains(&primary));
+        primaries.push(primary);
+    }
+    assert_eq!(primaries.len(), 3);
+
+    restart_empty(&mut cluster.nodes[primaries[0]]);
+    // Agreement includes that each node knows six nodes, and so has forgotten the old one.
+    cluster.wait_agreed();
+    let emptied = &cluster.nodes[primaries[0]];
+    wait_linked(emptied);
+    assert_eq!(emptied.client().call(&["DBSIZE"]).int(), 1);
+}
+
+#[test]
+fn nodes_wait_for_each_other_survive_kills_and_admit_a_later_one_over_tls() {
+    let certificates = Certificates::make();
+    let launch = (Launch::eagledb().tls(&certificates))
+        .option("tls-cluster", "yes")
+        .option("tls-replication", "yes");
+    let mut nodes = nodes(launch, "3 0", 4);
+    let mut later = nodes.pop().unwrap();
+    nodes[2].start();
+    nodes[0].start();
+    wait_reason(&nodes[0], &format!("seed localhost:{}", nodes[1].port()));
+    nodes[1].start();
+    // The first promise is saved shortly before the founder commits.
+    wait_until("a promise", LONG, || {
+        let files = nodes
+            .iter()
+            .filter_map(|node| std::fs::read_to_string(node.dir().join("nodes.conf")).ok());
+        files
+            .into_iter()
+            .any(|text| text.contains("formPromise") || text.contains("-16383"))
+    });
+    nodes.iter_mut().for_each(Server::kill9);
+    let mut cluster = start_together(nodes);
+
+    later.start();
+    cluster.nodes.push(later);
+    cluster.wait_agreed();
+    wait_linked(&cluster.nodes[3]);
+    let foundings = cluster
+        .nodes
+        .iter()
+        .filter(|node| node.log().contains("founding a cluster"));
+    assert!(foundings.count() <= 1);
+}
+
+#[test]
+fn a_node_without_the_keys_serves_their_slots_only_by_order() {
+    let mut cluster = start_together(nodes(Launch::eagledb(), "3 0", 3));
+    restart_empty(&mut cluster.nodes[1]);
+    wait_reason(&cluster.nodes[1], "this node has no copy");
+    assert_eq!(cluster.slots_of(1), 0);
+    wait_until("the order to take effect", LONG, || {
+        cluster.nodes[1]
+            .client()
+            .call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        !is_replica(&cluster.nodes[1])
+    });
+    cluster.wait_agreed();
+}
