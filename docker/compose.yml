@@ -5,6 +5,8 @@
 #   redis-cli -p 7001 cluster nodes                     # the primaries and their replicas
 #   docker compose --file docker/compose.yml kill node-1    # its replica takes over; `start node-1` brings it back
 #
+# The nodes form the cluster by themselves, and are healthy when it serves all slots.
+#
 # Each node has two client ports, and tells a client the addresses that fit the port it came in at:
 #
 #   on this machine       127.0.0.1:7001 to 7006, the published ports
@@ -32,10 +34,11 @@ x-node: &node
     - -c
     - >-
       exec docker-entrypoint.sh eagledb --cluster-enabled yes
+      --cluster-form 3 1 node-1 node-2 node-3 node-4 node-5 node-6
       --cluster-announce-networks published,listen=$$PORT,host=${ANNOUNCE_IP:-127.0.0.1}
       --metrics-port 9121 --metrics-bind 0.0.0.0
   healthcheck:
-    test: [CMD-SHELL, "redis-cli ping | grep -q PONG"]
+    test: [CMD-SHELL, "redis-cli cluster info | grep -q cluster_state:ok"]
     interval: 2s
     timeout: 2s
     retries: 30
@@ -83,34 +86,7 @@ services:
     networks: {cluster: {ipv4_address: 172.28.7.16}}
     volumes: ["data-6:/data"]
 
-  # Makes the nodes a cluster and ends. If they are one already, it tells them each other's present addresses.
-  create:
-    <<: *node
-    restart: "no"
-    healthcheck: {disable: true}
-    depends_on:
-      node-1: {condition: service_healthy}
-      node-2: {condition: service_healthy}
-      node-3: {condition: service_healthy}
-      node-4: {condition: service_healthy}
-      node-5: {condition: service_healthy}
-      node-6: {condition: service_healthy}
-    networks: [cluster]
-    command:
-      - sh
-      - -c
-      - |
-        set -e
-        nodes=$$(seq -f 172.28.7.%g 11 16)
-        if [ "$$(redis-cli -h 172.28.7.11 cluster nodes | grep -c @)" = 1 ]; then
-          redis-cli --cluster create $$(printf '%s:6379 ' $$nodes) --cluster-replicas 1 --cluster-yes
-        else
-          for node in $$nodes; do
-            printf 'cluster meet %s 6379\n' $$nodes | redis-cli -h $$node >/dev/null
-          done
-        fi
-
-# Nodes know each other by address, so theirs are fixed. Other containers get one from the upper half.
+# The nodes have fixed addresses, so the addresses that clients have learnt stay valid. Other containers get one from the upper half.
 networks:
   cluster:
     ipam:

@@ -1,0 +1,6 @@
+apiVersion: v2
+name: eagledb
+description: An EagleDB cluster whose nodes find each other.
+type: application
+version: 0.1.0
+appVersion: "0.1.0"
