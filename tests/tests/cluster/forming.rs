@@ -1,6 +1,7 @@
 //! `cluster-form`: nodes with the same line form one cluster, join it, and take their places again.
 
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
+use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, wait_linked};
 use eagledb_tests::{Certificates, Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
 
@@ -138,4 +139,37 @@ fn a_node_without_the_keys_serves_their_slots_only_by_order() {
         !is_replica(&cluster.nodes[1])
     });
     cluster.wait_agreed();
+}
+
+#[test]
+fn a_cluster_made_by_hand_admits_nodes_and_never_merges_with_another() {
+    let mut cluster = Cluster::create(vec![Launch::eagledb(), Launch::eagledb(), Launch::redis()]);
+    let line = format!("3 1 {}", cluster.nodes[0].address());
+    cluster.nodes[0].kill9();
+    cluster.nodes[0].set_option("cluster-form", &line);
+    // The node returns at another bus address.
+    let port = Port::claim();
+    cluster.nodes[0].set_option("cluster-port", &port.number().to_string());
+    cluster.nodes[0].start();
+    let line = format!("{line}@{}", port.number());
+    let launch = Launch::eagledb().cluster_node(NODE_TIMEOUT_MS);
+    cluster
+        .nodes
+        .push(launch.option("cluster-form", &line).start());
+    cluster.wait_agreed();
+    assert!(is_replica(&cluster.nodes[3]));
+
+    let mut other = Launch::eagledb().start_alone();
+    other.client().call(&["SET", "key", "value"]).ok();
+    other.kill9();
+    other.set_option("cluster-form", &line);
+    other.start();
+    wait_reason(&other, "another cluster");
+    assert_eq!(other.client().cluster_info("cluster_known_nodes"), "1");
+    assert_eq!(other.client().call(&["DBSIZE"]).int(), 1);
+    cluster.wait_agreed();
+
+    let mut client = cluster.nodes[3].client();
+    client.call(&["CLUSTER", "RESET", "HARD"]).ok();
+    assert_eq!(client.cluster_info("cluster_form_state"), "stopped");
 }

@@ -127,7 +127,13 @@ impl ClusterState {
     /// may have the last copy of its keys, so none is forgotten.
     fn forget_ghosts(&mut self) {
         let is_dead = |(key, node): &(&NodeKey, &Node)| {
-            self.is_absent(**key) && !node.is_voter() && self.me().primary != Some(**key)
+            // A node is never marked FAIL here if the voters have forgotten it first.
+            let silent_ms = self
+                .now_ms
+                .saturating_sub(node.data_received_ms.max(node.created_ms));
+            let is_gone = self.is_absent(**key)
+                || node.is_unreachable() && silent_ms > 3 * self.config.node_timeout_ms;
+            is_gone && !node.is_voter() && self.me().primary != Some(**key)
         };
         let dead: Vec<(&NodeKey, &Node)> = self.nodes.iter().filter(is_dead).collect();
         let voters = || self.nodes.values().filter(|node| node.is_voter());
