@@ -33,6 +33,7 @@ pub const CHECKED_PAGES: [Page; 32] = [
     Page("disk.md"),
     Page("durability.md"),
     Page("figures.md"),
+    Page("forming.md"),
     Page("forwarding.md"),
     Page("installing.md"),
     Page("monitoring.md"),

@@ -11,6 +11,7 @@ mod cross_slot;
 mod differential_cluster;
 mod empty_slots;
 mod failures;
+mod forming;
 mod forwarding;
 mod handovers;
 mod health;
