@@ -192,6 +192,10 @@ fn serve(
         running = Some(started);
     }
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
+    {
+        let _inside = runtime.enter();
+        cluster::seeds::start(of_cluster.as_ref(), &config.settings())?;
+    }
     let node = Node::new(
         config,
         config_file,
@@ -219,6 +223,7 @@ fn serve(
     follow_config(&node);
     lossless::configure(&node)?;
     append_log::watch(&node);
+    command::sharing::restore(&node)?;
     command::follow::start(&node);
     command::moves::restore(&node);
     node.follow_ring();

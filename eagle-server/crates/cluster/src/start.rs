@@ -4,7 +4,7 @@ use super::address::{HostName, IpText};
 use super::bus::shell;
 use super::config_store::ConfigStore;
 use super::lossless::Rules;
-use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint};
+use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, forming};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EndpointType};
@@ -49,6 +49,7 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
     state
         .load_lossless(&text)
         .map_err(|what| format!("{}: corrupted cluster config file: {what}", path.display()))?;
+    forming::resume(&mut state, &text);
     let id = state.my_id();
     match saved {
         Some(_) => tracing::info!("Node configuration loaded, I'm {id}"),

@@ -2,6 +2,7 @@
 
 use super::effect::{Effect, LinkId, LogLevel};
 use super::election::Election;
+use super::forming::Forming;
 use super::health::HealthClock;
 use super::joining::Joining;
 use super::links::Link;
@@ -118,6 +119,7 @@ pub struct ClusterState {
     pub(super) last_vote_epoch: u64,
     pub(super) health: HealthClock,
     pub(super) election: Election,
+    pub(super) forming: Forming,
     pub(super) joining: Joining,
     pub(super) lossless: Lossless,
     pub(super) manual: Manual,
@@ -183,6 +185,7 @@ impl ClusterState {
             last_vote_epoch: saved.last_vote_epoch,
             health: HealthClock::default(),
             election: Election::default(),
+            forming: Forming::default(),
             joining: Joining::default(),
             lossless: Lossless::default(),
             manual: Manual::default(),
@@ -224,7 +227,7 @@ impl ClusterState {
         self.health.heard_ms = heard_ms;
     }
 
-    fn load_node(&mut self, line: &NodeLine) {
+    pub(super) fn load_node(&mut self, line: &NodeLine) {
         let mut node = Node::new(line.id, line.flags, self.now_ms);
         (node.ip, node.port, node.cport) = (line.ip, line.port, line.cport);
         let by_kind = line
@@ -255,7 +258,7 @@ impl ClusterState {
         }
     }
 
-    fn load_relations(&mut self, line: &NodeLine) {
+    pub(super) fn load_relations(&mut self, line: &NodeLine) {
         let Some(key) = self.lookup(&line.id) else {
             return;
         };

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 /// No cluster ever reaches this epoch by counting, so such a message is damaged or forged. If it were accepted, the
 /// epochs of the whole cluster would be stuck at the maximum forever.
-const EPOCH_MAX: u64 = 1 << 62;
+pub(super) const EPOCH_MAX: u64 = 1 << 62;
 
 /// Who sent a message.
 enum Sender {
@@ -55,6 +55,9 @@ impl ClusterState {
             if self.ignored == Some(kind) {
                 return;
             }
+        }
+        if self.on_forming_frame(link, &header, &body) {
+            return;
         }
         self.process(link, &header, body);
         // A handshake may have made the sender known only now.

@@ -212,7 +212,7 @@ impl ClusterState {
         // The file ends with the line of the variables.
         let mut text = file.to_string();
         text.insert_str(text.len() - 1, &self.lossless_variables());
-        text
+        self.with_promise(text)
     }
 
     fn line(&self, key: NodeKey) -> NodeLine {
@@ -321,7 +321,7 @@ impl ClusterState {
             text,
             "total_cluster_links_buffer_limit_exceeded:{exceeded}\r\n"
         );
-        text + &self.lossless_info()
+        text + &self.forming_info() + &self.lossless_info()
     }
 
     /// The lines of `CLUSTER INFO` that count suspected and failed nodes: all of them, and the voters.
