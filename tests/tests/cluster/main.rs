@@ -18,6 +18,7 @@ mod health;
 mod killed_clients;
 mod late_requests;
 mod local_cluster;
+mod lossless;
 mod migrate;
 mod mixed;
 mod move_contents;

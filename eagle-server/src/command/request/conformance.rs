@@ -247,7 +247,12 @@ fn short(reply: &Reply) -> String {
 }
 
 /// Our own commands.
-const OWN: &[&str] = &["client|lossless", "client|namespace", "client|routing", "cluster|shared"];
+const OWN: &[&str] = &[
+    "client|lossless",
+    "client|namespace",
+    "client|routing",
+    "cluster|shared",
+];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[

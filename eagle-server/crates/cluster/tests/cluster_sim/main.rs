@@ -47,7 +47,15 @@ fn a_replica_that_missed_an_epoch_is_elected_all_the_same() {
 fn slots_that_move_amid_faults_lose_no_write() {
     let first = number("CLUSTER_SIM_SEED");
     let count = number("CLUSTER_SIM_MOVES").unwrap_or(if first.is_some() { 1 } else { 100 });
-    moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count);
+    moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count, false);
+}
+
+/// `CLUSTER_SIM_LOSSLESS=n` runs n seeds, from `CLUSTER_SIM_SEED` on.
+#[test]
+fn with_lossless_failover_one_order_explains_all_replies() {
+    let first = number("CLUSTER_SIM_SEED");
+    let count = number("CLUSTER_SIM_LOSSLESS").unwrap_or(if first.is_some() { 1 } else { 30 });
+    moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count, true);
 }
 
 /// `CLUSTER_SIM_FORMING=n` runs n seeds, from `CLUSTER_SIM_SEED` on.

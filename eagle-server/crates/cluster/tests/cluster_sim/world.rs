@@ -5,12 +5,14 @@ use crate::data::Data;
 use crate::network::{Agenda, Conn, ConnIndex, End, Event, Way};
 use bytes::Bytes;
 use eagle_cluster::config_file::ClusterFile;
+use eagle_cluster::lossless::{self, DataSource, Gate, Rules};
 use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView, forming};
 use eagle_cluster::{NodeId, SLOT_COUNT};
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 pub type HostIndex = usize;
 
@@ -32,7 +34,18 @@ pub struct Weather {
     pub crash: u32,
 }
 
+/// A host's part in lossless failover.
+pub struct Guard {
+    pub settings: lossless::Settings,
+    pub gate: Arc<Gate>,
+    /// Where the data come from at the next start.
+    pub source: DataSource,
+    /// The rate of the clock for leases, in percent of the true one.
+    pub clock_percent: u64,
+}
+
 pub struct Host {
+    pub guard: Option<Guard>,
     pub id: NodeId,
     /// Change it only while the host is down.
     pub ip: IpAddr,
@@ -93,6 +106,8 @@ pub struct World {
     pub notices: Option<Vec<(HostIndex, Effect)>>,
     /// Bytes of frames that were sent.
     pub sent_bytes: u64,
+    /// Frames from the first host of a pair do not reach the second. [`World::split`] applies a change.
+    pub cuts: BTreeSet<(HostIndex, HostIndex)>,
     /// The number of reigns so far.
     reigns: u64,
     agenda: Agenda,
@@ -113,6 +128,7 @@ impl World {
             is_bare: false,
             notices: None,
             sent_bytes: 0,
+            cuts: BTreeSet::new(),
             reigns: 0,
             agenda: Agenda::default(),
             conns: Vec::new(),
@@ -134,6 +150,7 @@ impl World {
         let skew_ms = self.rng.random_range(-200..=200);
         let gain_ppm = self.rng.random_range(-500..=500);
         self.hosts.push(Host {
+            guard: None,
             id,
             ip: ip_of(self.hosts.len()),
             line: None,
@@ -200,12 +217,53 @@ impl World {
         change: impl FnOnce(&mut ClusterState, u64) -> R,
     ) -> Option<R> {
         let now_ms = self.host_time(index);
+        self.report_progress(index);
         let result = self.hosts[index]
             .state
             .as_mut()
             .map(|state| change(state, now_ms));
         self.carry_out(index);
         result
+    }
+
+    /// Turns lossless failover on at a host that has just started.
+    pub fn guard(&mut self, index: HostIndex, guard: Guard) {
+        self.hosts[index].guard = Some(guard);
+        self.start_guard(index);
+        self.carry_out(index);
+    }
+
+    fn start_guard(&mut self, index: HostIndex) {
+        if let Some(guard) = &mut self.hosts[index].guard {
+            guard.gate = Arc::default();
+        }
+        self.report_progress(index);
+        let host = &mut self.hosts[index];
+        if let (Some(state), Some(guard)) = (&mut host.state, &mut host.guard) {
+            state
+                .load_lossless(&host.disk)
+                .expect("a node reads what it wrote");
+            state
+                .configure_lossless(guard.settings)
+                .expect("a witness gets no data");
+            state.note_data_source(guard.source);
+        }
+    }
+
+    fn report_progress(&mut self, index: HostIndex) {
+        let clock_ms = self.lease_clock(index);
+        let host = &mut self.hosts[index];
+        if let (Some(state), Some(guard)) = (&mut host.state, &host.guard) {
+            state.set_progress(guard.gate.progress(clock_ms));
+        }
+    }
+
+    pub fn lease_clock(&self, index: HostIndex) -> u64 {
+        let percent = self.hosts[index]
+            .guard
+            .as_ref()
+            .map_or(100, |guard| guard.clock_percent);
+        (self.elapsed_ms() + 1000 * (index as u64 + 1)) * percent / 100
     }
 
     /// The same, for an order that may move slots.
@@ -229,7 +287,7 @@ impl World {
         }
         for conn in 0..self.conns.len() {
             for way in 0..2 {
-                if self.hear_each_other(conn) {
+                if self.lets_through(conn, way) {
                     for frame in std::mem::take(&mut self.conns[conn].stalled[way]) {
                         self.schedule_frame(conn, way, frame, 0);
                     }
@@ -288,6 +346,7 @@ impl World {
         host.state = Some(state);
         host.data.restart();
         let life = host.life;
+        self.start_guard(index);
         self.carry_out(index);
         let first_ms = self.now_ms + self.rng.random_range(0..TICK_MS);
         self.agenda.add(first_ms, Event::Tick { host: index, life });
@@ -477,6 +536,13 @@ impl World {
                 }
             }
         }
+        let host = &mut self.hosts[index];
+        if let (Some(state), Some(guard)) = (&host.state, &mut host.guard) {
+            let role = state.lossless_role();
+            guard.gate.prepare(&role);
+            guard.gate.settle(&role);
+            guard.source = DataSource::Pool;
+        }
     }
 
     fn host_at(&self, ip: Ipv4Addr) -> Option<HostIndex> {
@@ -517,7 +583,7 @@ impl World {
         let (Some(initiator), target) = (self.conns[conn].ends[0], self.conns[conn].target) else {
             return;
         };
-        if self.conns[conn].broken || self.hosts[initiator.host].side != self.hosts[target].side {
+        if self.conns[conn].broken || !self.hear_each_other(initiator.host, target) {
             return;
         }
         let at_ms = self.now_ms + self.delay_ms();
@@ -593,7 +659,7 @@ impl World {
     }
 
     fn deliver(&mut self, conn: ConnIndex, way: Way, frame: Bytes) {
-        if !self.hear_each_other(conn) || !self.conns[conn].stalled[way].is_empty() {
+        if !self.lets_through(conn, way) || !self.conns[conn].stalled[way].is_empty() {
             return self.conns[conn].stalled[way].push_back(frame);
         }
         if let Some(end) = self.live_end(conn, 1 - way) {
@@ -637,9 +703,20 @@ impl World {
         conn.ends[end].filter(|end| !conn.broken && self.hosts[end.host].life == end.life)
     }
 
-    fn hear_each_other(&self, conn: ConnIndex) -> bool {
+    fn lets_through(&self, conn: ConnIndex, way: Way) -> bool {
         let conn = &self.conns[conn];
-        conn.ends[0].is_none_or(|end| self.hosts[end.host].side == self.hosts[conn.target].side)
+        conn.ends[0].is_none_or(|end| {
+            let hosts = [end.host, conn.target];
+            self.reaches(hosts[way], hosts[1 - way])
+        })
+    }
+
+    fn reaches(&self, from: HostIndex, to: HostIndex) -> bool {
+        self.hosts[from].side == self.hosts[to].side && !self.cuts.contains(&(from, to))
+    }
+
+    pub fn hear_each_other(&self, one: HostIndex, other: HostIndex) -> bool {
+        self.reaches(one, other) && self.reaches(other, one)
     }
 
     fn delay_ms(&mut self) -> u64 {

@@ -5,6 +5,7 @@ use crate::world::HostIndex;
 use eagle_cluster::state::Takeover;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
+use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(super) enum Fault {
@@ -14,7 +15,11 @@ pub(super) enum Fault {
     Stop(HostIndex, u64),
     /// These hosts are cut off from all others, for this time.
     Partition(Vec<HostIndex>, u64),
+    /// Frames from the first host of each pair do not reach the second, for this time.
+    Cut(BTreeSet<(HostIndex, HostIndex)>, u64),
     Heal,
+    /// As `Crash`, and the host starts without its data.
+    LoseData(HostIndex, u64),
     /// CLUSTER FAILOVER at a replica.
     Failover(HostIndex),
 }
@@ -76,7 +81,16 @@ impl Run {
                     self.world.split(|host| u8::from(cut.contains(&host)));
                     self.faults.push((now_ms + lasts_ms, Fault::Heal));
                 }
-                Fault::Heal => self.world.split(|_| 0),
+                Fault::Cut(cuts, lasts_ms) => {
+                    self.count("partition in one direction");
+                    self.world.cuts.extend(cuts);
+                    self.faults.push((now_ms + lasts_ms, Fault::Heal));
+                }
+                Fault::Heal => {
+                    self.world.cuts.clear();
+                    self.world.split(|_| 0);
+                }
+                Fault::LoseData(host, down_ms) => self.lose_data(host, down_ms),
                 Fault::Failover(replica) if self.running(replica).is_some() => {
                     self.count("manual failover");
                     // Refused if the primary is down.

@@ -305,13 +305,14 @@ impl Run {
     fn is_replicated(&self, host: HostIndex, offset: u64) -> bool {
         let topology = self.running(host).expect("it runs").topology();
         let mut nodes = topology.nodes().map(|(_, node)| node);
-        nodes.all(|node| {
-            let store = &self.stores[self.host_with(node.id)];
-            let is_in_step = store.primary == Some(host) && store.copied_ms.is_some();
-            !node.flags.contains(NodeFlags::REPLICA)
-                || node.primary != Some(topology.myself())
-                || is_in_step && store.keys.offset >= offset
-        })
+        self.is_confirmed(host, offset)
+            && nodes.all(|node| {
+                let store = &self.stores[self.host_with(node.id)];
+                let is_in_step = store.primary == Some(host) && store.copied_ms.is_some();
+                !node.flags.contains(NodeFlags::REPLICA)
+                    || node.primary != Some(topology.myself())
+                    || is_in_step && store.keys.offset >= offset
+            })
     }
 
     fn retry(&mut self, job: &mut Job) -> Step {
@@ -382,8 +383,8 @@ impl Run {
     fn receive(&mut self, job: &Job) -> Option<Message> {
         let (connection, end) = job.link?;
         let connection = &mut self.connections[connection];
-        let [one, other] = connection.hosts.map(|host| self.world.hosts[host].side);
-        let arrives = one == other && self.world.rng.random_bool(0.7);
+        let [one, other] = connection.hosts;
+        let arrives = self.world.hear_each_other(one, other) && self.world.rng.random_bool(0.7);
         arrives.then(|| connection.to[end].pop_front()).flatten()
     }
 

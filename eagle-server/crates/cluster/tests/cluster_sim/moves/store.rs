@@ -6,6 +6,7 @@
 use super::{Run, UNITS, Unit};
 use crate::world::HostIndex;
 use eagle_cluster::SlotSet;
+use eagle_cluster::lossless::Term;
 use eagle_cluster::state::{Effect, LogLevel, ReplicationView};
 use rand::RngExt;
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ pub(super) type Tip = Option<usize>;
 
 pub(super) struct Write {
     unit: Unit,
-    before: Tip,
+    pub before: Tip,
     host: HostIndex,
     at_ms: u64,
     /// A failover in the shard that acknowledged it may have lost it.
@@ -171,9 +172,18 @@ impl Run {
         if !self.jobs[host].has_started(&self.world.hosts[host]) {
             return;
         }
-        match self.stores[host].primary {
-            Some(primary) => self.copy(host, primary),
-            None => self.write(host),
+        let primary = self.stores[host].primary;
+        let term = self
+            .lossless
+            .is_some()
+            .then(|| self.keep_link(host, primary));
+        match (primary, term) {
+            (Some(_), Some(None)) => {}
+            (Some(primary), _) => self.copy(host, primary, term.flatten()),
+            (None, _) => self.write(host),
+        }
+        if self.lossless.is_some() && self.running(host).is_some() {
+            self.send_replies(host);
         }
         let (now_ms, store) = (self.world.now_ms, &self.stores[host]);
         let is_still = self.world.host_time(host) < self.world.hosts[host].data.paused_ms;
@@ -200,12 +210,16 @@ impl Run {
         let Some(state) = self.running(host) else {
             return;
         };
-        if self.world.host_time(host) < self.world.hosts[host].data.paused_ms {
-            return;
-        }
+        let is_paused = self.world.host_time(host) < self.world.hosts[host].data.paused_ms;
+        // A shard with writes all the time never shows that a read is out of date.
+        let is_quiet = self.lossless.is_some()
+            && (self.world.elapsed_ms() / 1500 + host as u64).is_multiple_of(3);
         let is_ok = state.is_ok();
         for unit in 0..UNITS {
-            if is_ok && self.owns(host, unit) && !self.jobs[host].pauses(unit) {
+            if !is_ok || !self.owns(host, unit) || !self.admits(host, unit) {
+                continue;
+            }
+            if !is_paused && !is_quiet && !self.jobs[host].pauses(unit) {
                 let store = &mut self.stores[host];
                 self.writes.push(Write {
                     unit,
@@ -217,10 +231,11 @@ impl Run {
                 store.set(unit, Some(self.writes.len() - 1));
                 self.count("write");
             }
+            self.hold_reply(host, unit);
         }
     }
 
-    fn copy(&mut self, host: HostIndex, primary: HostIndex) {
+    fn copy(&mut self, host: HostIndex, primary: HostIndex, term: Option<Term>) {
         let is_there = self.can_talk(host, primary) && self.stores[primary].primary.is_none();
         if !is_there || self.world.rng.random_bool(0.3) {
             return;
@@ -230,6 +245,9 @@ impl Run {
         let is_news = store.copied_ms.is_none() || store.keys.announced != keys.announced;
         let news = is_news.then(|| keys.announced.clone());
         (store.keys, store.copied_ms) = (keys, Some(self.world.now_ms));
+        if let Some(term) = term {
+            self.note_copied(host, term);
+        }
         if let Some(copies) = news {
             self.world.with(host, |state, _| {
                 state.set_copies(copies);

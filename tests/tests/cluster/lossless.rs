@@ -1,0 +1,247 @@
+//! `cluster-lossless`: no failover loses an acknowledged write. `failures.rs` has the same under faults of the network.
+
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, wait_until};
+use rustix::process::Signal;
+use std::time::Duration;
+
+const PRIMARY: usize = 0;
+const REPLICA: usize = 1;
+const WITNESS: usize = 2;
+
+/// Longer than any wait of these tests: no failover in them comes from the node timeout.
+const NEVER_MS: u32 = 600_000;
+
+/// One shard and a witness. The replica stays synchronous however late it is, as long as its process exists.
+fn shard_with_witness(mode: &str) -> Vec<Server> {
+    let launch = Launch::eagledb().cluster_node(NEVER_MS);
+    let holds_data = (launch.clone().option("cluster-lossless", mode))
+        .option("cluster-lossless-timeout", &NEVER_MS.to_string())
+        .option("repl-diskless-sync-delay", "0");
+    let nodes = vec![
+        holds_data.clone().start(),
+        holds_data.start(),
+        launch.option("cluster-witness", "yes").start(),
+    ];
+    let mut primary = nodes[PRIMARY].client();
+    primary
+        .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+        .ok();
+    for (one, other) in [(PRIMARY, REPLICA), (PRIMARY, WITNESS), (REPLICA, WITNESS)] {
+        let port = nodes[other].port().to_string();
+        nodes[one]
+            .client()
+            .call(&["CLUSTER", "MEET", "127.0.0.1", &port])
+            .ok();
+    }
+    let id = primary.call(&["CLUSTER", "MYID"]).text();
+    wait_until("the replica to know its primary", LONG, || {
+        nodes[REPLICA]
+            .client()
+            .call(&["CLUSTER", "REPLICATE", &id])
+            .error()
+            .is_none()
+    });
+    wait_synchronous(&nodes, REPLICA);
+    nodes
+}
+
+/// Waits until the replica is a member, and all three nodes are the keepers of that record.
+fn wait_synchronous(nodes: &[Server], replica: usize) {
+    let has_record = |node: &Server| {
+        let file = std::fs::read_to_string(node.dir().join("nodes.conf")).unwrap();
+        let record = file
+            .split_once(" records ")
+            .and_then(|(_, rest)| rest.split_whitespace().next());
+        let lists = record.unwrap_or_default().split('/').skip(3).take(3);
+        lists
+            .map(|ids| ids.split_terminator('+').count())
+            .eq([2, 3, 0])
+    };
+    wait_until("the replica to be synchronous", LONG, || {
+        state(&nodes[replica]) == "synchronous"
+            && nodes.iter().all(has_record)
+            && nodes
+                .iter()
+                .all(|node| node.client().cluster_info("cluster_state") == "ok")
+    });
+}
+
+fn state(node: &Server) -> String {
+    node.client().cluster_info("cluster_lossless_state")
+}
+
+/// The first reply that is neither a redirection nor a refusal.
+fn served(node: &Server, command: &[&str]) -> Reply {
+    let mut reply = None;
+    wait_until("the node to serve", LONG, || {
+        reply = node
+            .client()
+            .try_call(command)
+            .ok()
+            .filter(|reply| reply.error().is_none());
+        reply.is_some()
+    });
+    reply.unwrap()
+}
+
+fn sent(node: &Server, command: &[&str]) -> Client {
+    let mut client = node.client();
+    client.send(command).unwrap();
+    client.flush().unwrap();
+    client
+}
+
+/// A connection whose replies do not wait.
+fn exempt(node: &Server) -> Client {
+    let mut client = node.client();
+    client.call(&["CLIENT", "LOSSLESS", "OFF"]).ok();
+    client
+}
+
+fn is_held(client: &mut Client) -> bool {
+    !client.has_reply_within(Duration::from_millis(200)).unwrap()
+}
+
+#[test]
+fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
+    let nodes = shard_with_witness("on-request");
+    let primary = &nodes[PRIMARY];
+    let mut plain = primary.client();
+    plain
+        .call(&["ACL", "SETUSER", "bank", "on", "nopass", "~*", "+@all"])
+        .ok();
+    plain
+        .call(&["CONFIG", "SET", "cluster-lossless-users", "other bank"])
+        .ok();
+    let mut waiting = [primary.client(), primary.client(), primary.client()];
+    let [writer, reader, blocked] = &mut waiting;
+    writer.call(&["CLIENT", "LOSSLESS", "ON"]).ok();
+    reader.call(&["AUTH", "bank", "any"]).ok();
+    blocked.call(&["CLIENT", "LOSSLESS", "ON"]).ok();
+    blocked.send(&["BLPOP", "list", "0"]).unwrap();
+    blocked.flush().unwrap();
+    wait_until("the client to block", LONG, || {
+        plain.info("blocked_clients") == "1"
+    });
+
+    nodes[REPLICA].signal(Signal::STOP);
+    wait_until("a write to wait", LONG, || {
+        writer.send(&["SET", "key", "new"]).unwrap();
+        writer.flush().unwrap();
+        is_held(writer) || writer.receive().is_err()
+    });
+    wait_until("the write to run", LONG, || {
+        !plain.call(&["GET", "key"]).is_nil()
+    });
+    assert_eq!(plain.call(&["RPUSH", "list", "element"]).int(), 1);
+    reader.send(&["GET", "key"]).unwrap();
+    reader.flush().unwrap();
+    assert!(is_held(reader) && is_held(blocked));
+
+    nodes[REPLICA].signal(Signal::CONT);
+    writer.receive().unwrap().ok();
+    assert_eq!(reader.receive().unwrap().text(), "new");
+    assert_eq!(blocked.receive().unwrap().items()[1].text(), "element");
+}
+
+#[test]
+fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_command() {
+    let mut nodes = shard_with_witness("yes");
+    let refusal = nodes[WITNESS].client().call(&["CLUSTER", "ADDSLOTS", "0"]);
+    assert!(refusal.expect_error().contains("witness"));
+    served(&nodes[PRIMARY], &["SET", "key", "first"]).ok();
+    nodes[PRIMARY].kill9();
+    assert_eq!(
+        served(&nodes[REPLICA], &["SET", "key", "second", "GET"]).text(),
+        "first"
+    );
+    nodes[PRIMARY].start();
+    wait_synchronous(&nodes, PRIMARY);
+    wait_until("the primary to be back", LONG, || {
+        let mut client = nodes[PRIMARY].client();
+        client.call(&["CLUSTER", "FAILOVER"]).error().is_some() && client.info("role") == "master"
+    });
+    assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "second");
+}
+
+#[test]
+fn a_replica_that_missed_writes_is_not_elected_until_it_takes_over_by_force() {
+    let mut nodes = shard_with_witness("yes");
+    nodes[REPLICA].kill9();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    nodes[PRIMARY].kill9();
+    nodes[REPLICA].start();
+    wait_until("the witness to refuse its vote", LONG, || {
+        nodes[REPLICA]
+            .client()
+            .call(&["CLUSTER", "FAILOVER", "FORCE"])
+            .ok();
+        nodes[WITNESS]
+            .log()
+            .contains("it is not a synchronous replica")
+    });
+    assert_eq!(nodes[REPLICA].client().info("role"), "slave");
+    nodes[REPLICA]
+        .client()
+        .call(&["CLUSTER", "FAILOVER", "TAKEOVER"])
+        .ok();
+    assert!(served(&nodes[REPLICA], &["GET", "key"]).is_nil());
+    assert!(nodes[REPLICA].log().contains("taking over by force"));
+}
+
+#[test]
+fn a_primary_that_has_lost_its_data_hands_over_to_its_replica() {
+    let mut nodes = shard_with_witness("yes");
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    // Otherwise the replica might be elected before the primary is back.
+    let no_failover = ["CONFIG", "SET", "cluster-replica-no-failover", "yes"];
+    nodes[REPLICA].client().call(&no_failover).ok();
+    let pool = nodes[PRIMARY].pool_path().unwrap();
+    nodes[PRIMARY].kill9();
+    std::fs::remove_file(pool).unwrap();
+    nodes[PRIMARY].start();
+    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "value");
+    assert!(nodes[PRIMARY].log().contains("did not keep its data"));
+}
+
+#[test]
+fn a_reply_that_a_replaced_primary_holds_never_leaves() {
+    let nodes = shard_with_witness("yes");
+    served(&nodes[PRIMARY], &["SET", "key", "old"]).ok();
+    let mut reader = nodes[PRIMARY].client();
+    reader.call(&["PING"]);
+    nodes[PRIMARY].signal(Signal::STOP);
+    wait_until("the replica to be elected", LONG, || {
+        let mut client = nodes[REPLICA].client();
+        client
+            .call(&["CLUSTER", "FAILOVER", "FORCE"])
+            .error()
+            .is_some()
+    });
+    // The paused primary is a member until it counts as late.
+    let timeout = ["CONFIG", "SET", "cluster-lossless-timeout", "300"];
+    nodes[REPLICA].client().call(&timeout).ok();
+    served(&nodes[REPLICA], &["SET", "key", "new"]).ok();
+    reader.send(&["GET", "key"]).unwrap();
+    reader.flush().unwrap();
+    let mut writer = sent(&nodes[PRIMARY], &["SET", "key", "lost"]);
+    nodes[PRIMARY].signal(Signal::CONT);
+    for client in [&mut reader, &mut writer] {
+        let reply = client.receive().ok();
+        assert!(
+            reply.as_ref().is_none_or(|reply| reply.error().is_some()),
+            "{reply:?}"
+        );
+    }
+    assert_eq!(exempt(&nodes[REPLICA]).call(&["GET", "key"]).text(), "new");
+}
+
+#[test]
+fn it_is_refused_by_name_with_redis_among_the_voters() {
+    let cluster = Cluster::of(&[Kind::EagleDb, Kind::EagleDb, Kind::Redis]);
+    let reply = cluster.nodes[0]
+        .client()
+        .call(&["CONFIG", "SET", "cluster-lossless", "yes"]);
+    assert!(reply.expect_error().contains(&cluster.id(2)), "{reply:?}");
+}
