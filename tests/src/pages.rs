@@ -16,7 +16,7 @@ use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
 /// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: [Page; 32] = [
+pub const CHECKED_PAGES: &[Page] = &[
     Page("../../README.md"),
     Page("applications.md"),
     Page("architecture.md"),
