@@ -3,6 +3,10 @@
 # run_suite MODE FILE LOG OPTION...: one run of one file, its output in LOG.
 run_suite() {
   local mode=$1 file=$2 log=$3 options=() tags=-slow
+  if [[ -n ${dialect_of[$mode]-} ]]; then
+    run_cluster_suite "$@"
+    return
+  fi
   shift 3
   if [[ $mode == internal || $mode == tls ]]; then
     # The suite itself listens on one of the 32 ports before those of its servers.
@@ -27,11 +31,12 @@ run_suite() {
 
 # report_line MODE FILE PASSED FAILED SKIPPED REFERENCE VERDICT
 report_line() {
-  printf '%-14s %-30s %5d %7d %8d %7d  %s\n' "$@"
+  printf '%-18s %-43s %5d %7d %8d %7d  %s\n' "$@"
   echo "$1 $3 $4 $5 $6 $2" >>.work/log/totals
 }
 
-count() { grep -c "^\[$1\]" "$2" || true; }
+# count KIND LOG. Valkey's suite reports the start of each cluster like a test that has passed.
+count() { grep -v '^\[ok\]: Setup start_cluster' "$2" | grep -c "^\[$1\]" || true; }
 
 # long_tests MODE FILE: the tests that this run leaves to --all (long.txt).
 long_tests() {
@@ -49,7 +54,7 @@ timed() {
 run_file() {
   local mode=$1 file=$2 reference=$3
   local log=.work/log/$mode/${file//\//.} list=skip/$file.txt skips=() only=() skip long stale=0
-  [[ -z ${version_of[$mode]-} ]] || list=skip/$mode/$file.txt
+  [[ -z ${version_of[$mode]-}${dialect_of[$mode]-} ]] || list=skip/$mode/$file.txt
   long=$(long_tests "$mode" "$file")
   while IFS= read -r skip; do
     [[ -z $skip ]] || skips+=(--skiptest "$skip")
@@ -78,7 +83,7 @@ run_file() {
   [[ $verdict == ok ]] && return
   grep -A12 '^\[\(err\|exception\|TIMEOUT\)\]' "$log" || tail -5 "$log"
   if ((stale)); then
-    sed -n "s|^\[ok\]|FAILED: $mode $file: stale skip, it passes|p" "$log.skipped" | tee -a .work/log/failures
+    sed -n "/Setup start_cluster/d; s|^\[ok\]|FAILED: $mode $file: stale skip, it passes|p" "$log.skipped" | tee -a .work/log/failures
   elif [[ $tries_again == yes ]] && has_only_timed_out "$log" "$log.server"; then
     cp "$log" "$log.first"
     echo "$mode $file" >>.work/log/again

@@ -14,19 +14,29 @@ later_files() {
     END { for (i = 0; i < count; i++) if (whole == "yes" || order[i] in standard) print line[order[i]] }' "$1.txt"
 }
 
-# run_later MODE. Debian's unstable suite moves on, so its lack fails only CI and a run that names the mode.
+# named_later_files MODE: those of them that the arguments name, if they name any.
+named_later_files() {
+  later_files "$1" | while read -r file rest; do ! is_named "$file" || echo "$file $rest"; done
+}
+
+# fetch_later MODE DIALECT. Debian's unstable suite moves on, so its lack fails only CI and a run that names the mode.
+# Returns 1 for such a failure, and 2 if the mode is skipped.
+fetch_later() {
+  ! ./peers.sh --suite "${version_of[$2]}" >/dev/null || return 0
+  if ((${#modes[@]} == 1)) || [[ ${CI:-} == true ]]; then
+    echo "FAILED: $1: its suite could not be fetched" >>.work/log/failures
+    return 1
+  fi
+  echo "[skipped] $1: its suite could not be fetched" >>.work/log/notes
+  return 2
+}
+
+# run_later MODE
 run_later() {
   local mode=$1 tree=$PWD/.work/${version_of[$1]} failed=0 lines file passed server_options
-  lines=$(later_files "$mode" | while read -r file passed; do ! is_named "$file" || echo "$file $passed"; done)
+  lines=$(named_later_files "$mode")
   [[ -n $lines ]] || return 0
-  if ! ./peers.sh --suite "${version_of[$mode]}" >/dev/null; then
-    if ((${#modes[@]} == 1)) || [[ ${CI:-} == true ]]; then
-      echo "FAILED: $mode: its suite could not be fetched" >>.work/log/failures
-      return 1
-    fi
-    echo "[skipped] $mode: its suite could not be fetched" >>.work/log/notes
-    return 0
-  fi
+  fetch_later "$mode" "$mode" || return $(($? == 1))
   mkdir -p ".work/log/$mode"
   extend_suite "$tree"
   while read -r file passed _ server_options <&3; do

@@ -3,16 +3,17 @@
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
 # usage: redis-tests/run.sh [--all] [--tls] [--mode MODE] [--no-skip] [FILE...]
-#   MODE         standalone, nodebug, cluster, namespace, internal, tls, legacy-cluster, sentinel, redis-8.0 or valkey-9.1
-#                (default: of each, what shows something new)
+#   MODE         standalone, nodebug, cluster, namespace, internal, tls, legacy-cluster, sentinel, redis-8.0, valkey-9.1,
+#                redis-8.0-cluster or valkey-9.1-cluster (default: of each, what shows something new)
 #   --all        each file in all modes, with every test (files.txt, long.txt, redis-8.0.txt, valkey-9.1.txt)
 #   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
 #   FILE         only these files, such as unit/type/string or valkey-9.1/unit/other, or units, such as 02-failover
 #   --no-skip    ignore the skip lists; with EAGLEDB_BIN=redis-server this measures the suite itself
 #   EAGLEDB_BIN  the server binary (default: target/release/eagledb)
 #   REDIS_TESTS_PORT  first of the 1500 ports the run may use (default: 10500)
+#   REDIS_TESTS_LANES how many files of the two last modes run at a time (default: 4, at most 15)
 #
-# Every test that is not listed in skip/FILE.txt (skip/MODE/FILE.txt for redis-8.0 and valkey-9.1) must pass, and every listed one
+# Every test that is not listed in skip/FILE.txt (skip/MODE/FILE.txt for the later suites) must pass, and every listed one
 # must still fail: a skip that would pass fails the run. A line that begins with '~ ' names a test that is not run by itself: it
 # fails only because a skipped one before it did not run, or may pass by chance. 'MODE: ' before a name makes
 # the line count in that mode only ('standalone: ' in nodebug too, 'internal: ' in tls). Logs are in redis-tests/.work/log.
@@ -24,7 +25,7 @@ binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 cd "$(dirname "$0")"
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
-modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel redis-8.0 valkey-9.1)
+modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel redis-8.0 valkey-9.1 redis-8.0-cluster valkey-9.1-cluster)
 known=" ${modes[*]} " skipping=yes files=() whole=no units_tls=no
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
@@ -34,7 +35,7 @@ while (($#)); do
     --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;
     --no-skip) skipping=no ;;
     -*) usage ;;
-    redis-8.0/* | valkey-9.1/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
+    redis-8.0/* | valkey-9.1/* | redis-8.0-cluster/* | valkey-9.1-cluster/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
     *) files+=("$1") whole=yes ;;
   esac
   shift
@@ -43,8 +44,9 @@ source ./servers.sh
 source ./verdict.sh
 source ./files.sh
 source ./later.sh
+source ./clusters.sh
 source ./units.sh
-[[ ${#modes[@]} == 1 && -n ${version_of[${modes[0]}]-} ]] || ./fetch.sh
+[[ ${#modes[@]} == 1 && -n ${version_of[${modes[0]}]-}${dialect_of[${modes[0]}]-} ]] || ./fetch.sh
 
 # What runs at the same time, as MODE or MODE:PART. The short modes share lanes: more at once would only slow the long ones down.
 lanes=(internal:{0..3} standalone 'cluster namespace' 'nodebug tls redis-8.0 valkey-9.1')
@@ -91,13 +93,16 @@ repeat_timeouts() {
 repeat() {
   if [[ -n ${suite_of[$1]-} ]]; then
     run_units "$1" "$2"
+  elif [[ -n ${dialect_of[$1]-} ]]; then
+    files=("$2")
+    run_clusters "$1"
   else
     files=("$2")
     run_lane "$1"
   fi
 }
 
-printf '%-14s %-30s %5s %7s %8s %7s\n' mode file ok failed skipped listed
+printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
 mkdir -p .work/log && truncate -s 0 .work/log/{totals,times,again,notes,failures}
 jobs=() failed=0 tries_again=yes
 for lane in "${lanes[@]}"; do
@@ -117,9 +122,13 @@ done
 await
 repeat_timeouts
 for mode in "${modes[@]}"; do
+  [[ -z ${dialect_of[$mode]-} ]] || run_clusters "$mode" || failed=1
+done
+repeat_timeouts
+for mode in "${modes[@]}"; do
   awk -v mode="$mode" '$1 == mode { last[$6] = $0 } END {
     for (file in last) { $0 = last[file]; ok += $2; err += $3; skip += $4; ref += $5; files++ }
-    printf "%-14s %-30s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' .work/log/totals
+    printf "%-18s %-43s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' .work/log/totals
 done
 cat .work/log/{notes,failures}
 exit $failed

@@ -76,6 +76,11 @@ pub struct Replica {
 }
 
 impl Replica {
+    /// Whether the replica understands CLUSTER SETSLOT in the stream.
+    pub(crate) fn takes_set_slot(&self) -> bool {
+        self.offer.is_eagledb || self.offer.valkey_major >= Some(8)
+    }
+
     fn new(client: Arc<ClientInfo>, offer: ReplicaOffer, acknowledges: bool) -> Replica {
         Replica {
             account: offer

@@ -2,13 +2,13 @@
 
 use crate::command;
 use crate::node::Node;
-use eagle_base::config::Config;
 use eagle_base::config::special::EventClasses;
+use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
 use eagle_core::store::Keyspace;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 /// Directives that the storage engine uses.
 const THRESHOLDS: &[&str] = &[
@@ -114,11 +114,26 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };
+    follow_profile(node, cluster.clone());
     node.config
         .on_apply(cluster::start::DIRECTIVES, move |change| {
             match cluster.upgrade() {
                 Some(cluster) => Ok(cluster::start::apply_config(&cluster, change.new)?),
                 None => Ok(()),
             }
+        });
+}
+
+fn follow_profile(node: &Node, cluster: Weak<cluster::Cluster>) {
+    let apply = move |settings: &Settings| {
+        if let Some(cluster) = cluster.upgrade() {
+            cluster::start::apply_profile(&cluster, settings);
+        }
+    };
+    apply(&node.config.settings());
+    node.config
+        .on_apply_added(cluster::start::PROFILE_DIRECTIVES, move |change| {
+            apply(change.new);
+            Ok(())
         });
 }

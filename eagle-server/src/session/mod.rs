@@ -112,6 +112,8 @@ pub struct Session {
     pub routing: Option<Routing>,
     /// The client has run a CLUSTER command, so it knows that there are other nodes.
     pub knows_cluster: Cell<bool>,
+    /// The one slot that the present script has used, for CLUSTER SLOT-STATS.
+    pub(crate) script_slot: Cell<Option<u16>>,
     /// The client asked for the Lua debugger, which would roll back what scripts write.
     pub wants_debugger: bool,
 
@@ -205,6 +207,7 @@ impl Session {
             routing: None,
             is_part: false,
             knows_cluster: Cell::new(false),
+            script_slot: Cell::new(None),
             is_primary: false,
             is_file: false,
             import: None,

@@ -4,6 +4,7 @@
 //! A text with such a character could forge a line. So each text is checked when it arrives, and these types cannot
 //! hold a bad one.
 
+use eagle_base::config::added::heartbeats::is_name_character;
 use eagle_base::config::client_networks::is_address_byte;
 use std::fmt;
 
@@ -106,12 +107,10 @@ impl HostName {
 pub struct HumanName(Box<str>);
 
 impl HumanName {
-    /// Checks a name: visible ASCII characters without quotes, commas and equal signs.
+    /// Checks a name: UTF-8 without control characters, spaces, quotes, commas, equal signs and backslashes.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        checked(text, |byte| {
-            byte.is_ascii_graphic() && !b"\"',=".contains(&byte)
-        })
-        .map(Self)
+        let name = checked(text, |_| true)?;
+        name.chars().all(is_name_character).then_some(Self(name))
     }
 
     /// The name; empty if there is none.

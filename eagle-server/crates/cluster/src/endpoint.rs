@@ -4,9 +4,12 @@
 //!
 //! 1. A client that connected from one of that node's networks (`cluster-announce-networks`) gets each node's address
 //!    in the network of the same name. For a node without such an address, it gets the default address.
-//! 2. A TLS client gets the TLS port, any other client the plain port. If a node lacks that port, the other is used.
+//! 2. Any other client gets the node's address for its IP version and the node's ports for clients, where the node has announced
+//!    them (`cluster-announce-client-*`). A client on a unix socket gets the default address.
+//! 3. A TLS client gets the TLS port, any other client the plain port. If a node lacks that port, the other is used.
 
 use super::address::{HostName, IpText};
+use super::bus::details::Details;
 use eagle_base::config::client_networks::{ClientNetwork, is_host, is_network_name};
 use std::fmt;
 use std::net::SocketAddr;
@@ -147,6 +150,7 @@ pub(super) struct Announced<'n> {
     pub host_name: &'n HostName,
     pub ports: Ports,
     pub networks: &'n [NetworkAddress],
+    pub details: &'n Details,
 }
 
 /// A node's address, as reported to one client.
@@ -179,6 +183,8 @@ impl<'n> Endpoint<'n> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Audience<'c> {
     has_tls: bool,
+    /// `None` for a client on a unix socket.
+    has_ipv6: Option<bool>,
     network: Option<&'c str>,
     preferred: PreferredEndpoint,
 }
@@ -193,6 +199,7 @@ impl<'c> Audience<'c> {
         let fits = |network: &&ClientNetwork| entrance.local.is_some_and(|at| network.admits(at));
         Audience {
             has_tls: entrance.has_tls,
+            has_ipv6: entrance.local.map(|at| at.ip().to_canonical().is_ipv6()),
             network: networks.iter().find(fits).map(|found| found.name.as_str()),
             preferred,
         }
@@ -214,14 +221,34 @@ impl<'c> Audience<'c> {
                 port: address.ports.of_kind(self.has_tls),
                 ports: address.ports,
             },
-            None => Endpoint {
-                preferred: self.preferred,
-                ip: node.ip.as_str(),
-                host_name: node.host_name.as_str(),
-                port: node.ports.of_kind(self.has_tls),
-                ports: node.ports,
-            },
+            None => {
+                let (ip, ports) = self.address(node);
+                Endpoint {
+                    preferred: self.preferred,
+                    ip: ip.as_str(),
+                    host_name: node.host_name.as_str(),
+                    port: ports.of_kind(self.has_tls),
+                    ports,
+                }
+            }
         }
+    }
+
+    /// A node's IP address and ports outside of the announced networks.
+    fn address<'n>(&self, node: &Announced<'n>) -> (&'n IpText, Ports) {
+        let details = node.details;
+        let ip = match self.has_ipv6 {
+            None => return (node.ip, node.ports),
+            Some(true) => &details.ipv6,
+            Some(false) => &details.ipv4,
+        };
+        // A node that does not listen for a kind of connection has no port for it, whatever it announces.
+        let port = |told: u16, own: u16| if told == 0 || own == 0 { own } else { told };
+        let ports = Ports {
+            plain: port(details.ports.plain, node.ports.plain),
+            tls: port(details.ports.tls, node.ports.tls),
+        };
+        (ip.as_ref().unwrap_or(node.ip), ports)
     }
 }
 

@@ -88,12 +88,7 @@ pub fn route(
             return Route::Refused(DOWN_READ_ONLY);
         }
     }
-    let migrating = topology
-        .migrating_to(slot)
-        .filter(|_| topology.is_mine(slot));
-    let importing = topology
-        .importing_from(slot)
-        .filter(|_| !topology.is_mine(slot));
+    let (migrating, importing) = open_ends(topology, request);
     if (migrating.is_some() || importing.is_some()) && request.is_migrate {
         return Route::Here;
     }
@@ -126,6 +121,24 @@ pub fn route(
         Route::Here
     } else {
         Route::Moved(slot, owner)
+    }
+}
+
+/// The target and the source of the request's slot, if that is being moved key by key. A replica routes the reads of READONLY
+/// clients as its primary does, or it would report keys as missing that are at the other node.
+fn open_ends(
+    topology: &Topology,
+    request: &RoutedCommand<'_>,
+) -> (Option<NodeIndex>, Option<NodeIndex>) {
+    let slot = request.slots[0];
+    if topology.is_mine(slot) {
+        return (topology.migrating_to(slot), None);
+    }
+    let is_read = request.readonly && !request.is_write;
+    let other = topology.open_at_primary(slot).filter(|_| is_read);
+    match topology.is_my_primarys(slot) {
+        true => (other, None),
+        false => (None, topology.importing_from(slot).or(other)),
     }
 }
 

@@ -235,6 +235,12 @@ impl Cluster {
         self.links.queued_bytes(link)
     }
 
+    /// Bytes in the queues of all links, for INFO.
+    #[doc(hidden)]
+    pub fn all_link_bytes(&self) -> u64 {
+        self.links.all_queued_bytes()
+    }
+
     /// Slots that other nodes own, but whose keys are still here.
     pub fn leftovers(&self) -> &Leftovers {
         self.cleaner.leftovers()

@@ -1,15 +1,17 @@
 //! Starting the cluster from the configuration and `nodes.conf`.
 
-use super::address::{HostName, IpText};
+use super::address::{HostName, HumanName, IpText};
+use super::bus::details::{Details, address};
 use super::bus::shell;
 use super::config_store::ConfigStore;
-use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint};
+use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, Profile};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::unix_ms;
-use eagle_base::config::{Config, EndpointType};
+use eagle_base::config::{Config, EndpointType, Settings};
 use eagle_base::process::socket;
 use eagle_core::store::Keyspace;
 use eagle_tls::LiveTls;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -133,6 +135,47 @@ pub fn apply_config(cluster: &Arc<Cluster>, config: &Config) -> Result<(), Strin
         .store(config.cluster.cluster_link_sendbuf_limit, Ordering::Relaxed);
     cluster.act(|state, now_ms| state.set_config(wanted, now_ms));
     Ok(())
+}
+
+/// The directives of [`apply_profile`].
+#[doc(hidden)]
+pub const PROFILE_DIRECTIVES: &[&str] = &[
+    "availability-zone",
+    "cluster-announce-client-ipv4",
+    "cluster-announce-client-ipv6",
+    "cluster-announce-client-port",
+    "cluster-announce-client-tls-port",
+    "cluster-announce-human-nodename",
+    "cluster-blacklist-ttl",
+    "cluster-manual-failover-timeout",
+    "cluster-message-gossip-perc",
+    "cluster-ping-interval",
+];
+
+/// Applies the directives that came after Redis 7.0. Call it at the start, and when they change.
+#[doc(hidden)]
+pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Settings) {
+    let (added, manners) = (&settings.added.heartbeats, settings.config.manners());
+    let profile = Profile {
+        human_name: HumanName::parse(added.cluster_announce_human_nodename.as_bytes())
+            .unwrap_or_default(),
+        details: Details {
+            ipv4: address::<Ipv4Addr>(&added.cluster_announce_client_ipv4),
+            ipv6: address::<Ipv6Addr>(&added.cluster_announce_client_ipv6),
+            ports: Ports {
+                plain: added.cluster_announce_client_port,
+                tls: added.cluster_announce_client_tls_port,
+            },
+            zone: settings.config.process.availability_zone.as_str().into(),
+        },
+        forget_ms: added.cluster_blacklist_ttl.saturating_mul(1000),
+        manual_timeout_ms: added.cluster_manual_failover_timeout,
+        ping_interval_ms: Some(added.cluster_ping_interval).filter(|ms| *ms != 0),
+        gossip_percent: added.cluster_message_gossip_perc as usize,
+        groups_by_shard_id: manners.groups_by_shard_id(),
+        is_like_valkey: manners.clusters_like_valkey(),
+    };
+    cluster.act(|state, _| state.set_profile(profile));
 }
 
 fn bus_port(config: &Config) -> Result<u16, String> {

@@ -1,6 +1,7 @@
 //! The topology: the cluster as command routing sees it. It is immutable, shared, and replaced as a whole.
 
 use super::address::{HostName, IpText};
+use super::bus::details::Details;
 use super::endpoint::{Announced, Audience, Endpoint, PreferredEndpoint};
 use super::{Entrance, NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, SlotSet};
 use eagle_base::config::client_networks::ClientNetwork;
@@ -50,10 +51,14 @@ pub struct Topology {
     networks: Vec<ClientNetwork>,
     myself: NodeIndex,
     nodes: Vec<TopologyNode>,
+    /// The details of each of `nodes`.
+    details: Vec<Details>,
     owners: Box<[u16]>,
     serving: Vec<NodeIndex>,
     migrating_to: BTreeMap<u16, NodeIndex>,
     importing_from: BTreeMap<u16, NodeIndex>,
+    /// On a replica: the slots that its primary is moving key by key, each with the other node.
+    open_at_primary: BTreeMap<u16, NodeIndex>,
     /// See [`Topology::is_settled`].
     settled: SlotSet,
     hidden: SlotSet,
@@ -197,6 +202,17 @@ impl Topology {
         self.migrating_to.contains_key(&slot) || self.importing_from.contains_key(&slot)
     }
 
+    /// Whether `slot` is being moved from or to this node, or its primary.
+    #[doc(hidden)]
+    pub fn is_open_in_shard(&self, slot: u16) -> bool {
+        self.is_open(slot) || self.open_at_primary.contains_key(&slot)
+    }
+
+    /// On a replica: the other node of a slot that its primary is moving key by key.
+    pub(crate) fn open_at_primary(&self, slot: u16) -> Option<NodeIndex> {
+        self.open_at_primary.get(&slot).copied()
+    }
+
     /// The node to which this one is moving `slot`.
     pub fn migrating_to(&self, slot: u16) -> Option<NodeIndex> {
         self.migrating_to.get(&slot).copied()
@@ -246,6 +262,7 @@ impl Topology {
             host_name: &node.host_name,
             ports: self.ports(index),
             networks: &node.networks,
+            details: &self.details[usize::from(index.0)],
         })
     }
 }
@@ -271,11 +288,13 @@ impl TopologyBuilder {
                 preferred_endpoint: PreferredEndpoint::Ip,
                 networks: Vec::new(),
                 myself: Self::index(myself),
+                details: vec![Details::default(); nodes.len()],
                 nodes,
                 owners: vec![NO_OWNER; usize::from(SLOT_COUNT)].into(),
                 serving: Vec::new(),
                 migrating_to: BTreeMap::new(),
                 importing_from: BTreeMap::new(),
+                open_at_primary: BTreeMap::new(),
                 settled: SlotSet::new(),
                 hidden: SlotSet::new(),
             },
@@ -301,6 +320,16 @@ impl TopologyBuilder {
         importing_from: BTreeMap<u16, NodeIndex>,
     ) {
         (self.topology.migrating_to, self.topology.importing_from) = (migrating_to, importing_from);
+    }
+
+    /// On a replica: sets the slots that its primary is moving key by key.
+    pub(crate) fn open_at_primary(&mut self, slots: BTreeMap<u16, NodeIndex>) {
+        self.topology.open_at_primary = slots;
+    }
+
+    /// Sets the details of a node.
+    pub(crate) fn details(&mut self, node: NodeIndex, details: Details) {
+        self.topology.details[usize::from(node.0)] = details;
     }
 
     /// Sets the [hidden](Topology::hidden) slots.

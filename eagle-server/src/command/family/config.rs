@@ -212,6 +212,9 @@ fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.node.lazyfreed.reset();
     cx.node.scripts.sources.reset_evicted();
     cx.node.slot_stats.reset(|_| true);
+    if let Some(cluster) = &cx.node.cluster {
+        cluster.act(|state, _| state.reset_counters());
+    }
     cx.node.used_peak.reset();
     cx.node.replicas.reset_counts();
     cx.node.saving.reset_count();

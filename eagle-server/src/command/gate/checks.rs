@@ -205,8 +205,12 @@ pub(super) fn allowed_among_messages(session: &Session, request: &Request<'_>) -
 /// While a dataset is being loaded: refuses commands that need it.
 #[cold]
 pub(super) fn allowed_while_loading(node: &Node, request: &Request<'_>) -> Checked {
+    let is_also_served = || {
+        let names = node.config.load().manners().also_served_while_loading();
+        names.contains(&&*request.entry.full_name)
+    };
     let is_refused = node.loading.is_aside() && request.has(Flags::NO_ASYNC_LOADING)
-        || node.loading.is_shown() && !request.has(Flags::LOADING);
+        || node.loading.is_shown() && !request.has(Flags::LOADING) && !is_also_served();
     if is_refused {
         return Err(errors::LOADING);
     }

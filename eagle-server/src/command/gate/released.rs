@@ -36,6 +36,7 @@ pub fn counted(
         _ => Request::with_key(entry, argv, None),
     };
     slot_usage::counted_for_slot(batch, &request, out_bytes)
+        .filter(|counted| counted.slot != Counted::SLOT_OF_SCRIPT)
 }
 
 /// Runs the queue of a transaction inside the view of EXEC.

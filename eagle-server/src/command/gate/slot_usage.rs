@@ -1,11 +1,13 @@
 //! CLUSTER SLOT-STATS: finding the slot that a request counts for, and measuring what it costs.
 //!
 //! Counted are the bytes of the request, the time of its command, and the bytes of its reply, even if the client was
-//! blocked before. Not counted are messages to subscribers of shard channels, and data for other nodes.
+//! blocked before. A script that declares no keys counts for the slot that it uses, unless it may use several. Not counted
+//! are messages to subscribers of shard channels, and data for other nodes.
 //!
 //! The status page's hot keys are sampled here too, so that a request pays one check for both: the node's tap.
 
 use crate::command::request::Request;
+use crate::command::request::spec::{Categories, Flags};
 use crate::command::run::batch::{Batch, Counted};
 use crate::node::Node;
 use crate::session::Session;
@@ -46,6 +48,7 @@ pub(super) fn counted(
     if node.tap.pass() && rand::random_ratio(1, ONE_IN) {
         sample(node, session, request);
     }
+    session.script_slot.set(None);
     counted_for_slot(batch, request, out_bytes)
 }
 
@@ -59,9 +62,14 @@ pub(super) fn counted_for_slot(
     if !batch.config.cluster.cluster_slot_stats_enabled {
         return None;
     }
-    let (cluster, slot) = (batch.thread.node.cluster.as_ref()?, request.first_slot()?);
-    let is_mine = batch.thread.topology(cluster).is_mine(slot);
-    is_mine.then_some(Counted {
+    let topology = batch.thread.topology(batch.thread.node.cluster.as_ref()?);
+    let slot = match request.first_slot() {
+        Some(slot) if topology.is_mine(slot) => slot,
+        Some(slot) if topology.is_my_primarys(slot) && !request.has(Flags::WRITE) => slot,
+        None if request.entry.command.family.has(Categories::SCRIPTING) => Counted::SLOT_OF_SCRIPT,
+        _ => return None,
+    };
+    Some(Counted {
         slot,
         since: batch.clock,
         out_bytes,

@@ -42,8 +42,10 @@ pub(super) fn is_settled(topology: &Topology, session: &Session, request: &Reque
 #[inline]
 fn is_moving(topology: &Topology, request: &Request<'_>) -> bool {
     match request.only_key() {
-        Some(key) => topology.is_open(key.slot()),
-        None => request.keys().any(|key| topology.is_open(key.slot)),
+        Some(key) => topology.is_open_in_shard(key.slot()),
+        None => request
+            .keys()
+            .any(|key| topology.is_open_in_shard(key.slot)),
     }
 }
 

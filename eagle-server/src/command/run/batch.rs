@@ -65,6 +65,11 @@ pub struct Counted {
     pub out_bytes: usize,
 }
 
+impl Counted {
+    /// In place of a slot: the request is a script without keys, whose slot is known only after it has run.
+    pub(crate) const SLOT_OF_SCRIPT: u16 = u16::MAX;
+}
+
 impl<'a> Batch<'a> {
     pub fn new(thread: &'a Rc<Thread>, guard: &'a Guard) -> Batch<'a> {
         thread.forget_asked();

@@ -143,7 +143,10 @@ fn by_slots(
     let route = route_joining(topology, &command, joins_slots(config, session), || {
         let (mut missing, mut count) = (0, 0);
         for (db, command) in commands() {
-            for word in command.routed().filter(|word| topology.is_open(word.slot)) {
+            for word in command
+                .routed()
+                .filter(|word| topology.is_open_in_shard(word.slot))
+            {
                 missing += usize::from(is_missing(db, &word));
                 count += 1;
             }

@@ -84,7 +84,10 @@ impl ScriptHost<'_, '_> {
             Some(slot) if *self.slot.get_or_insert(slot) != slot => {
                 told("Script attempted to access keys that do not hash to the same slot")
             }
-            _ => Ok(()),
+            _ => {
+                self.cx.session.script_slot.set(self.slot);
+                Ok(())
+            }
         }
     }
 

@@ -45,7 +45,9 @@ pub fn hand_over(node: &Node, scheduled: Scheduled) {
     replication::ask_for_acks(node, head);
     let is_in_step = || node.replicas.count_acked(head) > 0;
     if node.replicas.is_empty() || !wait_until(ANSWER_MAX, is_in_step) {
-        tracing::warn!("No failover at shutdown: no replica has all changes.");
+        tracing::warn!(
+            "Unable to find a replica to perform the auto failover on shutdown: none has all changes."
+        );
         return;
     }
     if !stands() {

@@ -112,10 +112,10 @@ impl Connection {
                 Event::Other(answer) => break answer,
             }
         };
-        if let Some(slot) = self.awaited_slot.take() {
+        if let Some((slot, usage)) = self.awaited_slot.take() {
             let usage = SlotUsage {
                 bytes_out: answer.reply.len() as u64,
-                ..SlotUsage::default()
+                ..usage
             };
             self.thread.node.slot_stats.add(slot, usage);
         }

@@ -1,6 +1,6 @@
 //! Runs the requests in a connection's read buffer, until it is empty or something must be waited for.
 
-use crate::command::{self, Batch, Flow};
+use crate::command::{self, Batch, Counted, Flow};
 use crate::net::connection::requests::{ARGUMENTS_FEW, ARGUMENTS_INLINE, filled};
 use crate::net::connection::state::{Connection, Progress};
 use crate::net::workers::reactor::READ_BYTES;
@@ -202,14 +202,19 @@ impl Connection {
         let Some(counted) = batch.counted.take() else {
             return;
         };
+        let slot = match counted.slot {
+            Counted::SLOT_OF_SCRIPT => self.session.script_slot.take(),
+            slot => Some(slot),
+        };
+        let Some(slot) = slot else { return };
         let usage = SlotUsage {
             cpu_ns: batch.clock.nanos_since(counted.since),
             bytes_in: consumed as u64,
             bytes_out: self.out.len().saturating_sub(counted.out_bytes) as u64,
         };
-        self.thread.node.slot_stats.add(counted.slot, usage);
-        if matches!(flow, Flow::Blocked(_)) {
-            self.awaited_slot = Some(counted.slot);
+        match flow {
+            Flow::Blocked(_) => self.awaited_slot = Some((slot, usage)),
+            _ => self.thread.node.slot_stats.add(slot, usage),
         }
     }
 

@@ -90,6 +90,37 @@ macro_rules! differences {
 }
 
 impl Manners {
+    /// Whether a cluster node behaves like Valkey where that differs from Redis: it shows zones in CLUSTER SLOTS and SHARDS,
+    /// counts the bytes of the bus, and refuses to move a slot to itself.
+    #[doc(hidden)]
+    pub fn clusters_like_valkey(&self) -> bool {
+        self.product == VALKEY
+    }
+
+    /// Whether CLUSTER SHARDS groups nodes by the IDs of their shards, which came after 7.0.
+    #[doc(hidden)]
+    pub fn groups_by_shard_id(&self) -> bool {
+        self.lists_later_directives
+    }
+
+    /// Commands that are served while data are loaded, besides those with the flag `loading`.
+    #[doc(hidden)]
+    pub fn also_served_while_loading(&self) -> &'static [&'static str] {
+        const OF_VALKEY: &[&str] = &[
+            "cluster|shards",
+            "cluster|slots",
+            "cluster|info",
+            "cluster|myid",
+            "cluster|myshardid",
+            "cluster|nodes",
+        ];
+        match self.lists_later_directives {
+            true if self.product == VALKEY => OF_VALKEY,
+            true => &OF_VALKEY[..2],
+            false => &[],
+        }
+    }
+
     /// The error of a script that uses a key of another node.
     pub fn script_key_is_elsewhere(&self) -> &'static str {
         match self.product == VALKEY {

@@ -15,15 +15,8 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("aof-rewrite-cpulist", Later::Is("aof_rewrite_cpulist")),
     ("bgsave-cpulist", Later::Is("bgsave_cpulist")),
     ("bio-cpulist", Later::Is("bio_cpulist")),
-    ("cluster-announce-client-ipv4", Later::Inert),
-    ("cluster-announce-client-ipv6", Later::Inert),
-    ("cluster-announce-client-port", Later::Inert),
-    ("cluster-announce-client-tls-port", Later::Inert),
-    ("cluster-announce-human-nodename", Later::Inert),
-    ("cluster-blacklist-ttl", Later::Inert),
     ("cluster-compatibility-sample-ratio", Later::Inert),
     ("cluster-config-save-behavior", Later::Inert),
-    ("cluster-manual-failover-timeout", Later::Inert),
     ("cluster-slot-migration-handoff-max-lag-bytes", Later::Inert),
     (
         "cluster-slot-migration-sync-buffer-drain-timeout",
@@ -46,10 +39,8 @@ const DIRECTIVES: &[(&str, Later)] = &[
 
 /// The defaults of the later directives, where they are not empty. A stock configuration file spells some of them out.
 const DEFAULTS: &[(&str, &str)] = &[
-    ("cluster-blacklist-ttl", "60"),
     ("cluster-compatibility-sample-ratio", "0"),
     ("cluster-config-save-behavior", "sync"),
-    ("cluster-manual-failover-timeout", "5000"),
     ("cluster-slot-migration-handoff-max-lag-bytes", "1048576"),
     ("slot-migration-max-failover-repl-bytes", "0"),
 ];

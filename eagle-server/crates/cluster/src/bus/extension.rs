@@ -8,7 +8,7 @@
 //! ```
 //! The whole message is invalid if a length is not a multiple of 8, is less than 8, or exceeds the frame, or if a
 //! known type has invalid content. Unknown types are kept unchanged, and so is a human-readable name that cannot be
-//! used. Type 4 is unknown on purpose: Redis 8 and Valkey 8 use it for different things.
+//! used. Types 4 to 8 count as unknown here, and `details.rs` reads them.
 
 use super::codec::{DecodeError, Reader};
 use crate::address::{HostName, HumanName};

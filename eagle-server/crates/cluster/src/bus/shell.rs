@@ -117,6 +117,14 @@ impl Links {
             .map_or(0, |queue| queue.bytes.load(Ordering::Relaxed))
     }
 
+    pub fn all_queued_bytes(&self) -> u64 {
+        let queues = self.queues.lock();
+        let bytes = queues
+            .values()
+            .map(|queue| queue.bytes.load(Ordering::Relaxed));
+        bytes.sum()
+    }
+
     /// Links with more than `bytes_max` bytes in their queue.
     pub fn longer_than(&self, bytes_max: u64) -> Vec<LinkId> {
         let queues = self.queues.lock();

@@ -13,9 +13,6 @@ use crate::{NodeFlags, NodeId, SLOT_COUNT, SlotSet};
 use std::fmt;
 use std::net::IpAddr;
 
-/// After CLUSTER FORGET, how long gossip cannot add the node again, in milliseconds.
-pub(super) const FORGET_MS: u64 = 60_000;
-
 /// Why a subcommand was refused. `Display` gives the reply's text after `-ERR `.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AdminError {
@@ -174,7 +171,7 @@ impl ClusterState {
         if self.me().primary == Some(key) {
             return Err(AdminError::Refused("Can't forget my master!"));
         }
-        self.blacklist_node(self.node(key).id, FORGET_MS);
+        self.blacklist_node(self.node(key).id, self.profile.forget_ms);
         self.remove_node(key);
         self.save(false);
         Ok(())
@@ -339,6 +336,8 @@ impl ClusterState {
             .ok_or_else(|| AdminError::DontKnowNode(text(id)))?;
         if self.node(key).is_replica() {
             Err(NOT_A_PRIMARY)
+        } else if key == self.myself && self.profile.is_like_valkey {
+            Err(AdminError::Refused("Target node is myself"))
         } else {
             Ok(key)
         }
@@ -367,6 +366,8 @@ impl ClusterState {
                 format!("My last slot went to {id}: reconfiguring myself as its replica."),
             );
             self.become_replica_of(node, false);
+        } else if was_mine {
+            self.log_if_empty(node);
         }
         if node == self.myself {
             self.claim(slot, has_keys);

@@ -185,13 +185,17 @@ impl ClusterState {
             self.mark_copies(&moving);
         }
         if !lost.is_empty() {
-            let (count, id) = (lost.len(), self.node(claimant).id);
+            let (count, id) = (lost.len(), self.named(claimant));
             // Slots that an administrator has set to MIGRATING leave one by one, and have no keys by then.
             let is_expected = lost
                 .iter()
                 .all(|slot| self.slots.migrating_to.contains_key(&slot));
             let level = [LogLevel::Warning, LogLevel::Verbose][usize::from(is_expected)];
-            let text = format!("Node {id} has claimed {count} of my slots: deleting their keys.");
+            let first = lost.iter().next().unwrap_or_default();
+            let more = [" and the others", ""][usize::from(count == 1)];
+            let text = format!(
+                "Node {id} has claimed {count} of my slots. Deleting keys in dirty slot {first}{more}."
+            );
             self.log(level, text);
             if !is_expected {
                 self.moves.copies.lost.union_with(&lost);

@@ -20,7 +20,7 @@ impl ClusterState {
         }
         self.blacklist.retain(|_, until_ms| *until_ms > now_ms);
         self.connect_all();
-        if self.ticks.is_multiple_of(RANDOM_PING_TICKS) {
+        if self.ticks.is_multiple_of(RANDOM_PING_TICKS) && !self.faults.has_no_random_pings {
             self.ping_at_random();
         }
         self.ticks += 1;
@@ -55,7 +55,9 @@ impl ClusterState {
             }
             if self.handshake_expired(node) {
                 self.remove_node(key);
-            } else if node.outbound.is_none() {
+            } else if let Some(link) = node.outbound {
+                self.repeat_meet(key, link);
+            } else if !self.faults.stays_disconnected {
                 self.connect(key);
             }
         }
@@ -98,6 +100,7 @@ impl ClusterState {
             return;
         }
         let pinged = node.ping_sent_ms != 0;
+        let interval_ms = self.profile.ping_interval_ms.unwrap_or(timeout_ms / 2);
         if let Some(link) = node.outbound {
             // No answer for half the timeout: perhaps only the connection is dead, so try a new one.
             let link_age_ms = since(self.links[&link].created_ms);
@@ -105,7 +108,7 @@ impl ClusterState {
                 && since(node.data_received_ms) > timeout_ms / 2;
             if pinged && link_age_ms > timeout_ms && silent {
                 self.close_link(link);
-            } else if !pinged && since(node.pong_received_ms) > timeout_ms / 2 {
+            } else if !pinged && since(node.pong_received_ms) > interval_ms {
                 return self.send_ping(link);
             }
         }

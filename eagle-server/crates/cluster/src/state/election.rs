@@ -49,6 +49,11 @@ impl Election {
     pub fn abandon(&mut self) {
         *self = Self::default();
     }
+
+    /// The epoch in which votes were requested.
+    pub fn epoch(&self) -> Option<u64> {
+        self.epoch
+    }
 }
 
 impl ClusterState {
@@ -65,6 +70,9 @@ impl ClusterState {
         if self.election.due_ms == 0
             || now_ms.saturating_sub(self.election.due_ms) > auth_timeout_ms * 2
         {
+            if self.election.epoch.is_some() {
+                self.log(LogLevel::Warning, "Failover attempt expired.");
+            }
             let rank = self.rank(primary);
             let (rank, delay_ms) = if self.takes_over() || self.rivals(primary).next().is_none() {
                 (0, 0)
@@ -84,7 +92,7 @@ impl ClusterState {
             };
             self.log(
                 LogLevel::Notice,
-                format!("Start of election delayed for {delay_ms} ms (rank #{rank})."),
+                format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {}).", self.replication.offset),
             );
             self.tell_shard(primary);
             if delay_ms > 0 {
@@ -138,12 +146,12 @@ impl ClusterState {
         // It takes one timeout to notice the failure, so that time does not count against the copy.
         let fresh = self.config.replica_validity_factor == 0
             || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
-        let is_fit = fresh && !self.config.replica_no_failover;
+        let is_fit = fresh && (!self.config.replica_no_failover || self.is_last_resort());
         primary.is_failed() && primary.slot_count > 0 && is_fit && !self.may_lack_imports()
     }
 
     /// The other replicas of this primary that could start an election.
-    fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
+    pub(super) fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
         let siblings = self.node(primary).replicas.iter();
         let siblings = siblings.filter(|key| **key != self.myself);
         siblings

@@ -75,7 +75,10 @@ impl ClusterState {
         let id = self.node(key).id;
         self.log(
             LogLevel::Notice,
-            format!("Marking node {id} as failing (quorum reached)."),
+            format!(
+                "Marking node {} as failing (quorum reached).",
+                self.named(key)
+            ),
         );
         self.set_failed(key);
         self.broadcast(MessageFlags::default(), &Body::Fail(id));
@@ -103,7 +106,7 @@ impl ClusterState {
         if key == self.myself || self.node(key).is_failed() || self.node(key).in_handshake() {
             return;
         }
-        let sender = self.node(sender).id;
+        let (sender, id) = (self.named(sender), self.named(key));
         self.log(
             LogLevel::Notice,
             format!("FAIL message received from {sender} about {id}"),
@@ -162,7 +165,7 @@ impl ClusterState {
             false
         };
         if recovered {
-            let id = node.id;
+            let id = self.named(key);
             self.log(LogLevel::Notice, format!("Node {id} is reachable again."));
             self.slots_changed();
             self.save(false);

@@ -1,6 +1,5 @@
 //! Heartbeats: sends gossip, and learns from the gossip of other nodes.
 
-use super::admin::FORGET_MS;
 use super::effect::{LinkId, LogLevel};
 use super::links::Direction;
 use super::node::{NODES_MAX, Node, NodeKey};
@@ -32,6 +31,11 @@ impl ClusterState {
         };
         if let (Direction::Outbound, Some(key)) = (entry.direction, entry.node) {
             self.node_mut(key).ping_sent_ms = self.now_ms;
+            let text = format!(
+                "Sending ping packet to node {} on outbound link",
+                self.named(key)
+            );
+            self.log(LogLevel::Debug, text);
         }
         let body = Body::Ping(self.heartbeat(link));
         self.send(link, MessageFlags::default(), &body);
@@ -76,11 +80,13 @@ impl ClusterState {
         }
     }
 
-    /// Selects the gossip for a heartbeat: a tenth of the nodes, at least three, at random, and all nodes in PFAIL,
+    /// Selects the gossip for a heartbeat: by default a tenth of the nodes, at least three, at random, and all nodes in PFAIL,
     /// because a failure must spread fast.
     fn choose_gossip(&mut self, peer: Option<NodeKey>) -> Vec<GossipEntry> {
         let fresh = self.nodes.len().saturating_sub(2);
-        let wanted = (self.nodes.len() / 10).max(3).min(fresh);
+        let wanted = (self.nodes.len() * self.profile.gossip_percent / 100)
+            .max(3)
+            .min(fresh);
         let speakable = |key: &NodeKey, node: &Node| {
             // Of a node without an address, only the failure is worth telling: its replicas need a quorum for that.
             let is_told = !node.flags.contains(NodeFlags::NOADDR) || node.is_unreachable();
@@ -113,7 +119,11 @@ impl ClusterState {
         if !me.host_name.as_str().is_empty() {
             extensions.push(Extension::HostName(me.host_name.clone()));
         }
-        if !peer.is_some_and(|peer| self.node(peer).extensions) {
+        let Some(peer) = peer.map(|peer| self.node(peer)) else {
+            return extensions;
+        };
+        extensions.extend(self.details_for(peer));
+        if !peer.extensions {
             return extensions;
         }
         if !me.human_name.as_str().is_empty() {
@@ -151,6 +161,7 @@ impl ClusterState {
         let suspected = entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
         if let Some(reporter) = sender.filter(|sender| self.node(*sender).is_primary()) {
             if suspected {
+                self.log_new_report(key, reporter);
                 self.add_failure_report(key, reporter);
                 self.consider_failed(key);
             } else {
@@ -183,6 +194,15 @@ impl ClusterState {
                 (entry.ip, entry.port, entry.cport, entry.pport);
             node.flags.set(NodeFlags::NOADDR, false);
             self.pending.topology = true;
+        }
+    }
+
+    fn log_new_report(&mut self, key: NodeKey, reporter: NodeKey) {
+        let mut reports = self.node(key).failure_reports.iter();
+        if !reports.any(|report| report.reporter == reporter) {
+            let (reporter, node) = (self.named(reporter), self.named(key));
+            let text = format!("Node {reporter} reported node {node} as not reachable.");
+            self.log(LogLevel::Verbose, text);
         }
     }
 
@@ -262,8 +282,8 @@ impl ClusterState {
         if key == sender || key == self.myself || self.me().primary == Some(key) {
             return;
         }
-        let ttl_ms = ttl_s.saturating_mul(1000).min(FORGET_MS);
-        let forgotten_ms = (self.now_ms + ttl_ms).saturating_sub(FORGET_MS);
+        let ttl_ms = ttl_s.saturating_mul(1000).min(self.profile.forget_ms);
+        let forgotten_ms = self.now_ms.saturating_sub(self.profile.forget_ms - ttl_ms);
         if forgotten_ms < self.node(key).met_ms {
             return;
         }

@@ -45,9 +45,32 @@ impl ClusterState {
         self.add_node(node);
     }
 
+    fn handshake_timeout_ms(&self) -> u64 {
+        self.config.node_timeout_ms.max(HANDSHAKE_TIMEOUT_MS_MIN)
+    }
+
     pub(super) fn handshake_expired(&self, node: &Node) -> bool {
-        let timeout_ms = self.config.node_timeout_ms.max(HANDSHAKE_TIMEOUT_MS_MIN);
-        node.in_handshake() && self.now_ms.saturating_sub(node.created_ms) > timeout_ms
+        node.in_handshake()
+            && self.now_ms.saturating_sub(node.created_ms) > self.handshake_timeout_ms()
+    }
+
+    /// Sends another MEET to a node that has answered CLUSTER MEET, but has never connected to this node: its own handshake has
+    /// timed out, so it does not know this node. Any other node gets none, since that would undo CLUSTER FORGET and RESET.
+    pub(super) fn repeat_meet(&mut self, key: NodeKey, link: LinkId) {
+        if self
+            .node(key)
+            .meet_again_ms
+            .is_some_and(|due_ms| self.now_ms > due_ms)
+        {
+            self.node_mut(key).meet_again_ms =
+                Some(self.now_ms.saturating_add(self.handshake_timeout_ms()));
+            let text = format!(
+                "Sending MEET to node {} again: it has not connected to this node.",
+                self.named(key)
+            );
+            self.log(LogLevel::Notice, text);
+            self.send_meet(link);
+        }
     }
 
     /// The sender's address: the announced one, or else that of the socket.
@@ -106,8 +129,10 @@ impl ClusterState {
         }
         self.blacklist.remove(&header.sender);
         let role = header.flags.only(NodeFlags::PRIMARY | NodeFlags::REPLICA);
+        let again_ms = now_ms.saturating_add(self.handshake_timeout_ms());
         let node = self.node_mut(key);
         node.met_ms = now_ms;
+        node.meet_again_ms = node.flags.contains(NodeFlags::MEET).then_some(again_ms);
         // CLUSTER MEET names only one client port.
         if node.port == header.port {
             node.pport = header.pport;
@@ -132,14 +157,13 @@ impl ClusterState {
 
     /// Another node answers at this node's address. The node is kept without an address; gossip may bring a new one.
     pub(super) fn lose_address(&mut self, key: NodeKey, link: LinkId, found: &NodeId) {
+        let name = self.named(key);
         let node = self.node_mut(key);
-        let id = node.id;
         node.flags |= NodeFlags::NOADDR;
         (node.ip, node.port, node.pport, node.cport) = (IpText::EMPTY, 0, 0, 0);
         node.networks.clear();
         self.log(
-            LogLevel::Debug,
-            format!("Node {found} answers at the address of node {id}, which has no address now."),
+            LogLevel::Notice, format!("PONG contains mismatching sender ID: {found} answers for node {name}, which has no address now."),
         );
         self.close_link(link);
         self.pending.topology = true;

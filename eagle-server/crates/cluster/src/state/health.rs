@@ -15,6 +15,8 @@ const REJOIN_DELAY_MS: (u64, u64) = (500, 5000);
 pub(super) struct HealthClock {
     /// Whether the state is ok.
     pub ok: bool,
+    /// Why the state has turned to fail, as last logged.
+    reason: &'static str,
     /// When this node first took part in the cluster; its data was loaded by then.
     started_ms: Option<u64>,
     /// When this node last was in a minority.
@@ -44,6 +46,9 @@ impl ClusterState {
             self.health.minority_ms = now_ms;
         }
         let ok = majority && (!self.config.require_full_coverage || self.is_covered());
+        if !ok {
+            self.log_reason(majority);
+        }
         if ok == self.health.ok {
             return;
         }
@@ -55,11 +60,31 @@ impl ClusterState {
             return;
         }
         self.health.ok = ok;
+        if ok {
+            self.health.reason = "";
+        }
         self.pending.topology = true;
         self.log(
             LogLevel::Warning,
             format!("Cluster state changed: {}", if ok { "ok" } else { "fail" }),
         );
+    }
+
+    /// Logs why the cluster is down, if it was up before and the reason is new.
+    fn log_reason(&mut self, has_majority: bool) {
+        let reason = match has_majority {
+            true => {
+                "At least one hash slot is not served by any available node (see cluster-require-full-coverage)."
+            }
+            false => "This node is in a minority partition.",
+        };
+        let was_up = self.health.ok || !self.health.reason.is_empty();
+        if was_up && std::mem::replace(&mut self.health.reason, reason) != reason {
+            self.log(
+                LogLevel::Warning,
+                format!("Cluster is currently down: {reason}"),
+            );
+        }
     }
 
     /// The latest time at which a majority of the voters is known to have heard from this node. Within a node timeout

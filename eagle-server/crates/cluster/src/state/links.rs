@@ -6,6 +6,7 @@
 use super::effect::{Effect, LinkId};
 use super::node::NodeKey;
 use super::open::ClusterState;
+use super::profile::TAKES_DETAILS;
 use super::rounds::Tally;
 use crate::NodeFlags;
 use crate::address::IpText;
@@ -67,11 +68,9 @@ impl ClusterState {
         } else {
             self.send_ping(link);
         }
-        let node = self.node_mut(key);
         if ping_sent_ms != 0 {
-            node.ping_sent_ms = ping_sent_ms;
+            self.node_mut(key).ping_sent_ms = ping_sent_ms;
         }
-        node.flags.set(NodeFlags::MEET, false);
     }
 
     /// A connection has ended or could not be opened.
@@ -127,6 +126,7 @@ impl ClusterState {
                 former.inbound = None;
             }
             self.node_mut(key).inbound = Some(link);
+            self.node_mut(key).meet_again_ms = None;
         }
     }
 
@@ -165,7 +165,7 @@ impl ClusterState {
         if let Some(entry) = self.links.get_mut(&link) {
             entry.tally.pings += u64::from(matches!(body, Body::Ping(_) | Body::Meet(_)));
             let frame = encode(&self.header(flags), body);
-            self.send_frame(link, body, frame);
+            self.send_frame(link, frame);
         }
     }
 
@@ -173,7 +173,7 @@ impl ClusterState {
     pub(super) fn broadcast(&mut self, flags: MessageFlags, body: &Body) {
         let frame = encode(&self.header(flags), body);
         for link in self.settled_links() {
-            self.send_frame(link, body, frame.clone());
+            self.send_frame(link, frame.clone());
         }
     }
 
@@ -199,14 +199,12 @@ impl ClusterState {
         let body = Body::PublishShard { channel, message };
         let frame = encode(&self.header(MessageFlags::default()), &body);
         for link in links {
-            self.send_frame(link, &body, frame.clone());
+            self.send_frame(link, frame.clone());
         }
     }
 
-    fn send_frame(&mut self, link: LinkId, body: &Body, frame: Bytes) {
-        if let Some(kind) = body.kind() {
-            self.counters.sent[usize::from(kind.wire())] += 1;
-        }
+    fn send_frame(&mut self, link: LinkId, frame: Bytes) {
+        self.counters.sent.count(&frame);
         self.effect(Effect::Send { link, frame });
     }
 
@@ -240,7 +238,9 @@ impl ClusterState {
             primary: me.primary.map(|primary| self.node(primary).id),
             flags: me.flags | NodeFlags::EXTENSIONS,
             cluster_ok: self.health.ok,
-            message_flags: message_flags.with(MessageFlags::EXT_DATA),
+            message_flags: message_flags
+                .with(MessageFlags::EXT_DATA)
+                .with(TAKES_DETAILS),
             has_networks: !me.networks.is_empty(),
         }
     }

@@ -16,11 +16,6 @@ use super::open::ClusterState;
 use crate::bus::{Body, Header, MessageFlags};
 use crate::moves::Stage;
 
-/// How long each side waits for the other.
-const TIMEOUT_MS: u64 = 5000;
-/// How long the primary pauses writes, unless it is replaced earlier.
-const PAUSE_MS: u64 = 2 * TIMEOUT_MS;
-
 /// The variants of CLUSTER FAILOVER.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Takeover {
@@ -59,7 +54,7 @@ impl ClusterState {
         };
         let link = self.node(primary).outbound;
         self.manual = Manual::Takes {
-            until_ms: now_ms + TIMEOUT_MS,
+            until_ms: now_ms + self.profile.manual_timeout_ms,
             is_ready: way == Takeover::Forced,
         };
         match (way, link) {
@@ -71,11 +66,11 @@ impl ClusterState {
             }
             (Takeover::Forced, _) => {
                 self.log(LogLevel::Warning, "Forced failover user request accepted.");
-                self.election.abandon();
+                self.reset_election();
             }
             (Takeover::Agreed, Some(link)) if !self.node(primary).is_failed() => {
                 self.log(LogLevel::Warning, "Manual failover user request accepted.");
-                self.election.abandon();
+                self.reset_election();
                 // A primary accepts the request only from a node that it knows as its replica.
                 self.send_ping(link);
                 self.send(link, MessageFlags::default(), &Body::ManualFailoverStart);
@@ -90,6 +85,16 @@ impl ClusterState {
         Ok(())
     }
 
+    fn reset_election(&mut self) {
+        if let Some(epoch) = self.election.epoch() {
+            let text = format!(
+                "Failover election in progress for epoch {epoch}. Resetting the election for the new request."
+            );
+            self.log(LogLevel::Notice, text);
+        }
+        self.election.abandon();
+    }
+
     /// A replica of this node asks to replace it.
     pub(super) fn on_manual_start(&mut self, replica: NodeKey) {
         if self.node(replica).primary != Some(self.myself) {
@@ -100,16 +105,18 @@ impl ClusterState {
             let text = "Manual failover refused: slots of a migration are being handed over.";
             return self.log(LogLevel::Warning, text);
         }
-        let id = self.node(replica).id;
+        let id = self.named(replica);
         self.log(
             LogLevel::Warning,
             format!("Manual failover requested by replica {id}."),
         );
         self.manual = Manual::Yields {
             replica,
-            until_ms: self.now_ms + TIMEOUT_MS,
+            until_ms: self.now_ms + self.profile.manual_timeout_ms,
         };
-        self.effect(Effect::PauseWrites(Some(self.now_ms + PAUSE_MS)));
+        // The pause lasts longer than the replica tries.
+        let until_ms = self.now_ms + 2 * self.profile.manual_timeout_ms;
+        self.effect(Effect::PauseWrites(Some(until_ms)));
     }
 
     /// Whether this node has paused writes for a replica, and its offset is final.

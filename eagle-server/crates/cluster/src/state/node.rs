@@ -1,7 +1,9 @@
 //! What this node knows about one node.
 
 use super::effect::LinkId;
+use super::profile::Takes;
 use crate::address::{HostName, HumanName, IpText};
+use crate::bus::details::Details;
 use crate::endpoint::Announced;
 use crate::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet};
 use std::num::NonZeroU32;
@@ -36,6 +38,9 @@ pub(super) struct Node {
     pub human_name: HumanName,
     /// The node's addresses in client networks.
     pub networks: Vec<NetworkAddress>,
+    pub details: Details,
+    /// Which details of this node it can be sent.
+    pub takes: Takes,
     /// The ID of its shard, if the node has sent it.
     pub shard_id: Option<NodeId>,
     /// Whether the node knows extensions besides the host name.
@@ -53,6 +58,8 @@ pub(super) struct Node {
     pub created_ms: u64,
     /// When the last handshake with it was completed.
     pub met_ms: u64,
+    /// When it is sent another MEET. Set while it has answered CLUSTER MEET, but has not connected to this node.
+    pub meet_again_ms: Option<u64>,
     /// When the unanswered ping was sent.
     pub ping_sent_ms: u64,
     pub pong_received_ms: u64,
@@ -65,6 +72,8 @@ pub(super) struct Node {
     pub failed_ms: u64,
     /// When this node last voted for a replica of the described node.
     pub voted_ms: u64,
+    /// The replica that got that vote.
+    pub voted_for: Option<NodeKey>,
     /// Replication offset in bytes, as announced.
     pub offset: u64,
     pub failure_reports: Vec<FailureReport>,
@@ -84,6 +93,8 @@ impl Node {
             host_name: HostName::default(),
             human_name: HumanName::default(),
             networks: Vec::new(),
+            details: Details::default(),
+            takes: Takes::default(),
             shard_id: None,
             extensions: false,
             config_epoch: 0,
@@ -95,6 +106,7 @@ impl Node {
             is_retiring: false,
             created_ms: now_ms,
             met_ms: 0,
+            meet_again_ms: None,
             ping_sent_ms: 0,
             pong_received_ms: 0,
             answered_ms: 0,
@@ -102,6 +114,7 @@ impl Node {
             promoted_ms: 0,
             failed_ms: 0,
             voted_ms: 0,
+            voted_for: None,
             offset: 0,
             failure_reports: Vec::new(),
             outbound: None,
@@ -115,6 +128,7 @@ impl Node {
             host_name: &self.host_name,
             ports: Ports::from_bus((self.port, self.pport), tls_cluster),
             networks: &self.networks,
+            details: &self.details,
         }
     }
 

@@ -2,15 +2,19 @@
 
 use super::effect::{Effect, LinkId, LogLevel};
 use super::election::Election;
+use super::faults::Faults;
 use super::health::HealthClock;
 use super::joining::Joining;
 use super::links::Link;
 use super::manual::Manual;
 use super::moves::Moves;
 use super::node::{Node, NodeKey};
+use super::profile::Profile;
 use super::raise::Raise;
 use super::rounds::Rounds;
 use super::slots::SlotTable;
+use super::succession::Farewell;
+use super::traffic::Counters;
 use crate::address::{HostName, HumanName, IpText};
 use crate::bus::MessageKind;
 use crate::config_file::{ClusterFile, NodeLine, OpenSlot};
@@ -104,6 +108,7 @@ pub struct ReplicationView {
 /// The cluster as this node sees it; see the head of the module.
 pub struct ClusterState {
     pub(super) config: Config,
+    pub(super) profile: Profile,
     pub(super) rng: StdRng,
     /// The time of the present call, Unix milliseconds.
     pub(super) now_ms: u64,
@@ -117,6 +122,7 @@ pub struct ClusterState {
     pub(super) last_vote_epoch: u64,
     pub(super) health: HealthClock,
     pub(super) election: Election,
+    pub(super) farewell: Option<Farewell>,
     pub(super) joining: Joining,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
@@ -130,19 +136,10 @@ pub struct ClusterState {
     pub(super) links_made: u64,
     pub(super) ticks: u64,
     pub(super) counters: Counters,
-    /// For tests: messages of this kind are counted, but otherwise ignored.
-    pub(super) ignored: Option<MessageKind>,
+    pub(super) faults: Faults,
     pub(super) replication: ReplicationView,
     pub(super) topology_version: u64,
     pub(super) pending: Pending,
-}
-
-/// Counters for `CLUSTER INFO`, by message kind.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Counters {
-    pub sent: [u64; MessageKind::ALL.len()],
-    pub received: [u64; MessageKind::ALL.len()],
-    pub buffer_limit_exceeded: u64,
 }
 
 /// What the next [`ClusterState::drain_effects`] must include.
@@ -170,6 +167,7 @@ impl ClusterState {
         let saved = saved.unwrap_or(&fresh);
         let mut state = Self {
             config,
+            profile: Profile::default(),
             rng,
             now_ms,
             myself: NodeKey(NonZeroU32::MIN),
@@ -181,6 +179,7 @@ impl ClusterState {
             last_vote_epoch: saved.last_vote_epoch,
             health: HealthClock::default(),
             election: Election::default(),
+            farewell: None,
             joining: Joining::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),
@@ -192,7 +191,7 @@ impl ClusterState {
             links_made: 0,
             ticks: 0,
             counters: Counters::default(),
-            ignored: None,
+            faults: Faults::default(),
             replication: ReplicationView::default(),
             topology_version: 0,
             pending: Pending::default(),
@@ -294,8 +293,8 @@ impl ClusterState {
         self.save(false);
     }
 
-    fn apply_config(&mut self) {
-        let config = self.config.clone();
+    pub(super) fn apply_config(&mut self) {
+        let (config, profile) = (self.config.clone(), self.profile.clone());
         let me = self.me_mut();
         if let Some(ip) = config.announce_ip {
             me.ip = ip;
@@ -305,6 +304,10 @@ impl ClusterState {
         let own = |network| NetworkAddress::own(network, ports);
         me.networks = config.networks.iter().map(own).collect();
         (me.host_name, me.human_name) = (config.host_name, config.human_name);
+        if !profile.human_name.as_str().is_empty() {
+            me.human_name = profile.human_name;
+        }
+        me.details = profile.details;
         me.flags
             .set(NodeFlags::NOFAILOVER, config.replica_no_failover);
         me.extensions = true;
@@ -314,7 +317,7 @@ impl ClusterState {
 
     /// Ignores messages of this kind from now on; `None` for none.
     pub fn ignore_messages(&mut self, kind: Option<MessageKind>) {
-        self.ignored = kind;
+        self.faults.ignored = kind;
     }
 
     /// Updates the state of replication. Call it before every tick.

@@ -1,7 +1,7 @@
 //! Slots that are moved key by key, as replicas know them.
 //!
-//! A primary may send `CLUSTER SETSLOT` to its replicas. A replica records the slot as open, which has no effect until
-//! the replica is promoted: then the migration continues, and all keys stay reachable.
+//! A primary may send `CLUSTER SETSLOT` to its replicas. A replica records the slot as open, and redirects reads
+//! of keys that have left. If the replica is promoted, the migration continues, and all keys stay reachable.
 
 use super::admin::{SetSlot, parse_slot};
 use super::node::NodeKey;

@@ -48,10 +48,13 @@ impl ClusterState {
         let kept = self.working_replicas(self.node(primary));
         let kept = kept.filter(|replica| !replica.is_unreachable()).count();
         if is_me && kept > self.config.migration_barrier {
-            let id = self.node(orphan).id;
+            let (id, role) = (
+                self.named(orphan),
+                ["master", "primary"][usize::from(self.profile.is_like_valkey)],
+            );
             self.log(
                 LogLevel::Warning,
-                format!("Migrating to orphaned master {id}"),
+                format!("Migrating to orphaned {role} {id}"),
             );
             self.become_replica_of(orphan, false);
         }

@@ -30,6 +30,7 @@ impl ClusterState {
         if !self.links.contains_key(&link) {
             return;
         }
+        self.counters.received.count(frame);
         let (header, body) = match decode(frame) {
             Ok(message) => message,
             Err(error) => {
@@ -48,11 +49,8 @@ impl ClusterState {
                 ),
             );
         }
-        if let Some(kind) = body.kind() {
-            self.counters.received[usize::from(kind.wire())] += 1;
-            if self.ignored == Some(kind) {
-                return;
-            }
+        if body.kind().is_some_and(|kind| self.drops(link, kind)) {
+            return;
         }
         self.process(link, &header, body);
     }
@@ -155,6 +153,7 @@ impl ClusterState {
         let is_new = header.primary.is_none() && header.config_epoch > node.config_epoch;
         if is_new {
             self.learn_epoch(key, header.config_epoch, &header.slots);
+            self.note_lost_epoch(key, header.config_epoch);
         }
         is_new
     }
@@ -179,6 +178,7 @@ impl ClusterState {
                 if kind == HeartbeatKind::Pong && self.nodes.contains_key(&key) {
                     self.note_pong(key);
                     self.digest_networks(key, header, &heartbeat.extensions);
+                    self.digest_details(key, header, &heartbeat.extensions);
                 }
             }
             (Sender::Stranger | Sender::Myself, _) => {}
@@ -203,6 +203,7 @@ impl ClusterState {
                 self.learn_role(key, header);
                 self.compare_slots(key, header, kind);
                 self.digest_gossip(Some(key), &heartbeat.gossip);
+                self.digest_details(key, header, &heartbeat.extensions);
                 self.digest_networks(key, header, &heartbeat.extensions);
                 self.digest_extensions(
                     key,
@@ -244,7 +245,10 @@ impl ClusterState {
             self.learn_role(sender, header);
         }
         match body {
-            Body::Fail(id) => self.on_fail(sender, &id),
+            Body::Fail(id) => {
+                self.note_farewell(sender, header, &id);
+                self.on_fail(sender, &id);
+            }
             Body::Publish { channel, message } => self.effect(Effect::Publish {
                 channel,
                 message,

@@ -76,7 +76,10 @@ impl ClusterState {
         let Some(primary) = above.filter(|key| *key != self.myself) else {
             return false;
         };
-        let text = "My primary is a replica now: replicating from its primary.";
+        let text = format!(
+            "I'm a sub-replica! Reconfiguring myself as a replica of {}.",
+            self.named(primary)
+        );
         self.log(LogLevel::Warning, text);
         self.become_replica_of(primary, false);
         true

@@ -212,18 +212,26 @@ impl ClusterState {
         .to_string()
     }
 
+    /// The slots that this node, or its primary, is moving key by key.
+    #[doc(hidden)]
+    pub fn open_slots(&self) -> BTreeMap<u16, OpenSlot> {
+        let mut open_slots = BTreeMap::new();
+        for (slot, source) in &self.slots.importing_from {
+            open_slots.insert(*slot, OpenSlot::ImportingFrom(self.node(*source).id));
+        }
+        for (slot, target) in &self.slots.migrating_to {
+            open_slots.insert(*slot, OpenSlot::MigratingTo(self.node(*target).id));
+        }
+        open_slots
+    }
+
     fn line(&self, key: NodeKey) -> NodeLine {
         let node = self.node(key);
         let speaks_for = node.primary.map_or(node, |primary| self.node(primary));
-        let mut open_slots = BTreeMap::new();
-        if key == self.myself {
-            for (slot, source) in &self.slots.importing_from {
-                open_slots.insert(*slot, OpenSlot::ImportingFrom(self.node(*source).id));
-            }
-            for (slot, target) in &self.slots.migrating_to {
-                open_slots.insert(*slot, OpenSlot::MigratingTo(self.node(*target).id));
-            }
-        }
+        let open_slots = match key == self.myself {
+            true => self.open_slots(),
+            false => BTreeMap::new(),
+        };
         NodeLine {
             id: node.id,
             ip: node.ip,
@@ -291,8 +299,8 @@ impl ClusterState {
             speaks_for.config_epoch,
         );
         for (direction, counts) in [
-            ("sent", &self.counters.sent),
-            ("received", &self.counters.received),
+            ("sent", &self.counters.sent.messages),
+            ("received", &self.counters.received.messages),
         ] {
             for ((_, word), count) in MessageKind::ALL
                 .iter()
@@ -310,6 +318,7 @@ impl ClusterState {
                 counts.iter().sum::<u64>()
             );
         }
+        self.write_bytes_info(&mut text);
         let exceeded = self.counters.buffer_limit_exceeded;
         let _ = write!(
             text,
@@ -399,19 +408,35 @@ impl ClusterState {
             .names
             .values()
             .filter(|key| self.node(**key).is_primary() && !self.node(**key).in_handshake());
-        primaries
-            .map(|key| {
-                let primary = self.node(*key);
-                let nodes = std::iter::once(key).chain(&primary.replicas);
-                ShardReport {
-                    id: self.shard_of(*key),
-                    ranges: primary.slots.ranges().collect(),
-                    nodes: nodes
-                        .map(|key| self.shard_node(self.node(*key), audience))
-                        .collect(),
+        let mut primaries: Vec<NodeKey> = primaries.copied().collect();
+        // A primary that was replaced while it was away has no slots. It is listed in the shard of its successor.
+        let mut replaced: BTreeMap<NodeId, Vec<NodeKey>> = BTreeMap::new();
+        if self.profile.groups_by_shard_id {
+            let serving = primaries.iter().filter(|key| self.node(**key).is_voter());
+            replaced.extend(serving.map(|key| (self.shard_of(*key), Vec::new())));
+            primaries.retain(|key| match replaced.get_mut(&self.shard_of(*key)) {
+                Some(members) if !self.node(*key).is_voter() => {
+                    members.push(*key);
+                    false
                 }
-            })
-            .collect()
+                _ => true,
+            });
+        }
+        let report = |key: NodeKey| {
+            let id = self.shard_of(key);
+            let heads = std::iter::once(key).chain(replaced.remove(&id).unwrap_or_default());
+            let nodes = heads.flat_map(|key| {
+                std::iter::once(key).chain(self.node(key).replicas.iter().copied())
+            });
+            ShardReport {
+                id,
+                ranges: self.node(key).slots.ranges().collect(),
+                nodes: nodes
+                    .map(|key| self.shard_node(self.node(key), audience))
+                    .collect(),
+            }
+        };
+        primaries.into_iter().map(report).collect()
     }
 
     fn shard_node(&self, node: &Node, audience: Audience<'_>) -> ShardNode {
@@ -484,18 +509,25 @@ impl ClusterState {
         let mut builder = TopologyBuilder::new(nodes.collect(), myself);
         for key in &keys {
             builder.owner(&self.node(*key).slots, places[key]);
+            builder.details(places[key], self.node(*key).details.clone());
         }
         let place = |open: &BTreeMap<u16, NodeKey>| {
             open.iter()
                 .filter_map(|(slot, key)| Some((*slot, *places.get(key)?)))
                 .collect()
         };
-        // A replica only records its primary's open slots, so they must not affect its routing.
-        if !self.me().is_replica() {
-            builder.open_slots(
-                place(&self.slots.migrating_to),
-                place(&self.slots.importing_from),
-            );
+        let (mut migrating, mut importing): (BTreeMap<_, _>, BTreeMap<_, _>) = (
+            place(&self.slots.migrating_to),
+            place(&self.slots.importing_from),
+        );
+        // A replica only records its primary's open slots. They affect nothing but its reads.
+        if let Some(primary) = self.me().primary {
+            migrating.retain(|slot, _| self.slots.owner(*slot) == Some(primary));
+            importing.retain(|slot, _| self.slots.owner(*slot) != Some(primary));
+            migrating.append(&mut importing);
+            builder.open_at_primary(migrating);
+        } else if !self.me().is_replica() {
+            builder.open_slots(migrating, importing);
         }
         builder.hidden(self.hidden_slots());
         builder.networks(self.config.networks.clone());

@@ -214,11 +214,25 @@ impl ClusterState {
             self.become_replica_of(primary, all_is_ours && primary == claimant);
         } else if self.me().is_primary() {
             self.note_lost(taken_from_us.clone(), claimant);
+            if !taken_from_us.is_empty() {
+                self.log_if_empty(claimant);
+            }
         } else if !self.follow_primary_of_primary() && is_other_shard && !taken_from_us.is_empty() {
             self.mark_copies(taken_from_us);
         }
         if !keeps_open_slots {
             (self.slots.migrating_to).retain(|slot, _| !taken_from_us.contains(*slot));
+        }
+    }
+
+    /// Call it when this primary has lost slots to `owner`, and stays a primary.
+    pub(super) fn log_if_empty(&mut self, owner: NodeKey) {
+        if self.me().slot_count == 0 {
+            let text = format!(
+                "My last slot went to {}. I am now an empty primary.",
+                self.named(owner)
+            );
+            self.log(LogLevel::Notice, text);
         }
     }
 
@@ -260,6 +274,11 @@ impl ClusterState {
             slots: node.slots.clone(),
         };
         claim.slots.subtract(&self.slots.owner_not_claiming);
+        let (sender, owner) = (self.named(sender), self.named(owner));
+        let text = format!(
+            "Node {sender} has old slots configuration, sending an UPDATE message about {owner}"
+        );
+        self.log(LogLevel::Verbose, text);
         self.send(link, MessageFlags::default(), &Body::Update(claim));
     }
 

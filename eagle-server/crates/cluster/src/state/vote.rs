@@ -15,7 +15,7 @@ impl ClusterState {
         if !self.me().is_voter() {
             return;
         }
-        let id = self.node(candidate).id;
+        let id = self.named(candidate);
         let primary = match self.refusal(candidate, header, force) {
             Ok(primary) => primary,
             Err(reason) => {
@@ -33,6 +33,7 @@ impl ClusterState {
             return;
         };
         self.node_mut(primary).voted_ms = self.now_ms;
+        self.node_mut(primary).voted_for = Some(candidate);
         self.last_vote_epoch = self.current_epoch;
         self.save(true);
         self.send(link, MessageFlags::default(), &Body::AuthAck);
@@ -68,7 +69,8 @@ impl ClusterState {
             return Err("its primary is up".into());
         }
         let since_vote_ms = self.now_ms.saturating_sub(self.node(primary).voted_ms);
-        if since_vote_ms < self.config.node_timeout_ms * 2 {
+        let is_rival = self.node(primary).voted_for != Some(candidate);
+        if is_rival && since_vote_ms < self.config.node_timeout_ms * 2 {
             return Err(format!(
                 "voted for a replica of its primary {since_vote_ms} ms ago"
             ));
@@ -84,7 +86,7 @@ impl ClusterState {
             let epoch = self.node(owner).config_epoch;
             if epoch > header.config_epoch {
                 return Err(format!(
-                    "slot {slot} is served at epoch {epoch} > {}",
+                    "slot {slot} epoch ({epoch}) > reqConfigEpoch ({})",
                     header.config_epoch
                 ));
             }

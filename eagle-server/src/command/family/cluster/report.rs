@@ -9,9 +9,13 @@ use crate::command::run::redirect::entrance;
 use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
+use std::collections::BTreeMap;
 
 const O_NODES: &str = "O(N) where N is the total number of Cluster nodes";
 const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
+
+/// Only the dialect of Valkey has this field: some clients of Redis fail on a field that they do not know.
+const ZONE: &str = "availability-zone";
 
 /// The row of a subcommand that only reports.
 const fn report(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
@@ -104,7 +108,16 @@ pub(super) const SLOTS_REPORT: Command = {
 
 fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
-    let report = cluster(cx)?.look(|state| state.slots_report(client));
+    let shows_zones = cx.config.manners().clusters_like_valkey();
+    let report = cluster(cx)?.look(|state| {
+        let mut report = state.slots_report(client);
+        for node in report.servers.iter_mut().flatten().filter(|_| shows_zones) {
+            let zone = state.zone_of(&node.id);
+            node.metadata
+                .extend(zone.map(|zone| (ZONE, zone.to_owned())));
+        }
+        report
+    });
     // Each server is formatted once and then copied: a cluster that was often resharded has thousands of ranges.
     let protocol = cx.out.protocol();
     let servers = report.servers.iter().map(|nodes| {
@@ -151,7 +164,17 @@ pub(super) const SHARDS: Command = report(
 
 fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
-    let shards = cluster(cx)?.look(|state| state.shards_for(client));
+    let shows_zones = cx.config.manners().clusters_like_valkey();
+    let (shards, zones) = cluster(cx)?.look(|state| {
+        let shards = state.shards_for(client);
+        let nodes = shards
+            .iter()
+            .flat_map(|shard| &shard.nodes)
+            .filter(|_| shows_zones);
+        let zones = nodes.filter_map(|node| Some((node.id, state.zone_of(&node.id)?.to_owned())));
+        let zones: BTreeMap<_, _> = zones.collect();
+        (shards, zones)
+    });
     cx.out.array(shards.len());
     for shard in shards {
         let names_shards = cx.config.manners().names_shards;
@@ -167,7 +190,7 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         shard
             .nodes
             .iter()
-            .for_each(|node| write_shard_node(cx.out, node));
+            .for_each(|node| write_shard_node(cx.out, node, zones.get(&node.id)));
         if names_shards {
             cx.out.bulk("id");
             cx.out.bulk(shard.id.as_bytes());
@@ -176,11 +199,12 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-fn write_shard_node(out: &mut Writer, node: &ShardNode) {
+fn write_shard_node(out: &mut Writer, node: &ShardNode, zone: Option<&String>) {
     let optional = [
         node.port.is_some(),
         node.tls_port.is_some(),
         node.host_name.is_some(),
+        zone.is_some(),
     ];
     out.map(6 + optional.into_iter().filter(|present| *present).count());
     out.bulk("id");
@@ -207,6 +231,10 @@ fn write_shard_node(out: &mut Writer, node: &ShardNode) {
     out.integer(node.offset as i64);
     out.bulk("health");
     out.bulk(node.health.word());
+    if let Some(zone) = zone {
+        out.bulk(ZONE);
+        out.bulk(zone);
+    }
 }
 
 pub(super) const LINKS: Command = report(

@@ -95,14 +95,12 @@ fn in_stream(slot: &[u8], action: &[&[u8]]) -> Vec<u8> {
 
 /// The replicas that know the command.
 fn count_replicas(cx: &Context<'_>, counts: impl Fn(&Replica) -> bool) -> usize {
-    let knows =
-        |replica: &Replica| replica.offer.is_eagledb || replica.offer.valkey_major >= Some(8);
     let replicas = cx.node.replicas.all();
     let online = replicas
         .iter()
         .filter(|replica| replica.phase() == Phase::Online);
     online
-        .filter(|replica| knows(replica) && counts(replica))
+        .filter(|replica| replica.takes_set_slot() && counts(replica))
         .count()
 }
 

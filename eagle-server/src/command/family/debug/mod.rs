@@ -3,11 +3,13 @@
 //! The subcommands here do what their names say, or do nothing because EagleDB does not have what they are about.
 //! Other subcommands of Redis are unknown here, so that a test notices.
 
+mod bus;
 mod digest;
 mod ignored;
 mod populate;
 mod protocol;
 mod reload;
+mod restart;
 
 use super::config::rewrite_file;
 use super::dump;
@@ -19,7 +21,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use eagle_base::config::special::os_error_text;
 use eagle_base::propagation::request;
-use eagle_cluster::bus::MessageKind;
+
 use eagle_core::store::DATABASES_MAX;
 use eagle_core::text::memory_size::parse_memory_size;
 use eagle_core::text::{double, integer};
@@ -129,15 +131,6 @@ const SUBCOMMANDS: &[Subcommand] = &[
         ],
     ),
     subcommand(
-        "DROP-CLUSTER-PACKET-FILTER",
-        (1, 1),
-        drop_cluster_packet_filter,
-        &[
-            "DROP-CLUSTER-PACKET-FILTER <packet-type>",
-            "    Ignore packets of this type that other nodes send; -1 ignores none.",
-        ],
-    ),
-    subcommand(
         "ERROR",
         (1, 1),
         error,
@@ -231,6 +224,16 @@ const SUBCOMMANDS: &[Subcommand] = &[
         ],
     ),
     subcommand(
+        "RESTART",
+        (0, 1),
+        restart::restart,
+        &[
+            "RESTART [<milliseconds>]",
+            "    Rewrite the configuration file, and after the delay start again from it. Nothing",
+            "    is saved first, as with kill -9.",
+        ],
+    ),
+    subcommand(
         "SET-ACTIVE-EXPIRE",
         (1, 1),
         set_active_expire,
@@ -279,7 +282,9 @@ const SUBCOMMANDS: &[Subcommand] = &[
 ];
 
 fn subcommands() -> impl Iterator<Item = &'static Subcommand> {
-    SUBCOMMANDS.iter().chain(ignored::SUBCOMMANDS)
+    [SUBCOMMANDS, bus::SUBCOMMANDS, ignored::SUBCOMMANDS]
+        .into_iter()
+        .flatten()
 }
 
 fn debug(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -463,16 +468,6 @@ fn populate(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     };
     let thread = cx.thread.clone();
     Ok(Flow::Later(Box::pin(population.run(thread))))
-}
-
-fn drop_cluster_packet_filter(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
-    // A number that matches no message type drops nothing.
-    let kind = u16::try_from(parse_integer(words[1])?).ok();
-    let kind = kind.and_then(MessageKind::from_wire);
-    if let Some(cluster) = &cx.node.cluster {
-        cluster.act(|state, _| state.ignore_messages(kind));
-    }
-    cx.reply_ok()
 }
 
 /// Adds a command to the replication stream without running it.

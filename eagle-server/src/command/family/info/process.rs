@@ -228,7 +228,13 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         ("mem_total_replication_buffers", kept + held),
         ("mem_clients_slaves", held),
         ("mem_clients_normal", clients),
-        ("mem_cluster_links", 0),
+        (
+            "mem_cluster_links",
+            cx.node
+                .cluster
+                .as_ref()
+                .map_or(0, |cluster| cluster.all_link_bytes()),
+        ),
         (
             "mem_aof_buffer",
             cx.node.append_log.figures().buffered_bytes,

@@ -1,6 +1,7 @@
 //! The thread that looks after all moves.
 
 use super::begin::{end_in, has_keys};
+use super::open_slots::Repeated;
 use super::replicas::{announce, announce_anew};
 use super::{export, fetch, import, pause};
 use crate::node::{Node, unix_ms};
@@ -65,6 +66,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     }
     let mut threads: Vec<JoinHandle<()>> = Vec::new();
     let (mut replicas, mut round) = (Vec::new(), 0);
+    let mut open_slots = Repeated::default();
     while !stop.load(Ordering::Acquire) {
         threads.retain(|thread| !thread.is_finished());
         for job in cluster.jobs.active().iter().rev() {
@@ -82,6 +84,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         tidy(node, cluster, round % ROUNDS_PER_LOOK == 0);
         round += 1;
         announce_anew(node, cluster, &mut replicas);
+        open_slots.renew(node, cluster);
         announce(node, cluster);
         let jobs_max = node
             .config

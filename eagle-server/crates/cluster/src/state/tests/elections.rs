@@ -42,16 +42,7 @@ fn a_vote_is_saved_before_it_leaves_and_given_once_an_epoch() {
     assert!(!votes(&mut bench), "the same epoch");
     bench.peers[2].header.current_epoch = 5;
     let effects = bench.say(2, &Body::AuthRequest);
-    assert!(
-        sent(&effects).contains(&Body::AuthAck),
-        "a new epoch, and two timeouts have passed"
-    );
-    bench.peers[2].header.current_epoch = 6;
-    let effects = bench.say(2, &Body::AuthRequest);
-    assert!(
-        !sent(&effects).contains(&Body::AuthAck),
-        "too soon for the same primary"
-    );
+    assert!(sent(&effects).contains(&Body::AuthAck), "a new epoch");
 }
 
 #[test]
@@ -180,12 +171,12 @@ fn a_forced_vote_does_not_need_a_failed_primary() {
 }
 
 /// This node is a replica of b; a and c are voters.
-fn replica() -> Bench {
+pub(super) fn replica() -> Bench {
     replica_beside(&[])
 }
 
 /// The same with more nodes.
-fn replica_beside(others: &[Header]) -> Bench {
+pub(super) fn replica_beside(others: &[Header]) -> Bench {
     let voters = [
         header(b'a', 2, 100..200),
         header(b'b', 3, 200..300),

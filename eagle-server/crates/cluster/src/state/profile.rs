@@ -1,0 +1,119 @@
+//! The directives that came after Redis 7.0, and the [details](Details) that nodes announce for clients.
+//!
+//! Details go only to nodes that know their extensions. Other nodes log a warning for each heartbeat, and Redis 8 would take
+//! the IPv4 address for its internal secret. Details are not saved: each heartbeat repeats them.
+
+use super::node::{Node, NodeKey};
+use super::open::ClusterState;
+use crate::address::HumanName;
+use crate::bus::details::Details;
+use crate::bus::{Extension, Header, MessageFlags};
+use crate::{NodeFlags, NodeId};
+
+/// In each message of EagleDB: the sender knows all extensions of details. Redis and Valkey use only the three lowest flags.
+pub(super) const TAKES_DETAILS: MessageFlags = MessageFlags(0x40);
+
+/// A flag that Valkey sets in its headers since 8.0, the version that brought the addresses for clients.
+const VALKEY_8: NodeFlags = NodeFlags::from_bits(1 << 11);
+
+/// The directives that [`Config`](super::Config) has no field for.
+#[derive(Clone, Debug)]
+pub(crate) struct Profile {
+    /// `cluster-announce-human-nodename`.
+    pub human_name: HumanName,
+    pub details: Details,
+    /// `cluster-blacklist-ttl` in milliseconds.
+    pub forget_ms: u64,
+    /// `cluster-manual-failover-timeout`.
+    pub manual_timeout_ms: u64,
+    /// `cluster-ping-interval`; `None` for half the node timeout.
+    pub ping_interval_ms: Option<u64>,
+    /// `cluster-message-gossip-perc`.
+    pub gossip_percent: usize,
+    /// CLUSTER SHARDS lists a replaced primary in the shard of its successor.
+    pub groups_by_shard_id: bool,
+    /// Replies and log lines are those of Valkey, where they differ from those of Redis.
+    pub is_like_valkey: bool,
+}
+
+impl Default for Profile {
+    fn default() -> Profile {
+        Profile {
+            human_name: HumanName::default(),
+            details: Details::default(),
+            forget_ms: 60_000,
+            manual_timeout_ms: 5000,
+            ping_interval_ms: None,
+            gossip_percent: 10,
+            groups_by_shard_id: false,
+            is_like_valkey: false,
+        }
+    }
+}
+
+/// The details that a node can be sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Takes {
+    #[default]
+    Nothing,
+    Addresses,
+    /// The zone too. Valkey knows it since 9.1, but shows that only by announcing its own.
+    All,
+}
+
+impl ClusterState {
+    /// Applies changed directives.
+    pub(crate) fn set_profile(&mut self, profile: Profile) {
+        self.profile = profile;
+        self.apply_config();
+    }
+
+    /// The `availability-zone` of a node, if it has announced one.
+    #[doc(hidden)]
+    pub fn zone_of(&self, id: &NodeId) -> Option<&str> {
+        let zone = &*self.node(self.lookup(id)?).details.zone;
+        (!zone.is_empty()).then_some(zone)
+    }
+
+    /// The extensions with those details of this node that `peer` can be sent.
+    pub(super) fn details_for(&self, peer: &Node) -> Vec<Extension> {
+        let details = &self.me().details;
+        match peer.takes {
+            Takes::Nothing => Vec::new(),
+            Takes::Addresses => details.addresses().collect(),
+            Takes::All => details.addresses().chain(details.zone()).collect(),
+        }
+    }
+
+    /// Learns from a heartbeat. A detail that is missing is no longer set.
+    pub(super) fn digest_details(
+        &mut self,
+        key: NodeKey,
+        header: &Header,
+        extensions: &[Extension],
+    ) {
+        let details = Details::read(extensions);
+        let node = self.node_mut(key);
+        node.takes = if header.message_flags.contains(TAKES_DETAILS) || !details.zone.is_empty() {
+            Takes::All
+        } else if header.flags.contains(VALKEY_8) {
+            Takes::Addresses
+        } else {
+            Takes::Nothing
+        };
+        if node.details != details {
+            node.details = details;
+            self.pending.topology = true;
+        }
+    }
+
+    /// A node in a log line: its ID, and its name or else its address.
+    pub(super) fn named(&self, key: NodeKey) -> String {
+        let Node { id, ip, port, .. } = self.node(key);
+        match self.node(key).human_name.as_str() {
+            "" if ip.as_str().contains(':') => format!("{id} ([{ip}]:{port})"),
+            "" => format!("{id} ({ip}:{port})"),
+            name => format!("{id} ({name})"),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Telling a new replica which slots are being moved key by key, in the dialect that sends CLUSTER SETSLOT to replicas.
+//!
+//! A replica that was not there at the time lacks these commands, and so does a former primary. If it were elected, it would
+//! answer for keys that have left, or send clients away from keys that have arrived. So the commands are sent again.
+
+use crate::node::{Node, unix_ms};
+use crate::repl::Phase;
+use crate::session::PausedBy;
+use eagle_base::propagation::request;
+use eagle_cluster::Cluster;
+use eagle_cluster::config_file::OpenSlot;
+use std::collections::BTreeMap;
+
+/// What the replicas were told.
+#[derive(Default)]
+pub(super) struct Repeated {
+    /// The client IDs of the replicas.
+    replicas: Vec<u64>,
+    /// A command goes to the replicas before it applies here, so a repeated command may follow one that has outdated it.
+    /// These slots are therefore watched until they are closed, and each change is sent again.
+    slots: BTreeMap<u16, OpenSlot>,
+}
+
+impl Repeated {
+    /// Sends the open slots if there is a new replica, and changes of the slots that were sent before.
+    pub fn renew(&mut self, node: &Node, cluster: &Cluster) {
+        // During a failover the stream must not grow, as its length has been announced.
+        if !node.config.load().manners().sends_set_slot_to_replicas
+            || node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+        {
+            return;
+        }
+        if node.following.is_replica() || cluster.topology().my_primary().is_some() {
+            *self = Repeated::default();
+            return;
+        }
+        let replicas = node.replicas.all();
+        let online = replicas
+            .iter()
+            .filter(|one| one.phase() == Phase::Online && one.takes_set_slot());
+        let online: Vec<u64> = online.map(|replica| replica.client.id).collect();
+        let has_new = online.iter().any(|id| !self.replicas.contains(id));
+        self.replicas = online;
+        if !has_new && self.slots.is_empty() {
+            return;
+        }
+        let mut open = cluster.look(|state| state.open_slots());
+        open.retain(|slot, _| has_new || self.slots.contains_key(slot));
+        for slot in self.slots.keys().filter(|slot| !open.contains_key(slot)) {
+            send(node, *slot, &[b"STABLE"]);
+        }
+        for (slot, end) in &open {
+            match end {
+                _ if !has_new && self.slots.get(slot) == Some(end) => {}
+                OpenSlot::MigratingTo(id) => send(node, *slot, &[b"MIGRATING", id.as_bytes()]),
+                OpenSlot::ImportingFrom(id) => send(node, *slot, &[b"IMPORTING", id.as_bytes()]),
+            }
+        }
+        self.slots = open;
+    }
+}
+
+fn send(node: &Node, slot: u16, action: &[&[u8]]) {
+    let (slot, mut bytes) = (slot.to_string(), Vec::new());
+    let command: [&[u8]; 3] = [b"CLUSTER", b"SETSLOT", slot.as_bytes()];
+    request(&mut bytes, &[&command[..], action].concat());
+    node.keyspace.append_apart(&bytes);
+}

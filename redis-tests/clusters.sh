@@ -1,0 +1,62 @@
+# Sourced by run.sh: the files in tests/unit/cluster of Redis 8.0 and Valkey 9.1. Each starts its own clusters of copies of the binary.
+
+# The dialect of each mode. It also names the suite (later.sh).
+declare -A dialect_of=([redis-8.0-cluster]=redis-8.0 [valkey-9.1-cluster]=valkey-9.1)
+# The files mostly wait, so several run at a time. Each lane has 100 of the run's ports.
+cluster_lanes=${REDIS_TESTS_LANES:-4}
+
+# run_cluster_suite MODE FILE LOG OPTION...: one run of one file in the tree and on the ports of its lane.
+run_cluster_suite() {
+  local file=$2 log=$3 options=()
+  is_reference || read -ra options <<<"--config dialect ${dialect_of[$1]} ${server_options//--/--config }"
+  shift 3
+  # The suite itself listens on one of the 32 ports before those of its servers.
+  (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --clients 1 --single "$file" --durable --timeout 600 --dont-clean \
+    --baseport $((port_base + 100 * lane + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 ||
+    echo "runtest ended with $?" >>"$log"
+  tail -v -n 2000 "$tree"/tests/tmp/server*/std{out,err} >"$log.server" 2>/dev/null || true
+  rm -rf "$tree"/tests/tmp/*
+}
+
+# make_cluster_tree MODE: a copy of the suite in $tree, with the binary as its server and the tools of the suite's own version.
+make_cluster_tree() {
+  local source=.work/${version_of[${dialect_of[$1]}]} name=${1%%-*}
+  rm -rf "$tree" && mkdir -p "$tree/src"
+  cp -a "$source"/{runtest,tests} "$tree"
+  ln -s "$PWD/.work/$1/server" "$tree/src/$name-server"
+  ln -s "$PWD/.work/peers/bin/$name"-{cli,benchmark} "$tree/src/"
+  extend_suite "$tree"
+}
+
+# run_cluster_lane MODE LANE LINES: runs each file of LINES that no other lane has taken.
+run_cluster_lane() {
+  local mode=$1 lane=$2 tree=$PWD/.work/$1/$2 failed=0 file passed server_options
+  make_cluster_tree "$mode"
+  while read -r file passed _ server_options <&3; do
+    mkdir ".work/$mode/taken/${file##*/}" 2>/dev/null || continue
+    timed "$mode $file" run_file "$mode" "$file" "${passed/#-/0}" || failed=1
+  done 3<<<"$3"
+  return $failed
+}
+
+# run_clusters MODE
+run_clusters() {
+  local mode=$1 failed=0 jobs=() lines lane
+  lines=$(named_later_files "$mode")
+  [[ -n $lines ]] || return 0
+  fetch_later "$mode" "${dialect_of[$mode]}" || return $(($? == 1))
+  rm -rf ".work/$mode" && mkdir -p ".work/$mode/taken" ".work/log/$mode"
+  # A copy, so that a build during the run does not change the server under test.
+  cp "$(command -v "$binary")" ".work/$mode/server"
+  # The scripts of peers.sh pass a bare name, under which the server does not find itself for DEBUG RESTART.
+  # shellcheck disable=SC2016 # a variable of that script
+  ! is_reference || sed -i '2s/--argv0 [a-z-]*/--argv0 "$0"/' ".work/$mode/server"
+  # The longest files go first.
+  lines=$(sort -k 3,3nr <<<"$lines")
+  for ((lane = 0; lane < cluster_lanes; lane++)); do
+    run_cluster_lane "$mode" "$lane" "$lines" &
+    jobs+=($!)
+  done
+  await
+  return $failed
+}
