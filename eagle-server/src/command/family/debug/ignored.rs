@@ -34,6 +34,15 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
         ],
     ),
     subcommand(
+        "INTERNAL_SECRET",
+        (0, 0),
+        |cx, _| cx.reply_integer(0),
+        &[
+            "INTERNAL_SECRET",
+            "    Always 0: nodes have no secret for internal connections, as those of Redis 8 do.",
+        ],
+    ),
+    subcommand(
         "REPLYBUFFER",
         (2, 2),
         replybuffer,
