@@ -1,6 +1,7 @@
 //! Several nodes: topology, failover, moved slots, redirection and forwarding.
 
 mod admin_commands;
+mod announced_to_clients;
 mod announced_values;
 mod atomic_moves;
 mod client_networks;

@@ -108,6 +108,16 @@ fn crosses_databases(topology: &Topology, db: u8, command: &Request<'_>) -> bool
         && command.routed().any(is_moving)
 }
 
+/// Whether a request, or the queue of a transaction, names shard channels and no keys. A replica may then run it.
+fn names_only_channels(request: &Request<'_>) -> bool {
+    let commands = request.commands().iter();
+    let mut routed = commands
+        .filter(|command| command.routed().next().is_some())
+        .peekable();
+    request.has(Flags::PUBSUB)
+        || routed.peek().is_some() && routed.all(|command| command.has(Flags::PUBSUB))
+}
+
 /// Routes a request by the slots of its words, or by its home if it has none. `is_missing` is asked only about words in
 /// slots that are being moved, each with its database.
 fn by_slots(
@@ -136,7 +146,7 @@ fn by_slots(
         readonly: session.readonly,
         is_migrate: request.is(Traits::SENDS_KEYS),
         allow_reads_when_down: config.cluster.cluster_allow_reads_when_down,
-        is_shard_channel: request.has(Flags::PUBSUB),
+        is_shard_channel: names_only_channels(request),
         allow_shard_channels_when_down: config.cluster.cluster_allow_pubsubshard_when_down,
     };
     let commands = || in_databases(config, request, session.db);

@@ -6,7 +6,7 @@ use super::execute::in_context;
 use super::redirect::entrance;
 use crate::command::notify::account::account_served;
 use crate::command::notify::expired::remove_if_expired;
-use crate::command::request::blocking::{Abroad, Served, Task, fail};
+use crate::command::request::blocking::{Abroad, Served, Task, fail, reads_from_replicas};
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::CommandError;
@@ -253,7 +253,12 @@ fn refusal(topology: &Topology, waiter: &Waiter) -> Option<CommandError> {
     if !topology.is_ok() {
         return Some(CommandError::new(DOWN));
     }
-    let is_here = |slot| topology.is_mine(slot) || topology.importing_from(slot).is_some();
+    let is_read = reads_from_replicas(waiter);
+    let is_here = |slot| {
+        topology.is_mine(slot)
+            || topology.importing_from(slot).is_some()
+            || is_read && topology.is_my_primarys(slot)
+    };
     let mut slots = waiter.keys().iter().map(|key| key_slot(key));
     let slot = slots.find(|slot| !is_here(*slot))?;
     let Some(owner) = topology.owner(slot) else {

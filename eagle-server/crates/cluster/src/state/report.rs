@@ -415,7 +415,9 @@ impl ClusterState {
             let serving = primaries.iter().filter(|key| self.node(**key).is_voter());
             replaced.extend(serving.map(|key| (self.shard_of(*key), Vec::new())));
             primaries.retain(|key| match replaced.get_mut(&self.shard_of(*key)) {
-                Some(members) if !self.node(*key).is_voter() => {
+                Some(members)
+                    if !self.node(*key).is_voter() && self.node(*key).is_unreachable() =>
+                {
                     members.push(*key);
                     false
                 }

@@ -50,6 +50,7 @@ mod role;
 mod timeout;
 
 pub use abroad::Abroad;
+pub(in crate::command) use role::reads_from_replicas;
 pub use role::{disconnect_all, redirection, wait_refusal};
 pub use timeout::{milliseconds, seconds, seconds_in};
 

@@ -5,7 +5,10 @@ use super::{Task, fail};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::node::{Node, Thread};
-use crate::session::{ClientInfo, WaitEnd};
+use crate::session::{ClientInfo, WaitEnd, Waiter};
+use eagle_cluster::Entrance;
+use eagle_cluster::route::{Route, redirection_for};
+use eagle_core::store::key_slot;
 use std::sync::atomic::Ordering::Relaxed;
 
 const FORCED: CommandError = CommandError::new(
@@ -17,22 +20,41 @@ pub fn disconnect_all(node: &Node) {
     for client in node.clients.all() {
         client.end_wait(WaitEnd::RoleChanged);
     }
+    let redirects_in_cluster = node.config.load().manners().clusters_like_valkey();
     for waiter in node.blocked.all() {
         // Who waits at another node has no keys here.
         if waiter.keys().is_empty() {
             continue;
         }
-        let task = waiter.task.downcast_ref::<Task>();
-        let only_reads = task.is_some_and(|task| !task.entry.has(Flags::WRITE));
-        if only_reads && node.cluster.is_none() && waiter.client.readonly.load(Relaxed) {
-            // It has agreed to read from a replica.
+        if reads_from_replicas(&waiter) && (node.cluster.is_none() || redirects_in_cluster) {
             continue;
         }
-        match redirection(node, &waiter.client) {
+        let moved = || moved(node, &waiter).filter(|_| redirects_in_cluster);
+        match redirection(node, &waiter.client).or_else(moved) {
             Some(error) => fail(node, &waiter, &error, false),
             None => fail(node, &waiter, &FORCED, true),
         };
     }
+}
+
+/// Whether a blocked client only reads, and has agreed to read from a replica.
+pub(in crate::command) fn reads_from_replicas(waiter: &Waiter) -> bool {
+    let task = waiter.task.downcast_ref::<Task>();
+    task.is_some_and(|task| !task.entry.has(Flags::WRITE)) && waiter.client.readonly.load(Relaxed)
+}
+
+/// The redirection of a blocked client to the node that owns its slot.
+fn moved(node: &Node, waiter: &Waiter) -> Option<CommandError> {
+    let (topology, slot) = (
+        node.cluster.as_ref()?.topology(),
+        key_slot(waiter.keys().first()?),
+    );
+    let client = Entrance {
+        has_tls: waiter.client.is_tls,
+        local: waiter.client.laddr.parse().ok(),
+    };
+    let route = Route::Moved(slot, topology.owner(slot)?);
+    redirection_for(&topology, route, client).map(CommandError::owned)
 }
 
 /// The error that names this replica's primary, if the client follows such errors (CLIENT CAPA REDIRECT). A cluster has
