@@ -71,6 +71,7 @@ impl ClusterState {
                 **key != self.myself
                     && node.outbound.is_some()
                     && node.ping_sent_ms == 0
+                    && !self.spares(**key)
                     && !node.in_handshake()
             })
             .map(|(key, _)| *key)
@@ -108,7 +109,7 @@ impl ClusterState {
                 && since(node.data_received_ms) > timeout_ms / 2;
             if pinged && link_age_ms > timeout_ms && silent {
                 self.close_link(link);
-            } else if !pinged && since(node.pong_received_ms) > interval_ms {
+            } else if !pinged && since(node.pong_received_ms) > interval_ms && !self.spares(key) {
                 return self.send_ping(link);
             }
         }

@@ -123,6 +123,8 @@ pub struct ClusterState {
     pub(super) health: HealthClock,
     pub(super) election: Election,
     pub(super) farewell: Option<Farewell>,
+    /// Until this time this primary waits to be replaced (`SHUTDOWN FAILOVER`).
+    pub(super) leaving_until_ms: u64,
     pub(super) joining: Joining,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
@@ -180,6 +182,7 @@ impl ClusterState {
             health: HealthClock::default(),
             election: Election::default(),
             farewell: None,
+            leaving_until_ms: 0,
             joining: Joining::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),

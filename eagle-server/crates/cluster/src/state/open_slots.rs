@@ -6,6 +6,7 @@
 use super::admin::{SetSlot, parse_slot};
 use super::node::NodeKey;
 use super::open::ClusterState;
+use crate::SlotSet;
 
 impl ClusterState {
     /// Applies a `CLUSTER SETSLOT` from this node's primary. The replication stream may lag behind the bus, so changes
@@ -57,7 +58,12 @@ impl ClusterState {
 
     /// A former replica says that it is a primary with `config_epoch`. If it has replaced its primary, it also takes
     /// that primary's place as the target or source of open slots.
-    pub(super) fn pass_open_slots_to(&mut self, successor: NodeKey, config_epoch: u64) {
+    pub(super) fn pass_open_slots_to(
+        &mut self,
+        successor: NodeKey,
+        config_epoch: u64,
+        claimed: &SlotSet,
+    ) {
         let former = self.node(successor).primary;
         if former.is_some_and(|key| self.node(key).config_epoch <= config_epoch) {
             self.node_mut(successor).succeeds = former;
@@ -65,6 +71,10 @@ impl ClusterState {
         let Some(former) = former.filter(|key| self.node(*key).config_epoch < config_epoch) else {
             return;
         };
+        // A replica that was reset has replaced no node, even if its own old epoch is the higher one.
+        if claimed.is_empty() && self.node(former).slot_count > 0 {
+            return;
+        }
         let slots = &mut self.slots;
         let ends = (slots.migrating_to.values_mut()).chain(slots.importing_from.values_mut());
         ends.filter(|end| **end == former)

@@ -20,7 +20,7 @@ impl ClusterState {
     /// Updates a known node's role from its message.
     pub(super) fn learn_role(&mut self, key: NodeKey, header: &Header) {
         let Some(primary_id) = header.primary else {
-            self.pass_open_slots_to(key, header.config_epoch);
+            self.pass_open_slots_to(key, header.config_epoch, &header.slots);
             return self.become_primary(key);
         };
         if primary_id == header.sender {

@@ -292,7 +292,7 @@ impl ClusterState {
             return;
         }
         self.witness_epoch(claim.config_epoch);
-        self.pass_open_slots_to(owner, claim.config_epoch);
+        self.pass_open_slots_to(owner, claim.config_epoch, &claim.slots);
         self.become_primary(owner);
         self.learn_epoch(owner, claim.config_epoch, &claim.slots);
         self.slots_changed();

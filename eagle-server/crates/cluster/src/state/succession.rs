@@ -45,6 +45,12 @@ impl ClusterState {
         })
     }
 
+    /// Whether a node gets no routine pings for now. A replica takes its primary's ping as the sign that the primary is back, and
+    /// gives up its election. Pings for a new epoch are still sent, so that rule keeps its purpose.
+    pub(super) fn spares(&self, key: NodeKey) -> bool {
+        self.now_ms < self.leaving_until_ms && self.node(key).primary == Some(self.myself)
+    }
+
     /// Call it when a primary shows a new config epoch. If that primary has won the epoch of this node's election, this node
     /// cannot win it too. So the next attempt begins at once, and not after four node timeouts.
     pub(super) fn note_lost_epoch(&mut self, winner: NodeKey, config_epoch: u64) {

@@ -51,6 +51,14 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_ok();
     }
     cluster(cx)?;
+    if action.len() > 1
+        && action
+            .last()
+            .is_some_and(|word| word.eq_ignore_ascii_case(b"TIMEOUT"))
+        && cx.config.manners().sends_set_slot_to_replicas
+    {
+        return Err(CommandError::new("ERR Missing timeout value"));
+    }
     let until_ms = match timeout {
         Some(timeout) => milliseconds(timeout, cx.now_ms)?,
         None => Some(cx.now_ms + TIMEOUT_MS),

@@ -231,3 +231,34 @@ fn the_times_of_forget_and_of_a_manual_failover_are_settings() {
     assert_eq!(pause(bench.pass(600, &[0])), None);
     assert_eq!(pause(bench.pass(100, &[0])), Some(None));
 }
+
+#[test]
+fn an_open_slot_follows_an_elected_replica_but_not_one_that_was_reset() {
+    for (slots, source) in [(200..300, b'r'), (0..0, b'b')] {
+        let mut bench = election();
+        let import: [&[u8]; 2] = [b"importing", &[b'b'; 40]];
+        bench
+            .state
+            .set_slot(b"200", &import, |_| 0, bench.now_ms)
+            .unwrap();
+        bench.peers[2].header = header(b'r', 9, slots);
+        bench.say(2, &ping());
+        let open = crate::config_file::OpenSlot::ImportingFrom(id(source));
+        assert_eq!(bench.state.open_slots()[&200], open);
+    }
+}
+
+#[test]
+fn a_primary_that_ends_does_not_disturb_the_election_with_pings() {
+    let mut replica = header(b'r', 1, 0..100);
+    (replica.flags, replica.primary) = (NodeFlags::REPLICA, Some(id(b'm')));
+    let mut bench = Bench::new(&[replica]);
+    let pings = |bench: &mut Bench| {
+        let sent = sent(&bench.pass(3 * T, &[0]));
+        sent.iter().any(|body| matches!(body, Body::Ping(_)))
+    };
+    assert!(pings(&mut bench));
+    bench.state.announce_own_end();
+    assert!(!pings(&mut bench));
+    assert!(pings(&mut bench), "the shutdown may have been aborted");
+}
