@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the rows of a table of clusters.md from the totals that run.sh leaves in .work/log/totals.
+# Prints the rows of a table of README.md from the totals that run.sh leaves in .work/log/totals.
 #
 # usage: redis-tests/table.sh MODE TOTALS_OF_EAGLEDB TOTALS_OF_OWN_SERVER
 set -euo pipefail
