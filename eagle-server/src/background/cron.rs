@@ -163,6 +163,7 @@ fn sample(node: &Node, now_ms: u64) {
         stats.sum(|worker| &worker.net_output_bytes),
     ];
     node.rates.sample(now_ms, counters);
+    node.monitors.hot_keys.tick(&node.tap, counters[0], now_ms);
     node.used_peak.note(node.keyspace.usage().used);
 }
 
@@ -197,11 +198,12 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 5] = [
+        let jobs: [(&str, Job); 6] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
             ("moves", moves::watch),
+            ("rebalancing", super::rebalancing::run),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         Background::of(node, &jobs)

@@ -7,3 +7,4 @@ mod memory_bound;
 mod placement;
 mod pool_disk;
 mod read_ahead;
+mod rebalancing;

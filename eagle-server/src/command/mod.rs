@@ -47,6 +47,7 @@ pub use request::{forwarding, spec};
 pub use route::forward::serve_relay;
 pub use run::batch::{Batch, Counted};
 pub use run::bulk;
+pub(crate) use service::key_names;
 pub use service::moves;
 pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,

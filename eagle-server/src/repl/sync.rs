@@ -30,6 +30,9 @@ use std::time::Duration;
 /// Bytes of the snapshot to pass on at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// The most snapshots for backups at a time.
+const ALONE_MAX: usize = 4;
+
 /// A replica that waits for a snapshot.
 #[derive(Clone)]
 pub struct Member {
@@ -101,6 +104,8 @@ pub struct Terms {
 pub struct Syncs {
     waiting: Mutex<Vec<Member>>,
     running: Mutex<Option<Running>>,
+    /// The snapshots of backups, which run beside the batches.
+    alone: Mutex<Vec<Running>>,
     /// The server is shutting down.
     is_closed: AtomicBool,
 }
@@ -108,6 +113,20 @@ pub struct Syncs {
 struct Running {
     progress: Arc<Progress>,
     thread: JoinHandle<()>,
+}
+
+impl Running {
+    fn start(
+        batch: Guarded,
+        work: impl FnOnce(&Batch, &Arc<Progress>) + Send + 'static,
+    ) -> io::Result<Running> {
+        let progress = Arc::new(Progress::default());
+        let watched = progress.clone();
+        let thread = std::thread::Builder::new()
+            .name("synchronise".to_owned())
+            .spawn(Work::Snapshot.pinned(move || work(&batch.0, &watched)))?;
+        Ok(Running { progress, thread })
+    }
 }
 
 impl Syncs {
@@ -136,28 +155,47 @@ impl Syncs {
         let Some(batch) = next_batch(&mut self.waiting.lock(), terms, now_ms) else {
             return Ok(());
         };
-        let progress = Arc::new(Progress::default());
-        let watched = progress.clone();
-        let guarded = Guarded(batch);
-        let thread = std::thread::Builder::new()
-            .name("synchronise".to_owned())
-            .spawn(Work::Snapshot.pinned(move || work(&guarded.0, &watched)))?;
-        *running = Some(Running { progress, thread });
+        *running = Some(Running::start(Guarded(batch), work)?);
+        Ok(())
+    }
+
+    /// Starts a thread that runs `work` with a diskless batch of one member, at once.
+    pub(crate) fn start_alone(
+        &self,
+        member: Member,
+        work: impl FnOnce(&Batch, &Arc<Progress>) + Send + 'static,
+    ) -> io::Result<()> {
+        let batch = Guarded(Batch {
+            parts: member.parts(),
+            format: member.format(),
+            is_diskless: true,
+            members: vec![member],
+        });
+        let mut alone = self.alone.lock();
+        alone.retain(|running| !running.thread.is_finished());
+        if self.is_closed.load(Relaxed) {
+            return Err(io::Error::other("the server is shutting down"));
+        }
+        if alone.len() == ALONE_MAX {
+            return Err(io::Error::other("too many backups are under way"));
+        }
+        alone.push(Running::start(batch, work)?);
         Ok(())
     }
 
     /// Whether a full synchronisation is in progress.
     pub fn is_running(&self) -> bool {
-        let running = self.running.lock();
-        let thread = running.as_ref().map(|running| &running.thread);
-        thread.is_some_and(|thread| !thread.is_finished())
+        let (running, alone) = (self.running.lock(), self.alone.lock());
+        let mut all = running.iter().chain(alone.iter());
+        all.any(|running| !running.thread.is_finished())
     }
 
     /// Cancels the running synchronisation and waits until it has ended. No other will start.
     pub fn cancel(&self) {
         let mut running = self.running.lock();
         self.is_closed.store(true, Relaxed);
-        if let Some(running) = running.take() {
+        let alone = std::mem::take(&mut *self.alone.lock());
+        for running in running.take().into_iter().chain(alone) {
             running.progress.is_cancelled.store(true, Relaxed);
             let _ = running.thread.join();
         }
@@ -214,22 +252,34 @@ pub struct Job<'a> {
 impl Job<'_> {
     /// Writes the snapshot and sends it to all members.
     pub fn run(&self) -> io::Result<()> {
-        let end = if self.batch.is_diskless {
-            self.send_as_written()?;
-            End::Marked
-        } else {
-            self.send_file()?;
-            End::Counted
-        };
-        for member in &self.batch.members {
-            member.transfer.end(end);
+        if self.batch.is_diskless {
+            return self.run_diskless(|| Ok(()));
         }
+        self.send_file()?;
+        self.end(End::Counted);
         Ok(())
     }
 
-    fn send_as_written(&self) -> io::Result<()> {
+    /// Like `run` for a diskless batch. Calls `after_cut` once the content is fixed, before anything is sent.
+    pub(crate) fn run_diskless(
+        &self,
+        after_cut: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.send_as_written(after_cut)?;
+        self.end(End::Marked);
+        Ok(())
+    }
+
+    fn end(&self, end: End) {
+        for member in &self.batch.members {
+            member.transfer.end(end);
+        }
+    }
+
+    fn send_as_written(&self, after_cut: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let mark = random_hex_id();
         let at_cut = |snapshot: &Snapshot<'_>| {
+            after_cut()?;
             let notes = self.open_transfers(snapshot)?;
             self.push(Bytes::from(format!("$EOF:{mark}\r\n")), true);
             Ok(notes)

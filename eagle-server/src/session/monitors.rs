@@ -1,6 +1,7 @@
 //! MONITOR: clients that are sent every command.
 
 use super::ClientInfo;
+use super::hot_keys::HotKeys;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Monitors {
     any: AtomicBool,
     clients: RwLock<Vec<Arc<ClientInfo>>>,
+    /// Samples of the requests' keys.
+    pub(crate) hot_keys: HotKeys,
 }
 
 impl Monitors {

@@ -1,11 +1,11 @@
 //! Pauses, as by CLIENT PAUSE: clients wait until a given time, or until the pause is ended early.
 //!
-//! Several pauses may be in force at once, one for each [`PausedBy`].
+//! Several pauses may be in force at once, one for each [`PausedBy`], and the hold of a backup.
 
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -34,10 +34,15 @@ type PauseState = Option<(u64, PauseMode)>;
 pub struct Pause {
     /// The latest end of any pause; 0 without one. Checked for every command, without the lock.
     until_ms: AtomicU64,
-    /// One for each [`PausedBy`].
-    pauses: Mutex<[PauseState; 3]>,
+    /// One for each [`PausedBy`], and then the hold.
+    pauses: Mutex<[PauseState; HOLD + 1]>,
+    /// The client that has begun the last hold, and when. It is locked before `pauses`.
+    holder: Mutex<Option<(u64, Instant)>>,
     ended: Notify,
 }
+
+/// The place of the hold among the pauses.
+const HOLD: usize = 3;
 
 /// The longest wait if no pause is in force: the client then waits only for slot locks.
 const OTHER_WAIT_MS_MAX: u64 = 10;
@@ -63,8 +68,43 @@ impl Pause {
         self.ended.notify_waiters();
     }
 
+    /// Holds writes for a backup that `client` takes. Returns false if a hold is in force already.
+    pub(crate) fn hold(&self, client: u64, until_ms: u64, now_ms: u64) -> bool {
+        let (mut holder, mut pauses) = (self.holder.lock(), self.pauses.lock());
+        if pauses[HOLD].is_some_and(|(end_ms, _)| end_ms > now_ms) {
+            return false;
+        }
+        *holder = Some((client, Instant::now()));
+        pauses[HOLD] = Some((until_ms, PauseMode::Write));
+        self.publish(&pauses);
+        true
+    }
+
+    /// The client whose hold has not been released. The hold may have lapsed.
+    pub(crate) fn holder(&self) -> Option<u64> {
+        self.holder.lock().map(|(client, _)| client)
+    }
+
+    /// Ends the hold of `client`. Returns how long it has lasted; `None` if it was not in force any more.
+    pub(crate) fn release(&self, client: u64, now_ms: u64) -> Option<Duration> {
+        let mut holder = self.holder.lock();
+        let (_, since) = holder.take_if(|(id, _)| *id == client)?;
+        let mut pauses = self.pauses.lock();
+        let was_in_force = pauses[HOLD]
+            .take()
+            .is_some_and(|(end_ms, _)| end_ms > now_ms);
+        // A writer that misses the end waits only briefly if no pause is recorded, so forget those that have run out.
+        for pause in pauses.iter_mut() {
+            pause.take_if(|(end_ms, _)| *end_ms <= now_ms);
+        }
+        self.publish(&pauses);
+        drop((pauses, holder));
+        self.ended.notify_waiters();
+        was_in_force.then(|| since.elapsed())
+    }
+
     /// Called with the lock held, so that `until_ms` always matches `pauses`.
-    fn publish(&self, pauses: &[PauseState; 3]) {
+    fn publish(&self, pauses: &[PauseState; HOLD + 1]) {
         let ends = pauses.iter().flatten().map(|(until_ms, _)| *until_ms);
         self.until_ms
             .store(ends.max().unwrap_or(0), Ordering::Release);

@@ -525,6 +525,7 @@ pub struct Registry {
     /// Clients closed because they did not read their replies (INFO `client_output_buffer_limit_disconnections`).
     pub output_limit_disconnections: AtomicU64,
     pub memory: ClientMemory,
+    pub(crate) lease: super::lease::Lease,
 }
 
 impl Registry {

@@ -35,7 +35,12 @@ const FROM_VALKEY: [&str; 12] = [
 ];
 
 /// The commands that only EagleDB has.
-const OWN: [&str; 2] = ["client|namespace", "client|routing"];
+const OWN: [&str; 4] = [
+    "client|namespace",
+    "client|routing",
+    "cluster|hotkeys",
+    "cluster|lease",
+];
 
 /// Directives that the server never reads, although they are not flagged as inert.
 const UNREAD: [&str; 8] = [

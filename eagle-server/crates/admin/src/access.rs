@@ -4,6 +4,7 @@ use super::client::{self, Client};
 use super::outcome::shell_word;
 use clap::{ArgAction, Args};
 use eagle_base::config::Secret;
+use eagle_cluster::proxy::Login;
 use eagle_core::process::title::TitleArea;
 use eagle_core::resp::Reply;
 use eagle_tls::{BlockingStream, ClientFiles, Connector};
@@ -29,6 +30,9 @@ pub struct Access {
     pub pass: Option<Secret>,
     #[command(flatten)]
     pub tls: TlsOptions,
+    /// A server logs in, so the environment has no say.
+    #[arg(skip)]
+    is_node: bool,
 }
 
 #[derive(Args, Clone, Default)]
@@ -110,8 +114,25 @@ pub fn secret_in(variable: &str) -> Option<Secret> {
 }
 
 impl Access {
+    /// How a server logs in at the other nodes of its cluster.
+    pub(crate) fn of_node(login: &Login) -> Access {
+        let connector = login.connector.clone().map(Ok);
+        Access {
+            user: (!login.username.is_empty())
+                .then(|| String::from_utf8_lossy(&login.username).into_owned()),
+            pass: (!login.password.is_empty()).then(|| Secret::from(&login.password[..])),
+            tls: TlsOptions {
+                tls: connector.is_some(),
+                connector: connector.map_or_else(OnceLock::new, OnceLock::from),
+                ..TlsOptions::default()
+            },
+            is_node: true,
+        }
+    }
+
     pub fn password(&self) -> Option<Secret> {
-        self.pass.clone().or_else(|| secret_in("REDISCLI_AUTH"))
+        let inherited = || secret_in("REDISCLI_AUTH").filter(|_| !self.is_node);
+        self.pass.clone().or_else(inherited)
     }
 
     /// The options for a command line that is shown to the user, each after a space. The password is not among them.

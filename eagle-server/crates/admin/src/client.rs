@@ -60,10 +60,15 @@ impl Client {
 
     /// Runs one command. An error reply is a reply like any other.
     pub fn request(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
+        self.send_words(words)?;
+        self.receive()
+    }
+
+    /// Sends one command, and does not wait for its reply.
+    pub fn send_words(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
         let mut request = Writer::new(Protocol::Resp2);
         append_request(&mut request, words);
-        self.send(request.as_bytes())?;
-        self.receive()
+        self.send(request.as_bytes())
     }
 
     /// Sends encoded requests.

@@ -3,6 +3,8 @@
 //! The commands that talk to servers build on `layout` (a cluster), `peer` (one server), `access` (authentication, TLS)
 //! and `client` (the connection). `command_line` parses the arguments, `waiting` handles Ctrl-C, and `outcome` messages
 //! and exit codes.
+//!
+//! The server uses two parts as a client of the other nodes: [`Observer`] for its status page, and [`Rebalancer`].
 
 #![forbid(unsafe_code)]
 
@@ -16,8 +18,11 @@ mod diagnose;
 mod footprint;
 mod full_copy;
 mod layout;
+mod lease;
 mod moving;
 mod outcome;
+mod overview;
+mod parallel;
 mod peer;
 mod pool;
 mod release;
@@ -27,6 +32,8 @@ mod system;
 mod waiting;
 
 pub use command_line::{command_meant_by, commands, is_subcommand};
+pub use overview::{Observer, Overview};
+pub use reshape::{Rebalancer, Round};
 pub use system::{check_system, test_memory};
 
 use command_line::Topic;

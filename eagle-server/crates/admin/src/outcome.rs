@@ -81,6 +81,34 @@ pub fn fail<T>(text: impl Into<String>) -> Result<T, Failure> {
     Err(text.into().into())
 }
 
+/// Why a cluster is not ready for a job.
+pub(crate) enum Obstacle {
+    /// The cluster may overcome it by itself.
+    Passing(Failure),
+    Lasting(Failure),
+}
+
+impl From<Failure> for Obstacle {
+    fn from(failure: Failure) -> Obstacle {
+        Obstacle::Passing(failure)
+    }
+}
+
+impl Obstacle {
+    pub fn into_failure(self) -> Failure {
+        let (Obstacle::Passing(failure) | Obstacle::Lasting(failure)) = self;
+        failure
+    }
+}
+
+pub(crate) fn passing<T>(text: String) -> Result<T, Obstacle> {
+    Err(Obstacle::Passing(text.into()))
+}
+
+pub(crate) fn lasting<T>(text: String) -> Result<T, Obstacle> {
+    Err(Obstacle::Lasting(text.into()))
+}
+
 /// Prints to standard output. Errors do not matter: the terminal may be closed.
 pub fn say(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");

@@ -10,7 +10,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 /// How long a server may take to reply. The request itself may keep the server busy for long.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection that was idle for longer is not used again: a server with `timeout 1` may close it at any moment.
 const IDLE_MAX: Duration = Duration::from_millis(500);
@@ -317,6 +317,10 @@ pub fn items_of(reply: &Reply) -> &[Reply] {
 pub struct Info(String);
 
 impl Info {
+    pub(crate) fn of(text: String) -> Info {
+        Info(text)
+    }
+
     pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.lines().filter_map(|line| line.split_once(':'))
     }

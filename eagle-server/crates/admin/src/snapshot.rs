@@ -113,16 +113,51 @@ pub fn fetch(
     tally: &Tally,
 ) -> Result<Contents, Failure> {
     let contents = peer.with(|client| {
-        let download = Download::begin(client, tally)?;
-        let bytes = match download.length {
-            Length::Counted(bytes) => bytes,
-            Length::Marked(_) => u64::MAX,
-        };
-        survey(download, bytes, slots, copy, tally)
+        introduce(client)?;
+        client.send_words(&["SYNC"])?;
+        receive(client, slots, copy, tally)
     });
     // After SYNC the server treats the connection as a replica's, so it cannot be reused.
     peer.close();
     contents
+}
+
+/// Says which form of snapshot this client wants. Old servers know none of it: they write a file first, and send their stream after it.
+pub fn introduce(client: &mut Client) -> io::Result<()> {
+    client.request(&["REPLCONF", "capa", "eof"])?;
+    client.request(&AS_VALKEY)?;
+    client.request(&["REPLCONF", "rdb-only", "1"]).map(drop)
+}
+
+/// Checks a snapshot that was asked for, while it is written to `copy`.
+pub fn receive(
+    client: &mut Client,
+    slots: &SlotSet,
+    copy: impl Write,
+    tally: &Tally,
+) -> io::Result<Contents> {
+    let download = Download::begin(client, tally)?;
+    let bytes = match download.length {
+        Length::Counted(bytes) => bytes,
+        Length::Marked(_) => u64::MAX,
+    };
+    survey(download, bytes, slots, copy, tally)
+}
+
+/// The next line before a snapshot. It is empty while the server prepares the snapshot.
+pub fn next_line(client: &mut Client) -> io::Result<Vec<u8>> {
+    const LINE_BYTES_MAX: usize = 64 << 10;
+    loop {
+        if let Some(end) = memchr::memchr(b'\n', client.received()) {
+            let line = client.received()[..end].trim_ascii().to_vec();
+            client.pass(end + 1);
+            return Ok(line);
+        }
+        if client.received().len() > LINE_BYTES_MAX {
+            return Err(io::Error::other("it sends a line without end"));
+        }
+        client.read_more()?;
+    }
 }
 
 /// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.
@@ -291,27 +326,12 @@ struct Download<'c> {
 
 impl<'c> Download<'c> {
     fn begin(client: &'c mut Client, tally: &Tally) -> io::Result<Download<'c>> {
-        const LINE_BYTES_MAX: usize = 64 << 10;
-        // Old servers know none of these. They write a file first, and send their stream after it.
-        client.request(&["REPLCONF", "capa", "eof"])?;
-        client.request(&AS_VALKEY)?;
-        client.request(&["REPLCONF", "rdb-only", "1"])?;
-        client.send(b"*1\r\n$4\r\nSYNC\r\n")?;
         loop {
             go_on(tally)?;
-            let Some(end) = memchr::memchr(b'\n', client.received()) else {
-                if client.received().len() > LINE_BYTES_MAX {
-                    return Err(io::Error::other("it sends a line without end"));
-                }
-                client.read_more()?;
-                continue;
-            };
-            let line = client.received()[..end].trim_ascii().to_vec();
-            client.pass(end + 1);
+            let line = next_line(client)?;
             if let Some(length) = Length::parse(&line) {
                 return Ok(Download { client, length });
             }
-            // The server sends empty lines while it prepares the snapshot.
             if !line.is_empty() {
                 return Err(io::Error::other(format!(
                     "it gives no snapshot (SYNC): {}",

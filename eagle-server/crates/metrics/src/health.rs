@@ -227,6 +227,30 @@ impl KnownReplicas {
     }
 }
 
+/// Tells a cluster that is being formed from one that has lost slots.
+#[derive(Default, Debug)]
+pub struct Formation {
+    /// Until when slots may lack an owner, in Unix seconds; 0 while no slot has one.
+    until_s: AtomicU64,
+}
+
+impl Formation {
+    /// How long it may take from the first assigned slot to a working cluster.
+    const DURATION_S: u64 = 60;
+
+    /// Records the state of the cluster. Returns whether it is still being formed.
+    pub fn follow(&self, has_slots: bool, is_whole: bool, now_s: u64) -> bool {
+        let until_s = match self.until_s.load(Relaxed) {
+            _ if !has_slots => 0,
+            _ if is_whole => 1,
+            0 => now_s + Self::DURATION_S,
+            until_s => until_s,
+        };
+        self.until_s.store(until_s, Relaxed);
+        !has_slots || now_s < until_s
+    }
+}
+
 /// The state that a node keeps between health judgements.
 #[derive(Default, Debug)]
 pub struct Signs {
@@ -235,6 +259,7 @@ pub struct Signs {
     /// `None` until the first measurement.
     pub measured: Mutex<Option<Measured>>,
     pub replicas: Mutex<KnownReplicas>,
+    pub formation: Formation,
     /// The reasons of the last judgement, and since when each holds.
     since_s: Mutex<Vec<(Reason, u64)>>,
 }
@@ -303,6 +328,15 @@ mod tests {
         assert_eq!(follow(&["b"], 2), ["a", "c"]);
         assert_eq!(follow(&["b", "d"], 3600), ["c"]);
         assert!(follow(&["b", "d"], 3601).is_empty());
+    }
+
+    #[test]
+    fn a_cluster_is_being_formed_until_it_was_whole_or_a_minute_has_passed() {
+        let formation = Formation::default();
+        assert!(formation.follow(false, false, 1000) && formation.follow(true, false, 2000));
+        assert!(formation.follow(true, false, 2059) && !formation.follow(true, false, 2060));
+        assert!(formation.follow(false, false, 3000) && !formation.follow(true, true, 3001));
+        assert!(!formation.follow(true, false, 3002));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod advice;
 mod bounded;
 mod cgroup;
 mod defrag;

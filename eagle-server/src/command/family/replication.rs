@@ -7,6 +7,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
+use crate::command::service::backup;
 use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::older_replicas;
@@ -146,12 +147,17 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     if offset.is_some_and(|(id, _)| id.starts_with(b"?")) {
         tracing::info!("Full resync requested by replica {}", feed.replica().name());
     }
-    cx.node.syncs.enlist(Member {
+    let member = Member {
         replica: feed.replica().clone(),
         transfer,
         since_ms: cx.now_ms,
-    });
-    replication::start_due(&cx.thread.node);
+    };
+    if backup::is_holder(cx.node, &member) {
+        backup::start(&cx.thread.node, member);
+    } else {
+        cx.node.syncs.enlist(member);
+        replication::start_due(&cx.thread.node);
+    }
     Ok(become_replica(cx, feed))
 }
 
@@ -251,6 +257,26 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option
     Some(Start::Partial { answer, reader })
 }
 
+/// REPLCONF hold-writes milliseconds: writers wait until this client's SYNC has made its cut. 0 ends the client's hold.
+fn hold_writes(cx: &Context<'_>, value: &[u8]) -> Result<(), CommandError> {
+    let (pause, client) = (&cx.node.pause, cx.session.info.id);
+    match u64::try_from(parse_integer(value)?) {
+        Ok(0) => _ = pause.release(client, cx.now_ms),
+        Ok(ms @ ..=backup::HOLD_MS_MAX) => {
+            if !pause.hold(client, cx.now_ms + ms, cx.now_ms) {
+                return Err(CommandError::new("TRYAGAIN A backup holds writes already"));
+            }
+        }
+        _ => {
+            return Err(CommandError::owned(format!(
+                "ERR writes can be held for 0 to {} milliseconds",
+                backup::HOLD_MS_MAX
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// REPLCONF option value [option value ...] -- a replica describes itself, or reports its offset.
 const REPLCONF: Command = Command::new(
     "replconf",
@@ -321,6 +347,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                     }
                 };
             }
+            b"hold-writes" => hold_writes(cx, value)?,
             b"rdb-filter-only" => filter(cx, value)?,
             _ => {
                 return Err(CommandError::quoting(&[

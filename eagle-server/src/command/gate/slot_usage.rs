@@ -8,7 +8,7 @@
 use crate::command::request::Request;
 use crate::command::run::batch::{Batch, Counted};
 use crate::node::Node;
-use crate::session::Session;
+use crate::session::{SAMPLED_ONE_IN, Session};
 use eagle_metrics::tap::KeyName;
 use rand::seq::IteratorRandom;
 use std::sync::Arc;
@@ -37,13 +37,11 @@ pub(super) fn counted(
     request: &Request<'_>,
     out_bytes: usize,
 ) -> Option<Counted> {
-    /// Of the requests in a window of the tap, one in so many is sampled. Neighbours in a pipeline are often alike.
-    const ONE_IN: u32 = 8;
     if session.is_primary {
         return None;
     }
     let node = &batch.thread.node;
-    if node.tap.pass() && rand::random_ratio(1, ONE_IN) {
+    if node.tap.pass() && rand::random_ratio(1, SAMPLED_ONE_IN) {
         sample(node, session, request);
     }
     counted_for_slot(batch, request, out_bytes)

@@ -247,7 +247,12 @@ fn short(reply: &Reply) -> String {
 }
 
 /// Our own commands.
-const OWN: &[&str] = &["client|namespace", "client|routing"];
+const OWN: &[&str] = &[
+    "client|namespace",
+    "client|routing",
+    "cluster|hotkeys",
+    "cluster|lease",
+];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[

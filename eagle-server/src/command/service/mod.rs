@@ -1,6 +1,7 @@
 //! What the node does by itself, or on a command: eviction, snapshots, following a primary, failover, ending.
 
 pub mod append_log;
+pub(crate) mod backup;
 pub mod confirmation;
 pub mod ending;
 pub mod evict;
@@ -8,6 +9,7 @@ pub mod failover;
 pub mod follow;
 pub mod headroom;
 pub mod health;
+pub(crate) mod key_names;
 pub mod key_sizes;
 pub mod libraries;
 pub mod moves;

@@ -29,6 +29,7 @@ impl Rounds {
     /// Does what is due. Called several times a second.
     pub fn follow(&mut self, node: &Arc<Node>) {
         start_due(node);
+        super::backup::release_if_gone(node);
         failover::go_on(node);
         let now_s = unix_ms() / 1000;
         if !node.replicas.follow() {

@@ -5,6 +5,7 @@ use crate::node::Node;
 use crate::node::paging;
 use crate::repl::Phase;
 use eagle_metrics::health::{Level, Measured};
+use eagle_metrics::process;
 use eagle_metrics::timeline::{self, Figures};
 use eagle_metrics::{BUCKETS, CommandTotals, bucket_bound_us};
 use serde::Serialize;
@@ -68,7 +69,7 @@ impl Reading {
         let commands = used.map(|entry| (entry.full_name.as_str(), node.stats.command(entry.id)));
         Reading {
             at: Instant::now(),
-            errors: node.stats.sum(|worker| &worker.error_replies),
+            errors: errors(node),
             evictions: node.stats.evicted_keys.value(),
             paging: node.paging.figures(&node.keyspace),
             commands: commands.collect(),
@@ -168,12 +169,25 @@ impl Meter {
     }
 }
 
-/// The limit that the data meets first, in bytes, and its name.
+/// The error replies so far. Redirections are not counted: they are how clients find their way in a cluster.
+fn errors(node: &Node) -> u64 {
+    let counts = node.errors.public_counts().into_iter();
+    let errors = counts.filter(|(code, _)| !["MOVED", "ASK", "REDIRECT"].contains(code));
+    errors.map(|(_, count)| count).sum()
+}
+
+/// The limit that the data meets first, in bytes, and its name. A pool on a disk can outgrow the memory, but becomes slower then.
 pub(super) fn memory_limit(node: &Node, measured: &Measured) -> (u64, &'static str) {
     let room = health::pool_room(node, measured);
-    match node.config.load().memory.maxmemory {
+    let (limit, bound) = match node.config.load().memory.maxmemory {
         max if max != 0 && max <= room.limit => (max, "maxmemory"),
         _ => (room.limit, room.bound),
+    };
+    let available = process::available_bytes().map_or(u64::MAX, |free| free + room.used);
+    let memory = available.min(process::machine_bytes());
+    match memory < limit && !node.paging.is_on() {
+        true => (memory, "the machine's memory"),
+        false => (limit, bound),
     }
 }
 

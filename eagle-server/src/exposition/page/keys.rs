@@ -1,26 +1,23 @@
 //! Hot keys and large keys, by sampling. This runs only while the status page is being viewed.
 //!
-//! Hot keys: in each tick the [tap](eagle_metrics::tap) is opened for a few requests, and some of these record a key.
+//! Hot keys come from the node's samples of requests.
 //! Large keys: in each tick a cursor scans the keyspace for a millisecond, so a small keyspace is seen whole and a
 //! large one in part. Keys are stored in the order of their hashes, so the part is a fair sample.
 
 use crate::command::family::key_bytes;
 use crate::node::Node;
+use crate::session::HotKey;
 use eagle_base::clock::unix_ms;
 use eagle_core::store::{Access, DATABASES_MAX, Encoding, KeyInfo, SlotHeld, ValueType, View};
 use eagle_metrics::tap::KeyName;
 use std::cmp::Reverse;
-use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
-/// Keys in each ranking.
+/// Keys in the ranking by size.
 const RANKED_MAX: usize = 8;
-/// Requests that pass the tap in one tick.
-const WINDOW_REQUESTS: u16 = 256;
-/// How long samples are kept, and how many at most.
-const SAMPLES_KEPT: Duration = Duration::from_secs(60);
-const SAMPLES_MAX: usize = 8192;
+/// How long requests are still sampled after a tick.
+const SAMPLING_MS: u64 = 5000;
 /// The time for the cursor in one tick, and the longest wait for a slot.
 const STEP: Duration = Duration::from_millis(1);
 /// Keys between two looks at the clock.
@@ -52,8 +49,7 @@ impl LargeKey {
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct Ranking {
-    /// Each with the number of its samples.
-    pub hot: Vec<(KeyName, usize)>,
+    pub hot: Vec<HotKey>,
     pub samples: usize,
     pub largest: Vec<LargeKey>,
     /// How many keys the cursor has seen in its first pass; `None` once it has seen all.
@@ -62,9 +58,8 @@ pub(super) struct Ranking {
     pub is_known: bool,
 }
 
+#[derive(Default)]
 pub(super) struct Survey {
-    /// Oldest first.
-    samples: VecDeque<(Instant, KeyName)>,
     /// Largest first.
     largest: Vec<LargeKey>,
     db: u8,
@@ -75,29 +70,10 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(node: &Node) -> Survey {
-        // Discard the stale samples of an earlier survey.
-        node.tap.open_window(0);
-        Survey {
-            samples: VecDeque::new(),
-            largest: Vec::new(),
-            db: 0,
-            cursor: 0,
-            seen: 0,
-            passed_at: None,
-        }
-    }
-
     /// The work of one tick.
     pub(super) fn step(&mut self, node: &Node) {
         let began = Instant::now();
-        let new = node.tap.open_window(WINDOW_REQUESTS);
-        self.samples.extend(new.into_iter().map(|key| (began, key)));
-        let old = self
-            .samples
-            .partition_point(|(at, _)| began - *at > SAMPLES_KEPT);
-        self.samples
-            .drain(..old.max(self.samples.len().saturating_sub(SAMPLES_MAX)));
+        node.monitors.hot_keys.want(unix_ms() + SAMPLING_MS);
         // At least one step, however busy the machine is.
         while self.passed_at.is_none_or(|at| at.elapsed() >= REST) {
             if self.scan(node).is_none() || began.elapsed() >= STEP {
@@ -108,28 +84,19 @@ impl Survey {
 
     /// Measures the largest keys again, as they may have changed or gone, and the hot ones, as they may have grown.
     pub(super) fn rank(&mut self, node: &Node) -> Ranking {
-        let mut counts: HashMap<&KeyName, usize> = HashMap::new();
-        for (_, key) in &self.samples {
-            *counts.entry(key).or_default() += 1;
-        }
-        // A key with a single sample may have been drawn by chance, so it is not hot.
-        let mut hot: Vec<(&KeyName, usize)> =
-            counts.into_iter().filter(|(_, count)| *count > 1).collect();
-        hot.sort_unstable_by_key(|(key, count)| (Reverse(*count), *key));
-        let hot = hot.into_iter().take(RANKED_MAX);
-        let hot: Vec<_> = hot.map(|(key, count)| (key.clone(), count)).collect();
+        let (hot, samples) = node.monitors.hot_keys.ranking();
         let names = self
             .largest
             .iter()
             .map(|key| &key.name)
-            .chain(hot.iter().map(|(key, _)| key));
+            .chain(hot.iter().map(|key| &key.name));
         let names: Vec<KeyName> = names.filter(|name| !name.is_cut).cloned().collect();
         for name in names {
             self.measure(node, name.db, &name.head);
         }
         Ranking {
             hot,
-            samples: self.samples.len(),
+            samples,
             largest: self.largest.clone(),
             seen: self.passed_at.is_none().then_some(self.seen),
             is_known: true,

@@ -1,5 +1,6 @@
 //! The content of the status page. A thread records it ([`Recorder`]); a request only reads those records.
 
+mod cluster;
 mod events;
 mod figures;
 mod keys;
@@ -24,6 +25,7 @@ pub(super) struct Records {
     marks: AtomicU64,
     latest: Mutex<figures::Latest>,
     keys: Mutex<keys::Ranking>,
+    cluster: cluster::Rounds,
     /// When the page last asked: Unix seconds.
     viewed_at_s: AtomicU64,
 }

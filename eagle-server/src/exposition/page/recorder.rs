@@ -66,7 +66,7 @@ fn run(records: &Records, ended: &Receiver<()>) {
         let now_s = unix_ms() / 1000;
         let is_viewed = records.viewed_at_s.load(Ordering::Relaxed).abs_diff(now_s) <= VIEWED_S;
         if is_viewed && is_sound && node.is_serving.load(Ordering::Acquire) {
-            let survey = survey.get_or_insert_with(|| Survey::new(&node));
+            let survey = survey.get_or_insert_with(Survey::default);
             // A damaged value makes its reader panic, and the disk may fail. Then the timeline matters all the more.
             let stepped = catch_unwind(AssertUnwindSafe(|| {
                 try_reading(|| {
@@ -83,6 +83,7 @@ fn run(records: &Records, ended: &Receiver<()>) {
         if now_s == before_s {
             continue;
         }
+        records.cluster.forget_if_old();
         let judgement = health::judge(&node);
         for (tone, text) in events.since_last(&node, &judgement) {
             keeper.mark(tone, &text);

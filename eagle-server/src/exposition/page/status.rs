@@ -2,13 +2,13 @@
 
 use super::Records;
 use super::figures::memory_limit;
-use crate::command::{self, Lookup, health};
+use crate::command::{self, Lookup, health, key_names};
 use crate::exposition::{busiest_slots, replication};
 use crate::node::Node;
 use crate::repl::Phase;
 use eagle_base::clock::unix_ms;
-use eagle_base::config::topic::ShowKeys;
 use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::advice::advice;
 use eagle_metrics::page::is_loopback;
 use eagle_metrics::tap::KeyName;
 use eagle_metrics::{SlowEntry, timeline};
@@ -28,6 +28,7 @@ pub(super) fn status(records: &Records, node: Option<&Node>, is_local: bool) -> 
             "level": found.level,
             "summary": found.reason.summary(),
             "detail": found.detail,
+            "advice": advice(found.reason, found.level),
             "since_s": found.since_s,
         })
     });
@@ -42,19 +43,10 @@ pub(super) fn status(records: &Records, node: Option<&Node>, is_local: bool) -> 
     })
 }
 
-/// Whether the page shows key names and command arguments. The port has no authentication. So by default they are shown
-/// only to a local viewer who could read them through the Redis port anyway.
+/// Whether the page shows key names and command arguments.
 fn shows_keys(node: &Node, is_local: bool) -> bool {
-    let config = node.config.load();
-    let (network, user) = (&config.network, node.acl.default_user());
-    match config.monitoring.metrics_show_keys {
-        ShowKeys::Yes => true,
-        ShowKeys::No => false,
-        ShowKeys::Auto => {
-            let is_open = user.is_open() && user.is_unrestricted() && node.acl.all().len() == 1;
-            is_open && network.port != 0 && is_local && is_loopback(&network.metrics_bind)
-        }
-    }
+    let is_local = is_local && is_loopback(&node.config.load().network.metrics_bind);
+    key_names::are_shown(node, is_local)
 }
 
 fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
@@ -67,6 +59,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
             "nodes": cluster.look(|state| state.nodes_text(false)),
             "silent": measured.silent_nodes,
             "busiest": busiest_slots(node),
+            "overview": records.cluster.look(node, cluster, shows_keys),
         })
     });
     let slow = node.slowlog.newest(SLOW_MAX);
@@ -113,7 +106,7 @@ fn ranking(records: &Records, shows_keys: bool) -> Option<Value> {
     let hot = ranking
         .hot
         .iter()
-        .map(|(name, count)| json!({"key": key(name), "samples": count}));
+        .map(|hot| json!({"key": key(&hot.name), "samples": hot.samples}));
     let largest = ranking.largest.iter().map(
         |large| json!({"key": key(&large.name), "type": large.kind.name(), "bytes": large.bytes}),
     );
@@ -147,7 +140,7 @@ fn slow_entry(entry: &SlowEntry, shows_keys: bool) -> Value {
 }
 
 /// A client's bytes as one line of text. Invalid UTF-8, invisible characters and bidi controls are escaped.
-fn printable(bytes: &[u8]) -> String {
+pub(super) fn printable(bytes: &[u8]) -> String {
     let chunks = bytes.utf8_chunks().map(|chunk| {
         let valid = chunk.valid().escape_debug().to_string();
         let valid = valid.replace("\\\"", "\"").replace("\\'", "'");

@@ -48,6 +48,8 @@ pub struct Link {
     /// This primary is no longer followed. Set while all slots are locked.
     has_ended: Arc<AtomicBool>,
     phase: AtomicU8,
+    /// A connection has failed or ended.
+    has_retried: AtomicBool,
     /// The socket of the present connection.
     socket: Mutex<Option<TcpStream>>,
     /// Since when the stream has been interrupted, in Unix seconds; 0 if it is not, or never started.
@@ -80,6 +82,7 @@ impl Link {
             primary,
             has_ended: Arc::default(),
             phase: AtomicU8::new(LinkPhase::Connect as u8),
+            has_retried: AtomicBool::new(false),
             socket: Mutex::default(),
             down_since_s: AtomicU64::new(0),
             copy_until_s: AtomicU64::new(copy_until_s),
@@ -105,6 +108,8 @@ impl Link {
 
     pub fn set_phase(&self, phase: LinkPhase) {
         let before = self.phase();
+        self.has_retried
+            .fetch_or(phase == LinkPhase::Connect, Relaxed);
         self.phase.store(phase as u8, Relaxed);
         match phase {
             LinkPhase::Connected => self.down_since_s.store(0, Relaxed),
@@ -124,6 +129,11 @@ impl Link {
 
     pub fn set_obstacle(&self, obstacle: Option<String>) {
         *self.obstacle.lock() = obstacle;
+    }
+
+    /// Whether no connection has failed or ended yet.
+    pub(crate) fn is_first_attempt(&self) -> bool {
+        !self.has_retried.load(Relaxed)
     }
 
     /// Whether the stream is being received.

@@ -6,7 +6,10 @@
 //! file shard-1.rdb bytes 5210 keys 98 sha256 <64 hex digits> from 10.0.0.1:6379 slots 0-5460,9000
 //! ...
 //! files 3
+//! instant yes
 //! ```
+//!
+//! The first readers of this format stop at `files`, so they can restore a backup that has lines after it.
 
 use crate::layout::slot_ranges;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
@@ -20,6 +23,8 @@ pub struct Manifest {
     /// When the backup was begun.
     pub taken: String,
     pub files: Vec<ShardSnapshot>,
+    /// Whether all files show the same instant; `None` if the manifest does not say.
+    pub is_of_one_instant: Option<bool>,
 }
 
 /// The snapshot of one shard.
@@ -54,8 +59,9 @@ impl Manifest {
         let mut manifest = Manifest {
             taken: String::new(),
             files: Vec::new(),
+            is_of_one_instant: None,
         };
-        for (number, line) in lines {
+        while let Some((number, line)) = lines.next() {
             let damaged = || format!("line {number} is damaged");
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 [] => {}
@@ -64,6 +70,11 @@ impl Manifest {
                     .files
                     .push(ShardSnapshot::parse(words).ok_or_else(damaged)?),
                 ["files", count] if count.parse() == Ok(manifest.files.len()) => {
+                    manifest.is_of_one_instant = lines.find_map(|(_, line)| match line.trim() {
+                        "instant yes" => Some(true),
+                        "instant no" => Some(false),
+                        _ => None,
+                    });
                     return Ok(manifest);
                 }
                 ["files", _] => return Err("a line is missing".to_owned()),
@@ -124,7 +135,12 @@ impl fmt::Display for Manifest {
                 file.bytes, file.keys, file.sha256, file.from
             )?;
         }
-        writeln!(f, "files {}", self.files.len())
+        writeln!(f, "files {}", self.files.len())?;
+        match self.is_of_one_instant {
+            Some(true) => writeln!(f, "instant yes"),
+            Some(false) => writeln!(f, "instant no"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -140,7 +156,14 @@ mod tests {
     fn it_is_written_as_it_is_read() {
         let manifest = Manifest::parse(TEXT).unwrap();
         assert_eq!(manifest.to_string(), TEXT);
+        assert_eq!(manifest.is_of_one_instant, None);
         assert_eq!(Manifest::parse(&TEXT.replace('\n', "\r\n")), Ok(manifest));
+        for (word, is_of_one_instant) in [("yes", true), ("no", false)] {
+            let text = format!("{TEXT}instant {word}\n");
+            let manifest = Manifest::parse(&text).unwrap();
+            assert_eq!(manifest.is_of_one_instant, Some(is_of_one_instant));
+            assert_eq!(manifest.to_string(), text);
+        }
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub struct Stored {
     pub files: Vec<StoredFile>,
     /// The slots that had no owner when it was taken.
     gaps: SlotSet,
+    /// The manifest says that all files show the same instant.
+    is_of_one_instant: bool,
 }
 
 pub struct StoredFile {
@@ -51,6 +53,7 @@ impl Stored {
                 taken: None,
                 files: vec![file],
                 gaps: SlotSet::new(),
+                is_of_one_instant: true,
             });
         }
         let manifest = read_manifest(path)?;
@@ -67,11 +70,16 @@ impl Stored {
             files: files.collect::<Result<_, _>>()?,
             taken: Some(manifest.taken),
             gaps,
+            is_of_one_instant: manifest.is_of_one_instant == Some(true),
         })
     }
 
     pub fn contents(&self) -> impl Iterator<Item = &Contents> {
         self.files.iter().map(|file| &file.contents)
+    }
+
+    pub fn is_of_one_instant(&self) -> bool {
+        self.is_of_one_instant || self.files.len() == 1
     }
 
     pub fn keys(&self) -> u64 {
@@ -82,8 +90,13 @@ impl Stored {
     pub fn summary(&self, path: &Path) -> String {
         let bytes = self.contents().map(|contents| contents.bytes).sum();
         let taken = self.taken.as_ref().map(|time| format!(", taken {time}"));
+        let instant = match self.is_of_one_instant {
+            _ if self.files.len() == 1 => "",
+            true => " All shards are of one instant.",
+            false => " The shards are NOT of one instant.",
+        };
         format!(
-            "{} {}: {} in {}, {}{}.",
+            "{} {}: {} in {}, {}{}.{instant}",
             path.display(),
             wholeness(&self.gaps),
             counted(self.keys(), "key"),

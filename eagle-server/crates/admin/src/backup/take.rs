@@ -1,23 +1,31 @@
-//! `eagledb backup`: a snapshot of each shard, all fetched at once.
+//! `eagledb backup`: a snapshot of each shard, all of one instant if the servers allow that, and all fetched at once.
 
-use super::folder::{Folder, file_name};
+use super::cut::{self, Cut};
+use super::folder::Folder;
 use super::manifest::{Manifest, ShardSnapshot};
+use super::sources::{Shard, Sources};
 use super::stored::{Stored, wholeness};
 use crate::access::{Access, LongHelp};
 use crate::address::Address;
-use crate::layout::{Layout, slots_named};
-use crate::outcome::{EXIT_CODES, Failure, counted, fail, program, say, shell_word};
-use crate::peer::Peer;
+use crate::client::Client;
+use crate::lease::{self, Lease};
+use crate::outcome::{
+    EXIT_CODES, Failure, Obstacle, counted, fail, program, say, shell_word, warn,
+};
+use crate::peer::{self, Peer};
 use crate::snapshot::{self, Tally};
 use crate::waiting;
-use clap::Args;
+use clap::{Args, value_parser};
 use eagle_base::whole_file::Draft;
-use eagle_cluster::SlotSet;
 use eagle_core::text::human_bytes::human_bytes;
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// How often the writers are held in vain before the backup is taken without a hold.
+const ATTEMPTS_MAX: u32 = 8;
 
 /// Back up a running server, or its whole cluster, into a directory.
 ///
@@ -25,9 +33,9 @@ use std::sync::atomic::Ordering::Relaxed;
 /// their checksums. Each file is checked while it is written. The server may be EagleDB, Redis, Valkey or KeyDB, and it
 /// keeps serving.
 ///
-/// Each file is a point-in-time snapshot, but the shards of a cluster are not captured at the same instant. The command
-/// fails while slots are migrating. Users and the configuration are not backed up. If the command fails, it leaves no
-/// file behind.
+/// All shards of a cluster are captured at one instant, for which their writers wait some milliseconds. If a server does
+/// not allow that, each file is still a point-in-time snapshot, and the command warns. It fails while slots are migrating
+/// key by key. Users and the configuration are not backed up. If the command fails, it leaves no file behind.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 #[command(after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
@@ -47,17 +55,19 @@ pub struct Backup {
     /// Accept that some slots have no owner. The backup lacks their keys, and says so.
     #[arg(long)]
     allow_gaps: bool,
+    /// The longest time for which a shard holds its writers in one attempt, also if this command hangs.
+    #[arg(long, value_name = "MILLISECONDS", default_value_t = 500, value_parser = value_parser!(u16).range(1..=60_000))]
+    hold_max: u16,
+    /// Fail if the shards cannot be captured at one instant.
+    #[arg(long, conflicts_with = "no_hold")]
+    one_instant: bool,
+    /// Hold no writers. The shards are then captured at slightly different times.
+    #[arg(long)]
+    no_hold: bool,
     #[command(flatten)]
     help: LongHelp,
     #[command(flatten)]
     access: Access,
-}
-
-/// A server whose snapshot goes into the backup.
-struct Shard {
-    address: Address,
-    slots: SlotSet,
-    file_name: String,
 }
 
 impl Backup {
@@ -65,9 +75,12 @@ impl Backup {
         if self.check {
             let stored = Stored::check(&self.folder, self.allow_gaps)?;
             say(&stored.summary(&self.folder));
-            return Ok(());
+            return match self.one_instant && !stored.is_of_one_instant() {
+                true => fail("the backup is not of one instant"),
+                false => Ok(()),
+            };
         }
-        let manifest = self
+        let (manifest, held) = self
             .take()
             .map_err(|failure| failure.and("No backup was made."))?;
         for file in &manifest.files {
@@ -76,6 +89,16 @@ impl Backup {
                 "{}: {keys}, {size}, from {}",
                 file.name, file.from
             ));
+        }
+        if let Some(held) = held {
+            let ms = held.as_secs_f64() * 1000.0;
+            say(&format!(
+                "All shards are of one instant. Writers were held for {ms:.1} ms at most."
+            ));
+        } else if manifest.files.len() > 1 {
+            say(
+                "The shards are NOT of one instant: the backup may have a write, and lack an earlier one to another shard.",
+            );
         }
         let keys = counted(manifest.files.iter().map(|file| file.keys).sum(), "key");
         let folder = shell_word(&self.folder.to_string_lossy());
@@ -89,73 +112,108 @@ impl Backup {
         Ok(())
     }
 
-    fn take(&self) -> Result<Manifest, Failure> {
+    /// Also returns for how long writers were held, if they were.
+    fn take(&self) -> Result<(Manifest, Option<Duration>), Failure> {
         let at_folder = |error: io::Error| format!("{}: {error}", self.folder.display());
         let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
-        let layout = match seed.info()?.is_cluster() {
-            true => Some(Layout::of(&mut seed)?),
-            false => None,
-        };
-        let epochs = || {
-            layout
-                .as_ref()
-                .map(|layout| layout.check_slots_rest(&self.access))
-                .transpose()
-        };
-        let epochs_before = epochs()?;
-        let shards = shards(&seed.address, layout.as_ref());
-        if shards.is_empty() {
-            return fail(format!("{} is in no cluster that has slots", seed.address));
-        }
-        let unowned = layout.as_ref().map(Layout::unowned_slots);
-        if let Some(unowned) = unowned.filter(|slots| !slots.is_empty() && !self.allow_gaps) {
-            return fail(format!(
-                "{} have no owner, as {} sees it, so the backup would lack their keys. Bring their node back; \
-                 --allow-gaps takes a backup of the other slots",
-                slots_named(&unowned),
-                seed.address
-            ));
-        }
+        let mut sources = Sources::find(&mut seed, self.allow_gaps)?;
         let folder = Folder::claim(&self.folder).map_err(at_folder)?;
+        let keys_expected = self.count_keys(&sources.shards)?;
+        let cut = self.cut(&mut seed, &mut sources)?;
+        let taken = chrono::Utc::now().format("%Y-%m-%dT%H:%M:%SZ").to_string();
+        let (shards, held) = (&sources.shards, cut.as_ref().map(|cut| cut.held));
+        // Without a cut, no slot may move until the last snapshot has arrived.
+        let is_exposed = held.is_none() && shards.len() > 1;
+        let _lease = sources
+            .layout
+            .as_ref()
+            .filter(|_| is_exposed)
+            .map(|layout| {
+                Lease::try_take(
+                    &self.access,
+                    &lease::grantors(layout),
+                    &lease::holder("backup"),
+                )
+            });
         let drafts: io::Result<Vec<Draft>> = shards
             .iter()
             .map(|shard| folder.draft(&shard.file_name))
             .collect();
         let mut drafts = drafts.map_err(at_folder)?;
+        let clients = cut.map_or_else(Vec::new, |cut| cut.clients);
         let manifest = Manifest {
-            taken: chrono::Utc::now().format("%Y-%m-%dT%H:%M:%SZ").to_string(),
-            files: self.fetch_all(&shards, &mut drafts)?,
+            taken,
+            files: self.fetch_all(shards, clients, &mut drafts, keys_expected)?,
+            is_of_one_instant: Some(!is_exposed),
         };
-        // A key that moved between the snapshots of two shards would be in both files, or in neither.
-        if epochs()? != epochs_before {
-            return fail(
-                "slots have changed their owner meanwhile; try again when no slots are migrating",
-            );
+        if held.is_none() {
+            sources
+                .check_unchanged(&self.access)
+                .map_err(Obstacle::into_failure)?;
         }
         waiting::go_on()?;
         folder.complete(drafts, &manifest).map_err(at_folder)?;
-        Ok(manifest)
+        Ok((manifest, held))
     }
 
+    /// Begins the snapshots of several shards at one instant; `None` if that is not needed, not wanted or not possible. `sources` are
+    /// found anew after each attempt that has failed.
+    fn cut(&self, seed: &mut Peer<'_>, sources: &mut Sources) -> Result<Option<Cut>, Failure> {
+        let hold_max = Duration::from_millis(self.hold_max.into());
+        let mut attempts = 0;
+        let obstacle = loop {
+            if self.no_hold || sources.shards.len() == 1 {
+                return Ok(None);
+            }
+            attempts += 1;
+            let made = cut::make(&sources.shards, &self.access, hold_max)
+                .and_then(|cut| sources.check_unchanged(&self.access).map(|()| cut));
+            let obstacle = match made {
+                Ok(cut) => return Ok(Some(cut)),
+                Err(obstacle) => obstacle,
+            };
+            let is_last = attempts == ATTEMPTS_MAX || matches!(obstacle, Obstacle::Lasting(_));
+            // The writers get time to catch up.
+            (0..if is_last { 1 } else { 4 * attempts }).try_for_each(|_| waiting::pause())?;
+            *sources = Sources::find(seed, self.allow_gaps)?;
+            if is_last {
+                break obstacle.into_failure();
+            }
+        };
+        let text = format!("the shards cannot be captured at one instant: {obstacle}");
+        if self.one_instant {
+            return fail(text);
+        }
+        warn(&format!("{text}."));
+        Ok(None)
+    }
+
+    /// `clients` has a connection for each shard on which its snapshot has begun, or is empty.
     fn fetch_all(
         &self,
         shards: &[Shard],
+        clients: Vec<Client>,
         drafts: &mut [Draft],
+        keys_expected: u64,
     ) -> Result<Vec<ShardSnapshot>, Failure> {
-        let keys_expected = self.count_keys(shards)?;
         let tally = Tally::default();
         let first_failure = Mutex::new(None);
-        let fetch = |shard: &Shard, draft: &mut Draft| {
+        let fetch = |shard: &Shard, client: Option<Client>, draft: &mut Draft| {
             let failed = |failure| {
                 first_failure.lock().get_or_insert(failure);
                 tally.is_cancelled.store(true, Relaxed);
             };
-            self.fetch(shard, draft, &tally).map_err(failed).ok()
+            self.fetch(shard, client, draft, &tally)
+                .map_err(failed)
+                .ok()
         };
         let fetch_each = || {
             std::thread::scope(|scope| {
-                let fetch = &fetch;
-                let start = |(shard, draft)| scope.spawn(move || fetch(shard, draft));
+                let (fetch, mut clients) = (&fetch, clients.into_iter());
+                let start = |(shard, draft)| {
+                    let client = clients.next();
+                    scope.spawn(move || fetch(shard, client, draft))
+                };
                 let threads: Vec<_> = shards.iter().zip(drafts).map(start).collect();
                 let entries = threads
                     .into_iter()
@@ -183,11 +241,20 @@ impl Backup {
     fn fetch(
         &self,
         shard: &Shard,
+        client: Option<Client>,
         draft: &mut Draft,
         tally: &Tally,
     ) -> Result<ShardSnapshot, Failure> {
-        let mut peer = Peer::new(&shard.address, &self.access);
-        let contents = snapshot::fetch(&mut peer, &shard.slots, draft, tally)?;
+        let (address, slots) = (&shard.address, &shard.slots);
+        let contents = match client {
+            None => snapshot::fetch(&mut Peer::new(address, &self.access), slots, draft, tally)?,
+            Some(mut client) => {
+                client.set_timeout(peer::TIMEOUT);
+                let received = snapshot::receive(&mut client, slots, draft, tally);
+                waiting::go_on()?;
+                received.map_err(|error| format!("{address}: {error}"))?
+            }
+        };
         Ok(ShardSnapshot {
             name: shard.file_name.clone(),
             bytes: contents.bytes,
@@ -197,21 +264,4 @@ impl Backup {
             slots: shard.slots.clone(),
         })
     }
-}
-
-fn shards(seed: &Address, layout: Option<&Layout>) -> Vec<Shard> {
-    let Some(layout) = layout else {
-        return vec![Shard {
-            address: seed.clone(),
-            slots: SlotSet::full(),
-            file_name: file_name(None),
-        }];
-    };
-    let primaries = layout.primaries().enumerate();
-    let shards = primaries.map(|(index, primary)| Shard {
-        address: primary.address.clone(),
-        slots: primary.line.slots.clone(),
-        file_name: file_name(Some(index)),
-    });
-    shards.collect()
 }

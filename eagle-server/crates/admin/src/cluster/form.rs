@@ -85,14 +85,3 @@ pub fn check_ok(node: &mut Peer<'_>, manifest: &Manifest) -> Result<(), Failure>
         )),
     }
 }
-
-/// A number from CLUSTER INFO.
-pub fn field(info: &str, name: &str) -> Option<u64> {
-    info.lines().find_map(|line| {
-        line.strip_prefix(name)?
-            .strip_prefix(':')?
-            .trim()
-            .parse()
-            .ok()
-    })
-}

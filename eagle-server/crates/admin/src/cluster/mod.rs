@@ -58,7 +58,7 @@ pub enum Action {
         #[arg(long, default_value = DEFAULT_DIR)]
         dir: PathBuf,
     },
-    /// Show the role, load and health of each node of a running cluster.
+    /// Show a running cluster: its nodes with their load and memory, hot keys, moves, and what is wrong.
     #[command(
         after_help = "Exit code: 0 cluster_state is ok, 1 it is not or the node cannot be queried, 2 wrong command line."
     )]

@@ -1,17 +1,22 @@
-//! `eagledb cluster status`: the nodes of a running cluster, each primary with its replicas, what they do,
-//! and what they find wrong.
+//! `eagledb cluster status`: the totals of a running cluster, each primary with its replicas, the hot keys, the moves under way, and
+//! what is wrong.
 
-use super::super::access::{Access, LongHelp};
-use super::super::client::Client;
-use super::super::outcome::{Failure, fail, say};
-use super::form::{SLOTS, field};
+use crate::access::{Access, LongHelp};
+use crate::outcome::{Failure, counted, fail, say};
+use crate::overview::{Entry, Finding, Observer, Overview};
+use crate::peer::Info;
+use crate::waiting;
 use clap::Args;
-use eagle_cluster::NodeFlags;
-use eagle_cluster::config_file::{ClusterFile, NodeLine};
-use eagle_metrics::health::listed;
-use std::collections::BTreeMap;
-use std::fmt::Write;
+use eagle_cluster::{NodeFlags, SLOT_COUNT};
+use eagle_core::text::human_bytes::human_bytes;
+use eagle_metrics::health::{Level, Reason, listed};
 use std::io;
+use std::time::{Duration, Instant};
+
+/// How long the nodes sample requests if they have no hot keys yet.
+const SAMPLING: Duration = Duration::from_secs(1);
+/// A node with fewer requests per second gives too few samples in that time.
+const SAMPLED_PER_S_MIN: u64 = 50;
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
@@ -28,25 +33,30 @@ pub struct Status {
     access: Access,
 }
 
-/// How many nodes are queried in parallel. A node that hangs takes seconds to time out.
-const ASKED_AT_ONCE: usize = 32;
-
-/// What a node reports about itself.
-struct Load {
-    keys: u64,
-    memory: String,
-    requests_per_s: String,
-    /// `health_status`. A redis-server has none, and is judged by the link to its primary.
-    state: String,
-    /// The node's health findings. Each starts with its level, which sorts the worst first.
-    findings: Vec<String>,
-}
-
 impl Status {
     /// Prints the report. Fails if the queried node reports that the cluster is down.
     pub fn run(&self) -> Result<(), Failure> {
-        let (text, is_up) = self.report()?;
-        say(text.trim_end());
+        let failed = |error: io::Error| format!("node {}:{}: {error}", self.host, self.port);
+        let mut client = self.access.connect(&self.host, self.port).map_err(failed)?;
+        let info = Info::of(client.text(&["CLUSTER", "INFO"]).map_err(failed)?);
+        let nodes = client.text(&["CLUSTER", "NODES"]).map_err(failed)?;
+        let overview = self.observe(&nodes)?;
+        let is_up = info.text("cluster_state") == "ok";
+        say(&format!(
+            "cluster_state:{}, {} of {SLOT_COUNT} slots served",
+            info.text("cluster_state"),
+            served_slots(&overview)
+        ));
+        say(&totals(&overview));
+        let sections = [
+            table(&overview),
+            hot_keys(&overview),
+            changes(&overview),
+            findings(&overview, is_up),
+        ];
+        for lines in sections.iter().filter(|lines| !lines.is_empty()) {
+            say(&format!("\n{}", lines.join("\n")));
+        }
         match is_up {
             true => Ok(()),
             false => fail(format!(
@@ -56,154 +66,225 @@ impl Status {
         }
     }
 
-    /// Returns the report, and whether `cluster_state` is ok.
-    fn report(&self) -> Result<(String, bool), String> {
-        let failed = |error: io::Error| format!("node {}:{}: {error}", self.host, self.port);
-        let mut client = self.connect(&self.host, self.port).map_err(failed)?;
-        let info = client.text(&["CLUSTER", "INFO"]).map_err(failed)?;
-        let nodes = client.text(&["CLUSTER", "NODES"]).map_err(failed)?;
-        let found = ClusterFile::parse(&nodes).map_err(|error| error.to_string())?;
-        let nodes = found.map_or_else(Vec::new, |found| found.nodes);
-        let state = info.lines().next().unwrap_or_default().trim();
-        let is_up = state == "cluster_state:ok";
-        let served = field(&info, "cluster_slots_ok").unwrap_or(0);
-        let mut text = format!("{state}, {served} of {SLOTS} slots served\n\n");
-        row(
-            &mut text,
-            ["", "role", "slots", "keys", "memory", "requests/s", "state"],
-        );
-        // Each finding, and the nodes that report it.
-        let mut findings: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for nodes in by_shard(&nodes).chunks(ASKED_AT_ONCE) {
-            for (node, load) in nodes.iter().zip(self.loads(nodes)) {
-                let name = format!("{}:{}", self.ip_of(node), node.port);
-                tell(&mut text, &name, node, &load);
-                let silence = || vec!["warning: a node cannot be queried from here.".to_owned()];
-                let found = match load {
-                    Err(_) if node.flags.contains(NodeFlags::FAIL) => Vec::new(),
-                    load => load.map_or_else(|_| silence(), |load| load.findings),
-                };
-                for finding in found {
-                    findings.entry(finding).or_default().push(name.clone());
-                }
-            }
+    /// Asks all nodes. A busy node begins to sample its keys only then, so all are asked again after a moment.
+    fn observe(&self, nodes: &str) -> Result<Overview, Failure> {
+        let (mut observer, begun) = (Observer::default(), Instant::now());
+        let overview = observer.ask(nodes, &self.host, &self.access)?;
+        let lacks_samples = overview.answers().any(|(_, answer)| {
+            answer.requests_per_s >= SAMPLED_PER_S_MIN
+                && answer.hot_keys.as_ref().is_some_and(Vec::is_empty)
+        });
+        // A node that hangs is not waited for twice.
+        if !lacks_samples || begun.elapsed() > 3 * SAMPLING {
+            waiting::go_on()?;
+            return Ok(overview);
         }
-        text += if findings.is_empty() && is_up {
-            "\nall well\n"
-        } else {
-            "\n"
-        };
-        for (finding, nodes) in findings {
-            text += &format!("{finding}\n    at {}\n", listed(&nodes));
+        while begun.elapsed() < SAMPLING {
+            waiting::pause()?;
         }
-        Ok((text, is_up))
-    }
-
-    fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
-        self.access.connect(host, port)
-    }
-
-    /// The IP address of a node. Only the queried node may lack one, because it may not know its own.
-    fn ip_of<'a>(&'a self, node: &'a NodeLine) -> &'a str {
-        match node.ip.as_str() {
-            "" => &self.host,
-            ip => ip,
-        }
-    }
-
-    fn loads(&self, nodes: &[&NodeLine]) -> Vec<io::Result<Load>> {
-        std::thread::scope(|scope| {
-            let ask = |node| scope.spawn(move || self.load(node));
-            let asked: Vec<_> = nodes.iter().copied().map(ask).collect();
-            let answers = asked.into_iter().map(|thread| thread.join());
-            answers
-                .map(|load| load.expect("asking does not panic"))
-                .collect()
-        })
-    }
-
-    fn load(&self, node: &NodeLine) -> io::Result<Load> {
-        let mut client = self.connect(self.ip_of(node), node.port)?;
-        // A proxying node answers DBSIZE and `INFO keyspace` for the whole cluster, but plain INFO only for itself.
-        let info = client.text(&["INFO"])? + &client.text(&["INFO", "health"])?;
-        let fields = || info.lines().filter_map(|line| line.split_once(':'));
-        let text = |name: &str| fields().find(|field| field.0 == name).map(|field| field.1);
-        let values = |prefix: &'static str| {
-            fields().filter_map(move |(name, value)| name.starts_with(prefix).then_some(value))
-        };
-        let finding = |value: &str| {
-            let (level, summary) = (part(value, "level")?, part(value, "summary")?);
-            let detail = part(value, "detail")?.replace(';', ",");
-            Some(format!("{level}: {summary}. {detail}"))
-        };
-        let mut findings: Vec<String> = values("finding_").filter_map(finding).collect();
-        let state = match (text("health_status"), text("master_link_status")) {
-            (Some(level), _) => level,
-            (None, None | Some("up")) => "ok",
-            (None, Some(_)) => {
-                findings.push("critical: the primary is not connected.".to_owned());
-                "critical"
-            }
-        };
-        let keys = values("db").filter_map(|value| part(value, "keys")?.parse::<u64>().ok());
-        Ok(Load {
-            keys: keys.sum(),
-            memory: text("used_memory_human").unwrap_or_default().to_owned(),
-            requests_per_s: text("instantaneous_ops_per_sec")
-                .unwrap_or_default()
-                .to_owned(),
-            state: state.to_owned(),
-            findings,
-        })
+        Ok(observer.ask(nodes, &self.host, &self.access)?)
     }
 }
 
-/// One part of a value of INFO such as `keys=1,expires=0`.
-fn part<'a>(value: &'a str, name: &str) -> Option<&'a str> {
-    let mut parts = value.split(',');
-    parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+/// A node that refuses the login may still serve its clients.
+fn is_down(node: &Entry) -> bool {
+    node.answer
+        .as_ref()
+        .is_err_and(|silence| !silence.is_denial)
 }
 
-/// Primaries by their first slot, each with its replicas; at the end replicas whose primary is not among them.
-fn by_shard(nodes: &[NodeLine]) -> Vec<&NodeLine> {
-    let mut sorted: Vec<&NodeLine> = nodes.iter().collect();
-    sorted.sort_by_cached_key(|node| {
-        let followed = nodes.iter().find(|other| node.primary == Some(other.id));
-        let leader = followed.unwrap_or(node);
-        let first = leader.slots.iter().next().unwrap_or(SLOTS);
-        (is_replica(leader), first, leader.id, is_replica(node))
-    });
-    sorted
+fn served_slots(overview: &Overview) -> usize {
+    let working = overview.nodes.iter().filter(|node| !is_down(node));
+    working.map(|node| node.line.slots.len()).sum()
 }
 
-fn tell(text: &mut String, name: &str, node: &NodeLine, load: &io::Result<Load>) {
-    let (role, indent) = match is_replica(node) {
-        true => ("replica", "  "),
-        false => ("primary", ""),
-    };
-    let state = match load {
-        _ if node.flags.contains(NodeFlags::FAIL) => "failed".to_owned(),
-        Err(error) => format!("no answer: {error}"),
-        Ok(load) => load.state.clone(),
-    };
-    let slots = match node.slots.len() {
+fn totals(overview: &Overview) -> String {
+    let totals = overview.totals();
+    let witnesses = match overview
+        .answers()
+        .filter(|(_, answer)| answer.is_witness)
+        .count()
+    {
         0 => String::new(),
-        count => count.to_string(),
+        1 => " with 1 witness".to_owned(),
+        count => format!(" with {count} witnesses"),
     };
-    let (keys, memory, requests) = match load {
-        Ok(load) => (load.keys.to_string(), &*load.memory, &*load.requests_per_s),
-        Err(_) => Default::default(),
+    let missing = match totals.shards_missing {
+        0 => String::new(),
+        count => format!(
+            ", not counting {} without an answer",
+            counted(count, "shard")
+        ),
     };
-    let name = format!("{indent}{name}");
-    row(text, [&name, role, &slots, &keys, memory, requests, &state]);
+    format!(
+        "{}, {}{witnesses}. The primaries have {}, {} of memory and {} requests/s{missing}.",
+        counted(totals.shards, "shard"),
+        counted(overview.nodes.len() as u64, "node"),
+        counted(totals.keys, "key"),
+        human_bytes(totals.memory),
+        totals.requests_per_s
+    )
 }
 
-fn is_replica(node: &NodeLine) -> bool {
-    node.flags.contains(NodeFlags::REPLICA)
+fn table(overview: &Overview) -> Vec<String> {
+    let row = |[name, role, slots, keys, memory, requests, state]: [&str; 7]| {
+        format!("{name:<24} {role:<8} {slots:>6} {keys:>10} {memory:>9} {requests:>11}  {state}")
+    };
+    let mut lines = vec![row([
+        "",
+        "role",
+        "slots",
+        "keys",
+        "memory",
+        "requests/s",
+        "state",
+    ])];
+    for Entry { line, name, answer } in &overview.nodes {
+        let (role, indent) = match answer {
+            Ok(answer) if answer.is_witness => ("witness", ""),
+            _ if line.flags.contains(NodeFlags::REPLICA) => ("replica", "  "),
+            _ => ("primary", ""),
+        };
+        let slots = match line.slots.len() {
+            0 => String::new(),
+            count => count.to_string(),
+        };
+        let (state, [keys, memory, requests]) = match answer {
+            Err(silence) => (silence.text.as_str(), Default::default()),
+            Ok(answer) => (
+                answer.level().name(),
+                [
+                    answer.keys.to_string(),
+                    human_bytes(answer.memory),
+                    answer.requests_per_s.to_string(),
+                ],
+            ),
+        };
+        let name = format!("{indent}{name}");
+        lines.push(row([&name, role, &slots, &keys, &memory, &requests, state]));
+    }
+    lines
 }
 
-fn row(text: &mut String, [name, role, slots, keys, memory, requests, state]: [&str; 7]) {
-    let line =
-        format!("{name:<24} {role:<8} {slots:>6} {keys:>10} {memory:>9} {requests:>11}  {state}");
-    writeln!(text, "{}", line.trim_end()).expect("a text takes all");
+fn hot_keys(overview: &Overview) -> Vec<String> {
+    let keys = overview.hot_keys();
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    let mut lines = vec![format!(
+        "{:<24} {:>6} {:>11}  hot key",
+        "", "slot", "requests/s"
+    )];
+    for (key, node) in keys {
+        let name = String::from_utf8_lossy(&key.name);
+        let (slot, requests, cut) = (
+            key.slot,
+            key.requests_per_s,
+            if key.is_cut { "..." } else { "" },
+        );
+        let db = if key.db > 0 {
+            format!(" in db {}", key.db)
+        } else {
+            String::new()
+        };
+        lines.push(format!(
+            "{node:<24} {slot:>6} {requests:>11}  {name:?}{cut}{db}"
+        ));
+    }
+    let unsampled = overview
+        .answers()
+        .filter(|(_, answer)| answer.hot_keys.is_none());
+    let unsampled: Vec<String> = unsampled.map(|(node, _)| node.name.clone()).collect();
+    if !unsampled.is_empty() {
+        lines.push(format!(
+            "There are no samples of keys from {}.",
+            listed(&unsampled)
+        ));
+    }
+    lines
+}
+
+/// The moves under way, and the commands that are running or unfinished.
+fn changes(overview: &Overview) -> Vec<String> {
+    let moves = overview.moves().into_iter();
+    let mut lines: Vec<String> = moves.map(|text| format!("moving: {text}")).collect();
+    let reserved = overview.reserved();
+    match overview.lease_holder() {
+        Some(holder) => lines.push(format!("running: {holder}")),
+        None if reserved.is_empty() => {}
+        None => lines.push(format!(
+            "unfinished: a command that adds or removes {} has stopped.\n    Run it again, or run `eagledb cluster rebalance` to \
+             keep the nodes as they are.",
+            listed(&reserved)
+        )),
+    }
+    lines
+}
+
+/// The findings of the nodes, and those of this command, the worst first.
+fn findings(overview: &Overview, is_up: bool) -> Vec<String> {
+    let mut findings = overview.findings();
+    let mut add = |reason: Reason, level, detail: &str, is_meant: &dyn Fn(&Entry) -> bool| {
+        let meant = overview.nodes.iter().filter(|node| is_meant(node));
+        let names: Vec<String> = meant.map(|node| node.name.clone()).collect();
+        // EagleDB nodes report this themselves, sooner or later.
+        if !names.is_empty()
+            && findings
+                .iter()
+                .all(|(found, _)| found.reason != reason.name())
+        {
+            findings.push((Finding::new(reason, level, detail), names));
+        }
+    };
+    let has_failed = |node: &Entry| node.line.flags.contains(NodeFlags::FAIL);
+    if is_up {
+        let detail = "Their owner does not answer.";
+        add(Reason::SlotsUnserved, Level::Critical, detail, &|node| {
+            is_down(node) && !node.line.slots.is_empty()
+        });
+    } else {
+        let is_asked = |node: &Entry| node.line.flags.contains(NodeFlags::MYSELF);
+        add(
+            Reason::ClusterDown,
+            Level::Critical,
+            "Commands are refused with CLUSTERDOWN.",
+            &is_asked,
+        );
+    }
+    add(
+        Reason::NodeFailed,
+        Level::Warning,
+        "The cluster has marked it as failed.",
+        &has_failed,
+    );
+    let is_silent = |node: &Entry| node.answer.is_err() && !has_failed(node);
+    add(
+        Reason::NodeSilent,
+        Level::Warning,
+        "It cannot be queried from here.",
+        &is_silent,
+    );
+    findings.sort_by_key(|(found, _)| std::cmp::Reverse(found.level));
+    let describe = |(found, nodes): &(Finding, Vec<String>)| {
+        let (level, nodes, advice) = (found.level.name(), listed(nodes), found.advice());
+        format!(
+            "{level}: {}. {}\n    at {nodes}\n    {advice}",
+            found.summary, found.detail
+        )
+    };
+    let mut lines: Vec<String> = findings.iter().map(describe).collect();
+    for node in overview
+        .nodes
+        .iter()
+        .filter(|node| node.line.flags.contains(NodeFlags::NOADDR))
+    {
+        lines.push(format!(
+            "{} has lost its address to another node. Name it by its ID: {}",
+            node.name, node.line.id
+        ));
+    }
+    if lines.is_empty() {
+        lines.push("all well".to_owned());
+    }
+    lines
 }

@@ -9,7 +9,7 @@ use super::report::Report;
 use crate::access::Access;
 use crate::address::Address;
 use crate::layout::{Layout, Member, slots_named};
-use crate::outcome::{Failure, counted};
+use crate::outcome::{Obstacle, counted, lasting, passing};
 use crate::peer::Peer;
 use crate::waiting;
 use eagle_cluster::{NodeFlags, NodeId, SlotSet};
@@ -21,27 +21,6 @@ pub(super) enum Leaver {
     /// It is an empty node that knows no other, like one that was removed.
     Alone,
     Unknown,
-}
-
-/// Why the cluster cannot be planned for.
-pub(super) enum Obstacle {
-    /// The cluster may overcome it by itself.
-    Passing(Failure),
-    Lasting(Failure),
-}
-
-impl From<Failure> for Obstacle {
-    fn from(failure: Failure) -> Obstacle {
-        Obstacle::Passing(failure)
-    }
-}
-
-fn passing<T>(text: String) -> Result<T, Obstacle> {
-    Err(Obstacle::Passing(text.into()))
-}
-
-pub(super) fn lasting<T>(text: String) -> Result<T, Obstacle> {
-    Err(Obstacle::Lasting(text.into()))
 }
 
 /// The nodes that any node of a cluster knows.

@@ -1,11 +1,13 @@
 //! The atomic slot migrations that a node lists, in the words of either protocol.
 
 use super::plan::{Protocol, Transfer};
+use crate::client::Client;
 use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, field_of, items_of, text_of};
 use crate::release::Release;
 use eagle_cluster::{NodeId, SLOT_COUNT, SlotSet};
 use eagle_core::resp::Reply;
+use std::io;
 
 /// A migration that is running or has ended.
 pub(super) struct Migration {
@@ -23,14 +25,33 @@ impl Migration {
     }
 }
 
+/// The migrations that a server of this release is running, each with the word for its phase.
+pub(crate) fn running_migrations(
+    client: &mut Client,
+    release: Release,
+) -> io::Result<Vec<(Transfer, String)>> {
+    let Some(protocol) = Protocol::expected_of(release) else {
+        return Ok(Vec::new());
+    };
+    let all = protocol.parse(&client.request(protocol.list_command())?);
+    let running = all.into_iter().filter(Migration::is_running);
+    Ok(running.map(|one| (one.transfer, one.state)).collect())
+}
+
 impl Protocol {
+    fn expected_of(release: Release) -> Option<Protocol> {
+        match release {
+            Release::EagleDb => Some(Protocol::Valkey),
+            Release::Valkey(major, minor) if (major, minor) >= (9, 1) => Some(Protocol::Valkey),
+            Release::Redis(major, minor) if (major, minor) >= (8, 4) => Some(Protocol::Redis),
+            _ => None,
+        }
+    }
+
     /// The protocol of a server; `None` if it has none that is known to work.
     pub(super) fn of(peer: &mut Peer<'_>, release: Release) -> Result<Option<Protocol>, Failure> {
-        let protocol = match release {
-            Release::EagleDb => Protocol::Valkey,
-            Release::Valkey(major, minor) if (major, minor) >= (9, 1) => Protocol::Valkey,
-            Release::Redis(major, minor) if (major, minor) >= (8, 4) => Protocol::Redis,
-            _ => return Ok(None),
+        let Some(protocol) = Protocol::expected_of(release) else {
+            return Ok(None);
         };
         match peer.try_call(protocol.list_command())? {
             Ok(_) => Ok(Some(protocol)),
@@ -52,6 +73,10 @@ impl Protocol {
 
     /// The migrations from and to a node. Those that a replica only follows are left out.
     pub(super) fn list(self, peer: &mut Peer<'_>) -> Result<Vec<Migration>, Failure> {
+        Ok(self.parse(&peer.call(self.list_command())?))
+    }
+
+    fn parse(self, reply: &Reply) -> Vec<Migration> {
         let [name, source, target, slots, message] = match self {
             Protocol::Valkey => [
                 "name",
@@ -75,8 +100,7 @@ impl Protocol {
                 message: text(message),
             })
         };
-        let reply = peer.call(self.list_command())?;
-        Ok(items_of(&reply).iter().filter_map(read).collect())
+        items_of(reply).iter().filter_map(read).collect()
     }
 
     /// The command that starts a migration, for its driver.

@@ -9,8 +9,10 @@
 //!   the moves that an earlier run has left unfinished. So a command may be killed at any point, and run again.
 //! - No node is changed before the operator has agreed to the plan.
 //! - A plan may be outdated when its step runs. So a step that could lose data checks the nodes again.
+//! - A command holds the cluster's lease from before its survey until its end. `automatic` needs the lease for each move.
 
 mod atomic;
+mod automatic;
 mod census;
 mod command;
 mod key_by_key;
@@ -25,5 +27,8 @@ mod show;
 mod survey;
 mod weigh;
 
+pub use automatic::{Rebalancer, Round};
 pub(crate) use command::Reshape;
+pub(crate) use migrations::running_migrations;
+pub(crate) use plan::Transfer;
 pub(crate) use run::run;

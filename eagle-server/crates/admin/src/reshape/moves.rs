@@ -42,7 +42,7 @@ fn wait_until_up(target: &mut Peer<'_>) -> Result<(), Failure> {
 }
 
 /// Gives the target the function libraries that it lacks, because clients will call them for the moved keys.
-fn copy_libraries(source: &mut Peer<'_>, target: &mut Peer<'_>) -> Result<(), Failure> {
+pub(super) fn copy_libraries(source: &mut Peer<'_>, target: &mut Peer<'_>) -> Result<(), Failure> {
     let list = |peer: &mut Peer<'_>| {
         // After a CLUSTER command, a proxying node answers for itself.
         peer.cluster_info()?;

@@ -46,6 +46,7 @@ impl Report {
         let has_password = peer
             .setting("requirepass")?
             .is_some_and(|value| !value.is_empty());
+        let cluster_info = peer.cluster_info()?;
         let node = Node {
             id: line.id,
             address: peer.address.clone(),
@@ -60,13 +61,14 @@ impl Report {
             slots: line.slots.clone(),
             is_synced: peer.section("replication")?.is_linked(),
             lacks_login: has_password && peer.setting("masterauth")? == Some(Vec::new()),
+            is_witness: cluster_info.text("cluster_witness") == "yes",
             is_dead: false,
         };
         let report = Report {
             node,
             keys: peer.section("keyspace")?.keys(),
             known: layout.members.iter().map(|member| member.line.id).collect(),
-            is_up: peer.cluster_info()?.text("cluster_state") == "ok",
+            is_up: cluster_info.text("cluster_state") == "ok",
             open_slots: (line.open_slots.iter().copied().filter(|_| is_primary)).collect(),
             migrations,
         };

@@ -8,7 +8,10 @@ use super::survey::{self, Survey};
 use super::{key_by_key, membership, moves, show, weigh};
 use crate::access::Access;
 use crate::address::Address;
+use crate::layout::Layout;
+use crate::lease::{self, Lease};
 use crate::outcome::{Failure, counted, fail, say};
+use crate::peer::Peer;
 use crate::waiting;
 use eagle_cluster::NodeId;
 
@@ -18,6 +21,8 @@ struct Proposal {
     plan: Plan,
     /// `None` if all slots count the same.
     measured: Option<(Measure, Weights)>,
+    /// The nodes that are to join or to leave.
+    named: Vec<NodeId>,
 }
 
 pub(crate) fn run(command: &Reshape) -> Result<(), Failure> {
@@ -26,21 +31,60 @@ pub(crate) fn run(command: &Reshape) -> Result<(), Failure> {
     | Reshape::Remove { options, .. }
     | Reshape::Replace { options, .. }
     | Reshape::Rebalance { options, .. }) = command;
-    let proposal = propose(command, &options.access);
-    let proposal = proposal.map_err(|failure| failure.and("Nothing was changed."))?;
+    let unchanged = |failure: Failure| failure.and("Nothing was changed.");
+    let lease = (!options.dry_run).then(|| take_lease(command, &options.access));
+    let lease = lease.transpose().map_err(unchanged)?;
+    let proposal = propose(command, &options.access).map_err(unchanged)?;
     show::plan(&proposal.before, &proposal.plan, proposal.measured.as_ref());
-    if proposal.plan.steps.is_empty() {
+    let has_steps = !proposal.plan.steps.is_empty();
+    if !has_steps {
         say("There is nothing to do.");
-    } else if options.dry_run {
-        say("Nothing was changed.");
-    } else if options.yes || waiting::agrees("Carry out this plan?")? {
-        carry_out(proposal, options)?;
-    } else {
-        return Err(Failure::declined(
-            "the plan was declined, and nothing was changed; --yes skips the question",
-        ));
+    }
+    let Some(lease) = lease else {
+        if has_steps {
+            say("Nothing was changed.");
+        }
+        return Ok(());
+    };
+    let named = proposal.named.clone();
+    if has_steps {
+        if !options.yes && !waiting::agrees("Carry out this plan?")? {
+            return Err(Failure::declined(
+                "the plan was declined, and nothing was changed; --yes skips the question",
+            ));
+        }
+        lease.reserve(&named);
+        carry_out(proposal, options, &lease)?;
+    }
+    // `rebalance` accepts the nodes as they are, so it ends all reservations.
+    if !named.is_empty() || matches!(command, Reshape::Rebalance { .. }) {
+        lease.unreserve(&named);
     }
     Ok(())
+}
+
+/// Takes the lease at the nodes of the cluster, and at those that are to join it.
+fn take_lease(command: &Reshape, access: &Access) -> Result<Lease, Failure> {
+    let (name, seed, new): (_, _, &[Address]) = match command {
+        Reshape::Create { nodes, .. } => ("create", None, nodes),
+        Reshape::Add { nodes, seed, .. } => ("add", Some(seed), nodes),
+        Reshape::Remove { seed, .. } => ("remove", Some(seed), &[]),
+        Reshape::Replace { with, seed, .. } => ("replace", Some(seed), with),
+        Reshape::Rebalance { seed, .. } => ("rebalance", Some(seed), &[]),
+    };
+    let mut nodes = Vec::new();
+    if let Some(seed) = seed {
+        let mut peer = Peer::new(&seed.address(), access);
+        // The survey explains what is wrong with a node that is in no cluster.
+        if peer.section("cluster")?.is_cluster() {
+            nodes = lease::grantors(&Layout::of(&mut peer)?);
+        }
+    }
+    let mut new = new.to_vec();
+    new.retain(|address| !nodes.contains(address));
+    new.sort_by_cached_key(Address::to_string);
+    nodes.extend(new);
+    Lease::take(access, &nodes, &lease::holder(&format!("cluster {name}")))
 }
 
 fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
@@ -50,7 +94,8 @@ fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
         } => {
             let cluster = survey::founders(access, nodes)?;
             let plan = plan::create(&cluster, usize::from(*replicas))?;
-            Ok(Proposal::unweighed(cluster, plan))
+            let named = cluster.nodes.iter().map(|node| node.id).collect();
+            Ok(Proposal::unweighed(cluster, plan, named))
         }
         Reshape::Add {
             nodes,
@@ -66,9 +111,13 @@ fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
                 shards: *shards,
                 keeps_replicas: *keep_replicas,
             };
-            Proposal::weighed(access, survey.cluster, weighing, |cluster, weights| {
-                plan::add(cluster, &growth, weights)
-            })
+            Proposal::weighed(
+                access,
+                survey.cluster,
+                weighing,
+                &survey.joining,
+                |cluster, weights| plan::add(cluster, &growth, weights),
+            )
         }
         Reshape::Remove {
             nodes,
@@ -86,7 +135,7 @@ fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
             ..
         } => {
             let survey = survey::cluster(access, &seed.address(), &[], &[])?;
-            Proposal::weighed(access, survey.cluster, weighing, |cluster, weights| {
+            Proposal::weighed(access, survey.cluster, weighing, &[], |cluster, weights| {
                 plan::rebalance(cluster, *keep_replicas, weights)
             })
         }
@@ -108,9 +157,13 @@ fn propose_removal(
             Leaver::Unknown => return Err(unknown(name)),
         }
     }
-    Proposal::weighed(access, survey.cluster, weighing, |cluster, weights| {
-        plan::remove(cluster, &leaving, weights)
-    })
+    Proposal::weighed(
+        access,
+        survey.cluster,
+        weighing,
+        &leaving,
+        |cluster, weights| plan::remove(cluster, &leaving, weights),
+    )
 }
 
 fn propose_replacement(
@@ -141,8 +194,10 @@ fn propose_replacement(
         _ => Err(unknown(name)),
     };
     let pairs = old.iter().zip(leaving).zip(joining).map(pair);
-    let plan = plan::replace(&cluster, &pairs.collect::<Result<Vec<_>, _>>()?)?;
-    Ok(Proposal::unweighed(cluster, plan))
+    let pairs = pairs.collect::<Result<Vec<_>, _>>()?;
+    let plan = plan::replace(&cluster, &pairs)?;
+    let named = pairs.iter().flat_map(|(old, new)| old.iter().chain([new]));
+    Ok(Proposal::unweighed(cluster, plan, named.copied().collect()))
 }
 
 fn unknown(name: &Name) -> Failure {
@@ -152,11 +207,12 @@ fn unknown(name: &Name) -> Failure {
 }
 
 impl Proposal {
-    fn unweighed(before: Cluster, plan: Plan) -> Proposal {
+    fn unweighed(before: Cluster, plan: Plan, named: Vec<NodeId>) -> Proposal {
         Proposal {
             before,
             plan,
             measured: None,
+            named,
         }
     }
 
@@ -164,6 +220,7 @@ impl Proposal {
         access: &Access,
         before: Cluster,
         weighing: &Weighing,
+        named: &[NodeId],
         planner: impl FnOnce(&Cluster, &Weights) -> Result<Plan, Failure>,
     ) -> Result<Proposal, Failure> {
         let weights = weigh::slots(access, &before, weighing)?;
@@ -171,11 +228,16 @@ impl Proposal {
             plan: planner(&before, &weights)?,
             before,
             measured: (weighing.by != Measure::Slots).then_some((weighing.by, weights)),
+            named: named.to_vec(),
         })
     }
 }
 
-fn carry_out(Proposal { before, plan, .. }: Proposal, options: &Options) -> Result<(), Failure> {
+fn carry_out(
+    Proposal { before, plan, .. }: Proposal,
+    options: &Options,
+    lease: &Lease,
+) -> Result<(), Failure> {
     let mut nodes = Nodes {
         access: &options.access,
         cluster: before,
@@ -184,7 +246,8 @@ fn carry_out(Proposal { before, plan, .. }: Proposal, options: &Options) -> Resu
     for (number, step) in (1..).zip(&plan.steps) {
         let text = show::step(&nodes.cluster, step);
         say(&format!("[{number}/{count}] {text}"));
-        take(&nodes, step).map_err(|failure| {
+        let taken = lease.confirm().and_then(|()| take(&nodes, step));
+        taken.map_err(|failure| {
             failure.and(format!(
                 "The command has stopped in step {number} of {count}. Run it again to go on from there."
             ))

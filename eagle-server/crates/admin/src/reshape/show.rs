@@ -19,6 +19,9 @@ pub(super) fn plan(before: &Cluster, plan: &Plan, measured: Option<&(Measure, We
         say("Result:");
     }
     shards(before, &plan.after, measured);
+    if plan.after.witnesses().next().is_some() {
+        say(&format!("  witnesses: {}", names(plan.after.witnesses())));
+    }
     let risks = risks_of_steps(before, plan).into_iter();
     risks
         .chain(risks_of_result(&plan.after))
@@ -157,7 +160,7 @@ fn risks_of_result(cluster: &Cluster) -> Vec<String> {
         let names = names(cluster.owners().filter(is_bare));
         risks.push(format!("no replica can take over from {names}."));
     }
-    if shards < SHARDS_FOR_FAILOVER {
+    if shards + cluster.witnesses().count() < SHARDS_FOR_FAILOVER {
         risks.push(format!(
             "with fewer than {SHARDS_FOR_FAILOVER} shards, no replica is elected when a primary fails."
         ));

@@ -1,13 +1,13 @@
 //! Reads a whole cluster into the planner's model, once its nodes agree, and checks the nodes that the operator has named.
 
-use super::census::{Census, Leaver, Obstacle, lasting};
+use super::census::{Census, Leaver};
 use super::command::Name;
 use super::plan::{Cluster, Node};
 use super::report::Report;
 use crate::access::Access;
 use crate::address::Address;
 use crate::layout::AGREE_TIMEOUT;
-use crate::outcome::{Failure, fail};
+use crate::outcome::{Failure, Obstacle, fail, lasting};
 use crate::peer::Peer;
 use crate::waiting::{self, wait_for};
 use eagle_cluster::NodeId;
@@ -68,6 +68,28 @@ pub(super) fn cluster(
             }
         }
     })?
+}
+
+/// The cluster of the node at `seed`, if all nodes answer and agree, all replicas have their data, and no slots are moving.
+pub(super) fn at_rest(seed: &mut Peer<'_>) -> Result<Cluster, Failure> {
+    let cluster = look(seed, &[], &[])
+        .map_err(Obstacle::into_failure)?
+        .cluster;
+    if !cluster.unfinished.is_empty() {
+        return fail("slots are migrating, or a migration was left open");
+    }
+    if !cluster.has_met {
+        return fail("not all nodes know each other");
+    }
+    let unsynced = cluster
+        .living()
+        .find(|node| node.primary.is_some() && !node.is_synced);
+    match unsynced.map(Node::name) {
+        Some(name) => fail(format!(
+            "the replica {name} is not connected to its primary"
+        )),
+        None => Ok(cluster),
+    }
 }
 
 fn look(seed: &mut Peer<'_>, joining: &[Address], leaving: &[Name]) -> Result<Survey, Obstacle> {

@@ -22,20 +22,30 @@ pub(super) fn slots(
 ) -> Result<Weights, Failure> {
     let amounts = match weighing.by {
         Measure::Slots => return Ok(Weights::equal()),
-        Measure::Bytes => bytes(access, cluster)?,
+        Measure::Bytes => {
+            let (owners, mut progress) = (Vec::from_iter(cluster.owners()), Progress::begin());
+            bytes(access, &owners, |node, slot| {
+                progress.show(|| format!("Measuring slot {slot} at {}", node.address))
+            })?
+        }
         Measure::Load => load(access, cluster, weighing.measure_for)?,
     };
     Ok(Weights::measured(&amounts, weighing.tolerance))
 }
 
-fn bytes(access: &Access, cluster: &Cluster) -> Result<Vec<u64>, Failure> {
-    let (mut bytes, mut progress) = (vec![0; SLOT_COUNT.into()], Progress::begin());
-    for node in cluster.owners() {
+/// The estimated bytes of each slot of these nodes. `show` is told which slot is being measured.
+pub(super) fn bytes(
+    access: &Access,
+    nodes: &[&Node],
+    mut show: impl FnMut(&Node, u16),
+) -> Result<Vec<u64>, Failure> {
+    let mut bytes = vec![0; SLOT_COUNT.into()];
+    for node in nodes {
         let mut peer = Peer::new(&node.address, access);
         let slots: Vec<u16> = node.slots.iter().collect();
         for db in peer.filled_databases()? {
             for slots in slots.chunks(SLOTS_AT_ONCE) {
-                progress.show(|| format!("Measuring slot {} at {}", slots[0], node.address));
+                show(node, slots[0]);
                 for (slot, size) in slots.iter().zip(sizes(&mut peer, db, slots)?) {
                     bytes[usize::from(*slot)] += size;
                 }
@@ -102,7 +112,11 @@ fn load(access: &Access, cluster: &Cluster, seconds: u16) -> Result<Vec<u64>, Fa
 }
 
 /// Notes how many microseconds each slot of the node has taken so far.
-fn read_cpu_times(peer: &mut Peer<'_>, node: &Node, times: &mut [u64]) -> Result<(), Failure> {
+pub(super) fn read_cpu_times(
+    peer: &mut Peer<'_>,
+    node: &Node,
+    times: &mut [u64],
+) -> Result<(), Failure> {
     const DIRECTIVE: &str = "cluster-slot-stats-enabled";
     let address = &node.address;
     if peer.setting(DIRECTIVE)?.is_none() {

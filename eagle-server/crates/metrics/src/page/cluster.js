@@ -1,6 +1,6 @@
 // The cluster: the slots by owner, and a box for each shard. Shards with trouble come first.
 
-import { counted, element, fill, find, say, seconds, shape, whole } from "./text.js";
+import { bytes, count, counted, element, fill, find, say, seconds, shape, whole } from "./text.js";
 
 const SLOTS = 16384;
 const COLOURS = 6;
@@ -9,6 +9,10 @@ const TONES = ["critical", "warning", "ok"];
 
 let shards = [];
 let showsAll = false;
+// What all nodes have said about themselves; null until the server has asked them.
+let overview = null;
+
+const figuresOf = (node) => overview?.nodes[node.id];
 
 // A line of CLUSTER NODES.
 function parseNode(line, silent) {
@@ -50,8 +54,11 @@ function group(nodes, missesReplicas) {
       tone: owner.tone === "ok" && isWeak ? "warning" : owner.tone,
     };
   });
-  const others = nodes.filter((node) => !grouped.some((shard) => shard.nodes.includes(node)));
-  if (others.length) grouped.push({ nodes: others, tone: others.some((node) => node.tone !== "ok") ? "warning" : "ok" });
+  const rest = nodes.filter((node) => !grouped.some((shard) => shard.nodes.includes(node)));
+  for (const [label, isWitness] of [["Witnesses", true], ["Without slots", false]]) {
+    const others = rest.filter((node) => Boolean(figuresOf(node)?.witness) === isWitness);
+    if (others.length) grouped.push({ label, nodes: others, tone: others.some((node) => node.tone !== "ok") ? "warning" : "ok" });
+  }
   return grouped;
 }
 
@@ -67,17 +74,35 @@ function drawSlots() {
   find("slots").replaceChildren(shape("svg", { viewBox: `0 0 ${SLOTS} 1`, preserveAspectRatio: "none" }, ...blocks, ...lines));
 }
 
-function box({ owner, nodes, colour, tone, isBare }) {
+// A shard's keys, memory and requests. Each bar compares it with the shard that has the most.
+function loads(owner) {
+  const own = figuresOf(owner);
+  if (!own) return null;
+  if (own.keys === undefined) return element("div", "node", element("small", "", own.denied ? "no figures: it refuses this node's login" : "no figures"));
+  const texts = {
+    keys: `${count(own.keys)} keys`,
+    memory: bytes(own.memory) + (own.maxmemory ? ` of ${bytes(own.maxmemory)}` : ""),
+    per_s: `${count(own.per_s)} requests/s`,
+  };
+  return element("div", "loads", ...Object.entries(texts).map(([name, text]) => {
+    const most = Math.max(1, ...shards.map((shard) => (shard.owner && figuresOf(shard.owner)?.[name]) || 0));
+    const bar = shape("svg", { viewBox: "0 0 1 1", preserveAspectRatio: "none" }, shape("rect", { width: own[name] / most, height: 1 }));
+    return element("div", "", text, bar);
+  }));
+}
+
+function box({ owner, label, nodes, colour, tone, isBare }) {
   const ranges = owner?.ranges.slice(0, 2).map(([first, last]) => (first === last ? `${first}` : `${first}–${last}`));
   const title = owner
     ? [element("i", colour), element("span", "", ranges.join(", "), owner.ranges.length > 2 && ", …"), element("span", "", counted(owner.slots, "slot"))]
-    : [element("span", "", "Without slots")];
+    : [element("span", "", label)];
   const rows = nodes.map((node) => {
-    const notes = [node.isReplica ? "replica" : "primary", node.isMe && "this node"].filter(Boolean);
+    const notes = [figuresOf(node)?.witness ? "witness" : node.isReplica ? "replica" : "primary", node.isMe && "this node"].filter(Boolean);
     return element("div", "node", element("span", "", node.address), element("small", "", notes.join(", ")),
       element("span", `state ${node.tone}`, node.state), node.name && element("small", "host", node.name));
   });
-  return element("li", tone, element("h3", "", ...title), ...rows, isBare && element("div", "node", element("span", "state warning", "no replica")));
+  return element("li", tone, element("h3", "", ...title), ...rows, isBare && element("div", "node", element("span", "state warning", "no replica")),
+    owner && loads(owner));
 }
 
 // A long list is cut, but never before a shard with trouble, or before that of this node.
@@ -92,23 +117,28 @@ function listShards() {
   say("more-shards", more <= 0 ? "" : showsAll ? "Show fewer" : `Show ${more} more, all up`);
 }
 
-function sayMoves(nodes) {
-  const moves = nodes.flatMap((node) => node.moving);
-  const named = moves.slice(0, 4).map((move) => {
-    const [, slot, way, id] = /^\[(\d+)-([<>])-(\w+)\]$/.exec(move) ?? [];
-    return `slot ${slot} ${way === ">" ? "to" : "from"} ${nodes.find((node) => node.id === id)?.address ?? "another node"}`;
-  });
+function sayOverview() {
+  const { totals, moves = [], leased, reserved = [], age_s } = overview ?? {};
+  say("totals", !totals ? "" : [
+    `The primaries have ${counted(totals.keys, "key")}, ${bytes(totals.memory)} of memory and ${count(totals.per_s)} requests/s`,
+    totals.missing && `not counting ${counted(totals.missing, "shard")} without an answer`,
+    age_s > 5 && `as of ${age_s} s ago`,
+  ].filter(Boolean).join(", "));
+  const named = moves.slice(0, 4);
   if (moves.length > named.length) named.push(`${moves.length - named.length} more`);
-  say("moving", moves.length ? `Moving now: ${named.join(", ")}` : "");
+  say("moving", moves.length ? `Moving now: ${named.join("; ")}` : "");
+  say("command", leased ? "A program is working on the cluster; eagledb cluster status names it."
+    : reserved.length ? `A command that adds or removes ${reserved.slice(0, 3).join(", ")} has stopped. Run it again.` : "");
 }
 
 export function showCluster(nodes, status) {
   find("cluster").hidden = !nodes.length;
   if (!nodes.length) return;
+  overview = status.node.cluster.overview;
   shards = group(nodes, status.findings.some((found) => found.reason === "shard_without_replica"));
   drawSlots();
   listShards();
-  sayMoves(nodes);
+  sayOverview();
   const inState = (state) => nodes.filter((node) => node.state === state).length;
   const troubles = [[inState("failed"), "failed"], [inState("no answer"), "without answer"]].filter(([number]) => number);
   const census = [counted(shards.filter((shard) => shard.owner).length, "shard"), counted(nodes.length, "node")];

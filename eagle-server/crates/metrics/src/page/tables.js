@@ -1,6 +1,6 @@
 // The tables: replicas, commands, keys, the slow log.
 
-import { age, bytes, clock, count, element, fill, find, say, seconds, whole } from "./text.js";
+import { age, bytes, capital, clock, count, element, fill, find, say, seconds, whole } from "./text.js";
 
 const ROWS = 8;
 
@@ -29,17 +29,33 @@ function showCommands(commands) {
     first("p99").map((command) => [name(command), seconds(command.p99), seconds(command.mean)]), none);
 }
 
+// A long name is cut after three lines, and whole in its tooltip.
+const named = (name) => Object.assign(element("span", "name", name || '""'), { title: name });
+const keyCell = (key) => ["", key.name === null ? element("small", "", "name withheld") : named(key.name),
+  key.db > 0 && element("small", "", ` in db ${key.db}`)];
+
+function showOverview(overview) {
+  find("overview").hidden = !overview;
+  if (!overview) return;
+  table("cluster-hot", ["Hot keys of all nodes", ["optional", "Node"], "Slot", "Per second"],
+    overview.hot.map((row) => [keyCell(row.key), ["optional", row.node], `${row.key.slot}`, count(row.per_s)]),
+    overview.hot.length ? "Estimated from samples, which only EagleDB nodes take." : "No key stands out so far.");
+  const where = (nodes) => (nodes.length > 1 ? `${nodes[0]} and ${nodes.length - 1} more` : nodes[0]);
+  const rows = overview.findings.slice(0, ROWS).map((found) => [
+    ["", element("b", "", `${capital(found.summary)}. `), `${found.detail} At ${where(found.nodes)}.`, element("span", "advice", found.advice)],
+    ["", element("span", `state ${found.level}`, found.level)],
+  ]);
+  const more = overview.findings.length - rows.length;
+  table("cluster-findings", ["Findings of all nodes", ""], rows, !rows.length ? "None." : more > 0 && `${more} more; eagledb cluster status lists all.`);
+}
+
 function showKeys({ ranking, keys, shows_keys }) {
   find("withheld").hidden = shows_keys;
-  // A long name is cut after three lines, and whole in its tooltip.
-  const named = (name) => Object.assign(element("span", "name", name || '""'), { title: name });
-  const name = (key) => ["", key.name === null ? element("small", "", "name withheld") : named(key.name),
-    key.db > 0 && element("small", "", ` in db ${key.db}`)];
   const { hot = [], largest = [], samples = 0, seen = 0 } = ranking ?? {};
   const share = (part) => (100 * part >= samples ? `${Math.round((100 * part) / samples)} %` : "< 1 %");
-  table("hot", ["Hot", "Slot", "Of requests"], hot.map((row) => [name(row.key), `${row.key.slot}`, share(row.samples)]),
+  table("hot", ["Hot", "Slot", "Of requests"], hot.map((row) => [keyCell(row.key), `${row.key.slot}`, share(row.samples)]),
     !ranking ? "Sampling begins…" : !samples ? "No request for a key so far." : `${hot.length ? "From" : "No key stands out in"} ${whole(samples)} sampled requests.`);
-  table("largest", ["Largest", "Slot", "Type", "Size"], largest.map((row) => [name(row.key), `${row.key.slot}`, row.type, bytes(row.bytes)]),
+  table("largest", ["Largest", "Slot", "Type", "Size"], largest.map((row) => [keyCell(row.key), `${row.key.slot}`, row.type, bytes(row.bytes)]),
     !ranking ? "Sampling begins…" : !keys ? "There are no keys."
       : seen === null ? "All keys were looked at." : `${whole(Math.min(seen, keys))} of ${whole(keys)} keys looked at so far.`);
 }
@@ -55,6 +71,7 @@ function showSlowlog({ slowlog, slow_from_us, shows_keys }, now) {
 }
 
 export function showTables({ node, now_s }) {
+  showOverview(node.cluster?.overview);
   showReplicas(node.replicas);
   showCommands(node.commands);
   showKeys(node);

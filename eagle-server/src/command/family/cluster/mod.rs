@@ -11,6 +11,7 @@ mod scan;
 mod set_slot;
 mod slot_stats;
 mod sync_slots;
+mod tools;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
@@ -49,8 +50,10 @@ const CLUSTER: Command = Command::new(
     &report::GETKEYSINSLOT,
     &migrate_slots::GETSLOTMIGRATIONS,
     &HELP,
+    &tools::HOTKEYS,
     &report::INFO,
     &report::KEYSLOT,
+    &tools::LEASE,
     &report::LINKS,
     &order::MEET,
     &migrate_slots::MIGRATESLOTS,
@@ -166,6 +169,10 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "    Fetch slots from their owner in the same way, list migrations, or end them.",
         "FLUSHSLOT <slot> [ASYNC|SYNC]",
         "    Delete all keys of <slot>.",
+        "HOTKEYS",
+        "    Return the hottest keys of this node, and sample requests for another minute.",
+        "LEASE (ACQUIRE <milliseconds> <holder>|RESERVE <node-id> ...|UNRESERVE [<node-id> ...]|STATUS)",
+        "    Keep two programs from reshaping the cluster at the same time.",
         "LINKS",
         "    Return information about all network links between this node and its peers.",
         "    Output format is an array where each array element is a map containing attributes of a link",

@@ -1,8 +1,10 @@
 //! Checks of the cluster, as this node sees it.
 
 use super::Case;
+use super::measure::SILENT_MS;
 use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
-use eagle_metrics::health::{Finding, Reason, listed};
+use eagle_core::store::DATABASES_MAX;
+use eagle_metrics::health::{Finding, Level, Reason, listed};
 use std::collections::BTreeSet;
 
 /// A node's name for people.
@@ -36,27 +38,53 @@ fn named(
     (!names.is_empty()).then(|| listed(&names))
 }
 
+/// Whether the node has not answered for some seconds, although the cluster may not have marked it yet.
+fn is_silent(case: &Case<'_>, node: &TopologyNode) -> bool {
+    let mut unanswered = case.measured.silent_nodes.iter();
+    is_unreachable(node) || unanswered.any(|id| id.as_bytes() == node.id.as_bytes())
+}
+
 /// If slots have no working owner, every node refuses the same commands, and clients gain nothing by going to another.
 /// They do if this node is alone with its view: it is cut off, new, or has just come back.
 pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     let topology = case.node.cluster.as_ref()?.topology();
     let needs_all = case.config.cluster.cluster_require_full_coverage;
     let serving = topology.serving();
-    let is_served = |slot: &u16| {
-        let owner = topology.owner(*slot);
-        owner.is_some_and(|owner| !has_failed(topology.node(owner)))
+    let owners = || serving.iter().map(|index| topology.node(*index));
+    // A node that has just started has heard from no other yet.
+    let has_listened = case.node.started.elapsed().as_millis() > u128::from(SILENT_MS);
+    let is_lost = |index: &NodeIndex| {
+        let node = topology.node(*index);
+        is_unreachable(node) || has_listened && is_silent(case, node)
     };
-    if topology.is_ok() && needs_all {
+    let lost: BTreeSet<NodeIndex> = serving.iter().copied().filter(is_lost).collect();
+    let is_unserved = |slot: &u16| {
+        topology
+            .owner(*slot)
+            .is_none_or(|owner| lost.contains(&owner))
+    };
+    let unserved = match topology.is_ok() && needs_all && lost.is_empty() {
+        true => 0,
+        false => (0..SLOT_COUNT).filter(is_unserved).count(),
+    };
+    let is_whole = topology.is_ok() && unserved == 0;
+    let formation = &case.node.health.formation;
+    let is_forming = formation.follow(!serving.is_empty(), is_whole, case.now_ms / 1000)
+        && lost.is_empty()
+        && (0..DATABASES_MAX as u8).all(|db| case.node.keyspace.len(db) == 0);
+    if is_whole {
         return None;
     }
-    let unserved = (0..SLOT_COUNT).filter(|slot| !is_served(slot)).count();
-    let slots = format!("{unserved} of {SLOT_COUNT} slots have no working primary");
+    let (level, slots) = match is_forming {
+        true => (Level::Warning, "are not assigned yet"),
+        false => (Level::Critical, "have no working primary"),
+    };
+    let slots = format!("{unserved} of {SLOT_COUNT} slots {slots}");
     if topology.is_ok() {
-        let detail = format!("{slots}. Commands for their keys are refused.");
-        return (unserved > 0).then(|| Finding::critical(Reason::SlotsUnserved, detail));
+        let detail = format!("{slots}. Commands for their keys fail.");
+        return Some(Finding::new(Reason::SlotsUnserved, level, detail));
     }
-    let owners = serving.iter().map(|index| topology.node(*index));
-    let reached = owners.filter(|node| !is_unreachable(node)).count();
+    let reached = owners().filter(|node| !is_unreachable(node)).count();
     let (cause, is_own) = if serving.is_empty() {
         ("no slot has been assigned yet".to_owned(), needs_all)
     } else if reached <= serving.len() / 2 {
@@ -74,7 +102,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
         )
     };
     let detail = format!("Commands are refused with CLUSTERDOWN: {cause}.");
-    Some(Finding::critical(Reason::ClusterDown, detail).sending_away(is_own))
+    Some(Finding::new(Reason::ClusterDown, level, detail).sending_away(is_own))
 }
 
 pub(super) fn failed(case: &Case<'_>) -> Option<Finding> {
@@ -86,12 +114,8 @@ pub(super) fn failed(case: &Case<'_>) -> Option<Finding> {
 
 pub(super) fn silent(case: &Case<'_>) -> Option<Finding> {
     let topology = case.node.cluster.as_ref()?.topology();
-    let unanswered = &case.measured.silent_nodes;
     let names = named(&topology, |_, node| {
-        let is_late = unanswered
-            .iter()
-            .any(|id| id.as_bytes() == node.id.as_bytes());
-        !has_failed(node) && (is_unreachable(node) || is_late)
+        !has_failed(node) && is_silent(case, node)
     })?;
     let detail = format!("This node has no answer from {names}.");
     Some(Finding::warning(Reason::NodeSilent, detail))

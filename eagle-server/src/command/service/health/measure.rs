@@ -16,7 +16,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// How soon the thread notices that it must end.
 const STEP: Duration = Duration::from_millis(50);
 /// A node that has not answered for so long is named, though the cluster waits for `cluster-node-timeout`.
-const SILENT_MS: u64 = 3000;
+pub(super) const SILENT_MS: u64 = 3000;
 /// No other part of the server logs these.
 const LOGGED: [Reason; 2] = [Reason::DiskNearlyFull, Reason::PoolNearlyFull];
 

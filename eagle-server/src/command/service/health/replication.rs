@@ -32,6 +32,11 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
             let detail = format!("{primary} is sending a snapshot. {reads}.");
             Finding::warning(Reason::PrimaryLost, detail)
         }
+        // The primary may wait for more replicas before it begins the snapshot.
+        _ if link.is_first_attempt() => {
+            let detail = format!("The synchronisation with {primary} is about to begin. {reads}.");
+            Finding::warning(Reason::PrimaryLost, detail)
+        }
         _ => {
             let cause = link.obstacle().map(|cause| format!(": {cause}"));
             let detail = format!(

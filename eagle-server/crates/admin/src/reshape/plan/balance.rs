@@ -16,18 +16,34 @@ const SCALE: i64 = 1 << 40;
 
 /// What each slot weighs, and how evenly the weights are to be divided.
 pub(crate) struct Weights {
-    /// All are above 0.
+    /// Above 0 for all slots that may move.
     by_slot: Vec<i64>,
     tolerance_percent: u8,
+    /// The weights are no measurements, so they have no noise.
+    is_exact: bool,
 }
 
 impl Weights {
     /// All slots weigh the same, and shards differ by one slot at most.
     pub fn equal() -> Weights {
+        Weights::counted(0)
+    }
+
+    /// All slots weigh the same.
+    pub fn counted(tolerance_percent: u8) -> Weights {
         Weights {
             by_slot: vec![1; SLOT_COUNT.into()],
-            tolerance_percent: 0,
+            tolerance_percent,
+            is_exact: true,
         }
+    }
+
+    /// The weights for shards that have only these slots.
+    pub fn among(mut self, slots: &SlotSet) -> Weights {
+        for slot in (0..SLOT_COUNT).filter(|slot| !slots.contains(*slot)) {
+            self.by_slot[usize::from(slot)] = 0;
+        }
+        self
     }
 
     /// From a measurement for each slot. A hundredth of the weight is spread over all slots, so that unused slots are divided
@@ -40,6 +56,7 @@ impl Weights {
         Weights {
             by_slot: (amounts.iter().map(|amount| weight(amount) as i64 + base)).collect(),
             tolerance_percent,
+            is_exact: false,
         }
     }
 
@@ -88,8 +105,21 @@ impl Weights {
         self.total() / shards as i64
     }
 
-    fn tolerance(&self, shards: usize) -> i64 {
+    /// How far a shard may be from its target before slots move.
+    pub(super) fn tolerance(&self, shards: usize) -> i64 {
         self.share(shards) * i64::from(self.tolerance_percent) / 100
+    }
+
+    /// How near to their targets the shards are brought once slots move.
+    pub(super) fn goal(&self, shards: usize) -> i64 {
+        match self.is_exact {
+            true => 0,
+            false => self.tolerance(shards) / 2,
+        }
+    }
+
+    pub(super) fn is_exact(&self) -> bool {
+        self.is_exact
     }
 }
 
@@ -102,39 +132,71 @@ pub(super) fn even_out(shards: &mut [SlotSet], weights: &Weights) {
     separate_hot(shards, &hot, weights);
     let loads = weights.of_each(shards);
     let mut excess = excess_over_targets(&weights.of_each_among(shards, &hot), &loads, weights);
-    let is_beyond = |slots: &SlotSet, excess: i64, band| slots.is_empty() || excess.abs() > band;
     if !(0..shards.len()).any(|shard| is_beyond(&shards[shard], excess[shard], tolerance)) {
         return;
     }
-    let band = tolerance / 2;
-    loop {
-        let mut order: Vec<usize> = (0..shards.len()).collect();
-        order.sort_by_key(|shard| (!shards[*shard].is_empty(), excess[*shard]));
-        let taker = order.remove(0);
-        let is_due = |shard: usize| is_beyond(&shards[shard], excess[shard], band);
-        order.retain(|giver| excess[*giver] > 0 && (is_due(*giver) || is_due(taker)));
-        let found = order.into_iter().rev().find_map(|giver| {
-            let (surplus, deficit) = (excess[giver], -excess[taker]);
-            let wish = Wish {
-                // Going a little past the nearer target saves many small moves.
-                weight: (surplus.min(deficit) + band / 2).min(surplus.max(deficit)),
-                slack: band / 4,
-                weight_max: surplus + deficit - 1,
-                slots_max: shards[giver].len().saturating_sub(1),
-            };
-            Some((
-                giver,
-                wish.range(&shards[giver], &shards[taker], &hot, weights)?,
-            ))
-        });
-        let Some((giver, range)) = found else {
-            return;
-        };
+    let band = weights.goal(shards.len());
+    while let Some((giver, taker, range)) =
+        level_move(shards, &excess, band, &hot, usize::MAX, weights)
+    {
         shards[giver].subtract(&range);
         shards[taker].union_with(&range);
         excess[giver] -= weights.of(&range);
         excess[taker] += weights.of(&range);
     }
+}
+
+/// The move that helps most, if a shard is further than `band` from its target: the giver, the taker, and at most `slots_max` slots
+/// that are not among `staying`.
+pub(super) fn next_move(
+    shards: &[SlotSet],
+    weights: &Weights,
+    band: i64,
+    staying: &SlotSet,
+    slots_max: usize,
+) -> Option<(usize, usize, SlotSet)> {
+    let (mut fixed, loads) = (weights.hot(shards.len()), weights.of_each(shards));
+    if let Some((giver, taker, slot)) = hot_move(shards, &fixed, weights)
+        && loads[giver] > weights.share(shards.len()) + band
+        && !staying.contains(slot)
+    {
+        return Some((giver, taker, SlotSet::from_iter([slot])));
+    }
+    let excess = excess_over_targets(&weights.of_each_among(shards, &fixed), &loads, weights);
+    fixed.union_with(staying);
+    level_move(shards, &excess, band, &fixed, slots_max, weights)
+}
+
+fn is_beyond(slots: &SlotSet, excess: i64, band: i64) -> bool {
+    slots.is_empty() || excess.abs() > band
+}
+
+/// A move to the shard that is furthest below its target, if either end is further than `band` from its own. The slots in `fixed` stay.
+fn level_move(
+    shards: &[SlotSet],
+    excess: &[i64],
+    band: i64,
+    fixed: &SlotSet,
+    slots_max: usize,
+    weights: &Weights,
+) -> Option<(usize, usize, SlotSet)> {
+    let mut order: Vec<usize> = (0..shards.len()).collect();
+    order.sort_by_key(|shard| (!shards[*shard].is_empty(), excess[*shard]));
+    let taker = order.remove(0);
+    let is_due = |shard: usize| is_beyond(&shards[shard], excess[shard], band);
+    order.retain(|giver| excess[*giver] > 0 && (is_due(*giver) || is_due(taker)));
+    order.into_iter().rev().find_map(|giver| {
+        let (surplus, deficit) = (excess[giver], -excess[taker]);
+        let wish = Wish {
+            // Going a little past the nearer target saves many small moves.
+            weight: (surplus.min(deficit) + band / 2).min(surplus.max(deficit)),
+            slack: band / 4,
+            weight_max: surplus + deficit - 1,
+            slots_max: shards[giver].len().saturating_sub(1).min(slots_max),
+        };
+        let range = wish.range(&shards[giver], &shards[taker], fixed, weights)?;
+        Some((giver, taker, range))
+    })
 }
 
 /// Gives `slots` to the lightest of `shards`, which have all other slots and keep them.
@@ -169,22 +231,25 @@ pub(super) fn deal_out(mut slots: SlotSet, shards: &mut [SlotSet], weights: &Wei
 
 /// Takes hot slots from shards that have several, while another shard has none or while they overload their shard.
 fn separate_hot(shards: &mut [SlotSet], hot: &SlotSet, weights: &Weights) {
-    let overload = weights.share(shards.len()) + weights.tolerance(shards.len()) / 2;
-    loop {
-        let (taker, heat) = coolest(shards, hot, weights);
-        let offer = |giver: usize| {
-            let own = common(&shards[giver], hot);
-            let slot = own.iter().min_by_key(|slot| weights.of_slot(*slot))?;
-            let own_heat = weights.of(&own);
-            let helps = heat + weights.of_slot(slot) < own_heat;
-            (helps && (heat == 0 || own_heat > overload)).then_some((own_heat, giver, slot))
-        };
-        let Some((_, giver, slot)) = (0..shards.len()).filter_map(offer).max() else {
-            return;
-        };
+    while let Some((giver, taker, slot)) = hot_move(shards, hot, weights) {
         shards[giver].remove(slot);
         shards[taker].insert(slot);
     }
+}
+
+/// The next step of [`separate_hot`]: the giver, the taker and the slot.
+fn hot_move(shards: &[SlotSet], hot: &SlotSet, weights: &Weights) -> Option<(usize, usize, u16)> {
+    let overload = weights.share(shards.len()) + weights.tolerance(shards.len()) / 2;
+    let (taker, heat) = coolest(shards, hot, weights);
+    let offer = |giver: usize| {
+        let own = common(&shards[giver], hot);
+        let slot = own.iter().min_by_key(|slot| weights.of_slot(*slot))?;
+        let own_heat = weights.of(&own);
+        let helps = heat + weights.of_slot(slot) < own_heat;
+        (helps && (heat == 0 || own_heat > overload)).then_some((own_heat, giver, slot))
+    };
+    let (_, giver, slot) = (0..shards.len()).filter_map(offer).max()?;
+    Some((giver, taker, slot))
 }
 
 /// The shard whose hot slots weigh least, and that weight. Among equals it is the lightest shard.
@@ -227,16 +292,16 @@ struct Wish {
 }
 
 impl Wish {
-    /// The best run of the giver's slots, leaving out the hot ones: closest to the weight, then shortest, then the one that
+    /// The best run of the giver's slots, leaving out the fixed ones: closest to the weight, then shortest, then the one that
     /// splits the fewest ranges.
     fn range(
         &self,
         giver: &SlotSet,
         taker: &SlotSet,
-        hot: &SlotSet,
+        fixed: &SlotSet,
         weights: &Weights,
     ) -> Option<SlotSet> {
-        let slots: Vec<u16> = giver.iter().filter(|slot| !hot.contains(*slot)).collect();
+        let slots: Vec<u16> = giver.iter().filter(|slot| !fixed.contains(*slot)).collect();
         // `sums[n]` is the weight of the first n slots.
         let mut sums = vec![0];
         for (index, slot) in slots.iter().enumerate() {
@@ -250,7 +315,8 @@ impl Wish {
         };
         let runs = (0..slots.len()).flat_map(|start| {
             let over = sums.partition_point(|sum| sum - sums[start] <= self.weight);
-            [start..over.saturating_sub(1), start..over]
+            let end_max = start.saturating_add(self.slots_max);
+            [over.saturating_sub(1), over].map(|end| start..end.min(end_max))
         });
         let best = runs
             .filter(|run| (1..=self.slots_max).contains(&run.len()) && run.end <= slots.len())
@@ -272,13 +338,13 @@ pub(super) fn equal_range(index: usize, count: usize) -> SlotSet {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use rand::rngs::StdRng;
     use rand::seq::SliceRandom;
     use rand::{RngExt, SeedableRng};
 
-    fn equal_shards(count: usize) -> Vec<SlotSet> {
+    pub fn equal_shards(count: usize) -> Vec<SlotSet> {
         (0..count).map(|index| equal_range(index, count)).collect()
     }
 
@@ -305,7 +371,7 @@ mod tests {
     }
 
     /// Each shard's amount, as a multiple of the mean.
-    fn shares(shards: &[SlotSet], amounts: &[u64]) -> Vec<f64> {
+    pub fn shares(shards: &[SlotSet], amounts: &[u64]) -> Vec<f64> {
         let mean = amounts.iter().sum::<u64>() as f64 / shards.len() as f64;
         let sum = |slots: &SlotSet| -> u64 { slots.iter().map(|s| amounts[usize::from(s)]).sum() };
         shards
@@ -315,7 +381,7 @@ mod tests {
     }
 
     /// Zipf's law over shuffled slots, and three times as much in the first tenth of the slots.
-    fn skewed(rng: &mut StdRng) -> Vec<u64> {
+    pub fn skewed(rng: &mut StdRng) -> Vec<u64> {
         let zipf = |rank: u16| 1_000_000_000 / (u64::from(rank) + 80);
         let mut amounts: Vec<u64> = (0..SLOT_COUNT).map(zipf).collect();
         amounts.shuffle(rng);

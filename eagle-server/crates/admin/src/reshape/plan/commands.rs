@@ -19,8 +19,11 @@ pub(crate) struct Growth<'a> {
 
 /// Makes a cluster of all nodes, with so many replicas for each primary.
 pub(crate) fn create(cluster: &Cluster, replicas: usize) -> Result<Plan, Failure> {
-    let (count, size) = (cluster.nodes.len(), replicas + 1);
+    let (count, size) = (cluster.holders().count(), replicas + 1);
     let shards = count / size;
+    if count == 0 {
+        return fail("all these nodes are witnesses, which hold no data");
+    }
     if !count.is_multiple_of(size) || shards > usize::from(SLOT_COUNT) {
         return fail(format!(
             "with --replicas {replicas}, a shard has {size} nodes, and {} cannot be divided into such shards",
@@ -36,7 +39,7 @@ pub(crate) fn create(cluster: &Cluster, replicas: usize) -> Result<Plan, Failure
         && cluster.owners().map(|node| node.slots.len()).sum::<usize>() == owned.len()
         && cluster.owners().count() == shards;
     if !is_formed {
-        let primaries = choose_primaries(&mut cluster.nodes.iter().collect(), shards, &[]);
+        let primaries = choose_primaries(&mut cluster.holders().collect(), shards, &[]);
         for node in &cluster.nodes {
             let index = primaries.iter().position(|primary| primary.id == node.id);
             let slots = index.map_or_else(SlotSet::new, |at| balance::equal_range(at, shards));
@@ -58,7 +61,7 @@ pub(crate) fn create(cluster: &Cluster, replicas: usize) -> Result<Plan, Failure
     plan.catch_up();
     let primaries = ids(plan.after.owners());
     let is_due = |node: &&Node| node.slots.is_empty() && !node.is_synced;
-    plan.place(&ids(plan.after.living().filter(is_due)), &primaries, &[])?;
+    plan.place(&ids(plan.after.holders().filter(is_due)), &primaries, &[])?;
     Ok(plan)
 }
 
@@ -80,7 +83,7 @@ pub(crate) fn add(
     let mut primaries: Vec<&Node> = cluster.living().filter(is_primary).collect();
     let missing = shards.saturating_sub(primaries.iter().copied().filter(is_new).count());
     let mut free: Vec<&Node> = growth.nodes.iter().map(|id| cluster.node(*id)).collect();
-    free.retain(|node| node.primary.is_none() && !is_primary(node));
+    free.retain(|node| !node.is_witness && node.primary.is_none() && !is_primary(node));
     if free.len() < missing {
         return fail(format!(
             "{} cannot be made of these nodes, because too many of them are replicas in this cluster already",
@@ -105,8 +108,9 @@ impl Growth<'_> {
     fn shards(&self, cluster: &Cluster) -> Result<usize, Failure> {
         let is_old = |node: &&Node| !self.nodes.contains(&node.id);
         let old_shards = cluster.owners().filter(is_old).count();
-        let size = (cluster.living().filter(is_old).count() / old_shards.max(1)).max(1);
-        let (count, nodes) = (self.nodes.len(), counted(self.nodes.len() as u64, "node"));
+        let size = (cluster.holders().filter(is_old).count() / old_shards.max(1)).max(1);
+        let count = cluster.holders().filter(|node| !is_old(node)).count();
+        let nodes = counted(count as u64, "node");
         match self.shards {
             Some(shards) if shards > count => fail(format!(
                 "--shards {shards} needs a node for each shard, and you have named {nodes}"
@@ -185,9 +189,20 @@ pub(crate) fn replace(
     let (mut joining, mut free, mut handovers) = (Vec::new(), Vec::new(), Vec::new());
     for (old, new) in pairs {
         let new = cluster.node(*new);
+        let living = old.map(|id| cluster.node(id)).filter(|old| !old.is_dead);
+        if let Some(old) = living.filter(|old| old.is_witness != new.is_witness) {
+            return fail(format!(
+                "only one of {} and {} is a witness, so neither can replace the other",
+                old.name(),
+                new.name()
+            ));
+        }
+        if new.is_witness {
+            continue;
+        }
         let is_unused = new.primary.is_none() && new.slots.is_empty();
         // A dead primary has been replaced by its replica, and nothing tells which one that was.
-        let Some(old) = old.map(|id| cluster.node(id)).filter(|old| !old.is_dead) else {
+        let Some(old) = living else {
             free.extend((new.slots.is_empty() && !new.is_synced).then_some(new.id));
             continue;
         };
@@ -221,7 +236,7 @@ pub(crate) fn replace(
     Ok(plan)
 }
 
-/// Evens out the replicas and the slots of all primaries, including those that have no slots.
+/// Evens out the replicas and the slots of all primaries, including those that have no slots and are no witnesses.
 pub(crate) fn rebalance(
     cluster: &Cluster,
     keeps_replicas: bool,
@@ -229,7 +244,7 @@ pub(crate) fn rebalance(
 ) -> Result<Plan, Failure> {
     let mut plan = Plan::empty(cluster);
     plan.catch_up();
-    let primaries = ids(plan.after.living().filter(|node| node.primary.is_none()));
+    let primaries = ids(plan.after.holders().filter(|node| node.primary.is_none()));
     if !keeps_replicas {
         let replicas = ids(plan.after.living().filter(|node| node.primary.is_some()));
         plan.place(&replicas, &primaries, &[])?;

@@ -2,6 +2,7 @@
 
 mod balance;
 mod commands;
+mod gradual;
 mod model;
 mod open_slots;
 mod placement;
@@ -11,6 +12,8 @@ mod tests;
 
 pub(super) use balance::Weights;
 pub(super) use commands::{Growth, add, create, rebalance, remove, replace};
-pub(super) use model::{Cluster, Method, Node, Protocol, Site, Step, Transfer, common};
+pub(super) use gradual::{Average, Gradual};
+pub(crate) use model::Transfer;
+pub(super) use model::{Cluster, Method, Node, Protocol, Site, Step, common};
 pub(super) use open_slots::close_open_slots;
 pub(super) use steps::Plan;

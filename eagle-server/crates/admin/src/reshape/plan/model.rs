@@ -32,6 +32,8 @@ pub(crate) struct Node {
     pub is_synced: bool,
     /// The node requires a password, but has none to send to other nodes.
     pub lacks_login: bool,
+    /// The node votes in elections, and must get neither slots nor a primary.
+    pub is_witness: bool,
     /// The node does not answer. Only its ID and its address are known.
     pub is_dead: bool,
 }
@@ -101,6 +103,15 @@ impl Cluster {
         self.nodes.iter().filter(|node| !node.is_dead)
     }
 
+    /// The living nodes that may hold data: all but the witnesses.
+    pub fn holders(&self) -> impl Iterator<Item = &Node> {
+        self.living().filter(|node| !node.is_witness)
+    }
+
+    pub fn witnesses(&self) -> impl Iterator<Item = &Node> {
+        self.living().filter(|node| node.is_witness)
+    }
+
     /// The primaries that have slots.
     pub fn owners(&self) -> impl Iterator<Item = &Node> {
         self.living().filter(|node| !node.slots.is_empty())
@@ -168,6 +179,7 @@ impl Node {
             slots: SlotSet::new(),
             is_synced: false,
             lacks_login: false,
+            is_witness: false,
             is_dead: true,
         }
     }

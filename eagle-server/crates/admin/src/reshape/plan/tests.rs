@@ -262,6 +262,41 @@ fn the_nodes_of_a_machine_are_replaced_whether_they_run_or_not() {
 }
 
 #[test]
+fn a_witness_gets_neither_slots_nor_a_primary() {
+    let with_witness = |cluster: Cluster, site: &str| {
+        let mut cluster = with_nodes(cluster, site);
+        cluster.nodes.last_mut().unwrap().is_witness = true;
+        cluster
+    };
+    let check = |cluster: &Cluster, shards: &[(usize, usize)], witnesses: usize| {
+        assert_eq!(shape(cluster), shards);
+        let is_idle = |node: &&Node| node.primary.is_none() && node.slots.is_empty();
+        assert_eq!(cluster.witnesses().filter(is_idle).count(), witnesses);
+    };
+    let one = outcome(&with_witness(nodes("a1 b1"), "c1"), |cluster| {
+        create(cluster, 1)
+    });
+    check(&one, &[(16384, 1)], 1);
+    assert_eq!(rebalance(&one, false, &Weights::equal()).unwrap().steps, []);
+
+    let grown = with_witness(with_nodes(one, "a2 b2"), "c2");
+    let two = outcome(&grown, |cluster| grow(cluster, &ids(3..6), None));
+    check(&two, &[(8192, 1); 2], 2);
+    check(
+        &outcome(&two, |cluster| shrink(cluster, &[id(5)])),
+        &[(8192, 1); 2],
+        1,
+    );
+
+    let spare = with_witness(two, "c3");
+    check_refused(replace(&spare, &[(Some(id(0)), id(6))]), "is a witness");
+    let replaced = outcome(&spare, |cluster| {
+        replace(cluster, &[(cluster.find(id(2)).map(|node| node.id), id(6))])
+    });
+    check(&replaced, &[(8192, 1); 2], 2);
+}
+
+#[test]
 fn keys_that_the_target_cannot_read_pass_through_eagledb() {
     let mut cluster = created("a1 b1 c1", 0);
     (cluster.nodes[1].release, cluster.nodes[1].protocol) = (Release::Redis(7, 0), None);

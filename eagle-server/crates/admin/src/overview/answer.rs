@@ -1,0 +1,181 @@
+//! What one node reports about itself. Redis and Valkey have no findings, no lease and no samples of keys.
+
+use crate::client::Client;
+use crate::lease::reserved_in;
+use crate::peer::{Info, field_of, items_of, number_of, part, text_of};
+use crate::release::Release;
+use crate::reshape::{Transfer, running_migrations};
+use eagle_cluster::config_file::{ClusterFile, OpenSlot};
+use eagle_cluster::{NodeFlags, NodeId};
+use eagle_core::resp::Reply;
+use eagle_metrics::advice::advice;
+use eagle_metrics::health::{Level, Reason};
+use std::io;
+
+/// The most findings and hot keys that are taken from one node.
+const LISTED_MAX: usize = 64;
+
+pub struct Answer {
+    pub keys: u64,
+    /// `used_memory`, in bytes.
+    pub memory: u64,
+    /// 0 if there is no limit.
+    pub maxmemory: u64,
+    pub requests_per_s: u64,
+    pub is_witness: bool,
+    pub(crate) findings: Vec<Finding>,
+    /// `None` if the node does not sample keys.
+    pub(crate) hot_keys: Option<Vec<HotKey>>,
+    /// The running atomic migrations from and to this node, each with the word for its phase.
+    pub(crate) migrations: Vec<(Transfer, String)>,
+    pub(crate) open_slots: Vec<(u16, OpenSlot)>,
+    pub(crate) lease_holder: Option<String>,
+    pub(crate) reserved: Vec<NodeId>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Finding {
+    pub level: Level,
+    /// A node of a later version may have reasons that this one does not know.
+    pub reason: String,
+    pub summary: String,
+    pub detail: String,
+}
+
+pub struct HotKey {
+    /// The name, or its first bytes.
+    pub name: Vec<u8>,
+    pub is_cut: bool,
+    /// The node lets the status pages of other nodes show the name.
+    pub is_public: bool,
+    pub db: u64,
+    pub slot: u64,
+    pub requests_per_s: u64,
+}
+
+impl Answer {
+    pub(super) fn ask(client: &mut Client) -> io::Result<Answer> {
+        // After a CLUSTER command, a proxying node counts only its own keys. A node that is loading may refuse it.
+        let cluster = Info::of(text_of(&client.request(&["CLUSTER", "INFO"])?));
+        let info = Info::of(client.text(&["INFO"])?);
+        let release = Release::of(&info);
+        let mut answer = Answer {
+            keys: info.keys(),
+            memory: info.number("used_memory"),
+            maxmemory: info.number("maxmemory"),
+            requests_per_s: info.number("instantaneous_ops_per_sec"),
+            is_witness: cluster.text("cluster_witness") == "yes",
+            findings: Vec::new(),
+            hot_keys: None,
+            migrations: Vec::new(),
+            open_slots: Vec::new(),
+            lease_holder: None,
+            reserved: Vec::new(),
+        };
+        if release == Release::EagleDb {
+            answer.findings = findings(&Info::of(text_of(&client.request(&["INFO", "health"])?)));
+            answer.hot_keys = hot_keys(&client.request(&["CLUSTER", "HOTKEYS"])?);
+            let lease = client.request(&["CLUSTER", "LEASE", "STATUS"])?;
+            let holder = field_of(&lease, "holder").map(text_of);
+            answer.lease_holder = holder.filter(|holder| !holder.is_empty());
+            answer.reserved = reserved_in(&lease).collect();
+        } else {
+            answer.findings.extend(judge_link(&info));
+        }
+        if info.is_primary() {
+            answer.migrations = running_migrations(client, release)?;
+            answer.open_slots = open_slots(&text_of(&client.request(&["CLUSTER", "NODES"])?));
+        }
+        Ok(answer)
+    }
+
+    pub(crate) fn level(&self) -> Level {
+        let levels = self.findings.iter().map(|found| found.level);
+        levels.max().unwrap_or(Level::Ok)
+    }
+}
+
+impl Finding {
+    pub(crate) fn new(reason: Reason, level: Level, detail: impl Into<String>) -> Finding {
+        Finding {
+            level,
+            reason: reason.name().to_owned(),
+            summary: reason.summary().to_owned(),
+            detail: detail.into(),
+        }
+    }
+
+    /// What to do about it.
+    pub fn advice(&self) -> &'static str {
+        let known = Reason::ALL
+            .iter()
+            .find(|reason| reason.name() == self.reason);
+        known.map_or("Read the node's log.", |reason| advice(*reason, self.level))
+    }
+}
+
+fn findings(health: &Info) -> Vec<Finding> {
+    let finding = |(name, value): (&str, &str)| {
+        Some(Finding {
+            reason: name.strip_prefix("finding_")?.to_owned(),
+            level: match part(value, "level") {
+                "warning" => Level::Warning,
+                _ => Level::Critical,
+            },
+            summary: part(value, "summary").to_owned(),
+            detail: part(value, "detail").replace(';', ","),
+        })
+    };
+    health
+        .fields()
+        .filter_map(finding)
+        .take(LISTED_MAX)
+        .collect()
+}
+
+/// Judges a Redis or Valkey replica by the link to its primary.
+fn judge_link(info: &Info) -> Option<Finding> {
+    if info.is_primary() || info.is_linked() {
+        return None;
+    }
+    let primary = info.primary();
+    let (level, detail) = match info.text("master_link_down_since_seconds") {
+        _ if info.number("master_sync_in_progress") > 0 => {
+            (Level::Warning, format!("{primary} is sending a snapshot."))
+        }
+        "-1" => (
+            Level::Warning,
+            format!("This replica has not synchronised with {primary} yet."),
+        ),
+        _ => (Level::Critical, format!("There is no link to {primary}.")),
+    };
+    Some(Finding::new(Reason::PrimaryLost, level, detail))
+}
+
+fn hot_keys(reply: &Reply) -> Option<Vec<HotKey>> {
+    let is_public = field_of(reply, "public").and_then(number_of)? == 1;
+    let key = |fields: &Reply| {
+        let number = |name| field_of(fields, name).and_then(number_of);
+        let Reply::Bulk(name) = field_of(fields, "name")? else {
+            return None;
+        };
+        Some(HotKey {
+            name: name.clone(),
+            is_cut: number("name-is-cut")? == 1,
+            is_public,
+            db: number("db")?,
+            slot: number("slot")?,
+            requests_per_s: number("requests-per-second")?,
+        })
+    };
+    let keys = items_of(field_of(reply, "keys")?).iter();
+    Some(keys.filter_map(key).take(LISTED_MAX).collect())
+}
+
+/// Only a node's own line of CLUSTER NODES shows its open slots.
+fn open_slots(nodes: &str) -> Vec<(u16, OpenSlot)> {
+    let file = ClusterFile::parse(nodes).ok().flatten();
+    let mut lines = file.into_iter().flat_map(|file| file.nodes);
+    let own = lines.find(|line| line.flags.contains(NodeFlags::MYSELF));
+    own.map_or_else(Vec::new, |line| line.open_slots)
+}

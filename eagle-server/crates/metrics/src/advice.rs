@@ -1,0 +1,63 @@
+//! What an operator can do about each finding. The status page and `eagledb cluster status` show it.
+
+use crate::health::{Level, Reason};
+
+/// One or two sentences.
+pub fn advice(reason: Reason, level: Level) -> &'static str {
+    let is_critical = level == Level::Critical;
+    match reason {
+        Reason::Starting | Reason::Loading => "Wait; the log shows the progress.",
+        Reason::ShuttingDown => "Wait. If it waits for replicas, SHUTDOWN ABORT cancels it.",
+        Reason::ScriptBusy => {
+            "Send SCRIPT KILL or FUNCTION KILL. If the script has written, wait for it or send SHUTDOWN NOSAVE."
+        }
+        Reason::ClusterDown | Reason::SlotsUnserved if !is_critical => {
+            "Wait. A new node needs `eagledb cluster create` or `eagledb cluster add`."
+        }
+        Reason::ClusterDown | Reason::SlotsUnserved => {
+            "Start the missing primaries, or repair the network between the nodes. A replica takes over by itself after \
+             cluster-node-timeout. `redis-cli --cluster fix` assigns slots that have no owner."
+        }
+        Reason::PrimaryLost if !is_critical => {
+            "Wait for the synchronisation. If this lasts, check the primary and the network."
+        }
+        Reason::PrimaryLost => {
+            "Check that the primary runs, and that masterauth and tls-replication fit it. The replica's log has the cause."
+        }
+        Reason::PoolFull | Reason::PoolNearlyFull => {
+            "Delete keys, raise pool-size, free space on its disk, or add a shard with `eagledb cluster add`."
+        }
+        Reason::MaxmemoryReached | Reason::MaxmemoryNear => {
+            "Raise maxmemory, delete keys, choose a maxmemory-policy that evicts, or add a shard with `eagledb cluster add`."
+        }
+        Reason::SnapshotFailed => "Check the space and the permissions of 'dir', then send BGSAVE.",
+        Reason::AofFailing => {
+            "Check the space and the permissions of 'dir', then send BGREWRITEAOF."
+        }
+        Reason::TooFewReplicas => "Bring the replicas back, or lower min-replicas-to-write.",
+        Reason::PoolLost => {
+            "Keep the server running. Take a backup with `eagledb backup`, and then check the disk."
+        }
+        Reason::DiskNearlyFull => "Free space on the disk, or enlarge it.",
+        Reason::MaxclientsNear => {
+            "Raise maxclients, or look in CLIENT LIST for a program that leaves connections open."
+        }
+        Reason::NodeFailed => {
+            "Start the node again. If it is lost, use `eagledb cluster replace` or `eagledb cluster remove`."
+        }
+        Reason::NodeSilent => {
+            "Check that the node runs, and that firewalls admit both its client port and its bus port."
+        }
+        Reason::ShardWithoutReplica => {
+            "Start its replica again, or add one with `eagledb cluster add --shards 0`."
+        }
+        Reason::ReplicaLost => "Start the replica again, or set up another one with REPLICAOF.",
+        Reason::ReplicaBehind if is_critical => {
+            "Read the replica's log, and let it synchronise in full before you rely on it."
+        }
+        Reason::ReplicaBehind => {
+            "Wait while it synchronises. If this lasts, check the replica's load, its log and the network."
+        }
+        Reason::Paused => "Wait, or send CLIENT UNPAUSE.",
+    }
+}
