@@ -134,11 +134,7 @@ fn a_backup_is_a_consistent_cut_also_amid_a_move_and_a_failover() {
     call(&cluster.nodes[replica], "CLUSTER FAILOVER").ok();
     writer.check_backup(seed, &restored);
     wait_until("the failover", LONG, || {
-        // A manual failover gives up after 5 s.
-        call(&cluster.nodes[replica], "CLUSTER FAILOVER")
-            .error()
-            .is_some()
-            && cluster.nodes[replica].client().info("role") == "master"
+        cluster.nodes[replica].client().info("role") == "master"
     });
     writer.check_backup(seed, &restored);
 }

@@ -9,7 +9,7 @@ const LEVELS = ["ok", "warning", "critical"];
 const TONES = ["routine", "note", "good", "warning", "critical"];
 const EVENTS_SHOWN = 6;
 
-const BOUNDS = { "its disk": "the disk has room for", "the machine's memory": "memory has room for" };
+const BOUNDS = { "its disk": "the disk has room for", "the machine's memory": "room for" };
 const peak = (_, __, max) => (max > 0 ? `peak ${count(max)}` : "");
 
 // `beside` makes the line below the value: from the figures of one time, the node as it is now, and the highest value.
