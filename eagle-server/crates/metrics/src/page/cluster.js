@@ -78,7 +78,8 @@ function drawSlots() {
 function loads(owner) {
   const own = figuresOf(owner);
   if (!own) return null;
-  if (own.keys === undefined) return element("div", "node", element("small", "", own.denied ? "no figures: it refuses this node's login" : "no figures"));
+  const lack = own.denied ? "no figures: it refuses this node's login" : "no figures";
+  if (own.keys === undefined) return element("div", "node", element("small", "", lack));
   const texts = {
     keys: `${count(own.keys)} keys`,
     memory: bytes(own.memory) + (own.maxmemory ? ` of ${bytes(own.maxmemory)}` : ""),
@@ -101,8 +102,8 @@ function box({ owner, label, nodes, colour, tone, isBare }) {
     return element("div", "node", element("span", "", node.address), element("small", "", notes.join(", ")),
       element("span", `state ${node.tone}`, node.state), node.name && element("small", "host", node.name));
   });
-  return element("li", tone, element("h3", "", ...title), ...rows, isBare && element("div", "node", element("span", "state warning", "no replica")),
-    owner && loads(owner));
+  return element("li", tone, element("h3", "", ...title), ...rows,
+    isBare && element("div", "node", element("span", "state warning", "no replica")), owner && loads(owner));
 }
 
 // A long list is cut, but never before a shard with trouble, or before that of this node.

@@ -66,7 +66,8 @@ function showHealth({ level, ready, findings, now_s }, timeline) {
   say("well-for", level === "ok" ? wellFor(timeline, now_s) : "");
   const verdict = { ok: "All well", warning: "Warning", critical: "Critical" }[level];
   showVerdict(level, ready ? verdict : `${verdict}: not ready for clients`, findings.map((found) =>
-    finding(found.level, [element("b", "", `${capital(found.summary)}. `), found.detail, element("span", "advice", found.advice)], found.since_s || now_s, now_s)));
+    finding(found.level, [element("b", "", `${capital(found.summary)}. `), found.detail, element("span", "advice", found.advice)],
+      found.since_s || now_s, now_s)));
 }
 
 function showGone() {

@@ -42,11 +42,13 @@ function showOverview(overview) {
     overview.hot.length ? "Estimated from samples, which only EagleDB nodes take." : "No key stands out so far.");
   const where = (nodes) => (nodes.length > 1 ? `${nodes[0]} and ${nodes.length - 1} more` : nodes[0]);
   const rows = overview.findings.slice(0, ROWS).map((found) => [
-    ["", element("b", "", `${capital(found.summary)}. `), `${found.detail} At ${where(found.nodes)}.`, element("span", "advice", found.advice)],
+    ["", element("b", "", `${capital(found.summary)}. `), `${found.detail} At ${where(found.nodes)}.`,
+      element("span", "advice", found.advice)],
     ["", element("span", `state ${found.level}`, found.level)],
   ]);
   const more = overview.findings.length - rows.length;
-  table("cluster-findings", ["Findings of all nodes", ""], rows, !rows.length ? "None." : more > 0 && `${more} more; eagledb cluster status lists all.`);
+  table("cluster-findings", ["Findings of all nodes", ""], rows,
+    !rows.length ? "None." : more > 0 && `${more} more; eagledb cluster status lists all.`);
 }
 
 function showKeys({ ranking, keys, shows_keys }) {
@@ -55,7 +57,8 @@ function showKeys({ ranking, keys, shows_keys }) {
   const share = (part) => (100 * part >= samples ? `${Math.round((100 * part) / samples)} %` : "< 1 %");
   table("hot", ["Hot", "Slot", "Of requests"], hot.map((row) => [keyCell(row.key), `${row.key.slot}`, share(row.samples)]),
     !ranking ? "Sampling begins…" : !samples ? "No request for a key so far." : `${hot.length ? "From" : "No key stands out in"} ${whole(samples)} sampled requests.`);
-  table("largest", ["Largest", "Slot", "Type", "Size"], largest.map((row) => [keyCell(row.key), `${row.key.slot}`, row.type, bytes(row.bytes)]),
+  table("largest", ["Largest", "Slot", "Type", "Size"],
+    largest.map((row) => [keyCell(row.key), `${row.key.slot}`, row.type, bytes(row.bytes)]),
     !ranking ? "Sampling begins…" : !keys ? "There are no keys."
       : seen === null ? "All keys were looked at." : `${whole(Math.min(seen, keys))} of ${whole(keys)} keys looked at so far.`);
 }
