@@ -163,6 +163,7 @@ fn sample(node: &Node, now_ms: u64) {
         stats.sum(|worker| &worker.net_output_bytes),
     ];
     node.rates.sample(now_ms, counters);
+    node.monitors.hot_keys.tick(&node.tap, counters[0], now_ms);
     node.used_peak.note(node.keyspace.usage().used);
 }
 
@@ -203,6 +204,7 @@ impl Background {
             ("health", |node, stop| health::watch(node, stop)),
             ("moves", moves::watch),
             ("sharing", crate::command::sharing::watch),
+            ("rebalancing", super::rebalancing::run),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         Background::of(node, &jobs)

@@ -35,7 +35,13 @@ const FROM_VALKEY: [&str; 12] = [
 ];
 
 /// The commands that only EagleDB has.
-const OWN: [&str; 3] = ["client|namespace", "client|routing", "cluster|shared"];
+const OWN: &[&str] = &[
+    "client|namespace",
+    "client|routing",
+    "cluster|hotkeys",
+    "cluster|lease",
+    "cluster|shared",
+];
 
 /// Directives that the server never reads, although they are not flagged as inert.
 const UNREAD: [&str; 8] = [

@@ -247,7 +247,13 @@ fn short(reply: &Reply) -> String {
 }
 
 /// Our own commands.
-const OWN: &[&str] = &["client|namespace", "client|routing", "cluster|shared"];
+const OWN: &[&str] = &[
+    "client|namespace",
+    "client|routing",
+    "cluster|hotkeys",
+    "cluster|lease",
+    "cluster|shared",
+];
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
