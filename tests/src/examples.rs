@@ -180,6 +180,8 @@ pub const EXAMPLES: &[&str] = &[
     "XADD <a> 1-1 f v; XDELEX <a> IDS 1 1-1",
     "XADD <a> 1-1 f v; XGROUP CREATE <a> g 0; XREADGROUP GROUP g c STREAMS <a> >; XACKDEL <a> g IDS 1 1-1",
     "XADD <a> 1-1 f v; XGROUP CREATE <a> g 0; XREADGROUP GROUP g c STREAMS <a> >; XNACK <a> g FAIL IDS 1 1-1",
+    "XADD <a> 1-1 f v; XCFGSET <a> IDMP-MAXSIZE 5",
+    "XADD <a> 99999999999999-1 f v; XIDMPRECORD <a> p m 99999999999999-1",
     "XGROUP CREATE <a> g $ MKSTREAM",
     "XGROUP CREATE <a> g $ MKSTREAM; XGROUP CREATECONSUMER <a> g c",
     "XGROUP CREATE <a> g $ MKSTREAM; XGROUP DELCONSUMER <a> g c",

@@ -12,6 +12,9 @@
 //! index always has the time that the hash's value has ([`due_of`]). A hash without expiring fields is in no tree, so
 //! the expiry cycle looks at no other hashes, and a database that never had an expiring field has no index array.
 //!
+//! A stream that remembers messages of idempotent producers is in the tree too. It is due when its first message expires,
+//! or earlier.
+//!
 //! `Change::put` and `Change::remove` keep the trees, as they see every entry blob come and go. Code that changes a
 //! large hash in place calls `Change::settle_due`.
 
@@ -20,6 +23,7 @@ use super::btree::{Cursor, LeafEntry, Order, Tree};
 use super::dash::Words;
 use super::entry::{Encoding, TypeCode};
 use super::error::StoreError;
+use super::types::stream::producers;
 use super::{SLOTS, root};
 
 /// Byte offset, in the header of a large hash, of the word that says when the hash is due.
@@ -46,11 +50,13 @@ pub(super) fn noted_due<W: Words>(words: &W, header: u64) -> Option<u64> {
     Some(words.load(header + DUE_AT)).filter(|due| *due != 0)
 }
 
-/// When the hash in an entry's blob is due; `None` for everything else.
+/// When the hash or stream in an entry's blob is due; `None` for everything else.
 #[inline]
 pub(super) fn due_of(reader: &Reader<'_>, blob: &Blob) -> Option<u64> {
-    if blob.code() != TypeCode::Hash {
-        return None;
+    match blob.code() {
+        TypeCode::Hash => {}
+        TypeCode::Stream => return producers::due(reader, blob.value_word(reader)),
+        _ => return None,
     }
     match blob.encoding() {
         Encoding::ListpackEx => packed_due(blob.value(reader)),
@@ -59,7 +65,7 @@ pub(super) fn due_of(reader: &Reader<'_>, blob: &Blob) -> Option<u64> {
     }
 }
 
-/// When the hash in a blob that is about to be written is due; `None` for everything else.
+/// When the hash or stream in a blob that is about to be written is due; `None` for everything else.
 #[inline]
 pub(super) fn due_of_draft(writer: &PoolWriter<'_, '_>, draft: &Draft<'_>) -> Option<u64> {
     match draft.encoding {
@@ -67,6 +73,10 @@ pub(super) fn due_of_draft(writer: &PoolWriter<'_, '_>, draft: &Draft<'_>) -> Op
         Encoding::HashtableEx => {
             let header = draft.value.try_into().map(u64::from_le_bytes).ok()?;
             noted_due(writer, header)
+        }
+        Encoding::Stream if draft.code == TypeCode::Stream => {
+            let header = draft.value.try_into().map(u64::from_le_bytes).ok()?;
+            producers::due(writer, header)
         }
         _ => None,
     }

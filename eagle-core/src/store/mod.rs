@@ -92,9 +92,10 @@ pub use types::list::{End, Popped};
 pub use types::set::algebra as set_algebra;
 pub use types::set::read::{SetIter, SetRef};
 pub use types::stream::{
-    ConsumerImage, ConsumerRef, DeliveryOrder, GroupImage, GroupRef, NodeEntry, NodeImage, Pending,
-    PendingImage, RELEASED, StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage,
-    StreamNode, StreamRef, Trim, TrimTo,
+    ConsumerImage, ConsumerRef, DeliveryOrder, GroupImage, GroupRef, Message, MessageImage,
+    NodeEntry, NodeImage, Pending, PendingImage, ProducersImage, ProducersRef, RELEASED, Retention,
+    StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage, StreamNode, StreamRef, Trim,
+    TrimTo,
 };
 pub use types::string::large::{LARGE_STRING_BYTES_MIN, Piece};
 pub use types::string::read::StringRead;

@@ -2,10 +2,12 @@
 
 mod broker;
 mod events;
+mod field_events;
 mod message;
 
 pub use broker::{Broker, PublishGuard, Receipt};
 pub use events::{EventChannel, KeyEvent, RemoteListeners, events_meant};
+pub(crate) use field_events::FieldEvent;
 pub use message::{Confirmation, Topic};
 
 // The name in released versions.

@@ -2,8 +2,9 @@
 
 use crate::command;
 use crate::node::Node;
-use eagle_base::config::Config;
+use crate::session::Observer;
 use eagle_base::config::special::EventClasses;
+use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
 use eagle_core::store::Keyspace;
@@ -66,6 +67,18 @@ fn set_thresholds(keyspace: &Keyspace, config: &Config) {
         .store(bound(encoding.zset_max_listpack_value), Ordering::Relaxed);
 }
 
+/// Switches the observers of commands that directives ask for.
+fn switch_observers(node: &Node, settings: &Settings) {
+    let events = settings.config.monitoring.notify_keyspace_events;
+    let replacements =
+        events.publish(EventClasses::OVERWRITTEN) || events.publish(EventClasses::TYPE_CHANGED);
+    node.monitors.switch(Observer::Replacements, replacements);
+    node.monitors.switch(
+        Observer::Modifications,
+        settings.added.widened.evicts_by_modification,
+    );
+}
+
 /// Connects the parts of the server that must act when directives change.
 pub(super) fn follow_config(node: &Arc<Node>) {
     node.config.on_apply(&["loglevel"], |change| {
@@ -90,6 +103,17 @@ pub(super) fn follow_config(node: &Arc<Node>) {
             }
             Ok(())
         });
+    switch_observers(node, &node.config.settings());
+    let observed = Arc::downgrade(node);
+    node.config.on_apply_added(
+        &["maxmemory-policy", "notify-keyspace-events"],
+        move |change| {
+            if let Some(node) = observed.upgrade() {
+                switch_observers(&node, change.new);
+            }
+            Ok(())
+        },
+    );
     command::follow_slot_stats(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {

@@ -1,21 +1,52 @@
-//! MONITOR: clients that are sent every command.
+//! MONITOR: clients that are sent every command; and the other observers of commands.
 
-use super::ClientInfo;
+use super::{ClientInfo, HotKeys};
 use parking_lot::RwLock;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
-/// The clients in MONITOR. While there are none, running a command costs one look at a flag.
+/// A feature that must see every command while it is on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Observer {
+    Monitor = 1,
+    HotKeys = 2,
+    /// The keyspace events `overwritten` and `type_changed`.
+    Replacements = 4,
+    /// Eviction of the keys that were modified least recently.
+    Modifications = 8,
+}
+
+/// The clients in MONITOR, and the other observers. While none is on, running a command costs one look at a byte.
 #[derive(Default)]
 pub struct Monitors {
-    any: AtomicBool,
+    observers: AtomicU8,
+    pub(crate) hot_keys: HotKeys,
     clients: RwLock<Vec<Arc<ClientInfo>>>,
 }
 
 impl Monitors {
     #[inline]
     pub fn any(&self) -> bool {
-        self.any.load(Ordering::Relaxed)
+        self.is_on(Observer::Monitor)
+    }
+
+    #[inline]
+    pub(crate) fn is_observed(&self) -> bool {
+        self.observers.load(Ordering::Relaxed) != 0
+    }
+
+    #[inline]
+    pub(crate) fn is_on(&self, observer: Observer) -> bool {
+        self.observers.load(Ordering::Relaxed) & observer as u8 != 0
+    }
+
+    pub(crate) fn switch(&self, observer: Observer, is_on: bool) {
+        match is_on {
+            true => self.observers.fetch_or(observer as u8, Ordering::Relaxed),
+            false => self
+                .observers
+                .fetch_and(!(observer as u8), Ordering::Relaxed),
+        };
     }
 
     pub fn add(&self, client: &Arc<ClientInfo>) {
@@ -23,7 +54,7 @@ impl Monitors {
         if !client.monitors.swap(true, Ordering::Relaxed) {
             clients.push(client.clone());
         }
-        self.any.store(true, Ordering::Relaxed);
+        self.switch(Observer::Monitor, true);
     }
 
     pub fn remove(&self, client: &ClientInfo) {
@@ -31,7 +62,7 @@ impl Monitors {
             let mut clients = self.clients.write();
             clients.retain(|other| other.id != client.id);
             client.monitors.store(false, Ordering::Relaxed);
-            self.any.store(!clients.is_empty(), Ordering::Relaxed);
+            self.switch(Observer::Monitor, !clients.is_empty());
         }
     }
 

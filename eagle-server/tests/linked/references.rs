@@ -37,18 +37,6 @@ const FROM_VALKEY: [&str; 12] = [
 /// The commands that only EagleDB has.
 const OWN: [&str; 2] = ["client|namespace", "client|routing"];
 
-/// Directives that the server never reads, although they are not flagged as inert.
-const UNREAD: [&str; 8] = [
-    "always-show-logo",
-    "ignore-warnings",
-    "propagation-error-behavior",
-    "rdb-del-sync-files",
-    "replica-ignore-disk-write-errors",
-    "replica-lazy-flush",
-    "sanitize-dump-payload",
-    "use-exit-on-panic",
-];
-
 /// The parts of a command's syntax that only COMMAND DOCS needs: names of groups, types, key specifications and versions.
 static ANNOTATIONS: LazyLock<Regex> = LazyLock::new(|| {
     let pattern =
@@ -115,7 +103,7 @@ fn the_reference_of_the_directives_is_current() {
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.flags.has(Flags::OWN));
     let (inert, others): (Vec<_>, Vec<_>) = others
         .into_iter()
-        .partition(|it| it.flags.has(Flags::INERT) || UNREAD.contains(&it.name));
+        .partition(|it| it.flags.has(Flags::INERT));
     let mut text = String::new();
     for (heading, introduction, directives) in [
         (

@@ -20,6 +20,7 @@ mod generated_copies;
 mod handover;
 mod health;
 mod histories;
+mod idempotent;
 mod in_step;
 mod incomplete_copies;
 mod kill9;

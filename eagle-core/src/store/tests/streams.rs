@@ -1,13 +1,13 @@
 //! Streams: a model of one stream for the tests of the whole keyspace, and tests of what the model does not show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
 use proptest::prelude::*;
 
 use super::super::{
-    Encoding, Kind, StoreError, StreamEdit, StreamId, StreamImage, StreamRef, Trim, TrimTo, Ttl,
-    View,
+    Encoding, Kind, Message, Retention, StoreError, StreamEdit, StreamId, StreamImage, StreamRef,
+    Trim, TrimTo, Ttl, View,
 };
 use super::Fixture;
 
@@ -20,6 +20,15 @@ pub(in crate::store) struct StreamModel {
     max_deleted: StreamId,
     added: u64,
     groups: BTreeMap<Vec<u8>, GroupModel>,
+    producers: Option<ProducersModel>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct ProducersModel {
+    retention: Retention,
+    added: u64,
+    /// Producer, entry and name.
+    messages: BTreeSet<(Vec<u8>, StreamId, Vec<u8>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,6 +88,31 @@ pub(in crate::store) enum StreamOp {
     Order {
         group: u8,
     },
+    /// Remembers messages of a producer.
+    Remember {
+        producer: u8,
+        from: u8,
+        count: u8,
+    },
+    Retain {
+        size_max: u8,
+    },
+}
+
+/// The names and entries of some messages. They expire at no time that a test reaches.
+fn messages(from: u8, count: u8) -> impl Iterator<Item = (Vec<u8>, StreamId)> {
+    let (from, count) = (u64::from(from), u64::from(count));
+    (from..from + count).map(move |number| {
+        let id = StreamId::new((1 << 60) + number / 2, (number + count) % 3);
+        (format!("message-{number}").into_bytes(), id)
+    })
+}
+
+fn retention(size_max: u8) -> Retention {
+    Retention {
+        size_max: size_max.into(),
+        ..Retention::default()
+    }
 }
 
 fn name(number: u8) -> Vec<u8> {
@@ -232,6 +266,20 @@ impl StreamOp {
                     assert_eq!(order.iter().count() as u64, group.pending_len());
                 }
             }
+            StreamOp::Remember {
+                producer,
+                from,
+                count,
+            } => {
+                let producer = &name(*producer);
+                for (name, id) in messages(*from, *count) {
+                    let name = &name;
+                    stream.remember(&Message { producer, name, id }, 0)?;
+                }
+            }
+            StreamOp::Retain { size_max } => {
+                stream.set_retention(retention(*size_max))?;
+            }
         }
         Ok(())
     }
@@ -332,6 +380,31 @@ impl StreamOp {
             }
             // The order follows from the pendings, and a copy of the stream is made without it.
             StreamOp::Order { .. } => {}
+            StreamOp::Remember {
+                producer,
+                from,
+                count,
+            } => {
+                let producer = name(*producer);
+                for (name, id) in messages(*from, *count) {
+                    let all = model.producers.get_or_insert_default();
+                    all.added += 1;
+                    all.messages
+                        .retain(|one| one.0 != producer || one.2 != name);
+                    all.messages.insert((producer.clone(), id, name));
+                    let own = all.messages.iter().filter(|one| one.0 == producer);
+                    let own: Vec<_> = own.cloned().collect();
+                    if own.len() > all.retention.size_max as usize {
+                        all.messages.remove(&own[0]);
+                    }
+                }
+            }
+            StreamOp::Retain { size_max } => {
+                let all = model.producers.get_or_insert_default();
+                if std::mem::replace(&mut all.retention, retention(*size_max)) != all.retention {
+                    all.messages.clear();
+                }
+            }
         }
         Some(model)
     }
@@ -418,7 +491,16 @@ impl StreamModel {
             };
             (group.name().to_vec(), model)
         });
+        let producers = stream.producers().map(|all| ProducersModel {
+            retention: all.retention(),
+            added: all.added(),
+            messages: BTreeSet::from_iter(all.messages_from(0).map(|one| {
+                assert_eq!(all.entry_of(one.producer, one.name, 0), Some(one.id));
+                (one.producer.to_vec(), one.id, one.name.to_vec())
+            })),
+        });
         StreamModel {
+            producers,
             last: stream.last_id(),
             first: stream.first_id(),
             max_deleted: stream.max_deleted_id(),
@@ -443,6 +525,8 @@ pub(in crate::store) fn stream_op() -> impl Strategy<Value = StreamOp> {
         2 => number().prop_map(|group| StreamOp::CreateGroup { group }),
         1 => number().prop_map(|group| StreamOp::DestroyGroup { group }),
         2 => number().prop_map(|group| StreamOp::Order { group }),
+        4 => (number(), 0..40u8, 0..20u8).prop_map(|(producer, from, count)| StreamOp::Remember { producer, from, count }),
+        1 => (1..30u8).prop_map(|size_max| StreamOp::Retain { size_max }),
         6 => (number(), number(), 0..40u8, few())
             .prop_map(|(group, consumer, from, count)| StreamOp::Deliver { group, consumer, from, count }),
         4 => (number(), few(), few()).prop_map(|(group, from, count)| StreamOp::Acknowledge { group, from, count }),
@@ -492,7 +576,9 @@ proptest! {
         let view = f.all();
         for (db, key) in [(1, &b"image"[..]), (0, b"copy"), (0, b"moved")] {
             let stream = view.stream(db, key).unwrap().unwrap();
-            prop_assert_eq!(&StreamModel::of(&stream), &model);
+            // An image has no producers.
+            let producers = model.producers.clone().filter(|_| db == 0);
+            prop_assert_eq!(StreamModel::of(&stream), StreamModel { producers, ..model.clone() });
             prop_assert_eq!(&StreamImage::copy_of(&stream), &image);
         }
         drop(view);
@@ -588,6 +674,43 @@ fn a_large_stream_goes_to_the_trash_and_is_taken_apart_in_steps() {
     }
     assert!(steps > 10, "{steps}");
     f.check();
+}
+
+#[test]
+fn the_expiry_cycle_removes_messages_also_after_a_rename() {
+    let mut f = Fixture::new();
+    let start_ms = f.now_ms;
+    f.one(b"s", |view| {
+        view.edit_stream(0, b"s", true, |stream| {
+            (0..1000u64).try_for_each(|number| {
+                let (producer, name) = (&(number / 50).to_le_bytes(), &number.to_le_bytes());
+                let id = StreamId::new(start_ms + number, 0);
+                stream.remember(&Message { producer, name, id }, start_ms)
+            })
+        })
+    })
+    .unwrap();
+    f.run(|view| view.rename(0, b"s", 1, b"moved")).unwrap();
+    for (after_ms, left) in [
+        (99_999, (20, 1000)),
+        (100_524, (10, 475)),
+        (200_000, (0, 0)),
+    ] {
+        let now_ms = start_ms + after_ms;
+        let counts = |f: &mut Fixture, at_ms| {
+            let view = f.all();
+            let stream = view.stream(1, b"moved").unwrap().unwrap();
+            stream.producers().unwrap().live_counts(at_ms)
+        };
+        assert_eq!(counts(&mut f, now_ms), left);
+        while f
+            .keyspace
+            .expire_fields_step(&mut f.worker, now_ms, 100, &mut super::commit)
+            > 0
+        {}
+        assert_eq!(counts(&mut f, 0), left);
+        f.check();
+    }
 }
 
 #[test]

@@ -42,6 +42,9 @@ impl Footprint {
     pub fn of(key: &AnyKey<'_>) -> Footprint {
         let value = match &key.value {
             AnyValue::Redis(value) => Footprint::of_value(value, key.encoded),
+            AnyValue::Produced(image, _) => {
+                Footprint::of_value(&Value::Stream(image.clone()), key.encoded)
+            }
             AnyValue::Module(value) => data(allocated(value.bytes)),
         };
         let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);

@@ -18,7 +18,7 @@ use eagle_rdb::module_type::ModuleType;
 use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::read_error::ReadError;
 use eagle_rdb::reader::{AnyRecord, Reader};
-use eagle_rdb::{Format, Lack, VERSION_TIMED, Value};
+use eagle_rdb::{Lack, Value};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -41,8 +41,8 @@ pub struct Contents {
     first_timed_hash: Option<Vec<u8>>,
     /// The first key of each module type.
     first_of_modules: Vec<(&'static ModuleType, Vec<u8>)>,
-    /// The snapshot has streams in an encoding of Redis 8.6 or later.
-    pub has_later_streams: bool,
+    /// The first stream with idempotent producers.
+    first_produced: Option<Vec<u8>>,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
     memory: Vec<Footprint>,
 }
@@ -71,7 +71,10 @@ impl Contents {
             (Some(key), ..) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
             (_, Some(key), _) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
             (.., Some(lacking)) => lacking,
-            _ => return Ok(()),
+            _ => match &self.first_produced {
+                Some(key) if !format.keeps_producers() => (Lack::PRODUCERS, key),
+                _ => return Ok(()),
+            },
         };
         let (product, version) = info.product();
         fail(format!(
@@ -219,11 +222,12 @@ impl Surveyor {
                             .first_timed_hash
                             .get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Redis(Value::Stream(_)) => {
-                        contents.has_later_streams |=
-                            !Format::limited(VERSION_TIMED).knows(key.kind);
+                    AnyValue::Produced(_, producers) if producers.are_needed() => {
+                        contents
+                            .first_produced
+                            .get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Redis(_) => {}
+                    AnyValue::Redis(_) | AnyValue::Produced(..) => {}
                 }
                 let is_hash = matches!(
                     key.value,

@@ -29,7 +29,7 @@ pub use key_sizes::KeySizes;
 pub use latency::{LatencyEvent, LatencyMonitor};
 pub use rates::{Peak, Rate, Rates};
 pub use slots::{SlotStats, SlotUsage};
-pub use slowlog::{SlowEntry, Slowlog};
+pub use slowlog::{SlowEntry, Slowlog, clip};
 pub use stats::{
     BUCKETS, CommandCounters, CommandTotals, Counter, Stats, WorkerStats, bucket_bound_us,
 };

@@ -38,11 +38,26 @@ impl Slowlog {
         duration_us: u64,
         len_max: usize,
     ) {
+        let argv = clip(argv, ARGUMENTS_MAX, ARGUMENT_BYTES_MAX);
+        self.push_clipped(addr, client_name, argv, time, duration_us, len_max);
+    }
+
+    /// Like [`Slowlog::push`], with arguments that [`clip`] has shortened.
+    #[doc(hidden)]
+    pub fn push_clipped(
+        &self,
+        addr: &str,
+        client_name: String,
+        argv: Vec<Vec<u8>>,
+        time: u64,
+        duration_us: u64,
+        len_max: usize,
+    ) {
         let entry = SlowEntry {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             time,
             duration_us,
-            argv: clip(argv),
+            argv,
             addr: addr.to_owned(),
             client_name,
         };
@@ -69,18 +84,19 @@ impl Slowlog {
     }
 }
 
-fn clip(argv: &[&[u8]]) -> Vec<Vec<u8>> {
-    let kept = if argv.len() > ARGUMENTS_MAX {
-        ARGUMENTS_MAX - 1
+/// Shortens a command to `count_max` arguments, including the note about the rest, of `bytes_max` bytes each.
+pub fn clip(argv: &[&[u8]], count_max: usize, bytes_max: usize) -> Vec<Vec<u8>> {
+    let kept = if argv.len() > count_max {
+        count_max - 1
     } else {
         argv.len()
     };
     let mut clipped: Vec<Vec<u8>> = argv[..kept]
         .iter()
-        .map(|word| match word.len().checked_sub(ARGUMENT_BYTES_MAX) {
+        .map(|word| match word.len().checked_sub(bytes_max) {
             None | Some(0) => word.to_vec(),
             Some(more) => {
-                let mut text = word[..ARGUMENT_BYTES_MAX].to_vec();
+                let mut text = word[..bytes_max].to_vec();
                 text.extend_from_slice(format!("... ({more} more bytes)").as_bytes());
                 text
             }
@@ -100,10 +116,10 @@ mod tests {
     fn long_commands_are_clipped() {
         let word = [b'x'; 130];
         let argv = vec![&word[..]; 40];
-        let clipped = clip(&argv);
+        let clipped = clip(&argv, ARGUMENTS_MAX, ARGUMENT_BYTES_MAX);
         assert_eq!(clipped.len(), ARGUMENTS_MAX);
         assert!(clipped[0].ends_with(b"x... (2 more bytes)"));
         assert_eq!(clipped[31], b"... (9 more arguments)");
-        assert_eq!(clip(&argv[..32]).len(), 32);
+        assert_eq!(clip(&argv[..32], 32, 1).len(), 32);
     }
 }

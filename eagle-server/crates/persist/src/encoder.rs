@@ -132,7 +132,7 @@ impl Encoder {
         if let Some(lack) = lack {
             self.left_out.lock().note(lack, self.format);
         }
-        matches!(lack, Some(Lack::Type(_)))
+        lack.is_some_and(Lack::omits_key)
     }
 }
 

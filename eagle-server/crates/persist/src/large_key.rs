@@ -148,6 +148,16 @@ impl Groups {
             }
             StreamPiece::Owned(ids) => return self.assign(stream, &self.consumer, &ids),
             StreamPiece::GivenBack(ids) => return self.assign(stream, RELEASED, &ids),
+            StreamPiece::Retention(retention) => {
+                stream.set_retention(retention)?;
+            }
+            // At time 0 none has expired. The expiry cycle removes them later.
+            StreamPiece::Messages(messages) => messages
+                .iter()
+                .try_for_each(|message| stream.remember(&message.as_message(), 0))?,
+            StreamPiece::MessageCounters([added, duplicates]) => {
+                stream.set_message_counters(added, duplicates)?
+            }
             StreamPiece::GroupEnd => {
                 let group = group.expect(MADE);
                 if let Some(holder) = group.consumer(&self.holder) {

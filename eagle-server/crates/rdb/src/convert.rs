@@ -1,7 +1,7 @@
 //! Converts a DUMP payload to a format that another server can read: for RESTORE in the stream to a replica, and for
 //! MIGRATE.
 
-use eagle_core::store::HashField;
+use eagle_core::store::{HashField, ProducersImage, StreamImage};
 
 use super::cursor::Cursor;
 use super::dump::{self, TRAILER_BYTES};
@@ -9,6 +9,9 @@ use super::format::{Format, Lack, version_of};
 use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED};
 use super::value::{self, HashForm, STREAM_2, STREAM_3, STREAM_4, STREAM_5, Value};
 use super::{Compression, VERSION, VERSION_ACTIVE, VERSION_VALKEY, older_stream};
+
+/// The most bytes that a count or a time takes.
+const NUMBER_BYTES: usize = 9;
 
 /// A value with its type byte, converted to the target format.
 #[derive(Debug)]
@@ -48,7 +51,11 @@ pub fn convert(payload: &[u8], format: Format) -> Result<Converted, Lack> {
             STREAM_2
         };
         out.push(to);
-        older_stream::rewrite(&mut cursor, kind, to, &mut out).map_err(|_| Lack::of(kind))?;
+        let producers =
+            older_stream::rewrite(&mut cursor, kind, to, &mut out).map_err(|_| Lack::of(kind))?;
+        lack = producers
+            .filter(ProducersImage::are_needed)
+            .map(|_| Lack::PRODUCERS);
     } else {
         match Value::read_as(kind, &mut cursor) {
             Ok(Value::Set(members)) => {
@@ -91,9 +98,6 @@ pub fn padded(mut value: Vec<u8>, len: usize, format: Format) -> Option<Vec<u8>>
 /// Pads the payload so that every [conversion](convert) of it fits into its place in the replication stream. `None` if
 /// it is long enough. `value` is the decoded payload.
 pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
-    /// The most bytes that a count or a time takes.
-    const NUMBER_BYTES: usize = 9;
-    const CONSUMER_BYTES: usize = 64;
     let string_bytes = |bytes: &[u8]| bytes.len() + if bytes.len() < 64 { 1 } else { 5 };
     let kind = dump::read_kind(&mut Cursor::new(payload)).ok()?;
     let elements: usize = match value {
@@ -103,12 +107,24 @@ pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
             .iter()
             .map(|(name, value, _)| string_bytes(name) + string_bytes(value) + NUMBER_BYTES)
             .sum(),
-        // Each group may get one more consumer.
-        Value::Stream(image) if kind == STREAM_5 => {
-            payload.len() + image.groups.len() * CONSUMER_BYTES
-        }
+        Value::Stream(image) => return stream_with_room(payload, image),
         _ => return None,
     };
+    with_room_for(payload, elements)
+}
+
+/// Like [`with_room`], for a stream.
+pub fn stream_with_room(payload: &[u8], image: &StreamImage) -> Option<Vec<u8>> {
+    /// Each group may get one more consumer.
+    const CONSUMER_BYTES: usize = 64;
+    match dump::read_kind(&mut Cursor::new(payload)) {
+        Ok(STREAM_5) => with_room_for(payload, payload.len() + image.groups.len() * CONSUMER_BYTES),
+        _ => None,
+    }
+}
+
+/// Pads the payload for a value whose `elements` take so many bytes.
+fn with_room_for(payload: &[u8], elements: usize) -> Option<Vec<u8>> {
     let len = 1 + 2 * NUMBER_BYTES + elements + TRAILER_BYTES;
     if len <= payload.len() {
         return None;
@@ -118,7 +134,7 @@ pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
 }
 
 /// The payload to try if a server has rejected the RDB version of this one; `Err` if any other version would lose the
-/// key or an expiry.
+/// key, an expiry or a stream's producers.
 pub fn alternative(payload: &[u8]) -> Result<Vec<u8>, Lack> {
     let kind = payload.first().copied().unwrap_or_default();
     let version = match kind {
@@ -127,5 +143,8 @@ pub fn alternative(payload: &[u8]) -> Result<Vec<u8>, Lack> {
         STREAM_3 => VERSION,
         _ => return Err(Lack::of(kind)),
     };
-    convert(payload, Format::limited(version)).map(|converted| dump::seal(converted.value))
+    let converted = convert(payload, Format::limited(version))?;
+    converted
+        .lack
+        .map_or_else(|| Ok(dump::seal(converted.value)), Err)
 }

@@ -54,6 +54,12 @@ pub fn read_of(versions: Versions, payload: &[u8]) -> Result<Value<'_>, DumpErro
 ///
 /// Decodes like Redis: bytes after the value are ignored, and a value that is too short continues into the trailer.
 pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {
+    let (kind, mut cursor) = known_kind(payload)?;
+    Value::read_as(kind, &mut cursor).map_err(DumpError::Value)
+}
+
+/// The type byte of a payload, and a cursor after it.
+fn known_kind(payload: &[u8]) -> Result<(u8, Cursor<'_>), DumpError> {
     let version = version(payload).ok_or(DumpError::VersionOrChecksum)?;
     let mut cursor = Cursor::new(payload);
     let kind = read_kind(&mut cursor).map_err(DumpError::Value)?;
@@ -62,17 +68,20 @@ pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {
     if !Format::limited(version.clamp(VERSION, VERSION_VALKEY)).knows(kind) {
         return Err(DumpError::Value(DecodeError::UnsupportedType(kind)));
     }
-    Value::read_as(kind, &mut cursor).map_err(DumpError::Value)
+    Ok((kind, cursor))
 }
 
-/// Like [`read_unchecked`], but also decodes the values of registered module types.
+/// Like [`read_unchecked`], but also decodes the values of registered module types, and the producers of streams.
 #[doc(hidden)]
 pub fn read_any_unchecked(payload: &[u8]) -> Result<AnyValue<'_>, DumpError> {
     match module_value_in(payload) {
         Some((_, value)) => ModuleValue::read(&mut Cursor::new(&value[1..]))
             .map(AnyValue::Module)
             .map_err(DumpError::Value),
-        None => read_unchecked(payload).map(AnyValue::Redis),
+        None => {
+            let (kind, mut cursor) = known_kind(payload)?;
+            AnyValue::read_as(kind, &mut cursor).map_err(DumpError::Value)
+        }
     }
 }
 

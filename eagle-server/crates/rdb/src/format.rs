@@ -59,6 +59,11 @@ impl Format {
         !self.is_limit || self.version >= VERSION_TIMED
     }
 
+    /// Whether streams keep their idempotent producers.
+    pub fn keeps_producers(self) -> bool {
+        !self.is_limit || self.knows(STREAM_4)
+    }
+
     /// The reason to leave out a value with this type byte; `None` if it can be written.
     pub fn lack_of(self, kind: u8) -> Option<Lack> {
         (self.is_limit && !self.knows(kind)).then(|| Lack::of(kind))
@@ -124,6 +129,13 @@ pub enum Lack {
 
 impl Lack {
     pub const ARRAYS: Lack = Lack::Type("arrays");
+    /// Unlike the values of a missing type, a stream can be sent without its producers.
+    pub const PRODUCERS: Lack = Lack::Type("idempotent producers");
+
+    /// Whether a key that needs the feature cannot be sent at all.
+    pub fn omits_key(self) -> bool {
+        matches!(self, Lack::Type(_)) && self != Lack::PRODUCERS
+    }
 
     /// The feature that a reader lacks if it knows neither this type byte nor another form of the value.
     pub(super) fn of(kind: u8) -> Lack {
@@ -170,6 +182,7 @@ impl LeftOut {
         let outcome = match lack {
             Lack::FieldExpiry => "It gets the fields, and their deletion when they expire",
             Lack::GivenBack => "There such entries stay with their consumer",
+            Lack::PRODUCERS => "It gets the entries, but cannot recognise a repeated message",
             Lack::Type(_) => "It does not get these keys",
         };
         tracing::warn!(

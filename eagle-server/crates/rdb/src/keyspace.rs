@@ -32,8 +32,8 @@ pub fn write_value(
     write_value_for(out, view, db, entry, format, compression).map(drop)
 }
 
-/// Like [`write_value`], for a reader of `format`. Returns the feature that this reader lacks, if any. If that is a
-/// [`Lack::Type`], the value must not be sent to the reader.
+/// Like [`write_value`], for a reader of `format`. Returns the feature that this reader lacks, if any. If that
+/// [omits the key](Lack::omits_key), the value must not be sent to the reader.
 pub fn write_value_for(
     out: &mut Vec<u8>,
     view: &View<'_>,
@@ -90,7 +90,7 @@ pub fn write_value_for(
         }
         Kind::Stream => {
             let stream = view.stream(db, key)?.expect(LOCKED);
-            value::write_stream(out, &stream, format, compression);
+            lack = value::write_stream_for(out, &stream, format, compression);
         }
         Kind::Array => array::write(out, &view.array(db, key)?.expect(LOCKED), compression),
         Kind::List => {

@@ -40,6 +40,7 @@ pub mod packed_string;
 pub mod piece_reader;
 pub mod piece_writer;
 pub mod pieces;
+pub mod producers;
 pub mod read_error;
 pub mod reader;
 pub mod stream;

@@ -4,21 +4,35 @@
 //! type byte 7 . module type ID . fields . 0
 //! ```
 
-use eagle_core::store::{StoreError, Ttl, View};
+use eagle_core::store::{ProducersImage, StoreError, StreamImage, Ttl, View};
 
 use super::cursor::Cursor;
 use super::module_fields::{Field, FieldWriter, LoadFault, Loader, Source, StorePiece};
 use super::module_type::{Budget, ModuleType};
+use super::value::{STREAM_4, STREAM_5, read_later_stream};
 use super::{Compression, DecodeError, Value, keyspace, length, module};
 
 /// A decoded value of any type.
 #[derive(Debug)]
 pub enum AnyValue<'a> {
     Redis(Value<'a>),
+    /// A stream with idempotent producers, for which [`Value`] has no place.
+    Produced(StreamImage, ProducersImage),
     Module(ModuleValue<'a>),
 }
 
-impl AnyValue<'_> {
+impl<'a> AnyValue<'a> {
+    /// Like [`Value::read_as`], but a stream keeps its producers.
+    pub(super) fn read_as(kind: u8, cursor: &mut Cursor<'a>) -> Result<AnyValue<'a>, DecodeError> {
+        if !matches!(kind, STREAM_4 | STREAM_5) {
+            return Value::read_as(kind, cursor).map(AnyValue::Redis);
+        }
+        Ok(match read_later_stream(kind, cursor)? {
+            (image, Some(producers)) => AnyValue::Produced(image, producers),
+            (image, None) => AnyValue::Redis(Value::Stream(image)),
+        })
+    }
+
     /// Stores the value at `key`, replacing whatever the key holds.
     pub fn store(
         &self,
@@ -29,6 +43,9 @@ impl AnyValue<'_> {
     ) -> Result<(), StoreError> {
         match self {
             AnyValue::Redis(value) => keyspace::store_value(view, db, key, value, ttl),
+            AnyValue::Produced(image, producers) => {
+                view.set_stream_with_producers(db, key, image, producers, ttl)
+            }
             AnyValue::Module(value) => value.store(view, db, key, ttl),
         }
     }

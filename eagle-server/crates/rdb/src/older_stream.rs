@@ -4,31 +4,30 @@
 //! ```text
 //! 19   see `stream`
 //! 21   each consumer has its active time
-//! 26   after the groups: seconds and number of IDs to remember; producers: count, (string; count, (string; ms, seq));
-//!      two counters
+//! 26   after the groups: see `producers`
 //! 27   after the consumers of each group: the pendings that XNACK gave back: count, 16 bytes id each
 //! ```
 //!
-//! The state of idempotent producers is dropped: only XADD with IDMP needs it. Pending entries that XNACK gave back
+//! The earlier forms have no idempotent producers, so the caller gets those apart. Pending entries that XNACK gave back
 //! have no consumer. In the earlier forms they are assigned to the consumer `RELEASED`, which also holds them in the
 //! store.
 
 use super::cursor::Cursor;
 use super::value::{STREAM_3, STREAM_4, STREAM_5};
-use super::{Compression, DecodeError, length, string};
-use eagle_core::store::RELEASED;
+use super::{Compression, DecodeError, length, producers, string};
+use eagle_core::store::{ProducersImage, RELEASED};
 
 const ID_BYTES: usize = 16;
 const TIME_BYTES: usize = 8;
 
 /// Reads a stream with the type byte `from`, which is 21 or later, and appends it in the form `to`, which is 19 or 21.
-/// Neither has its type byte.
+/// Neither has its type byte. Returns the stream's producers.
 pub(super) fn rewrite(
     cursor: &mut Cursor<'_>,
     from: u8,
     to: u8,
     out: &mut Vec<u8>,
-) -> Result<(), DecodeError> {
+) -> Result<Option<ProducersImage>, DecodeError> {
     out.extend_from_slice(spanned(cursor, |cursor| {
         for _ in 0..length::read_count(cursor, 2)? {
             string::read(cursor)?;
@@ -41,10 +40,10 @@ pub(super) fn rewrite(
     for _ in 0..groups {
         rewrite_group(cursor, from, to, out)?;
     }
-    if from >= STREAM_4 {
-        skip_producers(cursor)?;
+    match from >= STREAM_4 {
+        true => producers::read(cursor),
+        false => Ok(None),
     }
-    Ok(())
 }
 
 /// A consumer, as slices of the input.
@@ -107,18 +106,6 @@ fn rewrite_group(
         out.extend_from_slice(more);
     }
     Ok(())
-}
-
-pub(super) fn skip_producers(cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
-    skip_numbers(cursor, 2)?;
-    for _ in 0..length::read_count(cursor, 2)? {
-        string::read(cursor)?;
-        for _ in 0..length::read_count(cursor, 3)? {
-            string::read(cursor)?;
-            skip_numbers(cursor, 2)?;
-        }
-    }
-    skip_numbers(cursor, 2)
 }
 
 /// Reads a count, and returns that many IDs.

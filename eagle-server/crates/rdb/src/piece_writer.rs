@@ -10,7 +10,7 @@ use super::list::{LIST_QUICKLIST_2, NodeLimits, NodeWriter};
 use super::module_fields::FieldWriter;
 use super::module_type::{ModuleType, Save};
 use super::timed_hash::{self, AT_MS_MAX, HASH_TIMED, HASH_TIMED_VALKEY};
-use super::value::{self, HASH, SET, STRING, ZSET};
+use super::value::{self, HASH, SET, STREAM_4, STRING, ZSET};
 use super::{
     Compression, Format, Lack, VERSION_VALKEY, double, length, lzf, module, stream, string,
 };
@@ -103,9 +103,12 @@ impl PieceWriter {
                 (LIST_QUICKLIST_2, Body::List(Position::default(), nodes))
             }
             Kind::Stream => {
-                length::write(&mut head, view.stream(db, key)?.expect(LOCKED).node_count());
-                let (kind, form) = value::stream_form(format);
-                (kind, Body::Stream(StreamPosition::default(), form))
+                let stream = view.stream(db, key)?.expect(LOCKED);
+                length::write(&mut head, stream.node_count());
+                let (kind, form, left_out) = value::stream_form(&stream, format);
+                lack = left_out;
+                let position = StreamPosition::default().with_producers(kind == STREAM_4);
+                (kind, Body::Stream(position, form))
             }
             Kind::Set => {
                 length::write(&mut head, view.set(db, key)?.expect(LOCKED).len());

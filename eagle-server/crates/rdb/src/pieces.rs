@@ -4,8 +4,8 @@
 //! cursor or an ID, never an address.
 
 use eagle_core::store::{
-    ConsumerRef, GroupRef, HashField, KeyInfo, Kind, Pending, StoreError, StreamId, StreamNode,
-    StreamRef, View,
+    ConsumerRef, GroupRef, HashField, KeyInfo, Kind, Message, Pending, ProducersRef, StoreError,
+    StreamId, StreamNode, StreamRef, View,
 };
 use itoa::Buffer;
 use std::ops::Range;
@@ -208,6 +208,19 @@ pub enum StreamPart<'p, 'a> {
     Consumer(&'p GroupRef<'a>, &'p ConsumerRef<'a>),
     /// A pending entry of the last consumer.
     Owned(&'p GroupRef<'a>, &'p Pending<'a>),
+    /// A part of the idempotent producers, after the last group.
+    Producers(&'p ProducersRef<'a>, ProducersPart<'a>),
+}
+
+/// The parts of a stream's idempotent producers, in the order in which they are visited.
+#[derive(Clone, Copy)]
+pub enum ProducersPart<'a> {
+    Begin,
+    /// A producer, and the number of its messages.
+    Producer(&'a [u8], u64),
+    /// A message of the last producer.
+    Message(Message<'a>),
+    End,
 }
 
 /// The kind of part that comes next.
@@ -220,6 +233,7 @@ enum Stage {
     Pendings,
     Consumer,
     Owned,
+    Messages,
 }
 
 /// A position in a stream. The default is the beginning.
@@ -231,6 +245,9 @@ pub struct StreamPosition {
     consumers: usize,
     /// The next node or pending entry.
     from: StreamId,
+    has_producers: bool,
+    /// The ranks of the last producer's messages that are not yet visited.
+    messages: Range<u64>,
 }
 
 impl StreamPosition {
@@ -239,6 +256,14 @@ impl StreamPosition {
         StreamPosition {
             stage: Stage::Ids,
             ..StreamPosition::default()
+        }
+    }
+
+    /// The same position, in a walk that also visits the idempotent producers if `has_producers`.
+    pub fn with_producers(self, has_producers: bool) -> StreamPosition {
+        StreamPosition {
+            has_producers,
+            ..self
         }
     }
 
@@ -270,6 +295,35 @@ impl StreamPosition {
             (self.groups, self.consumers) = (self.groups + 1, 0);
             self.begin(Stage::Group);
         }
+        let producers = stream.producers().filter(|_| self.has_producers);
+        producers.is_none_or(|all| self.visit_producers(&all, budget, &mut visit))
+    }
+
+    fn visit_producers<'a>(
+        &mut self,
+        all: &ProducersRef<'a>,
+        budget: &mut Budget,
+        visit: &mut impl FnMut(StreamPart<'_, 'a>),
+    ) -> bool {
+        let mut visit = |part| visit(StreamPart::Producers(all, part));
+        if self.stage != Stage::Messages {
+            visit(ProducersPart::Begin);
+            self.begin(Stage::Messages);
+        }
+        for message in all.messages_from(self.messages.start) {
+            if budget.is_spent() {
+                return false;
+            }
+            budget.spend_block(message.producer.len() + message.name.len());
+            if self.messages.is_empty() {
+                self.messages = all.ranks_of(message.producer);
+                let count = self.messages.end - self.messages.start;
+                visit(ProducersPart::Producer(message.producer, count));
+            }
+            visit(ProducersPart::Message(message));
+            self.messages.start += 1;
+        }
+        visit(ProducersPart::End);
         true
     }
 

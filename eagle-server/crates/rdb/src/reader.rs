@@ -96,6 +96,7 @@ impl<'a> AnyRecord<'a> {
                 last_use: any.last_use,
                 value: match any.value {
                     AnyValue::Redis(value) => value,
+                    AnyValue::Produced(image, _) => Value::Stream(image),
                     AnyValue::Module(_) => unreachable!("this mode decodes no module values"),
                 },
                 kind: any.kind,
@@ -520,11 +521,15 @@ fn parse_key<'a>(
             _ => return Ok(Parsed::Module(id, Some(key))),
         }
     } else {
-        let value = match stream::Form::of(kind) {
-            Some(form) => stream::read_counting(cursor, form).map(Value::Stream),
-            None => Value::read_as(kind, cursor),
-        };
-        value.map(AnyValue::Redis)
+        match stream::Form::of(kind) {
+            Some(form) => stream::read_counting(cursor, form)
+                .map(|image| AnyValue::Redis(Value::Stream(image))),
+            None => match AnyValue::read_as(kind, cursor) {
+                // A `Record` has no place for the producers.
+                Ok(AnyValue::Produced(..)) if mode == Mode::Small => Err(TOO_LARGE),
+                read => read,
+            },
+        }
     };
     match value {
         Ok(value) => Ok(Parsed::Record(AnyRecord::Key(AnyKey {

@@ -24,7 +24,7 @@ use super::cursor::Cursor;
 use super::element::Element;
 use super::string::{self, Compression};
 use super::value::{STREAM, STREAM_2, STREAM_3};
-use super::{DecodeError, integer, length, listpack};
+use super::{DecodeError, integer, length, listpack, producers};
 use crate::pieces::{Budget, StreamPart, StreamPosition};
 
 const DELETED: i64 = 1;
@@ -96,6 +96,7 @@ pub(super) fn write_part(
             length::write(out, consumer.pending_len());
         }
         StreamPart::Owned(_, pending) => out.extend_from_slice(&pending.id.to_be_bytes()),
+        StreamPart::Producers(all, part) => producers::write_part(out, all, part, compression),
     }
 }
 

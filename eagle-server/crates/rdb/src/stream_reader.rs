@@ -5,14 +5,15 @@
 use std::io::Read;
 
 use eagle_core::store::{
-    ConsumerImage, GroupImage, NodeImage, PendingImage, StreamId, StreamImage,
+    ConsumerImage, GroupImage, MessageImage, NodeImage, PendingImage, Retention, StreamId,
+    StreamImage,
 };
 
 use super::piece_reader::{OVERHEAD_BYTES, Piece, Pieces};
 use super::read_error::ReadError;
 use super::stream::{self, Entries, Form, SeenNodes, UNORDERED};
 use super::value::{STREAM_4, STREAM_5};
-use super::{DecodeError, older_stream};
+use super::{DecodeError, producers};
 
 /// A piece of a stream, in the order in which they come.
 pub enum StreamPiece<'p> {
@@ -31,6 +32,11 @@ pub enum StreamPiece<'p> {
     GivenBack(Vec<StreamId>),
     /// The last group is complete.
     GroupEnd,
+    /// The retention of the messages of idempotent producers, unless it is the default.
+    Retention(Retention),
+    Messages(Vec<MessageImage>),
+    /// The numbers of added and of repeated messages, unless both are zero.
+    MessageCounters([u64; 2]),
 }
 
 /// Reads a stream with the type byte `kind`.
@@ -64,9 +70,35 @@ pub(super) fn read<R: Read, E: From<ReadError>>(
         pieces.give(Piece::Stream(StreamPiece::GroupEnd))?;
     }
     if kind >= STREAM_4 {
-        pieces.reader.part(older_stream::skip_producers)?;
+        read_producers(pieces)?;
     }
     Ok(())
+}
+
+fn read_producers<R: Read, E: From<ReadError>>(pieces: &mut Pieces<'_, R, E>) -> Result<(), E> {
+    let retention = pieces.reader.part(producers::read_retention)?;
+    if retention != Retention::default() {
+        pieces.give(Piece::Stream(StreamPiece::Retention(retention)))?;
+    }
+    for _ in 0..pieces.count()? {
+        let (producer, count) = pieces
+            .reader
+            .part(|cursor| producers::read_producer(cursor, retention))?;
+        pieces.parts(
+            count,
+            |cursor, messages, bytes| {
+                let message = producers::read_message(cursor, &producer)?;
+                *bytes += producer.len() + message.name.len() + OVERHEAD_BYTES;
+                messages.push(message);
+                Ok(())
+            },
+            |messages| Ok(Piece::Stream(StreamPiece::Messages(messages))),
+        )?;
+    }
+    match pieces.reader.part(producers::read_counters)? {
+        [0, 0] => Ok(()),
+        counters => pieces.give(Piece::Stream(StreamPiece::MessageCounters(counters))),
+    }
 }
 
 fn read_nodes<R: Read, E: From<ReadError>>(pieces: &mut Pieces<'_, R, E>) -> Result<SeenNodes, E> {

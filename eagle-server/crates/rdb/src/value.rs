@@ -18,7 +18,7 @@
 //! 15  stream, as Redis 5.0 wrote it
 //! 19  stream
 //! 21  stream, as Redis 7.2 writes it
-//! 26, 27  stream, as Redis 8.6 and 8.8 write it (only read): see `older_stream`
+//! 26, 27  stream, as Redis 8.6 and 8.8 write it (27 is only read): see `older_stream`
 //! 17  sorted set: string with a listpack, members and scores alternating
 //! 20  set: string with a listpack (only read: later versions write it)
 //! 22, 24, 25  hash whose fields expire: see `timed_hash` (versions 80 and 12)
@@ -28,18 +28,19 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use eagle_core::store::{HashField, StreamImage, StreamRef, StringRead, Text};
+use eagle_core::store::{HashField, ProducersImage, StreamImage, StreamRef, StringRead, Text};
 
 use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
 use super::element::Element;
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2, LIST_ZIPLIST};
 use super::packed_string::PackedString;
+use super::pieces::{Budget, StreamPosition};
 use super::string::{self, Compression, Whole};
 use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY, TimedField};
 use super::{
-    DecodeError, Format, double, integer, intset, length, listpack, older_stream, stream, ziplist,
-    zipmap, zset,
+    DecodeError, Format, Lack, double, integer, intset, length, listpack, older_stream, stream,
+    ziplist, zipmap, zset,
 };
 
 pub(super) const STRING: u8 = 0;
@@ -193,10 +194,7 @@ impl<'a> Value<'a> {
             }
             ARRAY => array::read(cursor).map(Value::Array),
             STREAM_4 | STREAM_5 => {
-                let mut older = Vec::new();
-                older_stream::rewrite(cursor, kind, STREAM_3, &mut older)?;
-                stream::read_counting(&mut Cursor::new(&older), stream::Form::Third)
-                    .map(Value::Stream)
+                read_later_stream(kind, cursor).map(|(image, _)| Value::Stream(image))
             }
             other => match stream::Form::of(other) {
                 Some(form) => stream::read(cursor, form).map(Value::Stream),
@@ -206,6 +204,17 @@ impl<'a> Value<'a> {
     }
 }
 
+/// Reads a stream of Redis 8.6 or later, and its idempotent producers.
+pub(super) fn read_later_stream(
+    kind: u8,
+    cursor: &mut Cursor<'_>,
+) -> Result<(StreamImage, Option<ProducersImage>), DecodeError> {
+    let mut older = Vec::new();
+    let producers = older_stream::rewrite(cursor, kind, STREAM_3, &mut older)?;
+    let image = stream::read_counting(&mut Cursor::new(&older), stream::Form::Third)?;
+    Ok((image, producers))
+}
+
 /// Appends a stream with its type byte.
 pub fn write_stream(
     out: &mut Vec<u8>,
@@ -213,16 +222,41 @@ pub fn write_stream(
     format: Format,
     compression: Compression,
 ) {
-    let (kind, form) = stream_form(format);
-    out.push(kind);
-    stream::write(out, stream, form, compression);
+    write_stream_for(out, stream, format, compression);
 }
 
-/// The type byte and the form of streams for a reader of `format`.
-pub(super) fn stream_form(format: Format) -> (u8, stream::Form) {
+/// Like [`write_stream`]. Returns the feature of the stream that a reader of `format` lacks, if any.
+pub(super) fn write_stream_for(
+    out: &mut Vec<u8>,
+    stream: &StreamRef<'_>,
+    format: Format,
+    compression: Compression,
+) -> Option<Lack> {
+    let (kind, form, lack) = stream_form(stream, format);
+    out.push(kind);
+    length::write(out, stream.node_count());
+    let mut position = StreamPosition::default().with_producers(kind == STREAM_4);
+    position.visit(stream, &mut Budget::unlimited(), |part| {
+        stream::write_part(out, stream, part, form, compression);
+    });
+    lack
+}
+
+/// The type byte and the form of a stream for a reader of `format`, and the feature that is left out. The counters of
+/// producers alone are no reason to write a form that the reader does not know.
+pub(super) fn stream_form(
+    stream: &StreamRef<'_>,
+    format: Format,
+) -> (u8, stream::Form, Option<Lack>) {
+    let producers = stream.producers();
+    let are_needed = producers.is_some_and(|all| all.are_needed());
+    if producers.is_some() && format.knows(STREAM_4) || are_needed && format.keeps_producers() {
+        return (STREAM_4, stream::Form::Third, None);
+    }
+    let lack = are_needed.then_some(Lack::PRODUCERS);
     match format.knows(STREAM_3) {
-        true => (STREAM_3, stream::Form::Third),
-        false => (STREAM_2, stream::Form::Second),
+        true => (STREAM_3, stream::Form::Third, lack),
+        false => (STREAM_2, stream::Form::Second, lack),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::long_value::check_keys;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
+use crate::command::notify::replaced::{replaced_notices, type_at};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -214,15 +215,16 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
         return cx.reply_ok();
     }
-    let replaces = cx.view.find(db, key).is_some();
+    let old = type_at(&cx.view, db, key);
     value.store(&mut cx.view, db, key, expiry)?;
     // A module value does replace the key by a new one, which the view reports by itself.
-    if replaces && matches!(value, AnyValue::Redis(_)) {
+    if old.is_some() && !matches!(value, AnyValue::Module(_)) {
         // In Redis, the key was deleted and created again.
         cx.view.note_readied(db, key);
         cx.notify(EventClasses::NEW_KEY, "new", key);
     }
     cx.notify(EventClasses::GENERIC, "restore", key);
+    cx.notify_replaced(db, key, old);
     if cx.effects.are_wanted() {
         let effect = Effect::of(cx.node, payload, &value, expiry, &options);
         if effect.differs() {
@@ -300,7 +302,10 @@ impl Effect {
             },
             payload: match value {
                 AnyValue::Redis(value) if has_replicas => convert::with_room(payload, value),
-                AnyValue::Redis(_) | AnyValue::Module(_) => None,
+                AnyValue::Produced(image, _) if has_replicas => {
+                    convert::stream_with_room(payload, image)
+                }
+                _ => None,
             },
         }
     }
@@ -394,7 +399,8 @@ impl Restoration {
         let (db, key, now_ms) = (self.db, &self.words[1][..], unix_ms());
         bulk::check_slot(node, key_slot(key), self.asking)?;
         check_keys(node, view, db, &[key])?;
-        let replaces = view.find(db, key).is_some();
+        let old = type_at(view, db, key);
+        let replaces = old.is_some();
         if replaces && !self.options.replace {
             return Err(BUSY_KEY);
         }
@@ -433,6 +439,7 @@ impl Restoration {
         }
         notify(EventClasses::NEW_KEY, "new");
         notify(EventClasses::GENERIC, "restore");
+        notices.extend(replaced_notices(view, (db, key), old, wanted));
         let argv: SmallVec<[&[u8]; 8]> = self.words.iter().map(AsRef::as_ref).collect();
         let effect = Effect::of(node, argv[3], value, expiry, &self.options);
         stream.push(db, &effect.words(&argv));

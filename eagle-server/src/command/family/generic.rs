@@ -4,6 +4,7 @@ use super::encoding;
 use super::long_value::{self, RelocationKind};
 use super::within;
 use crate::command::notify::clock::{idle_s, lfu_decayed};
+use crate::command::notify::replaced::type_at;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -201,14 +202,15 @@ fn rename(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                 from_to,
             ));
         }
-        let replaces = cx.view.find(db, to).is_some();
+        let old = type_at(&cx.view, db, to);
         cx.view.rename(db, from, db, to)?;
-        if replaces {
+        if old.is_some() {
             // To Redis the key was removed and made again.
             cx.notify(EventClasses::NEW_KEY, "new", to);
         }
         cx.notify(EventClasses::GENERIC, "rename_from", from);
         cx.notify(EventClasses::GENERIC, "rename_to", to);
+        cx.notify_replaced(db, to, old);
     }
     cx.reply_ok()
 }
@@ -296,7 +298,8 @@ fn copy(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if from_db == to_db && from == to {
         return Err(errors::SAME_OBJECT);
     }
-    let replaces = cx.view.find(to_db, to).is_some();
+    let old = type_at(&cx.view, to_db, to);
+    let replaces = old.is_some();
     let entry = cx.view.find(from_db, from);
     cx.note_lookup(entry.is_some());
     let Some(entry) = entry.filter(|_| replace || !replaces) else {
@@ -315,6 +318,7 @@ fn copy(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.notify_in(to_db, EventClasses::NEW_KEY, "new", to);
     }
     cx.notify_in(to_db, EventClasses::GENERIC, "copy_to", to);
+    cx.notify_replaced(to_db, to, old);
     cx.reply_integer(1)
 }
 

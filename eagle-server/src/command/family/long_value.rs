@@ -3,6 +3,7 @@
 //! Renaming a large collection takes no time, since the key only refers to it. But a long string, or a collection in a
 //! compact encoding, is in one block with its key and must be copied.
 
+use crate::command::notify::replaced::{replaced_notices, type_at};
 use crate::command::request::context::{Context, Flow};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
@@ -159,8 +160,8 @@ impl Relocation {
                 RelocationKind::Copy { .. } | RelocationKind::Move => Ok(b":0\r\n"),
             };
         }
-        let replaces = view.find(to_db, to).is_some();
-        if replaces
+        let old = type_at(view, to_db, to);
+        if old.is_some()
             && !matches!(
                 self.kind,
                 RelocationKind::Rename | RelocationKind::Copy { replace: true }
@@ -205,6 +206,7 @@ impl Relocation {
                 notify(EventClasses::GENERIC, "move_to", target);
             }
         }
+        notices.extend(replaced_notices(view, (to_db, to), old, wanted));
         stream.push_expired(view, config.memory.lazyfree_lazy_expire);
         let argv: SmallVec<[&[u8]; 8]> = self.argv.iter().map(AsRef::as_ref).collect();
         stream.push(self.db, &argv);

@@ -21,6 +21,7 @@ mod expire;
 mod generic;
 mod geo;
 mod hash;
+mod hot_keys;
 mod hyperloglog;
 mod info;
 mod keyspace;
@@ -85,6 +86,7 @@ const TABLE: &[Part] = &[
     Commands(&latency::FAMILY),
     Commands(&slowlog::FAMILY),
     Commands(&commandlog::FAMILY),
+    Commands(&hot_keys::FAMILY),
     Commands(&memory::FAMILY),
     Commands(&module::FAMILY),
     Commands(&wait::FAMILY),

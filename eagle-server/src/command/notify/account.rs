@@ -7,7 +7,7 @@ use crate::command::request::table::Entry;
 use eagle_base::clock::Moment;
 use eagle_base::config::topic::Monitoring;
 use eagle_core::resp::Mark;
-use eagle_metrics::Slowlog;
+use eagle_metrics::{Slowlog, clip};
 use smallvec::SmallVec;
 
 /// Accounts for the work done for a blocked client. Its time is added to that of the call, which was counted when the
@@ -105,10 +105,15 @@ fn push(cx: &Context<'_>, log: &Slowlog, argv: &[&[u8]], figure: u64, len_max: u
         }
     }
     let info = &cx.session.info;
-    log.push(
+    let shown = cx.thread.with_added(|added| {
+        let limits = &added.redis_8;
+        let bytes_max = limits.slowlog_entry_max_string_len as usize;
+        clip(&shown, limits.slowlog_entry_max_argc as usize, bytes_max)
+    });
+    log.push_clipped(
         &info.addr,
         info.name(),
-        &shown,
+        shown,
         cx.now_ms / 1000,
         figure,
         len_max as usize,

@@ -1,12 +1,14 @@
-//! The access clocks of keys, for LRU and LFU eviction, OBJECT IDLETIME and OBJECT FREQ.
+//! The access clocks of keys, for LRU, LRM and LFU eviction, OBJECT IDLETIME and OBJECT FREQ.
 //!
 //! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool,
 //! and only if `maxmemory-policy` needs them, since that takes time and memory.
 
 use crate::command::request::Request;
 use crate::command::request::context::Context;
+use crate::command::request::keys;
 use crate::command::request::spec::{Flags, KeyFlags, Traits};
 use crate::command::request::table::Entry;
+use crate::session::Observer;
 use eagle_base::config::EvictionPolicy;
 use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
@@ -89,11 +91,26 @@ impl Context<'_> {
         self.note_uses(request.keys().map(|key| key.name));
     }
 
-    /// Updates the clocks of `keys`, whatever the policy.
+    /// Updates the clocks of the keys that a write has changed, for the LRM policies.
+    pub(super) fn note_modified(&self, request: &Request<'_>) {
+        // RESTORE sets the clock itself.
+        if request.entry.command.name.starts_with("restore") {
+            return;
+        }
+        let keys = keys::find(request.entry, request.argv);
+        let changed = keys.iter().filter(|key| !key.flags.has(KeyFlags::RO));
+        let names = changed.map(|key| request.argv[key.position]);
+        self.view
+            .note_uses(self.db(), names, |_| lru_clock(self.now_ms));
+    }
+
+    /// Updates the clocks of `keys`, unless the policy counts only modifications.
     #[inline]
     pub(in crate::command) fn note_uses<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
-        let next = |clock| self.clock_after(clock);
-        self.view.note_uses(self.db(), keys, next);
+        if !self.node.monitors.is_on(Observer::Modifications) {
+            let next = |clock| self.clock_after(clock);
+            self.view.note_uses(self.db(), keys, next);
+        }
     }
 
     /// The new clock of a key that is accessed now, under the present policy.

@@ -7,7 +7,7 @@ use crate::command::request::event::{Event, EventsMark, Notice};
 use crate::command::request::keys;
 use crate::command::request::spec::{KeyFlags, Traits};
 use crate::node::Node;
-use crate::pubsub::{EventChannel, KeyEvent, PublishGuard};
+use crate::pubsub::{EventChannel, FieldEvent, KeyEvent, PublishGuard};
 use crate::session::{ClientInfo, ReplyMode, Session};
 use crate::tracking;
 use bytes::Bytes;
@@ -34,10 +34,28 @@ impl Context<'_> {
         }
     }
 
+    /// Raises a keyspace event about fields of the hash `key`.
+    #[inline]
+    pub(in crate::command) fn notify_fields<'f>(
+        &mut self,
+        name: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        let (db, wanted) = (self.db(), self.config.monitoring.notify_keyspace_events);
+        if !wanted.is_empty() {
+            self.raise(db, EventClasses::HASH, name, key);
+            if let Some(notice) = fields_notice(db, name, key, fields, wanted) {
+                self.events.push(notice, self.out.mark());
+            }
+        }
+    }
+
     #[inline(never)]
     fn raise(&mut self, db: u8, class: EventClasses, name: &'static str, key: &[u8]) {
         let wanted = self.config.monitoring.notify_keyspace_events;
         self.raise_noted();
+        self.raise_before_store(db, name, key);
         if wanted.publish(class) {
             let key = key.into();
             self.events.push(
@@ -411,6 +429,8 @@ fn send(
                 guard.publish_event(&event(EventChannel::Keyevent), false, to);
             }
         }
+        Notice::Fields(_) if node.broker.is_idle() => {}
+        Notice::Fields(event) => guard.publish_field_event(event, to),
         Notice::Message {
             channel,
             payload,
@@ -424,21 +444,41 @@ fn send(
 
 /// The wanted events for expired hash fields that were removed.
 fn lapsed_notices(lapsed: &Lapsed, wanted: EventClasses) -> impl Iterator<Item = Notice> + use<> {
-    let (db, key) = (lapsed.db, lapsed.key.clone());
-    let events = [
-        Some((EventClasses::HASH, "hexpired")),
-        lapsed.key_gone.then_some((EventClasses::GENERIC, "del")),
+    let (db, key) = (lapsed.db, &*lapsed.key);
+    let notice = |class, name| {
+        wanted.publish(class).then(|| Notice::Key {
+            db,
+            name,
+            key: key.into(),
+            wanted,
+        })
+    };
+    let fields = lapsed.fields.iter().map(|field| &**field);
+    let notices = [
+        notice(EventClasses::HASH, "hexpired"),
+        fields_notice(db, "hexpired", key, fields, wanted),
+        notice(EventClasses::GENERIC, "del").filter(|_| lapsed.key_gone),
     ];
-    let events = events.into_iter().flatten();
-    let events = events.filter(move |(class, _)| wanted.publish(*class));
-    events.map(move |(_, name)| {
-        let key = key.clone();
-        Notice::Key {
+    notices.into_iter().flatten()
+}
+
+/// The event for fields of a hash, if such events are wanted.
+fn fields_notice<'f>(
+    db: u8,
+    name: &'static str,
+    key: &[u8],
+    fields: impl IntoIterator<Item = &'f [u8]>,
+    wanted: EventClasses,
+) -> Option<Notice> {
+    wanted.publish_fields().then(|| {
+        let (key, fields) = (key.into(), fields.into_iter().map(Box::from).collect());
+        Notice::Fields(Box::new(FieldEvent {
             db,
             name,
             key,
+            fields,
             wanted,
-        }
+        }))
     })
 }
 

@@ -9,3 +9,5 @@ pub(in crate::command) mod expired;
 pub(in crate::command) mod lock_wait;
 pub(in crate::command) mod lost_slots;
 pub(in crate::command) mod monitor;
+mod observe;
+pub(in crate::command) mod replaced;

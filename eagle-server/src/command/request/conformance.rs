@@ -296,6 +296,12 @@ const LATER: &[&str] = &[
     "hexpiretime",
     "hgetdel",
     "hgetex",
+    "hotkeys",
+    "hotkeys|get",
+    "hotkeys|help",
+    "hotkeys|reset",
+    "hotkeys|start",
+    "hotkeys|stop",
     "hpersist",
     "hpexpire",
     "hpexpireat",
@@ -312,7 +318,9 @@ const LATER: &[&str] = &[
     "trimslots",
     "waitaof",
     "xackdel",
+    "xcfgset",
     "xdelex",
+    "xidmprecord",
     "xnack",
 ];
 

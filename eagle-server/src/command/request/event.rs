@@ -7,10 +7,13 @@
 //! A client that gets its own events sees each one where Redis would have written it: before the reply of the command
 //! if the handler raised it first, else after the reply.
 
+use crate::pubsub::FieldEvent;
 use crate::session::CachingFlags;
 use crate::tracking::{Maker, PrefixList};
 use eagle_base::config::special::EventClasses;
 use eagle_core::resp::Mark;
+use eagle_core::store::ValueType;
+use hashbrown::HashMap;
 use std::cell::Cell;
 use std::ops::Range;
 
@@ -25,6 +28,8 @@ pub enum Notice {
         /// The classes of events, and the kinds of channels, that were configured when it happened.
         wanted: EventClasses,
     },
+    /// What happened to fields of a hash.
+    Fields(Box<FieldEvent>),
     /// PUBLISH, SPUBLISH.
     Message {
         channel: Box<[u8]>,
@@ -72,6 +77,8 @@ pub struct EventsMark {
     not_itself: usize,
 }
 
+type TypesByKey = HashMap<Box<[u8]>, ValueType>;
+
 /// The events of one request, in order.
 #[derive(Default)]
 pub struct Events {
@@ -85,6 +92,8 @@ pub struct Events {
     pub(in crate::command) expired: usize,
     pub(in crate::command) created: usize,
     pub(in crate::command) lapsed: usize,
+    /// The types that the keys of the running write had before it, while replaced values raise events.
+    pub(in crate::command) types: Option<Box<TypesByKey>>,
     /// For client-side caching, in order.
     pub(in crate::command) caches: Vec<CacheNote>,
     /// Which of the changes recorded by the view were not made by the client itself: ascending, disjoint ranges.

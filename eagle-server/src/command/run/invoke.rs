@@ -3,7 +3,6 @@
 
 use super::full_pool;
 use crate::command::notify::account::account_slow;
-use crate::command::notify::monitor::{Shown, shown};
 use crate::command::request::Request;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome, reply_error};
@@ -116,9 +115,9 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepo
     if caches && !cx.view.may_write() {
         cx.remember_reads(request);
     }
-    let monitored = cx.node.monitors.any();
-    if monitored && shown(entry) == Shown::Before && !is_again {
-        cx.show(argv);
+    let is_observed = cx.node.monitors.is_observed();
+    if is_observed {
+        cx.observe_start(request, is_again);
     }
     let mut outcome = call_handler(cx, request);
     if is_pool_full(&outcome) {
@@ -151,8 +150,8 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepo
     count(cx, entry, nanos);
     let reply_at = (!matches!(flow, Flow::Blocked(_))).then_some(before.reply);
     account_slow(cx, entry, argv, nanos, reply_at);
-    if monitored && shown(entry) == Shown::After {
-        cx.show(argv);
+    if is_observed {
+        cx.observe_end(request, nanos, before.reply, dirty);
     }
     flow
 }

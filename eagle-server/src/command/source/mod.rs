@@ -1,7 +1,6 @@
 //! Sources of commands besides clients.
 
 mod failure;
-mod idempotent;
 pub(in crate::command) mod primary;
 pub mod replay;
 

@@ -13,7 +13,7 @@ use crate::command::request::errors;
 use crate::command::request::table::{Lookup, table};
 use crate::command::run::batch::Batch;
 use crate::command::service::saving::{self, Present};
-use crate::command::source::{failure, idempotent};
+use crate::command::source::failure;
 use crate::node::{Node, Thread, unix_ms};
 use crate::session::{ClientInfo, Routing, Session};
 use eagle_base::config::Config;
@@ -275,8 +275,6 @@ impl Replay<'_> {
         argv: &[&[u8]],
         name: &str,
     ) -> Result<(), String> {
-        let replacement = idempotent::replacement(argv);
-        let argv = replacement.as_deref().unwrap_or(argv);
         if !matches!(table().lookup_written(argv), Lookup::Found(_)) {
             return Err(format!(
                 "Unknown command '{}' reading the append only file {name}",

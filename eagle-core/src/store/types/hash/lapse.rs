@@ -6,7 +6,7 @@ use crate::store::blocks::Blob;
 use crate::store::change::notes::Lapsed;
 use crate::store::change::snapshots::hand_over_piece;
 use crate::store::change::{Change, Contents, FoundEntry, Place};
-use crate::store::entry::{HashField, Ttl};
+use crate::store::entry::{HashField, Ttl, TypeCode};
 use crate::store::error::StoreError;
 
 impl Change<'_, '_> {
@@ -134,7 +134,7 @@ impl Change<'_, '_> {
     }
 
     /// Removes expired fields, about `fields_max` at most, of the hash of a slot that is due first; their number, or
-    /// `None` if no hash is due.
+    /// `None` if no hash is due. A stream that is due first loses its expired messages in the same way.
     pub(in crate::store) fn lapse_first(
         &mut self,
         db: u8,
@@ -155,6 +155,9 @@ impl Change<'_, '_> {
         }
         let place = self.place(db, key);
         match place.live().copied() {
+            Some(here) if here.blob.code() == TypeCode::Stream => {
+                self.lapse_messages(&place, fields_max).map(Some)
+            }
             Some(here) => self.lapse_due(&place, &here, fields_max).map(Some),
             // The hash itself has expired too.
             None => self.remove(&place, Contents::Discard).map(|_| Some(1)),

@@ -1,11 +1,12 @@
 //! Checks streams: nodes, groups and consumers, and that every pending belongs to a group and to one of its
 //! consumers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::index::ById;
 use super::node::Node;
 use super::order::{ByDelivery, Deliveries};
+use super::producers::{self, Message, ProducersRef, Sorted, Sorting};
 use super::{
     DELIVERED_AT, LEN_AT, PENDING_BYTES, Part, StreamId, TABLE_AT, TABLE_CURSOR_AT, TABLE_LEN_AT,
     TREE_AT, id_of_block,
@@ -19,9 +20,17 @@ use crate::store::root::VERSION_ARRAYS;
 
 impl Checker<'_> {
     /// A stream that an entry refers to.
-    pub(in crate::store) fn stream(&mut self, header: u64) {
+    pub(in crate::store) fn stream(&mut self, blob: &Blob) {
+        let header = blob.value_word(&self.reader);
         if !self.part(header, Part::Header) {
             return;
+        }
+        if let Some(block) = producers::block_of(&self.reader, header)
+            && self.part(block, Part::Producers)
+        {
+            let due = producers::due(&self.reader, header);
+            self.producers(block, due);
+            self.dues.extend(due.map(|due| (due, blob.at())));
         }
         let mut live = 0;
         let mut last = None;
@@ -53,7 +62,18 @@ impl Checker<'_> {
             return false;
         }
         match part {
-            Part::Header => drop(self.nodes(at, false)),
+            Part::Header => {
+                self.nodes(at, false);
+                if let Some(block) = producers::block_of(&self.reader, at) {
+                    self.trashed_stream(block);
+                }
+            }
+            Part::Producers => {
+                for sorting in Sorting::ALL {
+                    self.messages(at, sorting, false);
+                }
+                return true;
+            }
             Part::Group => drop(self.pendings(at, false)),
             // The pendings are the group's, and may be gone.
             Part::Consumer => drop(self.tree(at, false)),
@@ -75,6 +95,57 @@ impl Checker<'_> {
             }
         }
         true
+    }
+
+    /// A block of producers whose stream is `due`: all trees have the same messages, each tree in its order.
+    fn producers(&mut self, at: u64, due: Option<u64>) {
+        let reader = self.reader;
+        let [by_name, by_producer, by_id] = Sorting::ALL.map(|sorting| {
+            let entries = self.messages(at, sorting, true);
+            let read = |entry: &LeafEntry| Message::read(&reader, entry.b);
+            let place = |entry: &LeafEntry| (entry.a, sorting.rest(&read(entry)));
+            let is_filed = |entry: &LeafEntry| entry.a == sorting.first_word(&reader, &read(entry));
+            if !entries.iter().all(is_filed) || !entries.is_sorted_by(|a, b| place(a) < place(b)) {
+                self.fault(format!(
+                    "producers {at:#x}: the order by {sorting:?} is wrong"
+                ));
+            }
+            BTreeSet::from_iter(entries.iter().map(|entry| entry.b))
+        });
+        if by_name != by_id || by_producer != by_id {
+            self.fault(format!(
+                "producers {at:#x}: the trees have different messages"
+            ));
+        }
+        let all = ProducersRef { reader, at };
+        let names = BTreeSet::from_iter(by_id.iter().map(|b| Message::read(&reader, *b).producer));
+        if names.len() as u64 != all.producer_count() {
+            self.fault(format!("producers {at:#x}: their number is wrong"));
+        }
+        let first = all.first_end();
+        if due.is_some() != first.is_some() || due > first {
+            self.fault(format!(
+                "producers {at:#x} are due {due:?}, their first message {first:?}"
+            ));
+        }
+    }
+
+    /// The entries of a tree of messages.
+    fn messages(&mut self, at: u64, sorting: Sorting, whole: bool) -> Vec<LeafEntry> {
+        let reader = self.reader;
+        let mut found = TreeWalk {
+            checker: self,
+            entries: Vec::new(),
+        };
+        let root = reader.load(sorting.root_at(at));
+        btree::verify::tree::<Sorted, _>(&reader, root, whole, &mut found);
+        let entries = found.entries;
+        if sorting == Sorting::Id {
+            for entry in &entries {
+                self.reach(entry.b, Blob::read(&reader, entry.b).len());
+            }
+        }
+        entries
     }
 
     fn group(&mut self, group: u64) {

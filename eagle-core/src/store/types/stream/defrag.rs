@@ -1,8 +1,9 @@
-//! Defragments a stream: its nodes, its groups, their pendings and their consumers.
+//! Defragments a stream: its nodes, its groups, their pendings and their consumers, and the messages of producers.
 
 use super::index::{ById, Index};
 use super::order::Deliveries;
-use super::{LEN_AT, PENDING_CONSUMER_AT, StreamRef, TABLE_AT, TREE_AT, id_of_block};
+use super::producers::{self, Message, Sorting};
+use super::{LEN_AT, PART_AT, PENDING_CONSUMER_AT, StreamRef, TABLE_AT, TREE_AT, id_of_block};
 use crate::store::blocks::Blob;
 use crate::store::btree::{self, Tree};
 use crate::store::change::Change;
@@ -12,15 +13,18 @@ use crate::store::error::StoreError;
 use crate::store::mover::{Mover, Part, Step, referred, referred_step, tree_step};
 use crate::store::view::View;
 
-/// The numbers of the parts. Every stream has the first two. The next three are named by a group, the last one by a
-/// group and a consumer.
+/// The numbers of the parts. Every stream has the first three. The next three are named by a group, and the one after
+/// them by a group and a consumer. The last two belong to the messages.
 const NODES: u8 = 0;
 const GROUPS: u8 = 1;
-const PENDINGS: u8 = 2;
-const DELIVERIES: u8 = 3;
-const CONSUMERS: u8 = 4;
-const CONSUMER_PENDINGS: u8 = 5;
-pub(super) const FIRST_PARTS: u8 = 2;
+const MESSAGES: u8 = 2;
+const PENDINGS: u8 = 3;
+const DELIVERIES: u8 = 4;
+const CONSUMERS: u8 = 5;
+const CONSUMER_PENDINGS: u8 = 6;
+const MESSAGES_BY_NAME: u8 = 7;
+const MESSAGES_BY_PRODUCER: u8 = 8;
+pub(super) const FIRST_PARTS: u8 = 3;
 
 /// The name of a consumer with more pendings than this is not moved, since each of them refers to it.
 const PENDINGS_MAX: u64 = 1024;
@@ -57,6 +61,32 @@ pub(super) fn step(view: &mut View<'_>, mover: &mut Mover<'_>, step: Step<'_>) -
                     .extend(numbers.map(|number| part(number, vec![group.clone()])));
             }
             next
+        }
+        (MESSAGES, []) => {
+            let block = producers::block_of(&reader, step.header)?;
+            if position == 0 {
+                mover.look(view, block, |change| {
+                    change.move_producers(step.header, block)
+                });
+                let numbers = [MESSAGES_BY_NAME, MESSAGES_BY_PRODUCER];
+                step.found
+                    .extend(numbers.map(|number| part(number, Vec::new())));
+            }
+            let block = producers::block_of(&view.reader(), step.header)?;
+            let (next, wanted) = referred(view, mover, Sorting::Id.tree(block), position);
+            for at in wanted {
+                let is_moved = view.change(|change| change.move_message(block, at)).is_ok();
+                mover.count(is_moved);
+            }
+            next
+        }
+        (MESSAGES_BY_NAME, []) => {
+            let block = producers::block_of(&reader, step.header)?;
+            tree_step(view, mover, Sorting::Name.tree(block), position)
+        }
+        (MESSAGES_BY_PRODUCER, []) => {
+            let block = producers::block_of(&reader, step.header)?;
+            tree_step(view, mover, Sorting::Producer.tree(block), position)
         }
         (PENDINGS, [group]) => {
             let group = stream.group(group)?.at;
@@ -122,6 +152,28 @@ fn named_step(
 }
 
 impl Change<'_, '_> {
+    fn move_producers(&mut self, header: u64, block: u64) -> Result<(), StoreError> {
+        let word = producers::header_word(self.copied_block(block)?);
+        self.writer.store_apart(header + PART_AT, word)?;
+        self.writer.free(block)
+    }
+
+    /// Moves a message, to which all trees of a block of producers refer.
+    fn move_message(&mut self, block: u64, position: u64) -> Result<(), StoreError> {
+        let reader = self.writer.reader();
+        let (place, _) = Sorting::Id.tree(block).seek_weight(&reader, position);
+        let Some(entry) = place.entry(&reader) else {
+            return Ok(());
+        };
+        let (message, b) = (Message::read(&reader, entry.b), self.copied_block(entry.b)?);
+        for sorting in Sorting::ALL {
+            let (place, a) = sorting.place(&reader, block, &message);
+            let tree = sorting.tree(block);
+            tree.replace(&mut self.writer, &place, btree::LeafEntry { a, b })?;
+        }
+        self.writer.free(entry.b)
+    }
+
     /// Moves a pending, to which the trees of its group and of its consumer refer.
     fn move_pending(&mut self, group_at: u64, position: u64) -> Result<(), StoreError> {
         let group = Tree::<ById>::new(group_at + TREE_AT);

@@ -18,8 +18,8 @@ use crate::store::error::StoreError;
 pub struct StreamEdit<'e, 'v, 'a> {
     pub(super) change: &'e mut Change<'v, 'a>,
     pub(super) at: u64,
-    db: u8,
-    key: &'e [u8],
+    pub(super) db: u8,
+    pub(super) key: &'e [u8],
     /// The stream is new. Creating it was counted as a change, so its first entry or group is not.
     made: bool,
 }

@@ -17,7 +17,7 @@ pub(in crate::store) const TYPE: Type = Type {
         stream_bytes(&StreamRef::new(*reader, blob.value_word(reader)), samples)
     },
     copy: |change, blob| change.copied_stream(blob),
-    check: |checker, blob| checker.stream(blob.value_word(&checker.reader)),
+    check: |checker, blob| checker.stream(blob),
     discard: |writer, node, freed| discard::step(writer, node.head_at, node.at, freed),
     check_trashed: |checker, at| checker.trashed_stream(at),
     parts: defrag::FIRST_PARTS,
@@ -26,8 +26,8 @@ pub(in crate::store) const TYPE: Type = Type {
     laws: super::laws::SUBJECT,
 };
 
-/// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, and
-/// its groups.
+/// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, its
+/// groups and its remembered messages.
 fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
     /// Bytes of a node's entry in the tree; of the headers of a stream, a group and a consumer; and of a pending
     /// entry, which is in two trees.
@@ -36,6 +36,8 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
     const GROUP_BYTES: u64 = 104;
     const CONSUMER_BYTES: u64 = 64;
     const PENDING_BYTES: u64 = 80;
+    /// Bytes of a remembered message, which is in three trees, without its producer and name.
+    const MESSAGE_BYTES: u64 = 88;
     let (mut bytes, mut sampled) = (0u64, 0u64);
     for node in stream.iter_nodes().take(samples) {
         bytes += node.bytes() + PLACE_BYTES;
@@ -47,5 +49,15 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
         let consumers = group.consumer_count() * CONSUMER_BYTES;
         group.name().len() as u64 + GROUP_BYTES + consumers + group.pending_len() * PENDING_BYTES
     });
-    HEADER_BYTES + nodes + groups.sum::<u64>()
+    let messages = stream.producers().map_or(0, |all| {
+        let sampled = all.messages_from(0).take(samples);
+        let (bytes, count) = sampled.fold((0, 0), |(bytes, count), one| {
+            (
+                bytes + (one.producer.len() + one.name.len()) as u64,
+                count + 1,
+            )
+        });
+        all.message_count() * (MESSAGE_BYTES + bytes.checked_div(count).unwrap_or(0))
+    });
+    HEADER_BYTES + nodes + groups.sum::<u64>() + messages
 }

@@ -5,10 +5,11 @@ use super::group::{make_consumer, make_group, make_pending, name_draft};
 use super::id::StreamId;
 use super::index::ById;
 use super::node::NodeDraft;
+use super::producers::{self, ProducersImage};
 use super::read::{GroupRef, StreamNode, StreamRef};
 use super::{
-    ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, Part, TABLE_AT, TABLE_LEN_AT, TREE_AT,
-    alloc_part, store_changed, store_id,
+    ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, PART_AT, Part, TABLE_AT, TABLE_LEN_AT,
+    TREE_AT, alloc_part, store_changed, store_id,
 };
 use crate::store::blocks::{Blob, PoolWriter};
 use crate::store::btree::{Build, LeafEntry};
@@ -262,9 +263,14 @@ impl Change<'_, '_> {
         &mut self,
         place: &Place<'_>,
         image: &StreamImage,
+        with_producers: Option<&ProducersImage>,
         ttl: Ttl,
     ) -> Result<(), StoreError> {
         let header = image.write(&mut self.writer)?;
+        if let Some(all) = with_producers {
+            let word = producers::header_word(all.write(&mut self.writer)?);
+            self.writer.fill_word(header + PART_AT, word);
+        }
         self.put_header(place, header, ttl)
     }
 
@@ -273,6 +279,17 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         let stream = StreamRef::new(reader, blob.value_word(&reader));
         let header = StreamImage::copy_of(&stream).write(&mut self.writer)?;
+        if let Some(all) = stream.producers() {
+            let (counters, messages) = ([all.added(), all.duplicates()], all.messages_from(0));
+            let block = producers::write(
+                &mut self.writer,
+                all.retention(),
+                counters,
+                messages.collect(),
+            )?;
+            self.writer
+                .fill_word(header + PART_AT, producers::header_word(block));
+        }
         Ok(header)
     }
 }

@@ -20,6 +20,7 @@ pub(super) const SUBJECT: Subject = Subject {
             vec![add(3, 10), group(0), deliver(0, 0, 1)],
             groups(),
             ordered(),
+            remembering(),
         ]
     },
     changes,
@@ -65,6 +66,22 @@ fn ordered() -> Vec<Op> {
     [groups(), vec![order()]].concat()
 }
 
+fn remember(producer: u8, from: u8, count: u8) -> Op {
+    stream(StreamOp::Remember {
+        producer,
+        from,
+        count,
+    })
+}
+
+fn retain(size_max: u8) -> Op {
+    stream(StreamOp::Retain { size_max })
+}
+
+fn remembering() -> Vec<Op> {
+    vec![add(1, 10), retain(3), remember(0, 4, 3), remember(1, 5, 1)]
+}
+
 fn changes() -> Vec<Transition> {
     let acknowledge = stream(StreamOp::Acknowledge {
         group: 0,
@@ -98,6 +115,11 @@ fn changes() -> Vec<Transition> {
         (three(), vec![stream(StreamOp::Order { group: 1 })]),
         (three(), vec![stream(StreamOp::Order { group: 2 })]),
         (vec![], vec![add(7, 10)]),
+        (vec![add(1, 10)], vec![remember(0, 0, 1)]),
+        // A message that is replaced, and one that pushes out the oldest.
+        (remembering(), vec![remember(0, 6, 2)]),
+        (remembering(), vec![remember(2, 0, 1)]),
+        (remembering(), vec![retain(5)]),
         (vec![group(0)], vec![order()]),
         (groups(), vec![order()]),
         (groups(), vec![order(), deliver(2, 12, 3)]),

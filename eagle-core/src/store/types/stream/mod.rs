@@ -23,7 +23,8 @@
 //! group's order of deliveries if it has one (`order`). What is changed in place is changed by logged
 //! stores with the slot locked; only the number of entries is read without a lock (`XLEN`), so it is stored last.
 //!
-//! The first four words are those of every large collection; the fourth says what the trash has before it.
+//! The first four words are those of every large collection; the fourth says what the trash has before it. In a
+//! header it may also name a block of idempotent producers (`producers`).
 
 mod check;
 mod defrag;
@@ -38,7 +39,9 @@ pub(in crate::store) mod index;
 pub(super) mod laws;
 pub(in crate::store) mod node;
 pub(in crate::store) mod order;
+pub(in crate::store) mod producers;
 mod read;
+mod remember;
 mod trim;
 mod view;
 
@@ -51,6 +54,7 @@ pub use id::StreamId;
 pub use image::{ConsumerImage, GroupImage, NodeImage, PendingImage, StreamImage};
 pub use node::{NodeEntry, StreamEntry, StreamFields};
 pub use order::DeliveryOrder;
+pub use producers::{Message, MessageImage, ProducersImage, ProducersRef, Retention};
 pub use read::{ConsumerRef, GroupRef, Pending, RELEASED, StreamNode, StreamRef};
 pub use trim::{Trim, TrimTo};
 
@@ -89,6 +93,7 @@ pub(in crate::store) enum Part {
     Header,
     Group,
     Consumer,
+    Producers,
 }
 
 impl Part {
@@ -97,6 +102,7 @@ impl Part {
             Part::Header => 0,
             Part::Group => 1,
             Part::Consumer => 2,
+            Part::Producers => 6,
         }
     }
 
@@ -105,6 +111,7 @@ impl Part {
         match words.load(at + PART_AT) as u8 {
             0 => Part::Header,
             1 => Part::Group,
+            6 => Part::Producers,
             _ => Part::Consumer,
         }
     }
@@ -115,6 +122,7 @@ impl Part {
             Part::Header => HEADER_WORDS,
             Part::Group => GROUP_WORDS,
             Part::Consumer => CONSUMER_WORDS,
+            Part::Producers => producers::WORDS,
         } as u64
     }
 }

@@ -1,6 +1,6 @@
 //! The stream operations of a view.
 
-use super::{StreamEdit, StreamImage, StreamRef, header_of, len};
+use super::{ProducersImage, StreamEdit, StreamImage, StreamRef, header_of, len};
 use crate::store::entry::Ttl;
 use crate::store::error::StoreError;
 use crate::store::view::View;
@@ -60,7 +60,22 @@ impl<'a> View<'a> {
     ) -> Result<(), StoreError> {
         self.change(|change| {
             let place = change.place(db, key);
-            change.put_stream(&place, image, ttl)
+            change.put_stream(&place, image, None, ttl)
+        })
+    }
+
+    /// Like [`View::set_stream`], for a stream with idempotent producers.
+    pub fn set_stream_with_producers(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        image: &StreamImage,
+        producers: &ProducersImage,
+        ttl: Ttl,
+    ) -> Result<(), StoreError> {
+        self.change(|change| {
+            let place = change.place(db, key);
+            change.put_stream(&place, image, Some(producers), ttl)
         })
     }
 }

@@ -161,7 +161,7 @@ impl<'a> Target<'a> {
             REHEARSED,
         )?;
         let form = match &key.value {
-            AnyValue::Redis(_) => (key.kind, None),
+            AnyValue::Redis(_) | AnyValue::Produced(..) => (key.kind, None),
             AnyValue::Module(value) => (key.kind, Some(value.of.codec.name)),
         };
         if self.sampled.contains(&form) {

@@ -4,11 +4,10 @@
 
 use super::feed::Target;
 use super::stored::Stored;
-use crate::outcome::{Failure, fail, warn};
+use crate::outcome::{Failure, fail};
 use crate::peer::Peer;
 use crate::release::Release;
 use eagle_core::text::human_bytes::human_bytes;
-use eagle_rdb::VERSION_MAX;
 
 /// Fails if the server lacks a database or a type of the backup, or would reject the backup's longest value.
 pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
@@ -50,16 +49,6 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
                 peer.address
             ));
         }
-    }
-    let keeps_stream_extras = Release::of(&info)
-        .format()
-        .is_some_and(|format| format.version == VERSION_MAX);
-    if !keeps_stream_extras && stored.contents().any(|contents| contents.has_later_streams) {
-        warn(&format!(
-            "the backup has streams of Redis 8.6 or later. {} does not keep the message IDs of their idempotent \
-             producers.",
-            peer.address
-        ));
     }
     Ok(())
 }

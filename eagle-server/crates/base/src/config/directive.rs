@@ -116,7 +116,10 @@ fn change<R>(config: &mut Config, apply: impl FnOnce(&mut Settings) -> R) -> R {
 /// All directives, in the order of the modules in `topic/` and `added/`.
 pub fn all() -> impl Iterator<Item = &'static Directive> {
     let topics = super::topic::ALL.iter().chain(super::added::ALL);
-    topics.copied().flatten()
+    topics.copied().flatten().map(|row| {
+        let mut widened = super::added::widened::ROWS.iter();
+        widened.find(|wide| wide.name == row.name).unwrap_or(row)
+    })
 }
 
 /// The directive with this name or alias, ignoring case.

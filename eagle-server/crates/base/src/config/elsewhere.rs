@@ -21,14 +21,8 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("cluster-announce-client-tls-port", Later::Inert),
     ("cluster-announce-human-nodename", Later::Inert),
     ("cluster-blacklist-ttl", Later::Inert),
-    ("cluster-compatibility-sample-ratio", Later::Inert),
     ("cluster-config-save-behavior", Later::Inert),
     ("cluster-manual-failover-timeout", Later::Inert),
-    ("cluster-slot-migration-handoff-max-lag-bytes", Later::Inert),
-    (
-        "cluster-slot-migration-sync-buffer-drain-timeout",
-        Later::Inert,
-    ),
     (
         "commandlog-execution-slower-than",
         Later::Is("slowlog-log-slower-than"),
@@ -47,10 +41,8 @@ const DIRECTIVES: &[(&str, Later)] = &[
 /// The defaults of the later directives, where they are not empty. A stock configuration file spells some of them out.
 const DEFAULTS: &[(&str, &str)] = &[
     ("cluster-blacklist-ttl", "60"),
-    ("cluster-compatibility-sample-ratio", "0"),
     ("cluster-config-save-behavior", "sync"),
     ("cluster-manual-failover-timeout", "5000"),
-    ("cluster-slot-migration-handoff-max-lag-bytes", "1048576"),
     ("slot-migration-max-failover-repl-bytes", "0"),
 ];
 
@@ -70,6 +62,7 @@ const COMMANDS: &[&str] = &[
     "vismember",
     "vlinks",
     "vrandmember",
+    "vrange",
     "vrem",
     "vsetattr",
     "vsim",

@@ -203,7 +203,7 @@ impl ValueSyntax<OutputLimits> for OutputLimitsByClass {
 
 /// Which keyspace events are published, as a set of classes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EventClasses(u16);
+pub struct EventClasses(u32);
 
 impl EventClasses {
     /// Publish on `__keyspace@db__` channels (`K`).
@@ -227,11 +227,19 @@ impl EventClasses {
     /// New keys (`n`); not part of `A`.
     pub const NEW_KEY: EventClasses = EventClasses(1 << 13);
     pub const ARRAY: EventClasses = EventClasses(1 << 14);
+    /// A whole value was replaced (`o`), by one of another type (`c`); not part of `A`.
+    pub const OVERWRITTEN: EventClasses = EventClasses(1 << 15);
+    pub const TYPE_CHANGED: EventClasses = EventClasses(1 << 16);
+    /// Publish the fields of an event on the four kinds of `__subkey` channels (`S`, `T`, `I`, `V`).
+    pub const SUBKEYSPACE: EventClasses = EventClasses(1 << 17);
+    pub const SUBKEYEVENT: EventClasses = EventClasses(1 << 18);
+    pub const SUBKEYSPACE_ITEM: EventClasses = EventClasses(1 << 19);
+    pub const SUBKEYSPACE_EVENT: EventClasses = EventClasses(1 << 20);
     /// The classes that are shown as `A`. Setting `A` enables [`Self::ARRAY`] too, which older servers do not have.
     pub const ALL: EventClasses = EventClasses(0b1_0111_1111_1100);
 
     /// The letters, in the order of CONFIG GET.
-    const LETTERS: [(u8, EventClasses); 15] = [
+    const LETTERS: [(u8, EventClasses); 21] = [
         (b'g', Self::GENERIC),
         (b'$', Self::STRING),
         (b'l', Self::LIST),
@@ -244,9 +252,15 @@ impl EventClasses {
         (b'd', Self::MODULE),
         (b'a', Self::ARRAY),
         (b'n', Self::NEW_KEY),
+        (b'o', Self::OVERWRITTEN),
+        (b'c', Self::TYPE_CHANGED),
         (b'K', Self::KEYSPACE),
         (b'E', Self::KEYEVENT),
         (b'm', Self::KEY_MISS),
+        (b'S', Self::SUBKEYSPACE),
+        (b'T', Self::SUBKEYEVENT),
+        (b'I', Self::SUBKEYSPACE_ITEM),
+        (b'V', Self::SUBKEYSPACE_EVENT),
     ];
 
     /// Whether all of `other`'s classes are in this set.
@@ -277,6 +291,12 @@ impl EventClasses {
     #[inline]
     pub fn publish(self, class: EventClasses) -> bool {
         self.has(class) && (self.has(Self::KEYSPACE) || self.has(Self::KEYEVENT))
+    }
+
+    /// Whether events of hashes are published with their fields.
+    #[inline]
+    pub fn publish_fields(self) -> bool {
+        self.has(Self::HASH) && self.0 >= Self::SUBKEYSPACE.0
     }
 }
 

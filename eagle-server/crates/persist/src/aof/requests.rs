@@ -7,7 +7,7 @@ use eagle_core::store::{
 use eagle_core::text::double::DoubleText;
 use eagle_rdb::module_type::{ModuleType, Rewrite};
 use eagle_rdb::pieces::{
-    Budget, Element, LOCKED, Position, StreamPart, StreamPosition, copy_string,
+    Budget, Element, LOCKED, Position, ProducersPart, StreamPart, StreamPosition, copy_string,
 };
 use itoa::Buffer;
 
@@ -63,7 +63,7 @@ impl Default for PieceWriter {
     fn default() -> PieceWriter {
         PieceWriter {
             position: Position::default(),
-            stream: StreamPosition::default(),
+            stream: StreamPosition::default().with_producers(true),
             string_bytes: 0,
             string_bytes_max: STRING_BYTES_MAX,
             module: None,
@@ -255,11 +255,15 @@ pub fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
-/// Appends the requests that restore a stream's IDs, counters and consumer groups.
+/// Appends the requests that restore a stream's IDs, counters, consumer groups and idempotent producers.
 pub fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
-    StreamPosition::after_nodes().visit(stream, &mut Budget::unlimited(), |part| {
-        write_stream_part(out, key, stream, part);
-    });
+    StreamPosition::after_nodes().with_producers(true).visit(
+        stream,
+        &mut Budget::unlimited(),
+        |part| {
+            write_stream_part(out, key, stream, part);
+        },
+    );
 }
 
 fn write_stream_part(
@@ -295,7 +299,38 @@ fn write_stream_part(
         }
         // XCLAIM creates the consumer, and makes the entry pending in the group too.
         StreamPart::Owned(group, pending) => write_claim(out, key, group, pending),
-        StreamPart::Pending(_) | StreamPart::Consumers(_) | StreamPart::Consumer(..) => {}
+        StreamPart::Producers(all, ProducersPart::Begin) if all.are_needed() => {
+            let retention = all.retention();
+            let [duration, size] =
+                [retention.duration_s, retention.size_max].map(|number| number.to_string());
+            request(
+                out,
+                &[
+                    b"XCFGSET",
+                    key,
+                    b"IDMP-DURATION",
+                    duration.as_bytes(),
+                    b"IDMP-MAXSIZE",
+                    size.as_bytes(),
+                ],
+            );
+        }
+        StreamPart::Producers(_, ProducersPart::Message(message)) => {
+            request(
+                out,
+                &[
+                    b"XIDMPRECORD",
+                    key,
+                    message.producer,
+                    message.name,
+                    &id_text(message.id),
+                ],
+            );
+        }
+        StreamPart::Pending(_)
+        | StreamPart::Consumers(_)
+        | StreamPart::Consumer(..)
+        | StreamPart::Producers(..) => {}
     }
 }
 

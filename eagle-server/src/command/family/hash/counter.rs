@@ -5,7 +5,6 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use eagle_base::config::special::EventClasses;
 use eagle_core::store::FieldTtl;
 use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;
@@ -50,7 +49,7 @@ fn hincrby(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             .instead(cx.session.db, &[b"HSET", key, field, text]);
     }
     cx.out.integer(new);
-    cx.notify(EventClasses::HASH, "hincrby", key);
+    cx.notify_fields("hincrby", key, [field]);
     Ok(Flow::Done)
 }
 
@@ -105,7 +104,7 @@ fn hincrbyfloat(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.effects.instead(db, &[b"HSET", key, field, &text]);
     }
     cx.out.bulk(&text);
-    cx.notify(EventClasses::HASH, "hincrbyfloat", key);
+    cx.notify_fields("hincrbyfloat", key, [field]);
     Ok(Flow::Done)
 }
 
@@ -120,7 +119,7 @@ fn value<'a>(
     let value = cx.view.hash(db, key)?.and_then(|hash| hash.get(field));
     if value.is_none() && make_way(cx, key, field)? {
         cx.view.hash_set(db, key, field, b"0")?;
-        note_expired(cx, key, 1);
+        note_expired(cx, key, &[field]);
         return Ok((None, true));
     }
     Ok((value, false))

@@ -10,7 +10,6 @@ use crate::command::request::errors;
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
-use eagle_base::config::special::EventClasses;
 use eagle_core::store::{FieldChange, FieldRule};
 use itoa::Buffer;
 use std::borrow::Cow;
@@ -167,7 +166,13 @@ pub(super) fn note_changes(
         cx.effects.instead(cx.session.db, &words);
     }
     let event = at_ms.map_or("hpersist", |_| "hexpire");
-    cx.notify(EventClasses::HASH, event, key);
+    cx.notify_fields(event, key, done(fields, changes));
+}
+
+/// The fields that have got their new expiry, or lost the old one.
+fn done<'f>(fields: &[&'f [u8]], changes: &[FieldChange]) -> impl Iterator<Item = &'f [u8]> {
+    let pairs = fields.iter().zip(changes);
+    pairs.filter_map(|(field, change)| (*change == FieldChange::Done).then_some(*field))
 }
 
 /// HPERSIST key FIELDS numfields field [field ...] -- removes the expiry of fields.
@@ -200,7 +205,7 @@ fn hpersist(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         // Replicas would not know that some have expired.
         note_changes(cx, key, (fields, &changes), None, None);
     } else if changes.contains(&FieldChange::Done) {
-        cx.notify(EventClasses::HASH, "hpersist", key);
+        cx.notify_fields("hpersist", key, done(fields, &changes));
     }
     Ok(Flow::Done)
 }

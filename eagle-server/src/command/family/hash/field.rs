@@ -6,6 +6,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 use eagle_base::config::special::EventClasses;
+use hashbrown::HashSet;
 use smallvec::SmallVec;
 
 /// HGET key field -- the value of a field, or null.
@@ -124,10 +125,10 @@ pub(super) const HSET: Command = Command::new(
 .replies_first();
 
 fn hset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let key = args.rest().first().copied().unwrap_or_default();
+    let words = args.rest();
     let added = set_fields(cx, args)?;
     cx.out.integer(added as i64);
-    cx.notify(EventClasses::HASH, "hset", key);
+    notify_set(cx, words);
     Ok(Flow::Done)
 }
 
@@ -151,11 +152,17 @@ pub(super) const HMSET: Command = Command::new(
 .replies_first();
 
 fn hmset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let key = args.rest().first().copied().unwrap_or_default();
+    let words = args.rest();
     set_fields(cx, args)?;
     cx.out.ok();
-    cx.notify(EventClasses::HASH, "hset", key);
+    notify_set(cx, words);
     Ok(Flow::Done)
+}
+
+/// Raises the event of HSET, whose arguments are `words`.
+#[inline]
+fn notify_set(cx: &mut Context<'_>, words: &[&[u8]]) {
+    cx.notify_fields("hset", words[0], words[1..].iter().step_by(2).copied());
 }
 
 fn set_fields(cx: &mut Context<'_>, mut args: Args<'_>) -> Result<usize, CommandError> {
@@ -163,7 +170,7 @@ fn set_fields(cx: &mut Context<'_>, mut args: Args<'_>) -> Result<usize, Command
     let (pairs, []) = args.rest().as_chunks::<2>() else {
         return Err(errors::wrong_arity(&cx.entry.full_name));
     };
-    let expired = left_expired(cx, key, pairs.iter().map(|[field, _]| *field))?.len();
+    let expired = left_expired(cx, key, pairs.iter().map(|[field, _]| *field))?;
     let added = match pairs {
         [[field, value]] => usize::from(cx.view.hash_set(db, key, field, value)?),
         _ => {
@@ -174,8 +181,8 @@ fn set_fields(cx: &mut Context<'_>, mut args: Args<'_>) -> Result<usize, Command
             cx.view.hash_set_many(db, key, &pairs)?
         }
     };
-    note_expired(cx, key, expired);
-    Ok(added + expired)
+    note_expired(cx, key, &expired);
+    Ok(added + expired.len())
 }
 
 /// HSETNX key field value -- sets a field if it does not exist.
@@ -208,12 +215,12 @@ fn hsetnx(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.view.hash_set(db, key, field, value)?;
         if is_left {
             cx.effects.instead(db, &[b"HSET", key, field, value]);
-            note_expired(cx, key, 1);
+            note_expired(cx, key, &[field]);
         }
     }
     cx.out.integer(i64::from(absent));
     if absent {
-        cx.notify(EventClasses::HASH, "hset", key);
+        cx.notify_fields("hset", key, [field]);
     }
     Ok(Flow::Done)
 }
@@ -235,6 +242,14 @@ pub(super) const HDEL: Command = Command::new(
 fn hdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());
     let expired = left_expired(cx, key, args.rest().iter().copied())?;
+    let mut present = Vec::new();
+    if cx.config.monitoring.notify_keyspace_events.publish_fields()
+        && let Some(hash) = cx.view.hash(db, key)?
+    {
+        let mut named = HashSet::new();
+        let fields = args.rest().iter().copied();
+        present.extend(fields.filter(|field| hash.contains(field) && named.insert(*field)));
+    }
     let removed = if expired.is_empty() {
         cx.view.hash_remove(db, key, args.rest())?
     } else {
@@ -245,7 +260,7 @@ fn hdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.view.hash_remove(db, key, &live)?
     };
     if removed > 0 {
-        cx.notify(EventClasses::HASH, "hdel", key);
+        cx.notify_fields("hdel", key, present);
         if cx.view.find(db, key).is_none() {
             cx.notify(EventClasses::GENERIC, "del", key);
         }

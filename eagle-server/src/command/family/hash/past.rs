@@ -50,10 +50,10 @@ pub(super) fn make_way(
 }
 
 /// Counts fields as expired that a write has replaced or removed, and raises their event.
-pub(super) fn note_expired(cx: &mut Context<'_>, key: &[u8], count: usize) {
-    if count > 0 {
-        cx.node.keyspace.add_expired_fields(count);
-        cx.notify(EventClasses::HASH, "hexpired", key);
+pub(super) fn note_expired(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
+    if !fields.is_empty() {
+        cx.node.keyspace.add_expired_fields(fields.len());
+        cx.notify_fields("hexpired", key, fields.iter().copied());
     }
 }
 
@@ -61,10 +61,10 @@ pub(super) fn note_expired(cx: &mut Context<'_>, key: &[u8], count: usize) {
 pub(super) fn note_past(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
     if cx.config.manners().past_time_expires {
         delete_at_once_instead(cx, key, fields);
-        note_expired(cx, key, fields.len());
+        note_expired(cx, key, fields);
     } else {
         delete_instead(cx, key, fields);
-        cx.notify(EventClasses::HASH, "hdel", key);
+        cx.notify_fields("hdel", key, fields.iter().copied());
     }
     notify_if_gone(cx, key);
 }

@@ -10,7 +10,6 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use eagle_base::config::special::EventClasses;
 use eagle_core::store::{FieldChange, FieldRule, FieldTtl};
 use itoa::Buffer;
 use std::collections::HashSet;
@@ -51,7 +50,7 @@ fn hgetdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         // Replicas must keep the expired fields that are kept here.
         let keeps_expired = cx.config.manners().leaves_expired_fields;
         delete_at_once_instead(cx, key, if keeps_expired { &removed[..] } else { fields });
-        cx.notify(EventClasses::HASH, "hdel", key);
+        cx.notify_fields("hdel", key, removed);
         notify_if_gone(cx, key);
     }
     Ok(Flow::Done)
@@ -173,10 +172,11 @@ fn hsetex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let fields_exist = options.fields_exist.filter(|_| !leaves_expired);
     set_instead(cx, key, fields_exist, ttl, options.fields);
     cx.out.integer(1);
-    note_expired(cx, key, expired.len());
-    cx.notify(EventClasses::HASH, "hset", key);
+    note_expired(cx, key, &expired);
+    let names = pairs.iter().map(|(name, _)| *name);
+    cx.notify_fields("hset", key, names.clone());
     if let FieldTtl::At(_) = ttl {
-        cx.notify(EventClasses::HASH, "hexpire", key);
+        cx.notify_fields("hexpire", key, names);
     }
     Ok(Flow::Done)
 }
@@ -220,11 +220,11 @@ fn set_past(
     cx.out.integer(1);
     if !expires {
         delete_instead(cx, key, expired);
-        note_expired(cx, key, expired.len());
+        note_expired(cx, key, expired);
     }
-    cx.notify(EventClasses::HASH, "hset", key);
+    cx.notify_fields("hset", key, names.iter().copied());
     if expires {
-        cx.notify(EventClasses::HASH, "hexpire", key);
+        cx.notify_fields("hexpire", key, names.iter().copied());
     }
     note_past(cx, key, &names);
     Ok(Flow::Done)

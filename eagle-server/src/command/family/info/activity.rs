@@ -168,3 +168,13 @@ pub(super) fn latencystats(report: &mut Report, cx: &Context<'_>) {
         }
     }
 }
+
+pub(super) fn hot_keys(report: &mut Report, cx: &Context<'_>) {
+    cx.node.monitors.with_hot_keys(cx.now_ms, |run| {
+        if let Some(run) = run {
+            report.field("hotkeys-tracking-active", u64::from(run.is_active()));
+            // Redis shows the time that the counting itself takes. That is not measured here.
+            report.field("hotkeys-cmd-cpu-time", 0);
+        }
+    });
+}

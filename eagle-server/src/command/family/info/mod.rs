@@ -129,6 +129,7 @@ const SECTIONS: &[Section] = &[
     section("cluster", "Cluster", Width::Default, data::cluster),
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
     section(KEY_SIZES, "Keysizes", Width::Named, key_sizes::key_sizes),
+    section("hotkeys", "Hotkeys", Width::Named, activity::hot_keys),
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
     section("tls", "TLS", Width::Everything, tls::tls),

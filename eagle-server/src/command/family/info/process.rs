@@ -3,7 +3,6 @@
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
 use crate::session::ClientInfo;
-use eagle_base::config::Choice;
 use eagle_base::config::topic::Supervision;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::info::Report;
@@ -199,7 +198,12 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     sized(report, "total_system_memory", machine);
     scripting(report, &cx.node.scripts);
     sized(report, "maxmemory", max);
-    report.field("maxmemory_policy", cx.config.memory.maxmemory_policy.name());
+    let policy = cx.config.memory.maxmemory_policy;
+    report.field(
+        "maxmemory_policy",
+        cx.thread
+            .with_added(|added| added.widened.policy_name(policy)),
+    );
     report.field(
         "allocator_frag_ratio",
         format_args!("{:.2}", ratio(usage.pages, usage.used)),

@@ -1,7 +1,8 @@
 //! Commands that add and remove entries: XADD, XDEL, XTRIM, XSETID.
 
 use super::id::{self, EXHAUSTED, NOT_HIGHER, NewId, TOO_LARGE};
-use super::references::Removal;
+use super::idempotent::Submission;
+use super::references::{References, Removal};
 use super::reply::IdText;
 use super::trim_options::TrimOptions;
 use crate::command::request::args::{Args, parse_integer};
@@ -17,15 +18,16 @@ const ENTRY_BYTES_MAX: usize = 1 << 30;
 const ID_ZERO: CommandError =
     CommandError::new("ERR The ID specified in XADD must be greater than 0-0");
 
-/// XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [trimming] id|* field value [field value ...] -- appends an entry. Returns its ID.
+/// XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMP producer message|IDMPAUTO producer] [trimming] id|* field value [field value ...]
+/// -- appends an entry. Returns its ID.
 pub(super) const XADD: Command = Command::new(
     "xadd",
     -5,
     xadd,
     Docs::new("stream", "5.0.0", "Appends a new entry to a stream")
     .complexity("O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.")
-    .syntax("key [NOMKSTREAM]{6.2.0} condition=[KEEPREF | DELREF | ACKED]{8.2.0} trim=[strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0}] id_or_auto=<auto_id='*' | id> field value [field value ...]")
-    .history(&[("6.2.0", "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option."), ("7.0.0", "Added support for the `<ms>-*` explicit ID form."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`.")]),
+    .syntax("key [NOMKSTREAM]{6.2.0} condition=[KEEPREF | DELREF | ACKED]{8.2.0} idmp=[IDMPAUTO pid | named=<IDMP pid iid>]{8.6.0} trim=[strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0}] id_or_auto=<auto_id='*' | id> field value [field value ...]")
+    .history(&[("6.2.0", "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option."), ("7.0.0", "Added support for the `<ms>-*` explicit ID form."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."), ("8.6.0", "Takes `IDMP` and `IDMPAUTO`.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STREAM)
@@ -34,13 +36,28 @@ pub(super) const XADD: Command = Command::new(
 
 fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
-    let options = cx.trim_options(&mut args, true)?;
+    let mut options = cx.trim_options(&mut args, true)?;
     let fields = args.rest();
     if fields.len() < 2 || !fields.len().is_multiple_of(2) {
         return Err(errors::wrong_arity(&cx.entry.full_name));
     }
     if options.id == NewId::Given(StreamId::MIN) {
         return Err(ID_ZERO);
+    }
+    let submission = options
+        .idempotence
+        .map(|option| Submission::new(cx, key, option, fields));
+    if let Some(submission) = &submission {
+        // Redis sends the ID of a new entry to its replicas, and `*` for a duplicate. That decision holds here.
+        if options.id == NewId::Auto {
+            match submission.reply_if_repeated(cx)? {
+                Some(flow) => return Ok(flow),
+                None if cx.session.is_primary => return cx.reply_null(),
+                None => {}
+            }
+        }
+        // So the trim is replicated apart, after the message.
+        options.references.get_or_insert(References::Keep);
     }
     let (db, now_ms) = (cx.db(), cx.now_ms);
     let wants_effect = cx.effects.are_wanted();
@@ -68,6 +85,9 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                 let text = IdText::of(id);
                 let head: [&[u8]; 3] = [b"XADD", key, text.as_bytes()];
                 effects.instead(db, &[&head[..], fields].concat());
+            }
+            if let Some(submission) = &submission {
+                submission.remember(stream, id, effects)?;
             }
             if let Some(trim) = &options.trim {
                 let removal = Removal {
@@ -123,7 +143,11 @@ fn exact_bound(stream: &StreamRef<'_>, trim: &Trim) -> Vec<u8> {
 }
 
 impl Context<'_> {
-    fn trim_options(&self, args: &mut Args<'_>, adds: bool) -> Result<TrimOptions, CommandError> {
+    fn trim_options<'a>(
+        &self,
+        args: &mut Args<'a>,
+        adds: bool,
+    ) -> Result<TrimOptions<'a>, CommandError> {
         let node_entries_max = self.config.encoding.stream_node_max_entries;
         TrimOptions::parse(args, adds, node_entries_max, self.session.is_primary)
     }

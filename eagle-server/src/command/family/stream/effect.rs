@@ -1,4 +1,4 @@
-//! What replicas and the append-only file get for changes of streams: only commands that Redis 7.0 knows.
+//! What replicas and the append-only file get for changes of streams: commands that Redis 7.0 knows.
 
 use super::reply::IdText;
 use crate::command::request::effect::Effects;

@@ -26,10 +26,17 @@ pub(in crate::command) const TYPE: DataType = DataType {
     digest,
     pieces: || Box::<Entries>::default(),
     followers: Followers {
-        lack: |_| None,
-        is_affected: |_, _, _| false,
+        lack: |format| (!format.keeps_producers()).then_some(Lack::PRODUCERS),
+        is_affected: |view, db, key| {
+            let stream = view.stream(db, key).ok().flatten();
+            let producers = stream.and_then(|stream| stream.producers());
+            producers.is_some_and(|all| all.are_needed())
+        },
         rule: |command, format| match command {
             "xnack" if format.version != VERSION_MAX => Rule::LeaveOut(Some(Lack::GivenBack)),
+            "xcfgset" | "xidmprecord" if !format.keeps_producers() => {
+                Rule::LeaveOut(Some(Lack::PRODUCERS))
+            }
             _ => Rule::Pass,
         },
     },

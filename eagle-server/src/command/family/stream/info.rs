@@ -1,7 +1,7 @@
 //! XINFO: describes streams, groups and consumers.
 
 use super::consumer::{owner_and_time, shown_consumers};
-use super::{no_group, reply, subcommand_syntax};
+use super::{idempotent, no_group, reply, subcommand_syntax};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
@@ -154,7 +154,12 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         });
     }
     let out = &mut *cx.out;
-    out.map(if full.is_some() { 9 } else { 10 });
+    // No dialect has these fields, so only a stream that uses the feature shows them.
+    let figures = stream
+        .producers()
+        .map(|all| idempotent::figures(&all, cx.now_ms));
+    let figures = figures.as_ref().map_or(&[][..], |figures| figures);
+    out.map(figures.len() + if full.is_some() { 9 } else { 10 });
     out.bulk("length");
     out.integer(stream.len() as i64);
     out.bulk("radix-tree-keys");
@@ -176,6 +181,10 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     out.integer(stream.entries_added() as i64);
     out.bulk("recorded-first-entry-id");
     reply::id(out, stream.first_id());
+    for (name, figure) in figures {
+        out.bulk(name);
+        out.integer(*figure as i64);
+    }
     let (min, max) = (StreamId::MIN, StreamId::MAX);
     match full {
         None => {

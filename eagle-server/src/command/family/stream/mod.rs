@@ -9,6 +9,7 @@ mod effect;
 mod entry;
 mod group;
 mod id;
+mod idempotent;
 mod info;
 mod pending;
 mod pieces;
@@ -34,10 +35,12 @@ const FAMILY: Family = Family {
         &delete::XACKDEL,
         &add::XADD,
         &claim::XAUTOCLAIM,
+        &idempotent::XCFGSET,
         &claim::XCLAIM,
         &add::XDEL,
         &delete::XDELEX,
         &group::XGROUP,
+        &idempotent::XIDMPRECORD,
         &info::XINFO,
         &range::XLEN,
         &release::XNACK,

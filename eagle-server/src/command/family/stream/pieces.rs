@@ -1,4 +1,4 @@
-//! Moving a long stream in pieces, by ID. Its trimming and its groups are sent with the last piece.
+//! Moving a long stream in pieces, by ID. Its trimming, groups and producers are sent with the last piece.
 
 use crate::command::request::types::pieces::{Change, GONE, Pieces, STEP_BYTES};
 use eagle_base::propagation::request;
@@ -26,7 +26,7 @@ impl Pieces for Entries {
     fn follow(&mut self, change: &Change<'_>, out: &mut Vec<u8>) -> bool {
         match change.entry.command.name {
             "xdel" => change.pass_on(out),
-            "xadd" | "xtrim" | "xack" | "xclaim" => true,
+            "xadd" | "xtrim" | "xack" | "xclaim" | "xcfgset" | "xidmprecord" => true,
             _ => change.entry.full_name.starts_with("xgroup|"),
         }
     }

@@ -1,6 +1,7 @@
 //! Parses the options of XADD and XTRIM.
 
 use super::id::{self, NewId};
+use super::idempotent::Idempotence;
 use super::references::References;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::errors::{self, CommandError};
@@ -18,10 +19,13 @@ const NO_STRATEGY: CommandError =
     CommandError::new("ERR syntax error, XTRIM must be called with a trimming strategy");
 const LIMIT_EXACT: CommandError =
     CommandError::new("ERR syntax error, LIMIT cannot be used without the special ~ option");
+const IDEMPOTENT_WITH_ID: CommandError =
+    CommandError::new("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
 
 /// The parsed options of XADD or XTRIM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TrimOptions {
+pub(super) struct TrimOptions<'a> {
+    pub(super) idempotence: Option<Idempotence<'a>>,
     pub(super) no_make: bool,
     pub(super) trim: Option<Trim>,
     /// KEEPREF, DELREF or ACKED, if one was given.
@@ -34,7 +38,7 @@ pub(super) struct TrimOptions {
     pub(super) id_at: usize,
 }
 
-impl TrimOptions {
+impl<'a> TrimOptions<'a> {
     /// Parses the options after the key.
     ///
     /// - `adds`: the command is XADD, so stop after the ID.
@@ -42,12 +46,13 @@ impl TrimOptions {
     ///   from it.
     /// - `is_obeyed`: the command comes from this node's primary, which has already applied the limit.
     pub(super) fn parse(
-        args: &mut Args<'_>,
+        args: &mut Args<'a>,
         adds: bool,
         node_entries_max: u64,
         is_obeyed: bool,
-    ) -> Result<TrimOptions, CommandError> {
+    ) -> Result<TrimOptions<'a>, CommandError> {
         let mut options = TrimOptions {
+            idempotence: None,
             no_make: false,
             trim: None,
             references: None,
@@ -78,9 +83,14 @@ impl TrimOptions {
                 options.references = Some(references);
             } else if adds && args.accept("nomkstream") {
                 options.no_make = true;
+            } else if adds && Idempotence::accept(args, &mut options.idempotence)? {
+                continue;
             } else if adds {
                 options.id_at = args.position();
                 options.id = NewId::parse(args.word()?)?;
+                if options.idempotence.is_some() && !is_obeyed {
+                    return Err(IDEMPOTENT_WITH_ID);
+                }
                 break;
             } else {
                 return Err(errors::SYNTAX);
@@ -106,7 +116,7 @@ impl TrimOptions {
     }
 
     /// Parses `[=|~] bound`. Returns whether `~` was given, and the bound.
-    fn bound<'a>(&mut self, args: &mut Args<'a>) -> Result<(bool, &'a [u8]), CommandError> {
+    fn bound(&mut self, args: &mut Args<'a>) -> Result<(bool, &'a [u8]), CommandError> {
         if self.trim.is_some() {
             return Err(BOTH);
         }
@@ -141,9 +151,9 @@ mod tests {
     use super::*;
     use eagle_core::store::StreamId;
 
-    fn parse(line: &str, adds: bool) -> Result<TrimOptions, CommandError> {
+    fn parse(line: &str, adds: bool) -> Result<TrimOptions<'_>, CommandError> {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        TrimOptions::parse(&mut Args::new(&words, 0), adds, 100, false)
+        TrimOptions::parse(&mut Args::new(words.leak(), 0), adds, 100, false)
     }
 
     #[test]

@@ -54,7 +54,7 @@ type DigestValue = fn(&mut Digest, &View<'_>, u8, &[u8], &Manners) -> Result<(),
 
 /// What a Redis or Valkey replica gets of a type, by the RDB format that the replica reads.
 pub(in crate::command) struct Followers {
-    /// The feature of stored values that the replica lacks, if any. With a [`Lack::Type`] it gets neither the keys nor
+    /// The feature of stored values that the replica lacks, if any. If that [omits keys](Lack::omits_key), it gets neither the keys nor
     /// the commands of the type.
     pub lack: fn(Format) -> Option<Lack>,
     /// Whether a value uses that feature.
@@ -127,7 +127,7 @@ impl DataType {
 
     /// The feature that a reader of `format` lacks, if that is the whole type.
     pub fn missing_in(&self, format: Format) -> Option<Lack> {
-        (self.followers.lack)(format).filter(|lack| matches!(lack, Lack::Type(_)))
+        (self.followers.lack)(format).filter(|lack| lack.omits_key())
     }
 
     /// What a replica that reads `format` gets for the command that is declared as `name`.

@@ -345,7 +345,7 @@ impl Large {
             request(out.of(db), &[b"UNLINK", key]);
             return Ok(true);
         };
-        note_type(&entry, out);
+        note_type(view, db, &entry, out);
         let mut pieces = match self.pieces.take() {
             Some((of, pieces)) if of == entry.value_type() && pieces.fits(view, db, key) => pieces,
             _ => {
@@ -384,13 +384,17 @@ fn write_whole(
     if replaces && entry.value_type() != ValueType::STRING {
         request(out.of(db), &[b"UNLINK", entry.key()]);
     }
-    note_type(entry, out);
+    note_type(view, db, entry, out);
     write_key(out.of(db), view, db, entry)
 }
 
-/// Notes if Valkey lacks the type of a key that is sent, to explain a refusal by the target.
-fn note_type(entry: &KeyInfo<'_>, out: &mut Outgoing) {
-    let lack = || types::of(entry).missing_in(Format::limited(VERSION_VALKEY));
+/// Notes if Valkey lacks the type, or a feature, of a key that is sent, to explain a refusal by the target.
+fn note_type(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, out: &mut Outgoing) {
+    let lack = || {
+        let followers = &types::of(entry).followers;
+        let lack = (followers.lack)(Format::limited(VERSION_VALKEY));
+        lack.filter(|lack| lack.omits_key() || (followers.is_affected)(view, db, entry.key()))
+    };
     out.valkey_lacks = out.valkey_lacks.or_else(lack);
 }
 

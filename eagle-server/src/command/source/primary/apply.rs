@@ -12,10 +12,10 @@ use crate::command::gate::{disk, run};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
+use crate::command::source::failure;
 use crate::command::source::primary::framing::{Framing, OutOfStep, Piece};
 use crate::command::source::primary::incomplete::{self, FailedWrite};
 use crate::command::source::primary::obstacle;
-use crate::command::source::{failure, idempotent};
 use crate::node::{Thread, unix_ms};
 use crate::repl::follow::Wire;
 use crate::repl::{History, Link, selected_word, tells_of_slots};
@@ -277,7 +277,6 @@ impl<'t> Applier<'t> {
         }
         let framing = std::mem::take(&mut self.framing);
         let argv: Vec<&[u8]> = framing.argv(input).iter().collect();
-        let argv = idempotent::replacement(&argv).unwrap_or(argv);
         let done = self
             .check(batch, &argv)
             .and_then(|()| self.request(batch, &bytes, &argv));

@@ -45,7 +45,9 @@ pub(in crate::command) fn take_over(
     let is_direct = match mode {
         _ if starts_over => true,
         DisklessLoad::Disabled => false,
-        DisklessLoad::OnEmptyDb => is_empty,
+        DisklessLoad::OnEmptyDb => {
+            is_empty || node.config.added().load().widened.flushes_for_diskless_load
+        }
         DisklessLoad::SwapDb => true,
     };
     let to = if is_direct { "to parser" } else { "to disk" };

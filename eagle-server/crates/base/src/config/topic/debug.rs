@@ -24,8 +24,8 @@ topic! {
     loading_process_events_interval_bytes: u32 = 2 << 20,
         "loading-process-events-interval-bytes", int(1024, INT_MAX), HIDDEN;
     /// End the process by exit instead of a signal after a failed assertion.
-    use_exit_on_panic: bool = false, "use-exit-on-panic", YesNo, HIDDEN;
+    use_exit_on_panic: bool = false, "use-exit-on-panic", YesNo, HIDDEN, INERT;
     /// What to do when a replicated or replayed command fails.
     propagation_error_behavior: PropagationError = PropagationError::Ignore,
-        "propagation-error-behavior", OneOf;
+        "propagation-error-behavior", OneOf, INERT;
 }

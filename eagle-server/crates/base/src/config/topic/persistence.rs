@@ -44,7 +44,7 @@ topic! {
     /// known.
     rdb_version_check: VersionCheck = VersionCheck::Strict, "rdb-version-check", OneOf, LATER;
     /// Remove snapshot files that only served replication.
-    rdb_del_sync_files: bool = false, "rdb-del-sync-files", YesNo;
+    rdb_del_sync_files: bool = false, "rdb-del-sync-files", YesNo, INERT;
     /// Fsync snapshots incrementally while they are written.
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", YesNo;
     /// Refuse writes after a snapshot failed.

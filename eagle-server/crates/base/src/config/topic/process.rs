@@ -150,7 +150,7 @@ topic! {
     /// Facility of syslog messages.
     syslog_facility: SyslogFacility = SyslogFacility::Local0, "syslog-facility", OneOf, IMMUTABLE;
     /// Print the banner even when the log is no terminal.
-    always_show_logo: bool = false, "always-show-logo", YesNo, IMMUTABLE;
+    always_show_logo: bool = false, "always-show-logo", YesNo, IMMUTABLE, INERT;
     /// Change the process title.
     set_proc_title: bool = true, "set-proc-title", YesNo, IMMUTABLE;
     /// Template of the process title.
@@ -177,7 +177,7 @@ topic! {
     /// What SIGTERM does.
     shutdown_on_sigterm: SignalShutdown = SignalShutdown::default(), "shutdown-on-sigterm", ShutdownWords;
     /// Names of start-up warnings not to print.
-    ignore_warnings: String = String::new(), "ignore-warnings", TEXT;
+    ignore_warnings: String = String::new(), "ignore-warnings", TEXT, INERT;
 }
 
 /// Variables a process title template may contain.

@@ -83,7 +83,7 @@ topic! {
     /// Leave eviction to the primary.
     replica_ignore_maxmemory: bool = true, "replica-ignore-maxmemory" | "slave-ignore-maxmemory", YesNo;
     /// Free the old dataset in the background before a full synchronisation.
-    replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", YesNo;
+    replica_lazy_flush: bool = false, "replica-lazy-flush" | "slave-lazy-flush", YesNo, INERT;
     /// Show this replica in ROLE and INFO of the primary.
     replica_announced: bool = true, "replica-announced", YesNo;
     /// Address announced to the primary; if empty, the primary takes it from the connection.
@@ -92,13 +92,13 @@ topic! {
     /// Port told to the primary; 0 means the client port.
     replica_announce_port: u16 = 0, "replica-announce-port" | "slave-announce-port", PORT;
     /// Go on replicating when the append-only file cannot be written.
-    replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", YesNo;
+    replica_ignore_disk_write_errors: bool = false, "replica-ignore-disk-write-errors", YesNo, INERT;
     /// Replicas that have to be in good standing for writes to be accepted; 0 asks for none.
     min_replicas_to_write: u32 = 0, "min-replicas-to-write" | "min-slaves-to-write", int(0, INT_MAX);
     /// Seconds since its last acknowledgement within which a replica is in good standing.
     min_replicas_max_lag: u32 = 10, "min-replicas-max-lag" | "min-slaves-max-lag", int(0, INT_MAX);
     /// Which serialized payloads are fully validated.
-    sanitize_dump_payload: SanitizeDump = SanitizeDump::Never, "sanitize-dump-payload", OneOf;
+    sanitize_dump_payload: SanitizeDump = SanitizeDump::Never, "sanitize-dump-payload", OneOf, INERT;
 }
 
 /// The primary writes the address into a line of INFO, which sentinels split at commas.

@@ -1,0 +1,89 @@
+//! The keyspace events `overwritten` and `type_changed`, for a command that gives a key a whole new value.
+
+use crate::command::request::Request;
+use crate::command::request::context::Context;
+use crate::command::request::event::Notice;
+use crate::command::request::spec::Flags;
+use eagle_base::config::special::EventClasses;
+use eagle_core::store::{ValueType, View};
+
+/// The events that tell of a whole new value. RENAME, COPY and RESTORE raise the two events themselves, after their own.
+const STORES: [&str; 11] = [
+    "set",
+    "sdiffstore",
+    "sinterstore",
+    "sunionstore",
+    "zdiffstore",
+    "zinterstore",
+    "zunionstore",
+    "zrangestore",
+    "sortstore",
+    "georadiusstore",
+    "geosearchstore",
+];
+
+/// The type of a key's value.
+pub(in crate::command) fn type_at(view: &View<'_>, db: u8, key: &[u8]) -> Option<ValueType> {
+    view.find(db, key).map(|entry| entry.value_type())
+}
+
+/// The wanted events for a key whose value has replaced one of the type `old`, or nothing.
+pub(in crate::command) fn replaced_notices(
+    view: &View<'_>,
+    (db, key): (u8, &[u8]),
+    old: Option<ValueType>,
+    wanted: EventClasses,
+) -> Vec<Notice> {
+    let mut names = Vec::new();
+    if old.is_some() && wanted.publish(EventClasses::OVERWRITTEN) {
+        names.push("overwritten");
+    }
+    if old.is_some()
+        && wanted.publish(EventClasses::TYPE_CHANGED)
+        && type_at(view, db, key).is_some_and(|new| Some(new) != old)
+    {
+        names.push("type_changed");
+    }
+    let notice = |name| Notice::Key {
+        db,
+        name,
+        key: key.into(),
+        wanted,
+    };
+    names.into_iter().map(notice).collect()
+}
+
+impl Context<'_> {
+    /// Raises the events for a key whose value has replaced one of the type `old`, or nothing.
+    pub(in crate::command) fn notify_replaced(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        old: Option<ValueType>,
+    ) {
+        let wanted = self.config.monitoring.notify_keyspace_events;
+        for notice in replaced_notices(&self.view, (db, key), old, wanted) {
+            self.events.push(notice, self.out.mark());
+        }
+    }
+
+    /// Notes the types that the keys of a write have before it runs.
+    pub(super) fn note_types(&mut self, request: &Request<'_>) {
+        self.events.types = request.entry.has(Flags::WRITE).then(|| {
+            let typed = |key: &[u8]| Some((key.into(), type_at(&self.view, self.session.db, key)?));
+            Box::new(request.keys().filter_map(|key| typed(key.name)).collect())
+        });
+    }
+
+    /// Raises the events that come before the event `name`, if that tells of a whole new value.
+    pub(super) fn raise_before_store(&mut self, db: u8, name: &str, key: &[u8]) {
+        if let Some(types) = &mut self.events.types
+            && STORES.contains(&name)
+            && let Some(new) = type_at(&self.view, db, key)
+        {
+            // MSET may name the key again.
+            let old = types.insert(key.into(), new);
+            self.notify_replaced(db, key, old);
+        }
+    }
+}
