@@ -23,11 +23,13 @@ use super::btree::{Cursor, LeafEntry, Order, Tree};
 use super::dash::Words;
 use super::entry::{Encoding, TypeCode};
 use super::error::StoreError;
-use super::types::stream::producers;
 use super::{SLOTS, root};
 
 /// Byte offset, in the header of a large hash, of the word that says when the hash is due.
 pub(super) const DUE_AT: u64 = 40;
+
+/// The same in the block of a stream's idempotent producers.
+pub(super) const PRODUCERS_DUE_AT: u64 = 48;
 
 /// Bytes of an index array.
 pub(super) const INDEX_BYTES: usize = 64 + 8 * SLOTS;
@@ -50,12 +52,23 @@ pub(super) fn noted_due<W: Words>(words: &W, header: u64) -> Option<u64> {
     Some(words.load(header + DUE_AT)).filter(|due| *due != 0)
 }
 
+/// The block of producers of the stream whose header is at `header`.
+pub(super) fn producers_of<W: Words>(words: &W, header: u64) -> Option<u64> {
+    const PART_AT: u64 = 24;
+    Some(words.load(header + PART_AT) >> 8).filter(|block| *block != 0)
+}
+
+/// A time before which no message of a stream expires; `None` if it has none.
+pub(super) fn stream_due<W: Words>(words: &W, header: u64) -> Option<u64> {
+    Some(words.load(producers_of(words, header)? + PRODUCERS_DUE_AT)).filter(|due| *due != 0)
+}
+
 /// When the hash or stream in an entry's blob is due; `None` for everything else.
 #[inline]
 pub(super) fn due_of(reader: &Reader<'_>, blob: &Blob) -> Option<u64> {
     match blob.code() {
         TypeCode::Hash => {}
-        TypeCode::Stream => return producers::due(reader, blob.value_word(reader)),
+        TypeCode::Stream => return stream_due(reader, blob.value_word(reader)),
         _ => return None,
     }
     match blob.encoding() {
@@ -76,7 +89,7 @@ pub(super) fn due_of_draft(writer: &PoolWriter<'_, '_>, draft: &Draft<'_>) -> Op
         }
         Encoding::Stream if draft.code == TypeCode::Stream => {
             let header = draft.value.try_into().map(u64::from_le_bytes).ok()?;
-            producers::due(writer, header)
+            stream_due(writer, header)
         }
         _ => None,
     }

@@ -84,7 +84,7 @@ pub(super) fn read_producer(
 ) -> Result<(Arc<[u8]>, u64), DecodeError> {
     let name = Arc::from(&*string::read(cursor)?);
     match length::read_number(cursor)? {
-        count if count <= retention.size_max.into() => Ok((name, count)),
+        count if count <= u64::from(retention.size_max) => Ok((name, count)),
         _ => Err(DecodeError::Corrupt(
             "producer with more messages than its stream allows",
         )),

@@ -51,7 +51,7 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
     });
     let messages = stream.producers().map_or(0, |all| {
         let sampled = all.messages_from(0).take(samples);
-        let (bytes, count) = sampled.fold((0, 0), |(bytes, count), one| {
+        let (bytes, count) = sampled.fold((0u64, 0u64), |(bytes, count), one| {
             (
                 bytes + (one.producer.len() + one.name.len()) as u64,
                 count + 1,

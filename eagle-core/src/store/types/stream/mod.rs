@@ -39,7 +39,7 @@ pub(in crate::store) mod index;
 pub(super) mod laws;
 pub(in crate::store) mod node;
 pub(in crate::store) mod order;
-pub(in crate::store) mod producers;
+mod producers;
 mod read;
 mod remember;
 mod trim;

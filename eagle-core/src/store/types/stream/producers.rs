@@ -16,15 +16,17 @@ use std::sync::Arc;
 use super::group::name_draft;
 use super::id::StreamId;
 use super::read::StreamRef;
-use super::{LEN_AT, PART_AT, Part, TREE_AT, alloc_part};
+use super::{LEN_AT, Part, TREE_AT, alloc_part};
 use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::Words;
 use crate::store::error::StoreError;
+pub(super) use crate::store::field_index::{
+    PRODUCERS_DUE_AT as DUE_AT, producers_of as block_of, stream_due as due,
+};
 
 const BY_PRODUCER_AT: u64 = 32;
 const BY_NAME_AT: u64 = 40;
-pub(super) const DUE_AT: u64 = 48;
 const DURATION_AT: u64 = 56;
 const SIZE_MAX_AT: u64 = 64;
 pub(super) const ADDED_AT: u64 = 72;
@@ -155,19 +157,9 @@ impl Sorting {
     }
 }
 
-/// The block of producers of the stream whose header is at `header`.
-pub(super) fn block_of<W: Words>(words: &W, header: u64) -> Option<u64> {
-    Some(words.load(header + PART_AT) >> 8).filter(|block| *block != 0)
-}
-
 /// The part word of a header with this block of producers.
 pub(super) fn header_word(block: u64) -> u64 {
     block << 8 | Part::Header.code()
-}
-
-/// A time before which no message of a stream expires; `None` if it has none.
-pub(in crate::store) fn due<W: Words>(words: &W, header: u64) -> Option<u64> {
-    Some(words.load(block_of(words, header)? + DUE_AT)).filter(|due| *due != 0)
 }
 
 /// The idempotent producers of a stream. Valid until the stream changes.

@@ -53,7 +53,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let count = ranks.end - ranks.start;
         if count == 1 {
             writer.store_apart(all.at + LEN_AT, all.producer_count() + 1)?;
-        } else if count > retention.size_max.into()
+        } else if count > u64::from(retention.size_max)
             && let Some(oldest) = all.messages_from(ranks.start).next()
         {
             self.forget(all, &oldest)?;

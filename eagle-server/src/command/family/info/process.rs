@@ -3,6 +3,7 @@
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
 use crate::session::ClientInfo;
+use eagle_base::config::Choice;
 use eagle_base::config::topic::Supervision;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::info::Report;

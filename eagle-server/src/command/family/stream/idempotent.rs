@@ -144,7 +144,7 @@ impl<'a> Submission<'a> {
 /// a retry is recognised after a failover between the two.
 fn name_of(fields: &[&[u8]]) -> Vec<u8> {
     let (mut sums, mut xors) = ([0u64; 2], [0u64; 2]);
-    for [name, value] in fields.as_chunks().0 {
+    for [name, value] in fields.as_chunks::<2>().0 {
         let mut hasher = Xxh3Default::new();
         for part in [*name, &(name.len() as u64).to_le_bytes(), *value] {
             hasher.update(part);
