@@ -256,22 +256,36 @@ fn read<'p>(
     } else {
         dump::open_of(versions, payload).and_then(|_| dump::read_any_unchecked(payload))
     };
-    value.map_err(|error| match error {
-        DumpError::VersionOrChecksum => {
-            CommandError::new("ERR DUMP payload version or checksum are wrong")
-        }
-        DumpError::Value(error) => {
-            let form = dump::form_name(payload);
-            match error {
-                DecodeError::Corrupt(_) => tracing::warn!("RESTORE: {form} {error}"),
-                DecodeError::Module(_) => {
-                    tracing::warn!("RESTORE: {error}, and EagleDB has no modules")
-                }
-                _ => tracing::warn!("RESTORE: {form} integrity check failed: {error}"),
+    value
+        .map(without_expired_messages)
+        .map_err(|error| match error {
+            DumpError::VersionOrChecksum => {
+                CommandError::new("ERR DUMP payload version or checksum are wrong")
             }
-            CommandError::new("ERR Bad data format")
-        }
-    })
+            DumpError::Value(error) => {
+                let form = dump::form_name(payload);
+                match error {
+                    DecodeError::Corrupt(_) => tracing::warn!("RESTORE: {form} {error}"),
+                    DecodeError::Module(_) => {
+                        tracing::warn!("RESTORE: {error}, and EagleDB has no modules")
+                    }
+                    _ => tracing::warn!("RESTORE: {form} integrity check failed: {error}"),
+                }
+                CommandError::new("ERR Bad data format")
+            }
+        })
+}
+
+/// Drops the messages of idempotent producers that have expired, as they would keep a stream from moving to an older server.
+fn without_expired_messages(mut value: AnyValue<'_>) -> AnyValue<'_> {
+    if let AnyValue::Produced(_, producers) = &mut value {
+        let duration_ms = 1000 * u64::from(producers.retention.duration_s);
+        let last_expired_ms = unix_ms().saturating_sub(duration_ms);
+        producers
+            .messages
+            .retain(|message| message.id.ms > last_expired_ms);
+    }
+    value
 }
 
 fn deletes_lazily(config: &Config) -> bool {
