@@ -163,7 +163,9 @@ fn sample(node: &Node, now_ms: u64) {
         stats.sum(|worker| &worker.net_output_bytes),
     ];
     node.rates.sample(now_ms, counters);
-    node.monitors.hot_keys.tick(&node.tap, counters[0], now_ms);
+    node.monitors
+        .key_samples
+        .tick(&node.tap, counters[0], now_ms);
     node.used_peak.note(node.keyspace.usage().used);
 }
 
@@ -198,7 +200,7 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 6] = [
+        let jobs: [(&str, Job); 7] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),

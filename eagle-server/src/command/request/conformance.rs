@@ -302,6 +302,12 @@ const LATER: &[&str] = &[
     "hexpiretime",
     "hgetdel",
     "hgetex",
+    "hotkeys",
+    "hotkeys|get",
+    "hotkeys|help",
+    "hotkeys|reset",
+    "hotkeys|start",
+    "hotkeys|stop",
     "hpersist",
     "hpexpire",
     "hpexpireat",
@@ -318,7 +324,9 @@ const LATER: &[&str] = &[
     "trimslots",
     "waitaof",
     "xackdel",
+    "xcfgset",
     "xdelex",
+    "xidmprecord",
     "xnack",
 ];
 

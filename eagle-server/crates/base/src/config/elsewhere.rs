@@ -15,13 +15,7 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("aof-rewrite-cpulist", Later::Is("aof_rewrite_cpulist")),
     ("bgsave-cpulist", Later::Is("bgsave_cpulist")),
     ("bio-cpulist", Later::Is("bio_cpulist")),
-    ("cluster-compatibility-sample-ratio", Later::Inert),
     ("cluster-config-save-behavior", Later::Inert),
-    ("cluster-slot-migration-handoff-max-lag-bytes", Later::Inert),
-    (
-        "cluster-slot-migration-sync-buffer-drain-timeout",
-        Later::Inert,
-    ),
     (
         "commandlog-execution-slower-than",
         Later::Is("slowlog-log-slower-than"),
@@ -39,9 +33,7 @@ const DIRECTIVES: &[(&str, Later)] = &[
 
 /// The defaults of the later directives, where they are not empty. A stock configuration file spells some of them out.
 const DEFAULTS: &[(&str, &str)] = &[
-    ("cluster-compatibility-sample-ratio", "0"),
     ("cluster-config-save-behavior", "sync"),
-    ("cluster-slot-migration-handoff-max-lag-bytes", "1048576"),
     ("slot-migration-max-failover-repl-bytes", "0"),
 ];
 
@@ -61,6 +53,7 @@ const COMMANDS: &[&str] = &[
     "vismember",
     "vlinks",
     "vrandmember",
+    "vrange",
     "vrem",
     "vsetattr",
     "vsim",

@@ -114,7 +114,7 @@ pub(super) const HOTKEYS: Command = Command::new(
 
 fn hot_keys(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cluster(cx)?;
-    let sampler = &cx.node.monitors.hot_keys;
+    let sampler = &cx.node.monitors.key_samples;
     sampler.want(cx.now_ms + SAMPLING_MS);
     let (hot, _) = sampler.ranking();
     cx.out.map(2);
