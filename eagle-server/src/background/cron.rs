@@ -163,6 +163,9 @@ fn sample(node: &Node, now_ms: u64) {
         stats.sum(|worker| &worker.net_output_bytes),
     ];
     node.rates.sample(now_ms, counters);
+    node.monitors
+        .key_samples
+        .tick(&node.tap, counters[0], now_ms);
     node.used_peak.note(node.keyspace.usage().used);
 }
 
@@ -197,12 +200,13 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 6] = [
+        let jobs: [(&str, Job); 7] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
             ("moves", moves::watch),
             ("sharing", crate::command::sharing::watch),
+            ("rebalancing", super::rebalancing::run),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         Background::of(node, &jobs)

@@ -2,13 +2,14 @@
 
 use crate::command;
 use crate::node::Node;
-use eagle_base::config::Config;
+use crate::session::Observer;
 use eagle_base::config::special::EventClasses;
+use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
 use eagle_core::store::Keyspace;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 /// Directives that the storage engine uses.
 const THRESHOLDS: &[&str] = &[
@@ -83,6 +84,18 @@ fn follow_bus_secret(node: &Node) {
         });
 }
 
+/// Switches the observers of commands that directives ask for.
+fn switch_observers(node: &Node, settings: &Settings) {
+    let events = settings.config.monitoring.notify_keyspace_events;
+    let replacements =
+        events.publish(EventClasses::OVERWRITTEN) || events.publish(EventClasses::TYPE_CHANGED);
+    node.monitors.switch(Observer::Replacements, replacements);
+    node.monitors.switch(
+        Observer::Modifications,
+        settings.added.widened.evicts_by_modification,
+    );
+}
+
 /// Connects the parts of the server that must act when directives change.
 pub(super) fn follow_config(node: &Arc<Node>) {
     node.config.on_apply(&["loglevel"], |change| {
@@ -107,6 +120,17 @@ pub(super) fn follow_config(node: &Arc<Node>) {
             }
             Ok(())
         });
+    switch_observers(node, &node.config.settings());
+    let observed = Arc::downgrade(node);
+    node.config.on_apply_added(
+        &["maxmemory-policy", "notify-keyspace-events"],
+        move |change| {
+            if let Some(node) = observed.upgrade() {
+                switch_observers(&node, change.new);
+            }
+            Ok(())
+        },
+    );
     command::follow_slot_stats(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
@@ -132,11 +156,26 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };
+    follow_profile(node, cluster.clone());
     node.config
         .on_apply(cluster::start::DIRECTIVES, move |change| {
             match cluster.upgrade() {
                 Some(cluster) => Ok(cluster::start::apply_config(&cluster, change.new)?),
                 None => Ok(()),
             }
+        });
+}
+
+fn follow_profile(node: &Node, cluster: Weak<cluster::Cluster>) {
+    let apply = move |settings: &Settings| {
+        if let Some(cluster) = cluster.upgrade() {
+            cluster::start::apply_profile(&cluster, settings);
+        }
+    };
+    apply(&node.config.settings());
+    node.config
+        .on_apply_added(cluster::start::PROFILE_DIRECTIVES, move |change| {
+            apply(change.new);
+            Ok(())
         });
 }

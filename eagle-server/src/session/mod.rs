@@ -4,6 +4,9 @@ mod blocked;
 mod caching;
 mod handover;
 mod hangup;
+mod hot_keys;
+mod key_samples;
+mod lease;
 mod lock_wait;
 mod memory;
 mod monitors;
@@ -21,9 +24,12 @@ pub use caching::{Caching, CachingFlags};
 pub use handover::{Handover, Taker, Words};
 pub(crate) use hangup::without_gone;
 pub use hangup::{has_hung_up, hung_up};
+pub(crate) use hot_keys::{Cost, HotKeys, HotKeysRun, HotKeysTerms, Metric};
+pub(crate) use key_samples::{HotKey, SAMPLED_ONE_IN};
 pub use lock_wait::LockWait;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
+pub(crate) use monitors::Observer;
 pub use multi::{Multi, Queued};
 pub use offer::{ADDRESS_BYTES_MAX, ReplicaOffer};
 pub(crate) use outbox::SHARED_BYTES_MIN;
@@ -114,6 +120,8 @@ pub struct Session {
     pub routing: Option<Routing>,
     /// The client has run a CLUSTER command, so it knows that there are other nodes.
     pub knows_cluster: Cell<bool>,
+    /// The one slot that the present script has used, for CLUSTER SLOT-STATS.
+    pub(crate) script_slot: Cell<Option<u16>>,
     /// The client asked for the Lua debugger, which would roll back what scripts write.
     pub wants_debugger: bool,
 
@@ -213,6 +221,7 @@ impl Session {
             routing: None,
             is_part: false,
             knows_cluster: Cell::new(false),
+            script_slot: Cell::new(None),
             is_primary: false,
             is_file: false,
             import: None,

@@ -1,6 +1,7 @@
 //! Several nodes: topology, failover, moved slots, redirection and forwarding.
 
 mod admin_commands;
+mod announced_to_clients;
 mod announced_values;
 mod atomic_moves;
 mod bus_secret;
@@ -26,10 +27,12 @@ mod move_pair;
 mod moves_amid_kills;
 mod moves_with_valkey;
 mod namespace;
+mod one_instant;
 mod one_order_cluster;
 mod open_slot_databases;
 mod open_slots;
 mod order_cluster;
+mod overview;
 mod planned_ends;
 mod proxy;
 mod proxy_caching;
@@ -37,6 +40,7 @@ mod proxy_channels;
 mod proxy_login;
 mod proxy_sessions;
 mod proxy_whole;
+mod rebalancing;
 mod redis_cli;
 mod replica_validity;
 mod reshape;

@@ -18,7 +18,7 @@ use eagle_rdb::module_type::ModuleType;
 use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::read_error::ReadError;
 use eagle_rdb::reader::{AnyRecord, Reader};
-use eagle_rdb::{Format, Lack, VERSION_TIMED, Value};
+use eagle_rdb::{Lack, Value};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -41,8 +41,8 @@ pub struct Contents {
     first_timed_hash: Option<Vec<u8>>,
     /// The first key of each module type.
     first_of_modules: Vec<(&'static ModuleType, Vec<u8>)>,
-    /// The snapshot has streams in an encoding of Redis 8.6 or later.
-    pub has_later_streams: bool,
+    /// The first stream with idempotent producers.
+    first_produced: Option<Vec<u8>>,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
     memory: Vec<Footprint>,
 }
@@ -71,7 +71,10 @@ impl Contents {
             (Some(key), ..) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
             (_, Some(key), _) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
             (.., Some(lacking)) => lacking,
-            _ => return Ok(()),
+            _ => match &self.first_produced {
+                Some(key) if !format.keeps_producers() => (Lack::PRODUCERS, key),
+                _ => return Ok(()),
+            },
         };
         let (product, version) = info.product();
         fail(format!(
@@ -113,16 +116,51 @@ pub fn fetch(
     tally: &Tally,
 ) -> Result<Contents, Failure> {
     let contents = peer.with(|client| {
-        let download = Download::begin(client, tally)?;
-        let bytes = match download.length {
-            Length::Counted(bytes) => bytes,
-            Length::Marked(_) => u64::MAX,
-        };
-        survey(download, bytes, slots, copy, tally)
+        introduce(client)?;
+        client.send_words(&["SYNC"])?;
+        receive(client, slots, copy, tally)
     });
     // After SYNC the server treats the connection as a replica's, so it cannot be reused.
     peer.close();
     contents
+}
+
+/// Says which form of snapshot this client wants. Old servers know none of it: they write a file first, and send their stream after it.
+pub fn introduce(client: &mut Client) -> io::Result<()> {
+    client.request(&["REPLCONF", "capa", "eof"])?;
+    client.request(&AS_VALKEY)?;
+    client.request(&["REPLCONF", "rdb-only", "1"]).map(drop)
+}
+
+/// Checks a snapshot that was asked for, while it is written to `copy`.
+pub fn receive(
+    client: &mut Client,
+    slots: &SlotSet,
+    copy: impl Write,
+    tally: &Tally,
+) -> io::Result<Contents> {
+    let download = Download::begin(client, tally)?;
+    let bytes = match download.length {
+        Length::Counted(bytes) => bytes,
+        Length::Marked(_) => u64::MAX,
+    };
+    survey(download, bytes, slots, copy, tally)
+}
+
+/// The next line before a snapshot. It is empty while the server prepares the snapshot.
+pub fn next_line(client: &mut Client) -> io::Result<Vec<u8>> {
+    const LINE_BYTES_MAX: usize = 64 << 10;
+    loop {
+        if let Some(end) = memchr::memchr(b'\n', client.received()) {
+            let line = client.received()[..end].trim_ascii().to_vec();
+            client.pass(end + 1);
+            return Ok(line);
+        }
+        if client.received().len() > LINE_BYTES_MAX {
+            return Err(io::Error::other("it sends a line without end"));
+        }
+        client.read_more()?;
+    }
 }
 
 /// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.
@@ -219,11 +257,12 @@ impl Surveyor {
                             .first_timed_hash
                             .get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Redis(Value::Stream(_)) => {
-                        contents.has_later_streams |=
-                            !Format::limited(VERSION_TIMED).knows(key.kind);
+                    AnyValue::Produced(_, producers) if producers.are_needed() => {
+                        contents
+                            .first_produced
+                            .get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Redis(_) => {}
+                    AnyValue::Redis(_) | AnyValue::Produced(..) => {}
                 }
                 let is_hash = matches!(
                     key.value,
@@ -291,27 +330,12 @@ struct Download<'c> {
 
 impl<'c> Download<'c> {
     fn begin(client: &'c mut Client, tally: &Tally) -> io::Result<Download<'c>> {
-        const LINE_BYTES_MAX: usize = 64 << 10;
-        // Old servers know none of these. They write a file first, and send their stream after it.
-        client.request(&["REPLCONF", "capa", "eof"])?;
-        client.request(&AS_VALKEY)?;
-        client.request(&["REPLCONF", "rdb-only", "1"])?;
-        client.send(b"*1\r\n$4\r\nSYNC\r\n")?;
         loop {
             go_on(tally)?;
-            let Some(end) = memchr::memchr(b'\n', client.received()) else {
-                if client.received().len() > LINE_BYTES_MAX {
-                    return Err(io::Error::other("it sends a line without end"));
-                }
-                client.read_more()?;
-                continue;
-            };
-            let line = client.received()[..end].trim_ascii().to_vec();
-            client.pass(end + 1);
+            let line = next_line(client)?;
             if let Some(length) = Length::parse(&line) {
                 return Ok(Download { client, length });
             }
-            // The server sends empty lines while it prepares the snapshot.
             if !line.is_empty() {
                 return Err(io::Error::other(format!(
                     "it gives no snapshot (SYNC): {}",

@@ -2,6 +2,7 @@
 
 use super::long_value::check_keys;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
+use crate::command::notify::replaced::{replaced_notices, type_at};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -214,15 +215,16 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
         return cx.reply_ok();
     }
-    let replaces = cx.view.find(db, key).is_some();
+    let old = type_at(&cx.view, db, key);
     value.store(&mut cx.view, db, key, expiry)?;
     // A module value does replace the key by a new one, which the view reports by itself.
-    if replaces && matches!(value, AnyValue::Redis(_)) {
+    if old.is_some() && !matches!(value, AnyValue::Module(_)) {
         // In Redis, the key was deleted and created again.
         cx.view.note_readied(db, key);
         cx.notify(EventClasses::NEW_KEY, "new", key);
     }
     cx.notify(EventClasses::GENERIC, "restore", key);
+    cx.notify_replaced(db, key, old);
     if cx.effects.are_wanted() {
         let effect = Effect::of(cx.node, payload, &value, expiry, &options);
         if effect.differs() {
@@ -254,22 +256,36 @@ fn read<'p>(
     } else {
         dump::open_of(versions, payload).and_then(|_| dump::read_any_unchecked(payload))
     };
-    value.map_err(|error| match error {
-        DumpError::VersionOrChecksum => {
-            CommandError::new("ERR DUMP payload version or checksum are wrong")
-        }
-        DumpError::Value(error) => {
-            let form = dump::form_name(payload);
-            match error {
-                DecodeError::Corrupt(_) => tracing::warn!("RESTORE: {form} {error}"),
-                DecodeError::Module(_) => {
-                    tracing::warn!("RESTORE: {error}, and EagleDB has no modules")
-                }
-                _ => tracing::warn!("RESTORE: {form} integrity check failed: {error}"),
+    value
+        .map(without_expired_messages)
+        .map_err(|error| match error {
+            DumpError::VersionOrChecksum => {
+                CommandError::new("ERR DUMP payload version or checksum are wrong")
             }
-            CommandError::new("ERR Bad data format")
-        }
-    })
+            DumpError::Value(error) => {
+                let form = dump::form_name(payload);
+                match error {
+                    DecodeError::Corrupt(_) => tracing::warn!("RESTORE: {form} {error}"),
+                    DecodeError::Module(_) => {
+                        tracing::warn!("RESTORE: {error}, and EagleDB has no modules")
+                    }
+                    _ => tracing::warn!("RESTORE: {form} integrity check failed: {error}"),
+                }
+                CommandError::new("ERR Bad data format")
+            }
+        })
+}
+
+/// Drops the messages of idempotent producers that have expired, as they would keep a stream from moving to an older server.
+fn without_expired_messages(mut value: AnyValue<'_>) -> AnyValue<'_> {
+    if let AnyValue::Produced(_, producers) = &mut value {
+        let duration_ms = 1000 * u64::from(producers.retention.duration_s);
+        let last_expired_ms = unix_ms().saturating_sub(duration_ms);
+        producers
+            .messages
+            .retain(|message| message.id.ms > last_expired_ms);
+    }
+    value
 }
 
 fn deletes_lazily(config: &Config) -> bool {
@@ -300,7 +316,10 @@ impl Effect {
             },
             payload: match value {
                 AnyValue::Redis(value) if has_replicas => convert::with_room(payload, value),
-                AnyValue::Redis(_) | AnyValue::Module(_) => None,
+                AnyValue::Produced(image, _) if has_replicas => {
+                    convert::stream_with_room(payload, image)
+                }
+                _ => None,
             },
         }
     }
@@ -394,7 +413,8 @@ impl Restoration {
         let (db, key, now_ms) = (self.db, &self.words[1][..], unix_ms());
         bulk::check_slot(node, key_slot(key), self.asking)?;
         check_keys(node, view, db, &[key])?;
-        let replaces = view.find(db, key).is_some();
+        let old = type_at(view, db, key);
+        let replaces = old.is_some();
         if replaces && !self.options.replace {
             return Err(BUSY_KEY);
         }
@@ -433,6 +453,7 @@ impl Restoration {
         }
         notify(EventClasses::NEW_KEY, "new");
         notify(EventClasses::GENERIC, "restore");
+        notices.extend(replaced_notices(view, (db, key), old, wanted));
         let argv: SmallVec<[&[u8]; 8]> = self.words.iter().map(AsRef::as_ref).collect();
         let effect = Effect::of(node, argv[3], value, expiry, &self.options);
         stream.push(db, &effect.words(&argv));

@@ -251,6 +251,8 @@ const OWN: &[&str] = &[
     "client|lossless",
     "client|namespace",
     "client|routing",
+    "cluster|hotkeys",
+    "cluster|lease",
     "cluster|shared",
 ];
 
@@ -301,6 +303,12 @@ const LATER: &[&str] = &[
     "hexpiretime",
     "hgetdel",
     "hgetex",
+    "hotkeys",
+    "hotkeys|get",
+    "hotkeys|help",
+    "hotkeys|reset",
+    "hotkeys|start",
+    "hotkeys|stop",
     "hpersist",
     "hpexpire",
     "hpexpireat",
@@ -317,7 +325,9 @@ const LATER: &[&str] = &[
     "trimslots",
     "waitaof",
     "xackdel",
+    "xcfgset",
     "xdelex",
+    "xidmprecord",
     "xnack",
 ];
 

@@ -53,6 +53,11 @@ impl Election {
     pub fn abandon(&mut self) {
         *self = Self::default();
     }
+
+    /// The epoch in which votes were requested.
+    pub fn epoch(&self) -> Option<u64> {
+        self.epoch
+    }
 }
 
 impl ClusterState {
@@ -78,6 +83,9 @@ impl ClusterState {
                 let least_ms = QUICK_RETRY_MS.max(2 * before_ms);
                 retry_ms = retry_ms.min(least_ms + self.rng.random_range(0..QUICK_RETRY_MS));
             }
+            if self.election.epoch.is_some() {
+                self.log(LogLevel::Warning, "Failover attempt expired.");
+            }
             let rank = self.rank(primary);
             let (rank, delay_ms) = if self.takes_over() || self.rivals(primary).next().is_none() {
                 (0, 0)
@@ -98,7 +106,7 @@ impl ClusterState {
             };
             self.log(
                 LogLevel::Notice,
-                format!("Start of election delayed for {delay_ms} ms (rank #{rank})."),
+                format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {}).", self.replication.offset),
             );
             self.tell_shard(primary);
             if delay_ms > 0 {
@@ -162,13 +170,13 @@ impl ClusterState {
         // It takes one timeout to notice the failure, so that time does not count against the copy.
         let fresh = self.config.replica_validity_factor == 0
             || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
-        let is_fit = fresh && !self.config.replica_no_failover;
+        let is_fit = fresh && (!self.config.replica_no_failover || self.is_last_resort());
         let has_imports = has_all_writes.is_some() || !self.may_lack_imports();
         primary.is_failed() && primary.slot_count > 0 && is_fit && has_imports
     }
 
     /// The other replicas of this primary that could start an election.
-    fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
+    pub(super) fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
         let siblings = self.node(primary).replicas.iter();
         let siblings = siblings.filter(|key| **key != self.myself && self.is_electable(**key));
         siblings

@@ -20,7 +20,7 @@ impl ClusterState {
     /// Updates a known node's role from its message.
     pub(super) fn learn_role(&mut self, key: NodeKey, header: &Header) {
         let Some(primary_id) = header.primary else {
-            self.pass_open_slots_to(key, header.config_epoch);
+            self.pass_open_slots_to(key, header.config_epoch, &header.slots);
             return self.become_primary(key);
         };
         if primary_id == header.sender {
@@ -76,7 +76,10 @@ impl ClusterState {
         let Some(primary) = above.filter(|key| *key != self.myself) else {
             return false;
         };
-        let text = "My primary is a replica now: replicating from its primary.";
+        let text = format!(
+            "I'm a sub-replica! Reconfiguring myself as a replica of {}.",
+            self.named(primary)
+        );
         self.log(LogLevel::Warning, text);
         self.become_replica_of(primary, false);
         true

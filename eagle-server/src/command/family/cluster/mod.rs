@@ -12,6 +12,7 @@ mod set_slot;
 mod shared;
 mod slot_stats;
 mod sync_slots;
+mod tools;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
@@ -50,8 +51,10 @@ const CLUSTER: Command = Command::new(
     &report::GETKEYSINSLOT,
     &migrate_slots::GETSLOTMIGRATIONS,
     &HELP,
+    &tools::HOTKEYS,
     &report::INFO,
     &report::KEYSLOT,
+    &tools::LEASE,
     &report::LINKS,
     &order::MEET,
     &migrate_slots::MIGRATESLOTS,
@@ -170,6 +173,10 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "    Set directives for the whole cluster, or report on shared users, libraries and settings.",
         "FLUSHSLOT <slot> [ASYNC|SYNC]",
         "    Delete all keys of <slot>.",
+        "HOTKEYS",
+        "    Return the hottest keys of this node, and sample requests for another minute.",
+        "LEASE (ACQUIRE <milliseconds> <holder>|RESERVE <node-id> ...|UNRESERVE [<node-id> ...]|STATUS)",
+        "    Keep two programs from reshaping the cluster at the same time.",
         "LINKS",
         "    Return information about all network links between this node and its peers.",
         "    Output format is an array where each array element is a map containing attributes of a link",

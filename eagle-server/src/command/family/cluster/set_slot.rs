@@ -51,6 +51,14 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_ok();
     }
     cluster(cx)?;
+    if action.len() > 1
+        && action
+            .last()
+            .is_some_and(|word| word.eq_ignore_ascii_case(b"TIMEOUT"))
+        && cx.config.manners().sends_set_slot_to_replicas
+    {
+        return Err(CommandError::new("ERR Missing timeout value"));
+    }
     let until_ms = match timeout {
         Some(timeout) => milliseconds(timeout, cx.now_ms)?,
         None => Some(cx.now_ms + TIMEOUT_MS),
@@ -95,14 +103,12 @@ fn in_stream(slot: &[u8], action: &[&[u8]]) -> Vec<u8> {
 
 /// The replicas that know the command.
 fn count_replicas(cx: &Context<'_>, counts: impl Fn(&Replica) -> bool) -> usize {
-    let knows =
-        |replica: &Replica| replica.offer.is_eagledb || replica.offer.valkey_major >= Some(8);
     let replicas = cx.node.replicas.all();
     let online = replicas
         .iter()
         .filter(|replica| replica.phase() == Phase::Online);
     online
-        .filter(|replica| knows(replica) && counts(replica))
+        .filter(|replica| replica.takes_set_slot() && counts(replica))
         .count()
 }
 

@@ -199,7 +199,12 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     sized(report, "total_system_memory", machine);
     scripting(report, &cx.node.scripts);
     sized(report, "maxmemory", max);
-    report.field("maxmemory_policy", cx.config.memory.maxmemory_policy.name());
+    let policy = cx.config.memory.maxmemory_policy;
+    report.field(
+        "maxmemory_policy",
+        cx.thread
+            .with_added(|added| added.widened.policy_name(policy)),
+    );
     report.field(
         "allocator_frag_ratio",
         format_args!("{:.2}", ratio(usage.pages, usage.used)),
@@ -228,7 +233,13 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         ("mem_total_replication_buffers", kept + held),
         ("mem_clients_slaves", held),
         ("mem_clients_normal", clients),
-        ("mem_cluster_links", 0),
+        (
+            "mem_cluster_links",
+            cx.node
+                .cluster
+                .as_ref()
+                .map_or(0, |cluster| cluster.all_link_bytes()),
+        ),
         (
             "mem_aof_buffer",
             cx.node.append_log.figures().buffered_bytes,

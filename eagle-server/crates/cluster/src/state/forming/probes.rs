@@ -214,7 +214,7 @@ impl ClusterState {
             kind,
             payload: payload.into(),
         };
-        self.send_frame(link, &body, encode(&header, &body));
+        self.send_frame(link, encode(&header, &body));
     }
 
     pub(super) fn on_question(&mut self, link: LinkId, header: &Header, payload: &[u8]) {
