@@ -121,11 +121,11 @@ impl ClusterState {
         };
         self.remove_late(&holder, &mut record.members);
         record.is_moving = !self.moves().is_empty();
-        self.propose(&mut holder, record);
+        self.propose_record(&mut holder, record);
         self.lossless.phase = Phase::Holding(Box::new(holder));
     }
 
-    fn propose(&mut self, holder: &mut Holder, mut record: Record) {
+    fn propose_record(&mut self, holder: &mut Holder, mut record: Record) {
         record.serial = holder.latest.serial + 1;
         let others = record.members.iter().filter(|id| **id != self.my_id());
         for id in others {
@@ -164,7 +164,7 @@ impl ClusterState {
             if holder.committed.is_some() && state.lossless.settings.is_on {
                 let wanted = state.wanted_record(holder);
                 if wanted != holder.latest {
-                    state.propose(holder, wanted);
+                    state.propose_record(holder, wanted);
                     state.commit(holder);
                 }
                 state.lossless.is_replaceable =
@@ -324,7 +324,7 @@ impl ClusterState {
             .count();
         if wanted != record.keepers && reachable > wanted.len() / 2 {
             record.former_keepers = std::mem::replace(&mut record.keepers, wanted);
-            self.propose(holder, record);
+            self.propose_record(holder, record);
         }
     }
 
