@@ -81,7 +81,7 @@ function loads(owner) {
   const lack = own.denied ? "no figures: it refuses this node's login" : "no figures";
   if (own.keys === undefined) return element("div", "node", element("small", "", lack));
   const texts = {
-    keys: `${count(own.keys)} keys`,
+    keys: own.keys < 1000 ? counted(own.keys, "key") : `${count(own.keys)} keys`,
     memory: bytes(own.memory) + (own.maxmemory ? ` of ${bytes(own.maxmemory)}` : ""),
     per_s: `${count(own.per_s)} requests/s`,
   };

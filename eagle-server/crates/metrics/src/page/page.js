@@ -62,9 +62,10 @@ function wellFor(timeline, now) {
   return news?.tone === "good" ? `for ${age(now - news.at_s)}, since ${clock(news.at_s, now)}` : "";
 }
 
-function showHealth({ level, ready, findings, now_s }, timeline) {
+function showHealth({ level, ready, findings, now_s, node }, timeline) {
   say("well-for", level === "ok" ? wellFor(timeline, now_s) : "");
-  const verdict = { ok: "All well", warning: "Warning", critical: "Critical" }[level];
+  const well = node?.cluster?.overview?.findings.length ? "This node is well; the cluster has findings below" : "All well";
+  const verdict = { ok: well, warning: "Warning", critical: "Critical" }[level];
   showVerdict(level, ready ? verdict : `${verdict}: not ready for clients`, findings.map((found) =>
     finding(found.level, [element("b", "", `${capital(found.summary)}. `), found.detail, element("span", "advice", found.advice)],
       found.since_s || now_s, now_s)));
