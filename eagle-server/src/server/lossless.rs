@@ -40,7 +40,7 @@ pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
             node.replicas
                 .all()
                 .iter()
-                .for_each(|replica| replica.client.kill());
+                .for_each(|replica| _ = replica.client.kill());
             node.following.link().inspect(|link| link.hang_up());
         }
         Ok(())

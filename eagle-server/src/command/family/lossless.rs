@@ -43,7 +43,7 @@ pub(super) fn before_sync(cx: &Context<'_>) -> Result<(), CommandError> {
                 client
                     .upgrade()
                     .into_iter()
-                    .for_each(|client| client.kill())
+                    .for_each(|client| _ = client.kill())
             };
             gate.link(info.id, *id, *term, Box::new(close))
         }
