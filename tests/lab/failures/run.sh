@@ -4,6 +4,7 @@
 #
 # usage: tests/lab/failures/run.sh [SECONDS]      (default 3600)
 #   EAGLEDB_BIN           the server binary; by default the dev profile is built
+#   EAGLEDB_LOSSLESS      if set, the nodes have `cluster-lossless yes`, and may lose nothing
 #   EAGLEDB_ARGS          more of its command line
 #   EAGLEDB_FAILURE_SEED  what goes wrong; chosen at random and printed otherwise
 #
@@ -19,4 +20,4 @@ if [[ -z ${EAGLEDB_BIN:-} ]]; then
   cargo build --package eagledb
   export EAGLEDB_BIN=$PWD/target/debug/eagledb
 fi
-exec tests/run.sh one failures:: --nocapture
+exec tests/run.sh one "failures::a_${EAGLEDB_LOSSLESS:+lossless_}cluster" --nocapture

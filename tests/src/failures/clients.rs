@@ -49,6 +49,8 @@ pub struct Task<'a> {
     pub round: usize,
     pub begun: Instant,
     pub stop: &'a AtomicBool,
+    /// Whether clients read from replicas too.
+    pub reads_replicas: bool,
     /// The nodes of each shard, the primary first.
     pub shards: &'a [Vec<Node>],
 }
@@ -97,7 +99,11 @@ impl<'a> Visitor<'a> {
         if self.connections[node].is_none() {
             let connect = || {
                 let mut client = self.addresses.connect(self.host, node, LIMIT)?;
-                client.try_call(&["READONLY"])?;
+                client.try_call(&[if self.task.reads_replicas {
+                    "READONLY"
+                } else {
+                    "READWRITE"
+                }])?;
                 std::io::Result::Ok(client)
             };
             self.connections[node] = connect().ok();

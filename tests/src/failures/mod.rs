@@ -9,6 +9,7 @@
 mod checker;
 mod clients;
 mod history;
+mod lossless;
 mod network;
 mod observer;
 mod round;
@@ -18,6 +19,7 @@ mod trouble;
 
 pub use checker::{Findings, check};
 pub use history::{Cut, Element, History, Outcome, Push, Read, Role, Sight};
+pub use lossless::check_lossless;
 pub use network::{Conditions, Network};
 pub use round::run;
 pub use site::Site;

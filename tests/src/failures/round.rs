@@ -41,6 +41,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
         round: number,
         begun: Instant::now(),
         stop: &stop,
+        reads_replicas: !site.is_lossless,
         shards,
     };
     let mut history = History {

@@ -27,6 +27,8 @@ pub struct Site {
     pub nodes: Vec<Server>,
     pub addresses: Addresses,
     pub network: Network,
+    /// The nodes have `cluster-lossless yes`.
+    pub is_lossless: bool,
 }
 
 /// The addresses of the nodes.
@@ -57,13 +59,17 @@ impl Addresses {
 
 impl Site {
     /// Starts the cluster.
-    pub fn start() -> Site {
+    pub fn start(is_lossless: bool) -> Site {
         let network = Network::new(NODES + CLIENTS.len());
         let hosts = network.hosts.clone();
         let start = |node: Node| {
             let under = hosts.on(node);
             let under: Vec<&str> = under.iter().map(String::as_str).collect();
-            Launch::eagledb()
+            let launch = match is_lossless {
+                true => Launch::eagledb().option("cluster-lossless", "yes"),
+                false => Launch::eagledb(),
+            };
+            launch
                 .cluster_node(NODE_TIMEOUT_MS)
                 .option("bind", &hosts.address(node).to_string())
                 .option("protected-mode", "no")
@@ -90,6 +96,7 @@ impl Site {
             nodes,
             addresses,
             network,
+            is_lossless,
         }
     }
 
@@ -112,6 +119,10 @@ impl Site {
         let mut client = self.addresses.visit(node).ok()?;
         let info = client.try_call(&["CLUSTER", "INFO"]).ok()?.text();
         if !info.contains("cluster_state:ok") {
+            return None;
+        }
+        let is_ready = ["state:serving", "state:synchronous"].map(|state| info.contains(state));
+        if self.is_lossless && is_ready == [false; 2] {
             return None;
         }
         let info = client.try_call(&["INFO", "replication"]).ok()?.text();

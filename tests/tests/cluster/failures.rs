@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use eagledb_tests::failures::{Kind, Plan, Site, Tally, check, run};
+use eagledb_tests::failures::{Kind, Plan, Site, Tally, check, check_lossless, run};
 use eagledb_tests::number_from_env;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -16,24 +16,39 @@ const SEED: u64 = 1;
 
 #[test]
 fn a_cluster_keeps_its_promises_while_it_fails() {
+    run_rounds(false);
+}
+
+#[test]
+fn a_lossless_cluster_loses_nothing_while_it_fails() {
+    run_rounds(true);
+}
+
+fn run_rounds(is_lossless: bool) {
     let seconds = number_from_env("EAGLEDB_FAILURE_SECONDS");
     let time = Duration::from_secs(seconds.unwrap_or_default());
     let seed = number_from_env("EAGLEDB_FAILURE_SEED")
         .unwrap_or_else(|| seconds.map_or(SEED, |_| rand::rng().random()));
     println!("EAGLEDB_FAILURE_SEED={seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
-    let mut site = Site::start();
+    let mut site = Site::start(is_lossless);
     let mut shards = site.settle();
     let has_network = site.network.has_faults();
+    let mut all_kinds = Kind::all(has_network);
+    if is_lossless && seconds.is_none() {
+        // The kinds that lose writes otherwise.
+        all_kinds
+            .retain(|kind| matches!(kind, Kind::Pause | Kind::Apart | Kind::Deaf | Kind::Several));
+    }
     let mut kinds = Vec::new();
     let mut tally = Tally::default();
     let begun = Instant::now();
     for number in 0.. {
-        if number >= Kind::all(has_network).len() && begun.elapsed() >= time {
+        if number >= all_kinds.len() && begun.elapsed() >= time {
             break;
         }
         if kinds.is_empty() {
-            kinds = Kind::all(has_network);
+            kinds.clone_from(&all_kinds);
             kinds.shuffle(&mut rng);
         }
         let kind = kinds.pop().expect("filled above");
@@ -43,7 +58,10 @@ fn a_cluster_keeps_its_promises_while_it_fails() {
             begun.elapsed().as_secs_f64()
         );
         let round = run(&mut site, &plan, number, &shards);
-        let findings = check(&round.history);
+        let mut findings = check(&round.history);
+        if is_lossless {
+            findings.faults.extend(check_lossless(&round.history));
+        }
         tally.add(kind, &round, &findings);
         assert!(
             findings.faults.is_empty(),
@@ -54,7 +72,7 @@ fn a_cluster_keeps_its_promises_while_it_fails() {
         shards = round.shards;
     }
     println!("{tally}");
-    for kind in Kind::all(has_network) {
+    for kind in all_kinds {
         assert!(
             tally.accepted(kind) >= WRITES_MIN,
             "too few writes were checked for: {kind}"

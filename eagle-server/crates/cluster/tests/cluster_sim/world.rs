@@ -17,6 +17,7 @@ use std::sync::Arc;
 pub type HostIndex = usize;
 
 const TICK_MS: u64 = 100;
+const CONNECT_TIMEOUT_MS: u64 = 5000;
 /// Unix time at the beginning of a run.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 pub const BUS_PORT: u16 = 17_000;
@@ -584,6 +585,13 @@ impl World {
             return;
         };
         if self.conns[conn].broken || !self.hear_each_other(initiator.host, target) {
+            if !self.cuts.is_empty() {
+                // The initiator may go on hearing the target, so only the limit for connecting ends this link.
+                self.agenda.add(
+                    self.now_ms + CONNECT_TIMEOUT_MS,
+                    Event::Down { conn, end: 0 },
+                );
+            }
             return;
         }
         let at_ms = self.now_ms + self.delay_ms();
