@@ -59,6 +59,10 @@ const LINES_MAX: usize = 8;
 const OPEN: &[(&str, Part, &str)] = &[
     // The flush matters once the reaper moves the group's cursor, which takes hundreds of consumers. No scenario has them.
     ("stream/order.rs", Part::Flush, "writer.store_apart(self.group + PART_AT, Part::Group.code())?;"),
+    // One scenario moves a block of producers, and none of its crashes shows a block that was not freed.
+    ("stream/defrag.rs", Part::Entry, "self.writer.free(block)"),
+    // No scenario has this word in a line that nothing else flushes.
+    ("stream/remember.rs", Part::Flush, "writer.store_apart(all.at + LEN_AT, all.producer_count() + 1)?;"),
 ];
 
 /// Steps that change what a crash leaves, but not what is made of it: file, part, text of the line, why.
