@@ -585,7 +585,7 @@ impl World {
             return;
         };
         if self.conns[conn].broken || !self.hear_each_other(initiator.host, target) {
-            if !self.cuts.is_empty() {
+            if self.hosts[target].guard.is_some() {
                 // The initiator may go on hearing the target, so only the limit for connecting ends this link.
                 self.agenda.add(
                     self.now_ms + CONNECT_TIMEOUT_MS,
