@@ -29,7 +29,7 @@ pub(super) fn offer(cx: &mut Context<'_>, value: &[u8]) -> Outcome {
         "TRYAGAIN This node does not hold a term yet",
     ))?;
     cx.session.replica_term = Some(Box::new((id, term)));
-    cx.out.simple(&term.to_string());
+    cx.out.simple(term.to_string());
     Ok(Flow::Done)
 }
 
