@@ -277,7 +277,9 @@ impl Run {
                 .running(*other)
                 .map(|state| state.info_text())
                 .unwrap_or_default();
-            info.contains(&copies)
+            // A primary without a lease may have proposed a record that names only itself.
+            self.is_confirmed(*other, 0)
+                && info.contains(&copies)
                 && (info.contains("state:serving") || info.contains("state:synchronous"))
         };
         if shard.len() > 1
