@@ -36,6 +36,8 @@ pub const CHECKED_PAGES: &[Page] = &[
     Page("forming.md"),
     Page("forwarding.md"),
     Page("installing.md"),
+    Page("lossless-protocol.md"),
+    Page("lossless.md"),
     Page("monitoring.md"),
     Page("moving.md"),
     Page("paging.md"),
