@@ -50,7 +50,8 @@ pub struct Gate {
     is_troubled: AtomicBool,
     /// The number of the valid tickets.
     period: AtomicU64,
-    /// All awaited replicas have the stream up to here.
+    /// One more than the offset that all awaited replicas have. 0 if one of them is not connected: without a connected replica,
+    /// the stream may be off, and writes do not advance it.
     position: AtomicU64,
     /// 0 without a term.
     lease_until_ms: AtomicU64,
@@ -85,7 +86,7 @@ impl Inner {
             let mut acknowledged = self.acknowledged();
             acknowledged
                 .find(|(replica, _)| replica == id)
-                .map_or(0, |(_, offset)| offset)
+                .map_or(0, |(_, offset)| offset.saturating_add(1))
         };
         self.verdict
             .awaited
@@ -140,8 +141,7 @@ impl Gate {
         // If this thread misses a newly awaited replica, the state machine sees this thread's writes (rule 3).
         fence(SeqCst);
         let is_given = !self.is_primary.load(SeqCst)
-            || self.position.load(SeqCst) >= position
-                && now_ms() < self.lease_until_ms.load(SeqCst);
+            || self.position.load(SeqCst) > position && now_ms() < self.lease_until_ms.load(SeqCst);
         // Read last: the period ends before the node counts as a replica.
         match (self.ticket() == ticket, is_given) {
             (false, _) => Confirmation::Void,
@@ -191,11 +191,14 @@ impl Gate {
                 close,
             },
         );
+        self.position.store(inner.position(), SeqCst);
         true
     }
 
     pub fn unlink(&self, client: u64) {
-        self.inner.lock().links.remove(&client);
+        let mut inner = self.inner.lock();
+        inner.links.remove(&client);
+        self.position.store(inner.position(), SeqCst);
     }
 
     /// The replica on this connection has the stream up to `offset`.
@@ -288,5 +291,50 @@ impl Gate {
         }
         drop(inner);
         self.changed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Confirmation::{Given, Pending, Void};
+
+    #[test]
+    fn a_reply_needs_the_connected_replica_the_lease_and_the_same_period() {
+        let (gate, replica, term) = (
+            Gate::default(),
+            NodeId::parse(&[b'r'; 40]).unwrap(),
+            Term::default(),
+        );
+        gate.prepare(&Role::Primary(Verdict {
+            term: Some(term),
+            awaited: vec![replica],
+            lease_until_ms: 400,
+            ..Verdict::default()
+        }));
+        let ticket = gate.ticket();
+        let confirm = |position, now_ms| gate.confirm(ticket, position, || now_ms);
+        assert_eq!(confirm(0, 0), Pending, "the stream may be off");
+        assert!(gate.link(7, replica, term, Box::new(|| ())));
+        gate.acknowledge(7, 10);
+        assert_eq!(
+            [confirm(10, 399), confirm(11, 399), confirm(10, 400)],
+            [Given, Pending, Pending]
+        );
+        gate.unlink(7);
+        assert_eq!(confirm(10, 0), Pending);
+        gate.prepare(&Role::Replica);
+        assert_eq!(
+            confirm(10, 0),
+            Pending,
+            "routing may still send requests here"
+        );
+        gate.settle(&Role::Replica);
+        assert_eq!(confirm(10, 0), Void);
+        assert_eq!(
+            gate.confirm(gate.ticket(), 99, || 0),
+            Given,
+            "reads at a replica do not wait"
+        );
     }
 }
