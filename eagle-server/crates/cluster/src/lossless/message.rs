@@ -33,7 +33,7 @@ pub enum Message {
     /// To its replicas: the primary has left this term, and needs no lease any more.
     Release(Term),
     /// To the other nodes of the shard: the primary may lack writes. `is_chosen`: the receiver should replace it.
-    Resign { is_chosen: bool },
+    Resign { shard: NodeId, is_chosen: bool },
     /// The answer to that.
     Standing { is_complete: bool },
 }
@@ -59,7 +59,7 @@ impl Message {
                 is_complete,
             } => format!("grant {term} {sent_ms} {}", flag(is_complete)),
             Message::Release(term) => format!("release {term}"),
-            Message::Resign { is_chosen } => format!("resign {}", flag(is_chosen)),
+            Message::Resign { shard, is_chosen } => format!("resign {shard} {}", flag(is_chosen)),
             Message::Standing { is_complete } => format!("standing {}", flag(is_complete)),
         };
         Body::Module {
@@ -103,7 +103,8 @@ impl Message {
                 is_complete: parse_flag(is_complete)?,
             },
             ["release", term] => Message::Release(Term::parse(term)?),
-            ["resign", is_chosen] => Message::Resign {
+            ["resign", shard, is_chosen] => Message::Resign {
+                shard: id(shard)?,
                 is_chosen: parse_flag(is_chosen)?,
             },
             ["standing", is_complete] => Message::Standing {
@@ -152,7 +153,10 @@ mod tests {
                 is_complete: true,
             },
             Message::Release(term),
-            Message::Resign { is_chosen: false },
+            Message::Resign {
+                shard,
+                is_chosen: false,
+            },
             Message::Standing { is_complete: true },
         ] {
             let Body::Module { payload, .. } = message.body() else {

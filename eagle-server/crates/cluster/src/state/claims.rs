@@ -246,7 +246,9 @@ impl ClusterState {
     fn note_confirmed(&mut self, claim: &Claim, source: Option<NodeKey>) {
         if claim.takes_back {
             let name = claim.name;
-            let text = format!("The target of slot migration {name} is gone: its slots stay here.");
+            let text = format!(
+                "The target of slot migration {name} is gone or has given up: its slots stay here."
+            );
             return self.log(LogLevel::Warning, text);
         }
         self.unmark_copies(&claim.slots);

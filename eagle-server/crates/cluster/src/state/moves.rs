@@ -8,6 +8,8 @@
 //! 3. The source gives the slots up to a claim in a higher epoch. It keeps their keys as [copies](super::copies)
 //!    until the target's import has ended, or the slots have gone on to another node.
 //! 4. The source takes the slots back if the target's import has ended, and a later answer of the target does not claim them.
+//!    If the target has claimed them before, or has the source's epoch, a replica of the target may still hold that claim. The
+//!    source then makes a claim of its own, as in rule 5.
 //! 5. The source also takes the slots back if the target has failed or is no longer a primary, and it has heard of no
 //!    claim for a node timeout. For this the source makes a claim of its own, which must be confirmed.
 //! 6. While the source still claims granted slots, it [raises](super::raise) its epoch only if the new epoch cannot
@@ -300,7 +302,12 @@ impl ClusterState {
         let quiet_ms = now_ms.saturating_sub(doubt.since_ms.max(doubt.claimed_ms));
         let is_there = |key: &NodeKey| self.node(*key).is_primary() && !self.node(*key).is_failed();
         match self.lookup(&one.peer).filter(is_there) {
-            Some(target) => self.is_unclaimed_since_end(one, target),
+            Some(target) if !self.is_unclaimed_since_end(one, target) => false,
+            Some(target) => {
+                let is_tie = self.node(target).config_epoch == self.me().config_epoch;
+                let may_be_inherited = is_tie || self.doubt(one.name).claimed_ms != 0;
+                !may_be_inherited || self.take_back(one)
+            }
             None => quiet_ms > timeout_ms && self.take_back(one),
         }
     }

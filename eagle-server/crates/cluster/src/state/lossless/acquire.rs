@@ -274,6 +274,7 @@ impl ClusterState {
             self.tell(
                 id,
                 &Message::Resign {
+                    shard: record.shard,
                     is_chosen: chosen == Some(&id),
                 },
             );

@@ -1,5 +1,6 @@
 //! A replica's part: it follows no earlier term than it knows, grants leases, and knows whether it has all writes.
 
+use crate::NodeId;
 use crate::bus::Header;
 use crate::lossless::message::Message;
 use crate::lossless::{Rules, Term};
@@ -58,8 +59,10 @@ impl ClusterState {
         }
     }
 
-    pub(super) fn on_resign(&mut self, sender: NodeKey, is_chosen: bool) {
-        let is_complete = self.is_complete() && self.my_shard() == self.shard_of(sender);
+    pub(super) fn on_resign(&mut self, sender: NodeKey, shard: NodeId, is_chosen: bool) {
+        // A node that has just started does not know the sender's shard yet, so the message names it.
+        let is_complete =
+            (self.lossless.standing).is_some_and(|own| own.shard == shard && own.is_complete);
         self.tell(self.node(sender).id, &Message::Standing { is_complete });
         if is_chosen && is_complete && self.me().primary == Some(sender) && !self.takes_over() {
             let text = "Lossless failover: my primary may lack acknowledged writes, and has asked me to replace it.";
