@@ -311,3 +311,27 @@ fn a_claim_that_its_sender_has_withdrawn_in_a_later_epoch_takes_no_slot() {
     assert_eq!(owner_after_claim_in(9), Some(id(b'a')));
     assert_eq!(owner_after_claim_in(5), Some(id(b'b')));
 }
+
+/// A replica of the target may have heard the target's claim. With equal epochs, voters would let it keep the slots.
+#[test]
+fn slots_come_back_from_a_target_of_the_same_epoch_only_in_a_higher_one() {
+    use crate::moves::{Move, Stage};
+    let mut bench = Bench::new(&[header(b'a', 1, 100..200), header(b'b', 3, 200..16384)]);
+    bench.pass(3 * T, &[0, 1]);
+    let name = id(b'x');
+    let export = Move {
+        name,
+        stage: Stage::Export,
+        peer: id(b'a'),
+        slots: (0..10).collect(),
+    };
+    bench.state.begin_moves(&[export], &SlotSet::new()).unwrap();
+    bench.state.grant_to_confirming(name, bench.now_ms).unwrap();
+    let outcome = (0..50).find_map(|_| {
+        bench.pass(100, &[0, 1]);
+        let outcome = (bench.state).settle_move(name, Some(bench.now_ms), bench.now_ms);
+        Some(outcome).filter(|outcome| *outcome != crate::state::Handover::Open)
+    });
+    assert_eq!(outcome, Some(crate::state::Handover::TakenBack));
+    assert!(bench.state.my_claim().1 > 1);
+}
