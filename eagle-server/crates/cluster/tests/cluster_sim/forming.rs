@@ -234,8 +234,31 @@ impl Run {
         self.world.hosts.iter().any(|host| host.id == id)
     }
 
+    /// Moves a replica to a lost primary that has none: the new node may have joined before that primary was known to be lost.
+    fn give_heir(&mut self) -> Option<()> {
+        let states = || self.world.hosts.iter().map(|host| host.state.as_ref());
+        let primaries: Vec<Option<NodeId>> =
+            states().map(|state| Some(primary_of(state?)?.0)).collect();
+        let spare = primaries
+            .iter()
+            .position(|primary| primary.is_some_and(|id| self.exists(id)))?;
+        let topology = states().nth(spare)??.topology();
+        let owners = self
+            .first_owners
+            .keys()
+            .filter_map(|slot| topology.owner(*slot));
+        let mut owners = owners.map(|owner| topology.node(owner).id);
+        let lost = owners.find(|id| !self.exists(*id) && !primaries.contains(&Some(*id)))?;
+        self.world
+            .order(spare, |state, now_ms| {
+                state.replicate(lost.as_bytes(), true, now_ms)
+            })
+            .ok()
+    }
+
     /// Gives up a founder whose disk is lost, and replaces lost primaries for which no election is possible.
     fn intervene(&mut self) {
+        self.interventions += usize::from(self.give_heir().is_some());
         let mut heirs: BTreeMap<u16, (bool, HostIndex)> = BTreeMap::new();
         for index in 0..self.world.hosts.len() {
             let host = &self.world.hosts[index];
