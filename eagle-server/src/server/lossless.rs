@@ -68,7 +68,7 @@ fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
     }
 }
 
-/// Reports the source of the data, which are loaded now. The task that it returns watches the append-only files.
+/// Reports the source of the data, which are loaded now. The task that it returns watches the append-only files until shutdown.
 pub(super) fn start(
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
@@ -81,7 +81,12 @@ pub(super) fn start(
         // The end of the stream when replies began to wait for the disk.
         let mut earlier_end = None;
         loop {
-            tokio::time::sleep(PERIOD).await;
+            if tokio::time::timeout(PERIOD, node.shutdown.requested())
+                .await
+                .is_ok()
+            {
+                return;
+            }
             let durable = &node.append_log.durable;
             let waits = gate.is_on() && durable.is_awaited() && fsyncs_always(&node);
             earlier_end = earlier_end

@@ -1,4 +1,4 @@
-//! The shell of [forming](crate::state::forming): it starts the state machine, and resolves the seeds again and again.
+//! The shell of [`forming`]: it starts the state machine, and resolves the seeds again and again.
 
 use crate::Cluster;
 use crate::state::forming::{self, Line, Lookup};
