@@ -65,7 +65,7 @@ pub struct Host {
     deferred: Option<Vec<Event>>,
     config: Config,
     /// What `nodes.conf` holds, and what of it survives a power cut.
-    disk: String,
+    pub disk: String,
     disk_synced: String,
     /// The attribute of that file.
     heard_ms: u64,

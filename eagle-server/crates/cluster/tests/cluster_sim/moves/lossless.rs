@@ -277,12 +277,23 @@ impl Run {
                 .running(*other)
                 .map(|state| state.info_text())
                 .unwrap_or_default();
-            // A primary without a lease may have proposed a record that names only itself.
-            self.is_confirmed(*other, 0)
-                && info.contains(&copies)
+            info.contains(&copies)
                 && (info.contains("state:serving") || info.contains("state:synchronous"))
         };
+        // The primary may have proposed a record that names only itself.
+        let disk = &self.world.hosts[primary].disk;
+        let records = disk
+            .split(" records ")
+            .skip(1)
+            .flat_map(|list| list.split(','));
+        let mut members = records.filter_map(|record| record.split('/').nth(3));
+        let are_named = members.any(|ids| {
+            shard
+                .iter()
+                .all(|host| ids.contains(&self.world.hosts[*host].id.to_string()))
+        });
         if shard.len() > 1
+            && are_named
             && shard.iter().all(is_sound)
             && !std::mem::replace(&mut self.promise().has_lost_data, true)
         {
