@@ -60,7 +60,10 @@ impl Addresses {
 impl Site {
     /// Starts the cluster.
     pub fn start(is_lossless: bool) -> Site {
-        let network = Network::new(NODES + CLIENTS.len());
+        let network = Network::named(
+            if is_lossless { "lossless-" } else { "" },
+            NODES + CLIENTS.len(),
+        );
         let hosts = network.hosts.clone();
         let start = |node: Node| {
             let under = hosts.on(node);
