@@ -123,7 +123,11 @@ fn config_set_accepts_and_refuses_what_7_0_15_does() {
         for name in [directive.name].iter().chain(directive.aliases) {
             // Redis 7.0 announces any text. EagleDB rejects an address that would break the lines it is written to.
             let is_address = directive.name.ends_with("announce-ip");
-            let is_compared = |value: &&str| !is_address || !value.contains([' ', '+']);
+            // `n` and `o` are classes of events in Redis 8.8.
+            let is_later =
+                |value: &str| directive.name == "notify-keyspace-events" && value == "no";
+            let is_compared =
+                |value: &&str| (!is_address || !value.contains([' ', '+'])) && !is_later(value);
             for value in simple.into_iter().filter(is_compared) {
                 compare(name, value);
             }

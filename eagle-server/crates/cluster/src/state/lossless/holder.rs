@@ -167,8 +167,13 @@ impl ClusterState {
                     state.propose_record(holder, wanted);
                     state.commit(holder);
                 }
-                state.lossless.is_replaceable =
-                    holder.latest.members.len() > 1 && !holder.latest.is_moving;
+                let is_replaceable = holder.latest.members.len() > 1 && !holder.latest.is_moving;
+                if std::mem::replace(&mut state.lossless.is_replaceable, is_replaceable)
+                    != is_replaceable
+                {
+                    // The voters learn it from the header, and the next heartbeat may be half a node timeout away.
+                    state.broadcast_pong();
+                }
             }
         });
     }

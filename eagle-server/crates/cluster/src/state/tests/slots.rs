@@ -329,6 +329,8 @@ fn slots_come_back_from_a_target_of_the_same_epoch_only_in_a_higher_one() {
     bench.state.grant_to_confirming(name, bench.now_ms).unwrap();
     let outcome = (0..50).find_map(|_| {
         bench.pass(100, &[0, 1]);
+        // A tick may send several pings to a node, and each needs its pong.
+        (0..16).for_each(|turn| bench.answer(turn % 2));
         let outcome = (bench.state).settle_move(name, Some(bench.now_ms), bench.now_ms);
         Some(outcome).filter(|outcome| *outcome != crate::state::Handover::Open)
     });
