@@ -167,7 +167,12 @@ impl ClusterState {
         } = body
         else {
             // The new cluster may know this node before it has the table. A pong would deny its role there.
-            return self.forming.promise.is_some() && self.stage() == Stage::Empty;
+            let is_early = self.forming.promise.is_some() && self.stage() == Stage::Empty;
+            if is_early && matches!(body, Body::Ping(_)) {
+                // The sender would wait for the pong for ever. On a new link it pings again.
+                self.close_link(link);
+            }
+            return is_early;
         };
         match *kind {
             _ if self.is_stopped() => {}
