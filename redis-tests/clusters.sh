@@ -11,7 +11,7 @@ run_cluster_suite() {
   is_reference || read -ra options <<<"--config dialect ${dialect_of[$1]} ${server_options//--/--config }"
   shift 3
   # The suite itself listens on one of the 32 ports before those of its servers.
-  (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --clients 1 --single "$file" --durable --timeout 600 --dont-clean \
+  (cd "$tree" && TERM=dumb timeout "$file_seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout 600 --dont-clean \
     --baseport $((port_base + 100 * lane + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 ||
     echo "runtest ended with $?" >>"$log"
   tail -v -n 2000 "$tree"/tests/tmp/server*/std{out,err} >"$log.server" 2>/dev/null || true
