@@ -5,6 +5,18 @@ use std::os::fd::RawFd;
 /// Which of these sockets the other side has closed, by their index in `sockets`. A number that is not an open socket,
 /// such as a negative one, counts as open. If the system returns an error, all count as open.
 pub fn hung_up(sockets: &[RawFd]) -> Vec<usize> {
+    with_events(sockets, HUNG_UP)
+}
+
+/// Like [`hung_up`], and also the sockets that this process has closed.
+#[doc(hidden)]
+pub fn hung_up_or_closed(sockets: &[RawFd]) -> Vec<usize> {
+    with_events(sockets, HUNG_UP | libc::POLLNVAL)
+}
+
+const HUNG_UP: libc::c_short = libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR;
+
+fn with_events(sockets: &[RawFd], gone: libc::c_short) -> Vec<usize> {
     let look = |fd: &RawFd| libc::pollfd {
         fd: *fd,
         events: libc::POLLRDHUP,
@@ -17,10 +29,18 @@ pub fn hung_up(sockets: &[RawFd]) -> Vec<usize> {
     if ready <= 0 {
         return Vec::new();
     }
-    let gone = libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR;
     let is_gone = |(_, look): &(usize, &libc::pollfd)| look.revents & gone != 0;
     let looks = looks.iter().enumerate();
     looks.filter(is_gone).map(|(place, _)| place).collect()
+}
+
+/// Whether bytes have arrived at this socket that nobody has read. If the system returns an error, there are none.
+#[doc(hidden)]
+pub fn has_unread(socket: RawFd) -> bool {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: FIONREAD writes one `c_int` through the pointer, which outlives the call. A number that is no open file is an error.
+    let status = unsafe { libc::ioctl(socket, libc::FIONREAD, &raw mut bytes) };
+    status == 0 && bytes > 0
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ pub mod title;
 pub mod usage;
 
 pub use bus_error::report_bus_errors;
-pub use hangup::hung_up;
+pub use hangup::{has_unread, hung_up, hung_up_or_closed};
 pub use heap::give_back_heap;
 pub use receiver::{Receiver, receive};
 pub(crate) use reclaim::Reclaim;

@@ -8,6 +8,7 @@ use super::ClientInfo;
 use eagle_core::process;
 use std::os::fd::RawFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Whether a client has closed its side of the connection.
 ///
@@ -24,11 +25,25 @@ pub fn hung_up(clients: &[Arc<ClientInfo>]) -> impl Iterator<Item = &Arc<ClientI
     ended.into_iter().map(|at| &clients[at])
 }
 
-/// Leaves out the clients that have closed their side, except `own`, whose request is being answered.
+/// Leaves out the clients that have closed their side and have no more requests to run, except `own`, whose request is being
+/// answered.
 pub(crate) fn without_gone(mut clients: Vec<Arc<ClientInfo>>, own: u64) -> Vec<Arc<ClientInfo>> {
     if clients.iter().any(|client| client.id != own) {
-        let gone: Vec<u64> = hung_up(&clients).map(|client| client.id).collect();
+        let sockets: Vec<RawFd> = clients.iter().map(|client| client.fd).collect();
+        // A client's thread may have closed the socket since the list was made.
+        let ended = process::hung_up_or_closed(&sockets).into_iter();
+        let gone: Vec<u64> = (ended.map(|at| &clients[at]))
+            .filter(|client| !has_requests(client))
+            .map(|client| client.id)
+            .collect();
         clients.retain(|client| client.id == own || !gone.contains(&client.id));
     }
     clients
+}
+
+/// Whether requests that a client has sent may still run. Those behind a blocked command never do.
+fn has_requests(client: &ClientInfo) -> bool {
+    // In this order: the bytes go from the socket into the buffer.
+    !client.blocked.load(Relaxed)
+        && (process::has_unread(client.fd) || client.query_bytes.load(Relaxed) > 0)
 }

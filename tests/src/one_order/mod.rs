@@ -13,7 +13,7 @@ mod site;
 mod waiting;
 
 pub use channels::{closed_subscribers, orders_heard};
-pub use pipelines::mixed_pipelines;
+pub use pipelines::{mixed_pipelines, requests_of_closed_clients};
 pub use reads::{Look, halves_in_one_slot, halves_in_several_slots, halves_seen};
 pub use scripts::{keys_back_from_expiry, uncommitted_keys};
 pub use site::{Found, Site, everywhere, tries};

@@ -76,3 +76,35 @@ pub fn mixed_pipelines(site: &Site, tries: usize) -> Found {
     }
     found
 }
+
+/// A client sends many requests and disconnects. Once CLIENT LIST has no line for it, none of them may run any more.
+pub fn requests_of_closed_clients(site: &Site, tries: usize) -> Found {
+    let mut watcher = site.owner();
+    let mut found = Found::default();
+    for _ in 0..tries {
+        let mut writer = site.owner();
+        let id = writer.call(&["CLIENT", "ID"]).int().to_string();
+        writer.send(&["CLIENT", "REPLY", "OFF"]).unwrap();
+        for _ in 0..4000 {
+            writer.send(&["INCR", "{foo}count"]).unwrap();
+        }
+        writer.flush().unwrap();
+        // The last bytes are read and run in two steps. A request that changes nothing is last.
+        writer.send(&["ECHO", &"x".repeat(100_000)]).unwrap();
+        writer.flush().unwrap();
+        writer.close();
+        let deadline = std::time::Instant::now() + crate::replicas::LONG;
+        while !watcher
+            .call(&["CLIENT", "LIST", "ID", &id])
+            .text()
+            .is_empty()
+        {
+            crate::check_deadline(deadline, format_args!("the client to be gone"));
+        }
+        let count = watcher.call(&["GETSET", "{foo}count", "0"]);
+        found.note(!count.is_nil() && count.text() == "4000", || {
+            format!("4000 INCR, closed | CLIENT LIST without it, GET -> {count:?}")
+        });
+    }
+    found
+}

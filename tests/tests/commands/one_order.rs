@@ -16,6 +16,11 @@ fn a_subscriber_that_has_closed_is_not_counted() {
 }
 
 #[test]
+fn a_client_that_has_closed_is_listed_until_its_requests_have_run() {
+    everywhere(|site| one_order::requests_of_closed_clients(site, tries() / 100));
+}
+
+#[test]
 fn a_packet_of_requests_for_one_slot_runs_in_one_go() {
     everywhere(|site| one_order::mixed_pipelines(site, 4 * tries()));
 }
