@@ -43,7 +43,7 @@ pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same s
 macro_rules! together {
     () => {
         "keys with the same word in braces in their names, such as {user1}, are at one node, and so are all keys of a user \
-         who lives in a namespace (user-namespaces)"
+         who has a namespace (user-namespaces)"
     };
 }
 

@@ -296,8 +296,8 @@ fn diagnose(used: u64, peak: u64, capacity: u64, client_bytes: u64) -> String {
     }
     if peak > used + used / 2 {
         findings.push(
-            "The peak was more than one and a half times of what is in use now. The pool file keeps the size it had \
-             then; its free space is used again.",
+            "The peak was more than one and a half times the memory in use now. The pool releases the space of deleted \
+             data by itself.",
         );
     }
     if client_bytes > used {
