@@ -36,6 +36,8 @@ pub struct Findings {
     pub accepted: usize,
     /// Those of them that all nodes of the shard have had.
     pub everywhere: usize,
+    /// Those of them for which WAIT reported all replicas. None of these may be lost.
+    pub waited: usize,
     /// When the lost pushes were acknowledged.
     pub lost: Vec<Micros>,
 }
@@ -231,6 +233,7 @@ impl<'a> Checker<'a> {
                 });
             self.findings.accepted += 1;
             self.findings.everywhere += usize::from(is_everywhere);
+            self.findings.waited += usize::from(is_copied);
             let place = last
                 .get(&push.list)
                 .and_then(|read| read.elements.get(length - 1));

@@ -14,6 +14,7 @@ struct Sum {
     rounds: usize,
     accepted: usize,
     everywhere: usize,
+    waited: usize,
     lost: usize,
     rounds_with_losses: usize,
     /// The longest time from the first fault to the acknowledgement of a write that was lost.
@@ -37,6 +38,7 @@ impl Tally {
         sum.rounds += 1;
         sum.accepted += findings.accepted;
         sum.everywhere += findings.everywhere;
+        sum.waited += findings.waited;
         sum.lost += findings.lost.len();
         sum.rounds_with_losses += usize::from(!findings.lost.is_empty());
         let latest = findings.lost.iter().max().copied().unwrap_or_default();
@@ -53,11 +55,12 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "{:<17}{:>7}{:>14}{:>14}{:>7}{:>11}{:>11}{:>13}",
+            "{:<17}{:>7}{:>14}{:>14}{:>11}{:>7}{:>11}{:>11}{:>13}",
             "",
             "rounds",
             "acknowledged",
             "on all nodes",
+            "with WAIT",
             "lost",
             "in rounds",
             "until, s",
@@ -67,10 +70,11 @@ impl fmt::Display for Tally {
         for (kind, sum) in &self.0 {
             writeln!(
                 f,
-                "{kind:<17}{:>7}{:>14}{:>14}{:>7}{:>11}{:>11.1}{:>13.1}",
+                "{kind:<17}{:>7}{:>14}{:>14}{:>11}{:>7}{:>11}{:>11.1}{:>13.1}",
                 sum.rounds,
                 sum.accepted,
                 sum.everywhere,
+                sum.waited,
                 sum.lost,
                 sum.rounds_with_losses,
                 seconds(sum.latest_lost),
