@@ -81,11 +81,13 @@ pub(super) fn start(
         // The end of the stream when replies began to wait for the disk.
         let mut earlier_end = None;
         loop {
-            if tokio::time::timeout(PERIOD, node.shutdown.requested())
-                .await
-                .is_ok()
-            {
-                return;
+            let next_look = async {
+                gate.turned_on().await;
+                tokio::time::sleep(PERIOD).await;
+            };
+            tokio::select! {
+                _ = node.shutdown.requested() => return,
+                () = next_look => {}
             }
             let durable = &node.append_log.durable;
             let waits = gate.is_on() && durable.is_awaited() && fsyncs_always(&node);

@@ -1,8 +1,10 @@
 //! `cluster-lossless`: no failover loses an acknowledged write. `failures.rs` has the same under faults of the network.
 
+use eagledb_tests::disk::Disk;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, wait_until};
+use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, tool, wait_until};
 use rustix::process::Signal;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
 const PRIMARY: usize = 0;
@@ -14,13 +16,18 @@ const NEVER_MS: u32 = 600_000;
 
 /// One shard and a witness. The replica stays synchronous however late it is, as long as its process exists.
 fn shard_with_witness(mode: &str) -> Vec<Server> {
+    shard_of(mode, |_, launch| launch)
+}
+
+/// `adapt` gives the primary and the replica more options.
+fn shard_of(mode: &str, adapt: impl Fn(usize, Launch) -> Launch) -> Vec<Server> {
     let launch = Launch::eagledb().cluster_node(NEVER_MS);
     let holds_data = (launch.clone().option("cluster-lossless", mode))
         .option("cluster-lossless-timeout", &NEVER_MS.to_string())
         .option("repl-diskless-sync-delay", "0");
     let nodes = vec![
-        holds_data.clone().start(),
-        holds_data.start(),
+        adapt(PRIMARY, holds_data.clone()).start(),
+        adapt(REPLICA, holds_data).start(),
         launch.option("cluster-witness", "yes").start(),
     ];
     let mut primary = nodes[PRIMARY].client();
@@ -49,7 +56,8 @@ fn shard_with_witness(mode: &str) -> Vec<Server> {
 /// Waits until the replica is a member, and all three nodes are the keepers of that record.
 fn wait_synchronous(nodes: &[Server], replica: usize) {
     let has_record = |node: &Server| {
-        let file = std::fs::read_to_string(node.dir().join("nodes.conf")).unwrap();
+        let dir = node.client().call(&["CONFIG", "GET", "dir"]).items()[1].text();
+        let file = std::fs::read_to_string(format!("{dir}/nodes.conf")).unwrap();
         let record = file
             .split_once(" records ")
             .and_then(|(_, rest)| rest.split_whitespace().next());
@@ -163,6 +171,10 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
         client.call(&["CLUSTER", "FAILOVER"]).error().is_some() && client.info("role") == "master"
     });
     assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "second");
+    // The next crash is noticed as quickly as the first.
+    wait_synchronous(&nodes, REPLICA);
+    nodes[PRIMARY].kill9();
+    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "second");
 }
 
 #[test]
@@ -203,6 +215,99 @@ fn a_primary_that_has_lost_its_data_hands_over_to_its_replica() {
     nodes[PRIMARY].start();
     assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "value");
     assert!(nodes[PRIMARY].log().contains("did not keep its data"));
+}
+
+#[test]
+fn a_replica_that_has_deleted_its_data_for_a_full_synchronisation_is_not_elected() {
+    let mut nodes = shard_with_witness("yes");
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    let mut primary = nodes[PRIMARY].client();
+    primary
+        .call(&["DEBUG", "POPULATE", "1000", "more", "100"])
+        .ok();
+    let slow_load = "CONFIG SET key-load-delay 100000 loading-process-events-interval-bytes 1024 rdbcompression no";
+    let slow_load: Vec<&str> = slow_load.split(' ').collect();
+    nodes[REPLICA].client().call(&slow_load).ok();
+    primary.call(&["DEBUG", "CHANGE-REPL-ID"]).ok();
+    primary.call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    wait_until("the replica to delete its data", LONG, || {
+        let log = nodes[REPLICA].log();
+        let rest = log.split_once("Flushing old data").unwrap_or_default().1;
+        rest.contains("Loading DB in memory")
+    });
+    // In this order, the record still names the replica.
+    nodes[PRIMARY].kill9();
+    nodes[REPLICA].kill9();
+    nodes[REPLICA].start();
+    assert_eq!(
+        nodes[REPLICA]
+            .client()
+            .cluster_info("cluster_lossless_copies"),
+        "2"
+    );
+    assert_eq!(state(&nodes[REPLICA]), "asynchronous");
+    nodes[PRIMARY].start();
+    assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "value");
+}
+
+/// Each disk is a file system in a file. A copy of that file has what a power cut would leave.
+#[test]
+fn after_a_power_cut_of_the_shard_the_replica_alone_has_every_acknowledged_write() {
+    let (Some(below), Some(after)) = (Disk::mount("64m"), Disk::mount("64m")) else {
+        return;
+    };
+    let Some(disk) = Disk::mount_ext4(&below, 48 << 20) else {
+        return;
+    };
+    let mut nodes = shard_of("yes", |node, launch| {
+        let launch = (launch.option("pool-path", ""))
+            .option("appendonly", "yes")
+            .option("appendfsync", "always");
+        match node {
+            REPLICA => launch.option("dir", &disk.dir().display().to_string()),
+            _ => launch,
+        }
+    });
+    served(&nodes[PRIMARY], &["SET", "count", "0"]).ok();
+    wait_until("the replica's files to have all its data", LONG, || {
+        let file = std::fs::read_to_string(disk.path("nodes.conf")).unwrap();
+        let rest = file.split_once(" standing ").unwrap_or_default().1;
+        rest.split_whitespace()
+            .next()
+            .unwrap_or_default()
+            .ends_with("/1/1")
+    });
+    let acknowledged = AtomicI64::new(0);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            let (mut client, acknowledged) = (nodes[PRIMARY].client(), &acknowledged);
+            scope.spawn(move || {
+                while let Ok(Reply::Int(count)) = client.try_call(&["INCR", "count"]) {
+                    acknowledged.fetch_max(count, Relaxed);
+                }
+            });
+        }
+        wait_until("writes", LONG, || acknowledged.load(Relaxed) > 200);
+        nodes[REPLICA].signal(Signal::STOP);
+        nodes[PRIMARY].kill9();
+        nodes[REPLICA].kill9();
+    });
+    tool::run("cp", &[below.path("image"), after.path("image")], "", LONG).success();
+    let left = Disk::mount_again(&after).expect("it was mounted before");
+    nodes[REPLICA].set_option("dir", &left.dir().display().to_string());
+    nodes[REPLICA].start();
+    wait_until("the replica to be elected", LONG, || {
+        let reply = nodes[REPLICA]
+            .client()
+            .call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        reply.error().is_some()
+    });
+    let count: i64 = served(&nodes[REPLICA], &["GET", "count"])
+        .text()
+        .parse()
+        .unwrap();
+    assert!(count >= acknowledged.into_inner());
+    nodes[REPLICA].kill9();
 }
 
 #[test]

@@ -104,6 +104,17 @@ impl Gate {
         self.is_on.load(Relaxed)
     }
 
+    /// Waits until `cluster-lossless` is on.
+    pub async fn turned_on(&self) {
+        loop {
+            let changed = self.changed.notified();
+            if self.is_on.load(SeqCst) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     pub fn is_primary(&self) -> bool {
         self.is_primary.load(SeqCst)
     }
@@ -241,6 +252,7 @@ impl Gate {
     /// Takes the state machine's role, after its changes are saved, and before routing or other nodes learn of them. A node that
     /// has become a replica stays closed until [`Gate::settle`].
     pub fn prepare(&self, role: &Role) {
+        let was_on = self.is_on();
         match role {
             Role::Primary(verdict) => {
                 self.take(verdict);
@@ -255,9 +267,11 @@ impl Gate {
                 self.is_on.store(false, SeqCst);
                 self.is_primary.store(false, SeqCst);
                 self.take(&Verdict::default());
-                self.changed.notify_waiters();
             }
             Role::Off => {}
+        }
+        if self.is_on() != was_on {
+            self.changed.notify_waiters();
         }
     }
 
