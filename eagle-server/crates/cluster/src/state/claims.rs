@@ -207,6 +207,9 @@ impl ClusterState {
     /// Checks the four conditions at the head of this file.
     fn confirm(&mut self, claim: &mut Claim) -> Step {
         claim.slots.intersect_with(&self.me().slots);
+        if self.has_successor() {
+            return Step::Made;
+        }
         if self.now_ms > claim.round_until_ms {
             claim.round = self.rounds.begin();
             claim.round_until_ms = self.now_ms + self.config.node_timeout_ms / 2;
@@ -320,6 +323,7 @@ impl ClusterState {
     /// do not prove that no other better claim exists.
     pub(super) fn distrust_answers(&mut self) {
         self.raise.start_over();
+        self.ask_successor_again();
         for claim in &mut self.moves.claims {
             claim.round_until_ms = 0;
         }
@@ -389,8 +393,9 @@ impl ClusterState {
         self.poll_targets();
         self.poll_for_deletion();
         self.rounds.asks_again = false;
-        if self.moves().is_empty() && !self.raise.is_wanted() && !self.moves.copies.awaits_answers()
-        {
+        let is_asking =
+            self.raise.is_wanted() || self.moves.copies.awaits_answers() || self.has_successor();
+        if self.moves().is_empty() && !is_asking {
             self.rounds.forget();
         }
     }

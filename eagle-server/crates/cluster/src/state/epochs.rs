@@ -29,7 +29,8 @@ impl ClusterState {
             return;
         }
         // Another node may serve some of this node's slots by now. If so, a new epoch must not take them back.
-        let may_be_stale = !self.me().replicas.is_empty() || !self.moves().is_empty();
+        let may_be_stale =
+            !self.me().replicas.is_empty() || !self.moves().is_empty() || self.has_successor();
         if self.me().serves_slots() && may_be_stale {
             self.raise.above(self.me().config_epoch);
             return self.advance_moves();

@@ -57,7 +57,7 @@ impl ClusterState {
         let Some(floor) = floor.filter(|floor| *floor >= mine) else {
             return self.raise.start_over();
         };
-        if !self.grants_allow_raise() {
+        if !self.grants_allow_raise() || !self.successor_allows_raise() {
             return self.raise.start_over();
         }
         let Reserved { epoch, round, .. } = self.reserve_above(floor);

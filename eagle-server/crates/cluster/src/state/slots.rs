@@ -127,6 +127,7 @@ impl ClusterState {
         let is_overtaken = config_epoch < self.node(claimant).config_epoch;
         self.note_claim(claimant, claimed);
         let (defended, yielded) = (self.defended_from(claimant), self.yielded_to(claimant));
+        let withholds = self.withholds_from(claimant, config_epoch, claimed);
         let mut taken_from_us = SlotSet::new();
         let mut moved = false;
         let mut wanted = claimed.clone();
@@ -150,7 +151,7 @@ impl ClusterState {
                 let epoch = self.node(owner).config_epoch;
                 epoch < config_epoch || epoch == config_epoch && is_mine && yielded.contains(slot)
             });
-            if !outdone && !self.slots.is_unclaimed(slot) {
+            if !outdone && !self.slots.is_unclaimed(slot) || is_mine && withholds {
                 continue;
             }
             if is_mine && defended.contains(slot) {
@@ -212,6 +213,10 @@ impl ClusterState {
                 format!("All slots went to {id}: reconfiguring myself as its replica."),
             );
             self.become_replica_of(primary, all_is_ours && primary == claimant);
+            if is_other_shard && primary != claimant {
+                // This node may be elected again before its new primary has replaced its keys.
+                self.mark_copies(taken_from_us);
+            }
         } else if self.me().is_primary() {
             self.note_lost(taken_from_us.clone(), claimant);
             if !taken_from_us.is_empty() {

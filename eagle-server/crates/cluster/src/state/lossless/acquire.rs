@@ -68,6 +68,9 @@ impl ClusterState {
             return me.slot_count > 0
                 && (is_storing || record.is_some_and(|record| !record.members.is_empty()));
         }
+        if self.gives_way() {
+            return false;
+        }
         // A primary without slots may have been replaced.
         let is_own = record.is_none_or(|record| record.term.primary == Some(me.id));
         let has_use = !me.replicas.is_empty()
@@ -300,6 +303,7 @@ impl ClusterState {
             );
         }
         match &self.lossless.phase {
+            _ if self.gives_way() => "a replica was elected in place of this primary".to_owned(),
             Phase::Unfit(unfit) => format!(
                 "this primary may lack acknowledged writes that these nodes have: {}. If none of them takes over, run CLUSTER \
                  FAILOVER TAKEOVER at the best replica, or CLUSTER FORGET them here to accept the loss",

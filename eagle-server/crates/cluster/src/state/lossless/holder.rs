@@ -145,6 +145,7 @@ impl ClusterState {
             .latest
             .all_keepers()
             .chain(self.replica_ids())
+            .chain(self.namesakes().map(|key| self.node(key).id))
             .collect();
         let message = Message::Store(holder.latest.clone());
         for id in nodes.difference(&holder.stored_at) {
@@ -356,7 +357,7 @@ impl ClusterState {
     pub(super) fn is_stalled(&self) -> bool {
         match self.holder().filter(|holder| holder.committed.is_some()) {
             Some(holder) => holder.awaited().any(|(_, replica)| self.is_late(replica)),
-            None => self.wants_term(),
+            None => self.wants_term() || self.gives_way(),
         }
     }
 

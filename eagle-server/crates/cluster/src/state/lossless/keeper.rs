@@ -167,12 +167,31 @@ impl ClusterState {
             .is_none_or(|record| record.members.contains(&id))
     }
 
+    /// Whether the record of a replica's shard is that of a primary with slots which the replica does not replicate.
+    fn is_replaced_already(&self, replica: NodeKey) -> bool {
+        let kept = self.lossless.kept.get(&self.shard_of(replica));
+        let record = kept.and_then(|kept| kept.record.as_ref());
+        let holder = record
+            .filter(|record| !record.members.is_empty())
+            .and_then(|record| self.lookup(&record.term.primary?));
+        holder.is_some_and(|holder| {
+            let primary = self.node(replica).primary.map(|key| self.node(key));
+            let holder = self.node(holder);
+            holder.serves_slots()
+                && holder.shard_id == Some(self.shard_of(replica))
+                && primary.is_some_and(|primary| primary.config_epoch < holder.config_epoch)
+        })
+    }
+
     /// Why a replica must not be elected. `force`: in a manual failover.
     pub(in crate::state) fn lossless_refusal(
         &self,
         candidate: NodeKey,
         force: bool,
     ) -> Option<&'static str> {
+        if self.is_replaced_already(candidate) {
+            return Some("another node has replaced its primary");
+        }
         let record = self.record_for(candidate)?;
         if !self.is_electable(candidate) {
             return Some("it is not a synchronous replica, and may lack acknowledged writes");

@@ -64,6 +64,9 @@ impl ClusterState {
         let is_complete =
             (self.lossless.standing).is_some_and(|own| own.shard == shard && own.is_complete);
         self.tell(self.node(sender).id, &Message::Standing { is_complete });
+        if is_chosen {
+            self.note_resignation(self.node(sender).id);
+        }
         if is_chosen && is_complete && self.me().primary == Some(sender) && !self.takes_over() {
             let text = "Lossless failover: my primary may lack acknowledged writes, and has asked me to replace it.";
             self.log(LogLevel::Warning, text);

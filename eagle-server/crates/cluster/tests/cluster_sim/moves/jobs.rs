@@ -255,6 +255,9 @@ impl Run {
                     state.take_move(name, asked_ms, now_ms)
                 })?;
                 self.note(host, &format!("takes unit {unit}: {taken:?}"));
+                if self.lossless.is_some() {
+                    self.aim_at_claim(host, job.peer);
+                }
                 Some(taken.map_or(Step::Ended, |()| Step::Claim))
             }
             _ => None,

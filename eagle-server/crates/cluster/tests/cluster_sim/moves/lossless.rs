@@ -265,6 +265,28 @@ impl Run {
         }
     }
 
+    /// A target is about to claim slots. Sometimes it fails before any node hears of that, so a replica is elected without the
+    /// slots. The source does not hear its own replicas meanwhile, and so cannot take the slots back.
+    pub(super) fn aim_at_claim(&mut self, target: HostIndex, source: HostIndex) {
+        let rng = &mut self.world.rng;
+        if !rng.random_bool(0.15) {
+            return;
+        }
+        let lasts_ms = rng.random_range(NODE_TIMEOUT_MS..4 * NODE_TIMEOUT_MS);
+        let fault = match rng.random_bool(0.7) {
+            true => Fault::Crash(target, lasts_ms),
+            false => Fault::Partition(vec![target], lasts_ms),
+        };
+        let at_ms = self.world.now_ms + rng.random_range(2..10);
+        let replicas =
+            (0..self.stores.len()).filter(|host| self.stores[*host].primary == Some(source));
+        let cut = Fault::Cut(
+            replicas.map(|host| (host, source)).collect(),
+            lasts_ms + 500,
+        );
+        self.faults.extend([(at_ms, fault), (at_ms, cut)]);
+    }
+
     /// A power cut that takes a host's data, if the promise holds through it: another node has every write.
     pub(super) fn lose_data(&mut self, host: HostIndex, down_ms: u64) {
         let primary = self.stores[host].primary.unwrap_or(host);

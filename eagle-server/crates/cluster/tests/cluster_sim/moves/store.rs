@@ -91,7 +91,12 @@ impl Run {
                         self.world.hosts[host].replication.data_age_ms = None;
                     }
                 }
-                Effect::Log(level, text) if level != LogLevel::Debug => self.note(host, &text),
+                Effect::Log(level, text) if level != LogLevel::Debug => {
+                    if text.contains("starts the new shard") {
+                        self.count("new shard");
+                    }
+                    self.note(host, &text);
+                }
                 _ => {}
             }
         }
