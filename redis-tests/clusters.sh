@@ -11,8 +11,8 @@ run_cluster_suite() {
   is_reference || read -ra options <<<"--config dialect ${dialect_of[$1]} ${server_options//--/--config }"
   shift 3
   # The suite itself listens on one of the 32 ports before those of its servers.
-  (cd "$tree" && TERM=dumb timeout "$file_seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout 600 --dont-clean \
-    --baseport $((port_base + 100 * lane + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 ||
+  (cd "$tree" && TERM=dumb timeout "$seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout $((seconds_max - 300)) \
+    --dont-clean --baseport $((port_base + 100 * lane + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 ||
     echo "runtest ended with $?" >>"$log"
   tail -v -n 2000 "$tree"/tests/tmp/server*/std{out,err} >"$log.server" 2>/dev/null || true
   rm -rf "$tree"/tests/tmp/*
@@ -30,9 +30,10 @@ make_cluster_tree() {
 
 # run_cluster_lane MODE LANE LINES: runs each file of LINES that no other lane has taken.
 run_cluster_lane() {
-  local mode=$1 lane=$2 tree=$PWD/.work/$1/$2 failed=0 file passed server_options
+  local mode=$1 lane=$2 tree=$PWD/.work/$1/$2 failed=0 file passed seconds seconds_max server_options
   make_cluster_tree "$mode"
-  while read -r file passed _ server_options <&3; do
+  while read -r file passed seconds server_options <&3; do
+    seconds_max=$((5 * seconds > file_seconds_max ? 5 * seconds : file_seconds_max))
     mkdir ".work/$mode/taken/${file##*/}" 2>/dev/null || continue
     timed "$mode $file" run_file "$mode" "$file" "${passed/#-/0}" || failed=1
   done 3<<<"$3"

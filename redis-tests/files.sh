@@ -35,8 +35,9 @@ report_line() {
   echo "$1 $3 $4 $5 $6 $2" >>.work/log/totals
 }
 
-# count KIND LOG. Valkey's suite reports the start of each cluster like a test that has passed.
-count() { grep -v '^\[ok\]: Setup start_cluster' "$2" | grep -c "^\[$1\]" || true; }
+# count KIND LOG. Valkey's suite reports the start of each cluster like a test that has passed. Some tests print their progress as
+# dots or letters before the result.
+count() { grep -v '^\[ok\]: Setup start_cluster' "$2" | grep -c "^[.A-Z]*\[$1\]" || true; }
 
 # long_tests MODE FILE: the tests that this run leaves to --all (long.txt).
 long_tests() {

@@ -18,7 +18,7 @@ extend_suite() {
 
 # failures_in LOG: a line for each failed test of a file or a unit, with its name, a tab, and the first line of its message.
 failures_in() {
-  awk '/^\[(err|exception|TIMEOUT)\]/ { name = $0; getline; print name "\t" $0; next }
+  awk '/^[.A-Z]*\[(err|exception|TIMEOUT)\]/ { name = $0; getline; print name "\t" $0; next }
     /^FAILED: caught an error in the test $/ { next } # It follows each failed check of a unit.
     sub(/FAILED: /, "\t") { print }' "$1"
 }

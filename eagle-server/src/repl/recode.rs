@@ -66,10 +66,11 @@ impl Treatment {
     }
 }
 
-/// Whether a request of a primary only reports the progress of a slot migration, and changes no data.
+/// Whether a request of a primary is only about the owners of slots (a migration, or a failover), and changes no data.
 pub fn tells_of_slots(words: &[&[u8]]) -> bool {
     let is = |word: &[u8], other: &str| word.eq_ignore_ascii_case(other.as_bytes());
-    matches!(words, [name, sub, ..] if is(name, "cluster") && (is(sub, "setslot") || is(sub, "syncslots")))
+    let subcommands = ["setslot", "syncslots", "failover"];
+    matches!(words, [name, sub, ..] if is(name, "cluster") && subcommands.iter().any(|one| is(sub, one)))
 }
 
 /// Rewrites a stream, piece by piece. Only requests that may change are kept in memory as a whole.

@@ -122,6 +122,10 @@ pub struct Session {
     pub knows_cluster: Cell<bool>,
     /// The one slot that the present script has used, for CLUSTER SLOT-STATS.
     pub(crate) script_slot: Cell<Option<u16>>,
+    /// For the same: the bytes that the present request has added to the replication stream.
+    pub(crate) streamed_bytes: Cell<usize>,
+    /// For the same: the present request is an EXEC.
+    pub(crate) ends_multi: Cell<bool>,
     /// The client asked for the Lua debugger, which would roll back what scripts write.
     pub wants_debugger: bool,
 
@@ -222,6 +226,8 @@ impl Session {
             is_part: false,
             knows_cluster: Cell::new(false),
             script_slot: Cell::new(None),
+            streamed_bytes: Cell::new(0),
+            ends_multi: Cell::new(false),
             is_primary: false,
             is_file: false,
             import: None,

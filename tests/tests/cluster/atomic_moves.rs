@@ -246,6 +246,26 @@ fn a_script_cannot_change_granted_keys_that_it_did_not_declare() {
 }
 
 #[test]
+fn a_granted_move_is_cancelled_if_the_target_has_not_claimed_the_slots() {
+    let cluster = cluster();
+    fill(&cluster, 10);
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").ok();
+    // As valkey-cli spells it.
+    let order = format!(
+        "CLUSTER MIGRATESLOTS SLOTSRANGE\0 0 4000 NODE {}",
+        cluster.id(1)
+    );
+    at(&cluster, 0, &order).ok();
+    wait_state(&cluster.nodes[1], "failover-granted");
+    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").ok();
+    wait_state(&cluster.nodes[0], "cancelled");
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").ok();
+    at(&cluster, 0, "SET {b}new 1").ok();
+    assert_eq!(at(&cluster, 0, "DBSIZE").int(), 11);
+    wait_no_keys(&cluster, 1);
+}
+
+#[test]
 fn the_target_fetches_slots_as_redis_8_does() {
     let cluster = cluster();
     fill(&cluster, 100);

@@ -144,12 +144,12 @@ fn slots_are_counted_while_that_is_asked_for() {
     client.receive().expect("a reply").ok();
     let counted = stats();
     assert_eq!((counted[2], counted[3]), (48, 10));
-    // The bytes of queued commands count for a transaction too.
+    // The bytes of MULTI and of queued commands count for a transaction too.
     client.call(&["MULTI"]).ok();
     client.call(&["GET", "key"]);
     client.call(&["EXEC"]);
     let counted = stats();
-    assert_eq!(counted[2], 48 + 22 + 14);
+    assert_eq!(counted[2], 48 + 15 + 22 + 14);
     assert_eq!(counted[3], 10 + 9 + 15);
     // The reply to a client that was blocked.
     client.call(&["DEL", "key"]);

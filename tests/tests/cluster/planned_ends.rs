@@ -1,7 +1,7 @@
 //! SHUTDOWN SAFE and FAILOVER, and WAITAOF for writes that other nodes took.
 
 use eagledb_tests::replicas::{LONG, wait_linked};
-use eagledb_tests::{Cluster, Kind, Launch, wait_until};
+use eagledb_tests::{Cluster, Kind, Launch, Peer, wait_for, wait_until};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A key of the first of three nodes, and one of the last.
@@ -27,6 +27,36 @@ fn a_primary_hands_its_slots_over_before_it_ends() {
         client.call(&["GET", FIRST]).error().is_none()
     });
     assert_eq!(client.call(&["GET", FIRST]).text(), "kept");
+}
+
+#[test]
+fn a_valkey_primary_hands_its_slots_to_the_replica_that_it_has_chosen() {
+    let Some(valkey) = Peer::Valkey91.launch() else {
+        return;
+    };
+    let launches = vec![valkey, Launch::eagledb(), Launch::eagledb()];
+    let mut cluster = Cluster::create(launches).without_failures();
+    let replicas = [(); 2].map(|()| cluster.add_replica(Launch::eagledb(), 0));
+    cluster.wait_agreed();
+    for replica in replicas {
+        wait_linked(&cluster.nodes[replica]);
+    }
+    let mut client = cluster.nodes[0].client();
+    client.call(&["SET", FIRST, "kept"]).ok();
+    assert_eq!(client.call(&["WAIT", "2", "0"]).int(), 2);
+    client
+        .call(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"])
+        .ok();
+    assert!(cluster.nodes[0].stop().success());
+    let get = |node: &usize| cluster.nodes[*node].client().call(&["GET", FIRST]);
+    let heir = wait_for("a replica to serve the slots", LONG, || {
+        replicas.iter().find(|node| get(node).error().is_none())
+    });
+    assert_eq!(get(heir).text(), "kept");
+    for replica in replicas {
+        let mut client = cluster.nodes[replica].client();
+        assert_eq!(client.info("unexpected_error_replies"), "0");
+    }
 }
 
 #[test]

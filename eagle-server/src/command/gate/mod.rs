@@ -17,3 +17,4 @@ pub use ahead::{changes_keys, named_at, only_reads};
 pub use perform::run;
 pub(crate) use perform::run_with;
 pub use slot_usage::follow_slot_stats;
+pub(crate) use slot_usage::take_usage;

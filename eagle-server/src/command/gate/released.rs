@@ -35,7 +35,7 @@ pub fn counted(
         }
         _ => Request::with_key(entry, argv, None),
     };
-    slot_usage::counted_for_slot(batch, &request, out_bytes)
+    slot_usage::counted_for_slot(batch, session, &request, out_bytes)
         .filter(|counted| counted.slot != Counted::SLOT_OF_SCRIPT)
 }
 

@@ -1,16 +1,18 @@
 //! CLUSTER SLOT-STATS: finding the slot that a request counts for, and measuring what it costs.
 //!
-//! Counted are the bytes of the request, the time of its command, and the bytes of its reply, even if the client was
-//! blocked before. A script that declares no keys counts for the slot that it uses, unless it may use several. Not counted
-//! are messages to subscribers of shard channels, and data for other nodes.
+//! Counted are the bytes of the request, the time of its command, the bytes of its reply, even if the client was blocked
+//! before, and the bytes that it sends to each replica. A replica counts the requests of its primary too. A script that
+//! declares no keys counts for the slot that it uses, unless it may use several. `notify/deliver.rs` counts the messages of
+//! shard channels.
 //!
 //! The status page's hot keys are sampled here too, so that a request pays one check for both: the node's tap.
 
 use crate::command::request::Request;
-use crate::command::request::spec::{Categories, Flags};
+use crate::command::request::spec::{Categories, Flags, Traits};
 use crate::command::run::batch::{Batch, Counted};
 use crate::node::Node;
 use crate::session::{SAMPLED_ONE_IN, Session};
+use eagle_metrics::SlotUsage;
 use eagle_metrics::tap::KeyName;
 use rand::seq::IteratorRandom;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ pub fn follow_slot_stats(node: &Arc<Node>) {
         });
 }
 
-/// Starts counting a client's request, if that is enabled and this node serves the request's slot. EXEC counts for the
+/// Starts counting a request, if that is enabled and this node serves the request's slot. EXEC counts for the
 /// slot of its queue. Call it only while the tap is open.
 #[inline(never)]
 pub(super) fn counted(
@@ -39,21 +41,51 @@ pub(super) fn counted(
     request: &Request<'_>,
     out_bytes: usize,
 ) -> Option<Counted> {
-    if session.is_primary {
+    if session.is_file {
         return None;
     }
     let node = &batch.thread.node;
-    if node.tap.pass() && rand::random_ratio(1, SAMPLED_ONE_IN) {
+    if !session.is_primary && node.tap.pass() && rand::random_ratio(1, SAMPLED_ONE_IN) {
         sample(node, session, request);
     }
     session.script_slot.set(None);
-    counted_for_slot(batch, request, out_bytes)
+    session.streamed_bytes.set(0);
+    session.ends_multi.set(request.is(Traits::RUNS_QUEUE));
+    counted_for_slot(batch, session, request, out_bytes)
 }
 
-/// The same without a sample for the page.
+/// Ends the counting of a request of `request_bytes`, after which the output has `out_bytes`. Returns its slot and its cost.
+#[inline(never)]
+pub(crate) fn take_usage(
+    batch: &mut Batch<'_>,
+    session: &Session,
+    request_bytes: usize,
+    out_bytes: usize,
+) -> Option<(u16, SlotUsage)> {
+    /// MULTI has no slot until its EXEC.
+    const MULTI_BYTES: usize = b"*1\r\n$5\r\nMULTI\r\n".len();
+    let counted = batch.counted.take()?;
+    let slot = match counted.slot {
+        Counted::SLOT_OF_SCRIPT => session.script_slot.take()?,
+        slot => slot,
+    };
+    let replicated = match session.streamed_bytes.take() {
+        0 => 0,
+        bytes => bytes * batch.thread.node.replicas.len(),
+    };
+    let usage = SlotUsage {
+        cpu_ns: batch.clock.nanos_since(counted.since),
+        bytes_in: (request_bytes + MULTI_BYTES * usize::from(session.ends_multi.get())) as u64,
+        bytes_out: (out_bytes.saturating_sub(counted.out_bytes) + replicated) as u64,
+    };
+    Some((slot, usage))
+}
+
+/// Like [`counted`], without a sample for the page.
 #[inline]
 pub(super) fn counted_for_slot(
     batch: &Batch<'_>,
+    session: &Session,
     request: &Request<'_>,
     out_bytes: usize,
 ) -> Option<Counted> {
@@ -61,9 +93,10 @@ pub(super) fn counted_for_slot(
         return None;
     }
     let topology = batch.thread.topology(batch.thread.node.cluster.as_ref()?);
+    let runs_on_replica = session.is_primary || !request.has(Flags::WRITE);
     let slot = match request.first_slot() {
         Some(slot) if topology.is_mine(slot) => slot,
-        Some(slot) if topology.is_my_primarys(slot) && !request.has(Flags::WRITE) => slot,
+        Some(slot) if topology.is_my_primarys(slot) && runs_on_replica => slot,
         None if request.entry.command.family.has(Categories::SCRIPTING) => Counted::SLOT_OF_SCRIPT,
         _ => return None,
     };

@@ -15,6 +15,7 @@ use eagle_base::config::special::EventClasses;
 use eagle_cluster::proxy::Channel;
 use eagle_core::resp::{Mark, Writer};
 use eagle_core::store::{Committed, ExpiredField, Lapsed, key_slot};
+use eagle_metrics::SlotUsage;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -391,9 +392,30 @@ fn send_message(
     (channel, payload, is_sharded): (&[u8], &[u8], bool),
     to: impl FnMut(&Arc<ClientInfo>, &Bytes),
 ) -> usize {
-    let count = guard.publish_lent(channel, payload, is_sharded, to);
+    let count = match is_sharded {
+        true => send_to_shard_channel(node, guard, (channel, payload), to),
+        false => guard.publish_lent(channel, payload, false, to),
+    };
     if let Some(cluster) = &node.cluster {
         cluster.publish(channel, payload, is_sharded);
+    }
+    count
+}
+
+/// Sends a message to the local subscribers of a shard channel, and counts its bytes for CLUSTER SLOT-STATS. Returns their number.
+fn send_to_shard_channel(
+    node: &Node,
+    guard: &PublishGuard<'_>,
+    (channel, payload): (&[u8], &[u8]),
+    mut to: impl FnMut(&Arc<ClientInfo>, &Bytes),
+) -> usize {
+    let mut usage = SlotUsage::default();
+    let count = guard.publish_lent(channel, payload, true, |client, message| {
+        usage.bytes_out += message.len() as u64;
+        to(client, message);
+    });
+    if node.tap.is_open() && node.config.load().cluster.cluster_slot_stats_enabled {
+        node.slot_stats.add(key_slot(channel), usage);
     }
     count
 }
@@ -521,7 +543,9 @@ pub fn deliver_published(node: &Node, channel: &[u8], payload: &[u8], sharded: b
         &mut |client, message| node.send(client, message);
     let guard = node.broker.lock();
     if sharded {
-        guard.publish_sharded(channel, payload, to);
+        send_to_shard_channel(node, &guard, (channel, payload), |client, message| {
+            to(client, message.clone());
+        });
     } else {
         guard.publish(channel, payload, to);
     }

@@ -39,6 +39,7 @@ pub(in crate::command) fn end(cx: &mut Context<'_>, reply_at: Mark) -> Option<Bo
     let committed = commit(cx.node, &mut cx.view, cx.stream);
     if let Some(head) = committed.ring_head {
         cx.session.written = head;
+        cx.session.streamed_bytes.set(cx.stream.committed_bytes());
     }
     if is_write {
         cx.session.order.note_write_here();

@@ -1,13 +1,12 @@
 //! Runs the requests in a connection's read buffer, until it is empty or something must be waited for.
 
-use crate::command::{self, Batch, Counted, Flow};
+use crate::command::{self, Batch, Flow};
 use crate::net::connection::requests::{ARGUMENTS_FEW, ARGUMENTS_INLINE, filled};
 use crate::net::connection::state::{Connection, Progress};
 use crate::net::workers::reactor::READ_BYTES;
 use crate::session::Taker;
 use bytes::{Buf, BytesMut};
 use eagle_core::resp::Step;
-use eagle_metrics::SlotUsage;
 use zeroize::Zeroize;
 
 /// With more unsent reply bytes than this, no more requests run until some are written.
@@ -202,19 +201,8 @@ impl Connection {
     /// Adds a request that has run to the statistics of its slot.
     #[inline(never)]
     fn count_for_slot(&mut self, batch: &mut Batch<'_>, flow: &Flow, consumed: usize) {
-        let Some(counted) = batch.counted.take() else {
-            return;
-        };
-        let slot = match counted.slot {
-            Counted::SLOT_OF_SCRIPT => self.session.script_slot.take(),
-            slot => Some(slot),
-        };
-        let Some(slot) = slot else { return };
-        let usage = SlotUsage {
-            cpu_ns: batch.clock.nanos_since(counted.since),
-            bytes_in: consumed as u64,
-            bytes_out: self.out.len().saturating_sub(counted.out_bytes) as u64,
-        };
+        let usage = command::take_usage(batch, &self.session, consumed, self.out.len());
+        let Some((slot, usage)) = usage else { return };
         match flow {
             Flow::Blocked(_) => self.awaited_slot = Some((slot, usage)),
             _ => self.thread.node.slot_stats.add(slot, usage),

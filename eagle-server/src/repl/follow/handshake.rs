@@ -106,6 +106,13 @@ pub(crate) fn node_id(wire: &mut Wire) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+/// Tells the primary this node's ID in the cluster. When Valkey shuts down, it hands over only to a replica that has done so. Redis
+/// refuses the request.
+pub(crate) fn tell_node_id(wire: &mut Wire, id: &[u8]) -> io::Result<()> {
+    wire.send(&[&[b"REPLCONF", b"set-cluster-node-id", id]])?;
+    wire.line().map(drop)
+}
+
 /// Asks the primary how many bytes its keys take; `None` if it does not tell, as the user may not be allowed to ask.
 pub fn keyspace_bytes(wire: &mut Wire) -> io::Result<Option<u64>> {
     const REPLY_BYTES_MAX: usize = 1 << 20;

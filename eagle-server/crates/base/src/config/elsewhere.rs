@@ -28,14 +28,10 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("primaryauth", Later::Is("masterauth")),
     ("primaryuser", Later::Is("masteruser")),
     ("server-cpulist", Later::Is("server_cpulist")),
-    ("slot-migration-max-failover-repl-bytes", Later::Inert),
 ];
 
 /// The defaults of the later directives, where they are not empty. A stock configuration file spells some of them out.
-const DEFAULTS: &[(&str, &str)] = &[
-    ("cluster-config-save-behavior", "sync"),
-    ("slot-migration-max-failover-repl-bytes", "0"),
-];
+const DEFAULTS: &[(&str, &str)] = &[("cluster-config-save-behavior", "sync")];
 
 /// Commands of Redis and Valkey that are missing here or were at some time, sorted. Configurations may forbid or
 /// rename them.

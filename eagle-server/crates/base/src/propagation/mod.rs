@@ -69,6 +69,16 @@ impl Stream {
         self.commands == 0 && self.carried.is_none()
     }
 
+    /// The length of the commands that the last commit has logged, without the SELECT before them.
+    #[doc(hidden)]
+    #[inline]
+    pub fn committed_bytes(&self) -> usize {
+        match self.commands > 1 && !self.is_apart {
+            true => self.bytes.len(),
+            false => self.bytes.len().saturating_sub(MULTI.len()),
+        }
+    }
+
     /// The request from the primary, on a replica.
     pub fn carried(&mut self) -> &mut Option<Box<Carried>> {
         &mut self.carried

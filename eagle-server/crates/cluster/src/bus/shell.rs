@@ -214,8 +214,8 @@ pub async fn tick(cluster: Arc<Cluster>) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        cluster.enforce_link_limit();
         cluster.act(|state, now_ms| state.tick(now_ms));
+        cluster.enforce_link_limit();
         cluster.note_heard();
     }
 }

@@ -99,6 +99,9 @@ pub struct Job {
     pub peer_confirms: AtomicBool,
     /// The source has said that it has no data on disk.
     pub source_is_unsaved: AtomicBool,
+    /// An operator has cancelled the export after the grant. It ends if the source gets the slots back.
+    #[doc(hidden)]
+    pub is_unwanted: AtomicBool,
     /// Keeps writers of the slots waiting. It is kept here so that it outlasts the thread when the server shuts down.
     pub pause: Mutex<Option<SlotClaim>>,
 }
@@ -123,6 +126,7 @@ impl Job {
             has_thread: AtomicBool::new(false),
             peer_confirms: AtomicBool::new(false),
             source_is_unsaved: AtomicBool::new(false),
+            is_unwanted: AtomicBool::new(false),
             pause: Mutex::default(),
         })
     }

@@ -8,8 +8,9 @@
 //!                                        more than half of the voters: promoted, PONG to all --+
 //! ```
 //! The delay lets the best replica go first. Replicas of the same primary tell each other how much data they have,
-//! and each waits longer the more of them have more. A replica without siblings starts at once. Redis also waits
-//! until the voters know of the failure; here they are told just before they are asked, on the same connection.
+//! and each waits longer the more of them have more. The best replica starts as soon as it has heard from all its
+//! siblings. Redis also waits until the voters know of the failure; here they are told just before they are asked, on the
+//! same connection.
 //!
 //! A replica starts an election only if its copy of the data is good enough ([`ReplicationView`]). In a [manual
 //! failover](super::manual) it starts at once, even if the primary fails meanwhile.
@@ -33,6 +34,8 @@ const DELAY_PER_RANK_MS: u64 = 1000;
 const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
 /// With lossless failover, the second attempt comes about this long after the first. Each further wait is twice as long.
 const QUICK_RETRY_MS: u64 = 400;
+/// How long votes are awaited if a replica of another shard asks in the same epoch: a fixed part, and a random one.
+const SPLIT_RETRY_MS: (u64, u64) = (1000, 500);
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
@@ -46,6 +49,8 @@ pub(super) struct Election {
     is_void: bool,
     /// How long after `due_ms` the next attempt begins.
     retry_ms: u64,
+    /// A replica of another shard has asked for votes in the same epoch, so perhaps neither gets a majority.
+    is_split: bool,
 }
 
 impl Election {
@@ -83,7 +88,11 @@ impl ClusterState {
                 let least_ms = QUICK_RETRY_MS.max(2 * before_ms);
                 retry_ms = retry_ms.min(least_ms + self.rng.random_range(0..QUICK_RETRY_MS));
             }
-            if self.election.epoch.is_some() {
+            if self.election.is_split {
+                let text =
+                    "Replicas of several shards have shared the votes. Resetting the election.";
+                self.log(LogLevel::Notice, text);
+            } else if self.election.epoch.is_some() {
                 self.log(LogLevel::Warning, "Failover attempt expired.");
             }
             let rank = self.rank(primary);
@@ -118,11 +127,7 @@ impl ClusterState {
         {
             return;
         }
-        let rank = self.rank(primary);
-        if rank > self.election.rank && !self.takes_over() {
-            self.election.due_ms += DELAY_PER_RANK_MS * (rank - self.election.rank) as u64;
-            self.election.rank = rank;
-        }
+        self.adjust_delay(primary);
         if now_ms >= self.election.due_ms {
             let epoch = self.next_epoch();
             self.election.epoch = Some(epoch);
@@ -146,6 +151,36 @@ impl ClusterState {
                 self.node_mut(primary).voted_ms = now_ms;
                 self.election.voters.insert(self.myself);
             }
+        }
+    }
+
+    /// Moves the start of the election, as the siblings tell their offsets.
+    fn adjust_delay(&mut self, primary: NodeKey) {
+        let (rank, failed_ms) = (self.rank(primary), self.node(primary).failed_ms);
+        if rank > self.election.rank && !self.takes_over() {
+            self.election.due_ms += DELAY_PER_RANK_MS * (rank - self.election.rank) as u64;
+            self.election.rank = rank;
+        }
+        let has_told = |rival: &Node| rival.data_received_ms >= failed_ms;
+        if rank == 0 && self.now_ms < self.election.due_ms && self.rivals(primary).all(has_told) {
+            self.election.due_ms = self.now_ms;
+            let text = "All replicas have told their offsets. This one is the best ranked replica, and waits no longer.";
+            self.log(LogLevel::Notice, text);
+        }
+    }
+
+    /// Call it for each request for votes. Of two shards' replicas that ask in one epoch, the one with the greater ID soon asks
+    /// again. If it wins, the other one [starts again too](Self::note_lost_epoch).
+    pub(super) fn note_candidate(&mut self, header: &Header) {
+        let my_primary = self.me().primary.map(|key| self.node(key).id);
+        let is_rival = self.election.epoch == Some(header.current_epoch)
+            && header.primary != my_primary
+            && header.sender < self.my_id();
+        if is_rival && !std::mem::replace(&mut self.election.is_split, true) {
+            let (least_ms, random_ms) = SPLIT_RETRY_MS;
+            let waited_ms = self.now_ms.saturating_sub(self.election.due_ms);
+            let retry_ms = waited_ms + least_ms + self.rng.random_range(0..random_ms);
+            self.election.retry_ms = self.election.retry_ms.min(retry_ms);
         }
     }
 

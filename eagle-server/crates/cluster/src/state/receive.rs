@@ -273,6 +273,7 @@ impl ClusterState {
             }),
             Body::AuthRequest => {
                 let force = header.message_flags.contains(MessageFlags::FORCE_ACK);
+                self.note_candidate(header);
                 self.on_auth_request(sender, header, force);
             }
             Body::AuthAck => self.on_auth_ack(sender, header),

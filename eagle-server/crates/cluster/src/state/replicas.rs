@@ -34,11 +34,15 @@ impl ClusterState {
             {
                 // Its replica has replaced it, and that node's claim has not arrived yet. The header repeats the claim.
                 // Without it the slots would have no owner for a moment, and clients would get CLUSTERDOWN.
+                let was_mine = self.me().primary == Some(key);
                 self.on_update(&SlotClaim {
                     config_epoch: header.config_epoch,
                     owner: primary_id,
                     slots: header.slots.clone(),
                 });
+                if was_mine && self.me().primary == successor {
+                    self.log_sub_replica(primary_id, header.sender);
+                }
             }
             self.unassign_all(key);
             self.node_mut(key)
@@ -72,17 +76,22 @@ impl ClusterState {
 
     /// If this node's primary has itself become a replica, follows that one's primary. Returns whether it has.
     pub(super) fn follow_primary_of_primary(&mut self) -> bool {
-        let above = self.me().primary.and_then(|key| self.node(key).primary);
-        let Some(primary) = above.filter(|key| *key != self.myself) else {
+        let Some(former) = self.me().primary.map(|key| self.node(key)) else {
             return false;
         };
-        let text = format!(
-            "I'm a sub-replica! Reconfiguring myself as a replica of {}.",
-            self.named(primary)
-        );
-        self.log(LogLevel::Warning, text);
+        let Some(primary) = former.primary.filter(|key| *key != self.myself) else {
+            return false;
+        };
+        self.log_sub_replica(self.node(primary).id, former.id);
         self.become_replica_of(primary, false);
         true
+    }
+
+    fn log_sub_replica(&mut self, primary: NodeId, former: NodeId) {
+        let text = format!(
+            "I'm a sub-replica! Reconfiguring myself as a replica of {primary} from {former}."
+        );
+        self.log(LogLevel::Warning, text);
     }
 
     /// Records that a node is a primary, unless that is known.

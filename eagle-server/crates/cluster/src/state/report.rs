@@ -172,7 +172,16 @@ impl ClusterState {
         }
         let audience = self.audience(client.into());
         let line = |key: &NodeKey| self.told_line(*key, audience);
-        Ok(self.node(key).replicas.iter().map(line).collect())
+        Ok(self.listed_replicas(key).iter().map(line).collect())
+    }
+
+    /// Valkey lists replicas by their IDs, so that all nodes give the same reply. Redis lists them as it has learnt of them.
+    fn listed_replicas(&self, primary: NodeKey) -> Vec<NodeKey> {
+        let mut replicas = self.node(primary).replicas.clone();
+        if self.profile.is_like_valkey {
+            replicas.sort_by_key(|key| self.node(*key).id);
+        }
+        replicas
     }
 
     fn told_line(&self, key: NodeKey, audience: Audience<'_>) -> String {
@@ -376,7 +385,8 @@ impl ClusterState {
     }
 
     fn servers(&self, owner: NodeKey, audience: Audience<'_>) -> Vec<NodeEndpoint> {
-        let replicas = self.node(owner).replicas.iter().filter(|key| {
+        let replicas = self.listed_replicas(owner);
+        let replicas = replicas.iter().filter(|key| {
             let replica = self.node(**key);
             !replica.is_failed() && replica.offset != 0
         });
@@ -433,9 +443,7 @@ impl ClusterState {
         let report = |key: NodeKey| {
             let id = self.shard_of(key);
             let heads = std::iter::once(key).chain(replaced.remove(&id).unwrap_or_default());
-            let nodes = heads.flat_map(|key| {
-                std::iter::once(key).chain(self.node(key).replicas.iter().copied())
-            });
+            let nodes = heads.flat_map(|key| std::iter::once(key).chain(self.listed_replicas(key)));
             ShardReport {
                 id,
                 ranges: self.node(key).slots.ranges().collect(),

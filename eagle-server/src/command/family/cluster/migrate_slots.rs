@@ -5,19 +5,23 @@ use super::report::parse_slot;
 use super::{cluster, docs};
 use crate::command::family::keyspace::flush_mode;
 use crate::command::request::args::{Args, parse_integer};
-use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, Handler, Scope};
 use crate::command::service::moves;
 use eagle_base::config::special::EventClasses;
 use eagle_cluster::moves::{Job, Phase, Role, Stage, ranges_text};
-use eagle_cluster::{NodeId, NodeIndex, SlotSet, Topology};
+use eagle_cluster::{Cluster, NodeId, NodeIndex, SlotSet, Topology};
 use eagle_core::resp::Writer;
 use eagle_core::store::DATABASES_MAX;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The most jobs in progress on one node.
 const JOBS_MAX: usize = 1024;
+
+/// How long after their grant a move of slots waits for the end of the import that has brought them, in milliseconds.
+const CONFIRMATION_MS_MAX: u64 = 2000;
 
 const O_JOBS: &str = "O(N) where N is the number of migrations that the node lists.";
 pub(super) const O_SLOTS: &str = "O(N) where N is the number of slots in the ranges.";
@@ -120,12 +124,19 @@ pub(super) fn export(
     let (topology, active) = (cluster.topology(), cluster.jobs.active());
     let (mut jobs, mut taken) = (Vec::<Arc<Job>>::new(), SlotSet::new());
     while !args.is_empty() {
-        if !args.accept("SLOTSRANGE") {
+        // valkey-cli 9.1 sends the word with its terminating NUL.
+        if !args.accept("SLOTSRANGE") && !args.accept("SLOTSRANGE\0") {
             return Err(errors::SYNTAX);
         }
         let slots = ranges(&mut args)?;
         if owner(&topology, &slots)? != topology.myself() {
             return Err(error("Slots are not served by this node."));
+        }
+        if active.iter().any(|job| is_about_to_end(cx, job, &slots)) {
+            return Ok(Flow::Paused(Hold {
+                wait_ms: 1,
+                ends_with_client: true,
+            }));
         }
         let is_exported =
             |job: &&Arc<Job>| job.role == Role::Source && job.slots.intersects(&slots);
@@ -154,6 +165,30 @@ pub(super) fn export(
     }
     moves::begin(cx.node, cluster, &jobs, Stage::Export).map_err(error)?;
     cx.reply_ok()
+}
+
+/// Whether the request should wait for this job: clients see slots at the target a moment before its claim is confirmed.
+fn is_about_to_end(cx: &Context<'_>, job: &Job, slots: &SlotSet) -> bool {
+    let status = job.status();
+    status.is_claiming
+        && job.slots.intersects(slots)
+        && cx.now_ms.abs_diff(status.updated_ms) < CONFIRMATION_MS_MAX
+        && !(cx.session.in_exec || cx.session.in_script)
+}
+
+/// Whether a slot's keys here are only left over from a move that has ended, in the dialect whose server deletes such keys at
+/// once. Here their deletion waits for the answer of the slot's owner.
+pub(super) fn is_left_over(cx: &Context<'_>, cluster: &Cluster, slot: u16) -> bool {
+    let topology = cluster.topology();
+    if !cx.config.manners().clusters_like_valkey() || !topology.hidden().contains(slot) {
+        return false;
+    }
+    let jobs = cluster.jobs.all();
+    let newest = jobs.iter().find(|job| job.slots.contains(slot));
+    newest.is_some_and(|job| match job.role {
+        Role::Source => true,
+        Role::Target | Role::Replica => job.is_over() && job.phase() != Phase::Success,
+    })
 }
 
 fn target(topology: &Topology, name: &[u8]) -> Result<NodeId, CommandError> {
@@ -189,8 +224,9 @@ fn cancel(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         return Err(error("No migrations ongoing"));
     }
     for job in cluster.jobs.active() {
-        if job.role == Role::Source {
-            job.cancel();
+        // After the grant, the outcome depends on whether the target has claimed the slots.
+        if job.role == Role::Source && !job.cancel() {
+            job.is_unwanted.store(true, Relaxed);
         }
     }
     moves::forget_ended(cluster);

@@ -366,6 +366,9 @@ pub(super) const FAILOVER: Command = order(
 );
 
 fn failover(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if cx.session.is_primary {
+        return replace_primary(cx, args);
+    }
     let cluster = cluster(cx)?;
     if args.len() > 1 {
         return Err(wrong_count("failover"));
@@ -382,4 +385,22 @@ fn failover(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let done = cluster.act(|state, now_ms| state.fail_over(way, now_ms));
     done.map_err(refused)?;
     reply_recast(cx)
+}
+
+/// `FORCE REPLICAID id`: a Valkey primary that shuts down tells all its replicas which of them is to replace it.
+fn replace_primary(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if !(args.accept("FORCE") && args.accept("REPLICAID") && args.len() == 1) {
+        return Err(errors::SYNTAX);
+    }
+    let chosen = args.word()?;
+    // In a file, the request is about a shutdown of the past.
+    if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_file)
+        && cluster.look(|state| state.my_id()).as_bytes() == chosen
+    {
+        tracing::info!("The primary shuts down, and has chosen this replica to replace it.");
+        if let Err(why) = cluster.act(|state, now_ms| state.fail_over(Takeover::Forced, now_ms)) {
+            tracing::warn!("This node cannot replace its primary: {why}");
+        }
+    }
+    cx.reply_ok()
 }

@@ -1,5 +1,6 @@
 //! CLUSTER subcommands that only report.
 
+use super::migrate_slots::is_left_over;
 use super::{O_1, cluster, docs, refused};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -363,8 +364,11 @@ pub(super) const COUNTKEYSINSLOT: Command = report(
 );
 
 fn countkeysinslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    cluster(cx)?;
+    let cluster = cluster(cx)?;
     let slot = parse_slot(args.integer()?).ok_or(CommandError::new("ERR Invalid slot"))?;
+    if is_left_over(cx, cluster, slot) {
+        return cx.reply_integer(0);
+    }
     let count = cx.node.keyspace.slot_len(cx.db(), slot);
     cx.reply_integer(count as i64)
 }
@@ -385,15 +389,17 @@ pub(super) const GETKEYSINSLOT: Command = report(
 .is(Traits::LEAVES_NAMESPACE);
 
 fn getkeysinslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    cluster(cx)?;
+    let cluster = cluster(cx)?;
     let (slot, count) = (args.integer()?, args.integer()?);
     let invalid = CommandError::new("ERR Invalid slot or number of keys");
     let (Some(slot), Ok(count)) = (parse_slot(slot), usize::try_from(count)) else {
         return Err(invalid);
     };
     let mut keys: Vec<&[u8]> = Vec::new();
-    cx.view
-        .slot_keys(cx.db(), slot, count, &mut |entry| keys.push(entry.key()));
+    if !is_left_over(cx, cluster, slot) {
+        cx.view
+            .slot_keys(cx.db(), slot, count, &mut |entry| keys.push(entry.key()));
+    }
     cx.out.array(keys.len());
     keys.iter().for_each(|key| cx.out.bulk(key));
     Ok(Flow::Done)

@@ -252,7 +252,7 @@ fn go_on(cx: &mut Context<'_>, job: &Arc<Job>, word: &str, args: Args<'_>) -> Ou
             }
         }
         ("FAILOVER-GRANTED", Phase::Paused) => job.advance(Phase::Granted),
-        _ => drop(job.fail("Unexpected state machine transition")),
+        _ => job.break_off("Unexpected state machine transition"),
     }
     Ok(Flow::Done)
 }

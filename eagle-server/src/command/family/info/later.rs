@@ -88,12 +88,16 @@ fn pause(report: &mut Report, cx: &Context<'_>) {
     let reason = REASONS
         .iter()
         .find(|(by, _)| pause.is_asked_by(*by, cx.now_ms));
+    let cluster = cx.node.cluster.as_ref();
+    let is_moving = cluster.is_some_and(|cluster| !cluster.jobs.paused.lock().is_empty());
     let (actions, left_ms) = match pause.current(cx.now_ms) {
+        None if is_moving => ("write", 0),
         None => ("none", 0),
         Some((until_ms, PauseMode::Write)) => ("write", until_ms - cx.now_ms),
         Some((until_ms, PauseMode::All)) => ("all", until_ms - cx.now_ms),
     };
-    report.field("paused_reason", reason.map_or("none", |(_, name)| name));
+    let otherwise = ["none", "slot_migration_in_progress"][usize::from(is_moving)];
+    report.field("paused_reason", reason.map_or(otherwise, |(_, name)| name));
     report.field("paused_actions", actions);
     report.field("paused_timeout_milliseconds", left_ms);
 }

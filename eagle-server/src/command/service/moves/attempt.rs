@@ -18,6 +18,9 @@ use std::time::{Duration, Instant};
 /// The most bytes that may wait for the target.
 const UNSENT_BYTES_MAX: usize = 1 << 30;
 
+/// A target that takes no byte for this time has stopped reading. Then the output limit of replicas applies to it.
+const STALL: Duration = Duration::from_secs(1);
+
 /// How often the target is told that this node is alive.
 const ACK_PERIOD: Duration = Duration::from_secs(1);
 
@@ -53,6 +56,8 @@ pub(super) struct Attempt<'a> {
     heard_at: Instant,
     acked_at: Instant,
     exchanged_at: Instant,
+    /// When the socket last took bytes, or none were waiting.
+    sent_at: Instant,
     pace: Pace,
     /// When the pause began.
     paused_at: Option<Instant>,
@@ -105,6 +110,7 @@ impl<'a> Attempt<'a> {
             heard_at: now,
             acked_at: now,
             exchanged_at: now,
+            sent_at: now,
             pace: Pace::new(),
             paused_at: None,
         })
@@ -141,17 +147,21 @@ impl<'a> Attempt<'a> {
             self.pause()?;
         }
         while self.copier.is_walking() {
+            let found = self.copier.keys_found();
             self.step()?;
+            self.delay_for(self.copier.keys_found() - found)?;
         }
-        self.catch_up()?;
+        self.catch_up(0)?;
         self.out.say(&["SNAPSHOT-EOF"]);
         self.job.advance(Phase::Streaming);
         self.work_until(|this| this.heard.pause)?;
         self.job.advance(Phase::Ready);
         self.work_until(|this| !this.cluster.jobs.prevents_pause.load(Relaxed))?;
-        self.catch_up()?;
+        let added = self.node.config.added();
+        let unsent_max = added.load().moves.slot_migration_max_failover_repl_bytes;
+        self.catch_up(unsent_max.unwrap_or(u64::MAX))?;
         for _ in 0..PROBES_MAX {
-            if !self.heard.capability || self.probe()? <= LAG_MAX {
+            if unsent_max != Some(0) || !self.heard.capability || self.probe()? <= LAG_MAX {
                 break;
             }
         }
@@ -177,14 +187,29 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Sends the keys that changes have left to be sent again. Writers may leave more meanwhile, so this stops at some point.
-    fn catch_up(&mut self) -> Result<(), Failure> {
+    /// Takes the time that `rdb-key-save-delay` asks for so many keys. No slot is locked meanwhile.
+    fn delay_for(&mut self, keys: u64) -> Result<(), Failure> {
+        let key_us = self.node.config.load().debug.rdb_key_save_delay;
+        let delay = Duration::from_micros(keys * u64::try_from(key_us).unwrap_or(0));
+        let began = Instant::now();
+        while began.elapsed() < delay {
+            self.exchange()?;
+            std::thread::sleep(REST.1);
+        }
+        Ok(())
+    }
+
+    /// Sends the keys that changes have left to be sent again, and waits until at most `unsent_max` bytes are unsent. Writers may
+    /// leave more keys meanwhile, so this stops at some point.
+    fn catch_up(&mut self, unsent_max: u64) -> Result<(), Failure> {
         let mut steps = self.copier.stale_keys();
         while self.copier.is_in_value() || steps > 0 && !self.copier.is_idle() {
             steps -= usize::from(!self.copier.is_in_value());
             self.step()?;
         }
-        self.work_until(|this| this.out.unsent().is_empty() && !this.copier.is_in_value())
+        self.work_until(|this| {
+            this.out.unsent().len() as u64 <= unsent_max && !this.copier.is_in_value()
+        })
     }
 
     /// How long the target needs for all that was sent to it.
@@ -200,6 +225,10 @@ impl<'a> Attempt<'a> {
         while self.paused_at.is_none() {
             if pause::begin(self.node, self.cluster, self.job) {
                 self.paused_at = Some(Instant::now());
+                let (job, unsent) = (self.job, self.out.unsent().len());
+                tracing::info!(
+                    "{job}: Pausing writes (remaining_repl_size is {unsent}) to allow slot migration to finish"
+                );
             } else {
                 self.exchange()?;
                 std::thread::sleep(REST.1);
@@ -276,15 +305,36 @@ impl<'a> Attempt<'a> {
         let has_sent = self.link.send(&mut self.out)?;
         let unsent = self.out.unsent().len();
         self.job.status().unsent_bytes = unsent as u64;
+        if has_sent || unsent == 0 {
+            self.sent_at = self.exchanged_at;
+        }
+        self.check_unsent(unsent)?;
+        let timeout_s = self.node.config.load().replication.repl_timeout;
+        match self.heard_at.elapsed().as_secs() > timeout_s.into() {
+            true => Err(silence()),
+            false => Ok(has_sent),
+        }
+    }
+
+    /// Fails if too many bytes wait for the target.
+    fn check_unsent(&self, unsent: usize) -> Result<(), Failure> {
         if unsent > UNSENT_BYTES_MAX {
             return Err(Failure::Passing(
                 "The target is slower than the writers of the slots".into(),
             ));
         }
-        let timeout_s = self.node.config.load().replication.repl_timeout;
-        match self.heard_at.elapsed().as_secs() > timeout_s.into() {
-            true => Err(silence()),
-            false => Ok(has_sent),
+        if self.exchanged_at.duration_since(self.sent_at) < STALL {
+            return Ok(());
+        }
+        let config = self.node.config.load();
+        let limit = config.clients.client_output_buffer_limit.replica;
+        // As for a replica, the limit is never below the size of the backlog.
+        let bytes_max = (limit.hard_bytes_max).max(config.replication.repl_backlog_size);
+        match limit.hard_bytes_max != 0 && unsent as u64 > bytes_max {
+            true => Err(Failure::Passing(format!(
+                "{LOST} to target: it has stopped reading, and {unsent} bytes exceed the client-output-buffer-limit of replicas"
+            ))),
+            false => Ok(()),
         }
     }
 

@@ -57,6 +57,8 @@ struct Progress {
     inside: Option<(u8, u64)>,
     /// Slots that the walk has finished.
     walked: SlotSet,
+    /// How many keys the walk has found.
+    found: u64,
     /// By slot and database. No set is empty.
     stale: BTreeMap<(u16, u8), BTreeSet<Box<[u8]>>>,
     stale_bytes: usize,
@@ -85,6 +87,7 @@ impl<'a> Copier<'a> {
                 ahead: slots.iter().collect(),
                 inside: None,
                 walked: SlotSet::new(),
+                found: 0,
                 stale: BTreeMap::new(),
                 stale_bytes: 0,
                 large: None,
@@ -110,6 +113,11 @@ impl<'a> Copier<'a> {
 
     pub fn is_walking(&self) -> bool {
         !self.progress.ahead.is_empty()
+    }
+
+    /// How many keys the walk has found.
+    pub fn keys_found(&self) -> u64 {
+        self.progress.found
     }
 
     /// Whether a large value is partly sent.
@@ -280,6 +288,7 @@ impl Progress {
             }
             let next = view.scan_slot(db, slot, position, 1, &mut |entry, _| entries.push(*entry));
             count += entries.len();
+            self.found += entries.len() as u64;
             for entry in entries.drain(..) {
                 if view.is_bulky(db, entry.key()) {
                     self.mark_stale(slot, db, entry.key());

@@ -2,7 +2,7 @@
 
 use super::attempt::Attempt;
 use super::begin::{end_in, keep};
-use super::link::{Link, rest};
+use super::link::{Link, is_not_ready, rest};
 use super::{Failure, nap, pause};
 use crate::node::{Node, unix_ms};
 use eagle_cluster::Cluster;
@@ -10,10 +10,8 @@ use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::{Handover, NOT_NOW};
 use eagle_core::resp::Reply;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-
-/// The most attempts that reach the target. Each sends all keys again.
-const ATTEMPTS_MAX: u32 = 10;
 
 /// How long to wait for granted slots to be settled before the target is asked, and asked again.
 const QUESTION_PERIOD: Duration = Duration::from_millis(200);
@@ -39,14 +37,25 @@ pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
             pause::end_soon(node, cluster, job);
         }
         let patience_s = node.config.load().replication.repl_timeout;
-        let may_retry =
-            attempts < ATTEMPTS_MAX && reached_at.elapsed().as_secs() < patience_s.into();
+        let is_patient = reached_at.elapsed().as_secs() < patience_s.into();
+        // Only attempts that reach the target count. Without retries, a job waits only for nodes that are not ready yet.
+        let may_retry = |why: &str| match retries_max(node) {
+            0 => attempts == 0 && (why == NOT_NOW || is_not_ready(why)),
+            retries => attempts <= retries,
+        };
         match outcome {
             Ok(()) | Err(Failure::Stopped) => {}
-            Err(Failure::Passing(why)) if may_retry => retry(job, why),
+            Err(Failure::Passing(_)) if job.is_unwanted.load(Relaxed) => drop(job.cancel()),
+            Err(Failure::Passing(why)) if is_patient && may_retry(&why) => retry(job, why),
             Err(Failure::Passing(why) | Failure::Lasting(why)) => drop(job.fail(&why)),
         }
     }
+}
+
+/// How often a job may send its keys again.
+pub(super) fn retries_max(node: &Node) -> u32 {
+    let added = node.config.added().load();
+    added.moves.cluster_slot_migration_retries
 }
 
 fn retry(job: &Job, why: String) {
@@ -105,7 +114,8 @@ fn settle(
                 ));
             }
             Handover::TakenBack => {
-                return Err(Failure::Passing("The target did not take the slots".into()));
+                let why = "Unpaused before migration completed: the target did not take the slots";
+                return Err(Failure::Passing(why.into()));
             }
         }
         if has_left {
@@ -115,9 +125,8 @@ fn settle(
         if node.shutdown.is_requested() {
             return Err(Failure::Stopped);
         }
-        let config = node.config.snapshot();
-        let timeout_ms = config.cluster.cluster_slot_migration_write_pause_timeout;
-        if began.elapsed() > Duration::from_millis(timeout_ms) && !is_told {
+        let is_over = began.elapsed() > handover_time_max(node) || job.is_unwanted.load(Relaxed);
+        if is_over && !is_told {
             let waits = ["writers wait", "the keys are kept"][usize::from(has_left)];
             tracing::warn!("{job}: {waits} until it is known whether the target serves the slots");
             is_told = true;
@@ -129,6 +138,14 @@ fn settle(
         }
         nap(began);
     }
+}
+
+/// How long the target may take to claim granted slots. As in Valkey, a manual failover's pause is a limit too.
+fn handover_time_max(node: &Node) -> Duration {
+    let (config, added) = (node.config.load(), node.config.added().load());
+    let failover_ms = 2 * added.heartbeats.cluster_manual_failover_timeout;
+    let pause_ms = config.cluster.cluster_slot_migration_write_pause_timeout;
+    Duration::from_millis(pause_ms.min(failover_ms))
 }
 
 /// Whether the target has said `CONFIRMED` by now.

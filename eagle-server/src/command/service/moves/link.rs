@@ -4,7 +4,7 @@ use super::Failure;
 use super::outgoing::Outgoing;
 use crate::node::Node;
 use eagle_base::propagation::request;
-use eagle_cluster::moves::{Job, Phase};
+use eagle_cluster::moves::{Job, Phase, Role};
 use eagle_core::resp::{Reply, ReplyLimits};
 use eagle_tls::BlockingStream;
 use std::io::{self, ErrorKind, Read, Write};
@@ -24,7 +24,7 @@ const LOOK: Duration = Duration::from_micros(500);
 const PASSING_ERRORS: [&str; 3] = ["TRYAGAIN", "LOADING", "BUSY"];
 
 /// How the reason of a failure begins if the connection was closed or has broken.
-pub(super) const LOST: &str = "Connection lost to the other node";
+pub(super) const LOST: &str = "Connection lost";
 
 pub(super) struct Link<'a> {
     node: &'a Node,
@@ -63,8 +63,8 @@ impl<'a> Link<'a> {
             stream.socket().set_nonblocking(true)?;
             io::Result::Ok(stream)
         };
-        let failed =
-            |error| Failure::Passing(format!("Unable to connect to the other node: {error}"));
+        let peer = peer_of(job);
+        let failed = |error| Failure::Passing(format!("Unable to connect to {peer} node: {error}"));
         let mut link = Link {
             node,
             job,
@@ -115,11 +115,10 @@ impl<'a> Link<'a> {
     fn refusal(&self, error: &[u8]) -> Failure {
         let error = String::from_utf8_lossy(error).into_owned();
         match &self.login_error {
-            _ if PASSING_ERRORS.iter().any(|code| error.starts_with(code)) => {
-                Failure::Passing(error)
-            }
+            _ if is_not_ready(&error) => Failure::Passing(error),
             Some(why) if error.starts_with("NOAUTH") || error.starts_with("NOPERM") => {
-                Failure::Lasting(format!("Failed to AUTH to the other node: {why}"))
+                let peer = peer_of(self.job);
+                Failure::Lasting(format!("Failed to AUTH to {peer} node: {why}"))
             }
             _ => Failure::Lasting(error),
         }
@@ -135,13 +134,13 @@ impl<'a> Link<'a> {
     fn write(&mut self, bytes: &[u8]) -> Result<usize, Failure> {
         let mut count = 0;
         while count < bytes.len() {
-            match unless_waiting(self.stream.write(&bytes[count..]))? {
+            match unless_waiting(self.job, self.stream.write(&bytes[count..]))? {
                 Some(written @ 1..) => count += written,
                 _ => break,
             }
         }
         // TLS may have kept bytes of this write or of an earlier one.
-        unless_waiting(self.stream.flush())?;
+        unless_waiting(self.job, self.stream.flush())?;
         Ok(count)
     }
 
@@ -165,11 +164,11 @@ impl<'a> Link<'a> {
             // All that has arrived, so that a long reply is not parsed again for each part.
             let before = self.received.len();
             while self.received.len() <= REPLY_BYTES_MAX {
-                match unless_waiting(self.stream.read(&mut bytes)) {
+                match unless_waiting(self.job, self.stream.read(&mut bytes)) {
                     Ok(Some(count @ 1..)) => self.received.extend_from_slice(&bytes[..count]),
                     _ if self.received.len() > before => break,
                     Ok(None) => return Ok(None),
-                    Ok(Some(0)) => return Err(lost(&ErrorKind::UnexpectedEof.into())),
+                    Ok(Some(0)) => return Err(lost(self.job, &"it was closed")),
                     Err(failure) => return Err(failure),
                 }
             }
@@ -178,20 +177,34 @@ impl<'a> Link<'a> {
 }
 
 /// `None` if the socket is not ready.
-fn unless_waiting<T>(outcome: io::Result<T>) -> Result<Option<T>, Failure> {
+fn unless_waiting<T>(job: &Job, outcome: io::Result<T>) -> Result<Option<T>, Failure> {
     match outcome {
         Ok(value) => Ok(Some(value)),
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
             Ok(None)
         }
-        Err(error) => Err(lost(&error)),
+        Err(error) => Err(lost(job, &error)),
     }
 }
 
-fn lost(error: &io::Error) -> Failure {
+fn lost(job: &Job, error: &dyn std::fmt::Display) -> Failure {
+    let peer = peer_of(job);
     Failure::Passing(format!(
-        "{LOST} ({error}). CLUSTER GETSLOTMIGRATIONS there may tell why"
+        "{LOST} to {peer} ({error}). CLUSTER GETSLOTMIGRATIONS there may tell why"
     ))
+}
+
+/// The role of the job's other node.
+fn peer_of(job: &Job) -> &'static str {
+    match job.role {
+        Role::Source => "target",
+        Role::Target | Role::Replica => "source",
+    }
+}
+
+/// Whether an error reply says that the other node will soon be ready.
+pub(super) fn is_not_ready(error: &str) -> bool {
+    PASSING_ERRORS.iter().any(|code| error.starts_with(code))
 }
 
 /// The other node has said nothing for `repl-timeout` seconds.

@@ -8,6 +8,7 @@
 //!   fetch      a thread of the target that asks the source to begin (CLUSTER MIGRATION IMPORT)
 //!   import     a thread for each job of the target: has `safety` secure the keys, and claims the slots
 //!   libraries  the functions that such a target takes from the source
+//!   listing    tells replicas of imports, for their lists
 //!   open_slots tells new replicas which slots move key by key
 //!   refusal    finds out why a Valkey has ended an import
 //!   replicas   tells replicas which slots are hidden
@@ -22,6 +23,7 @@ mod fetch;
 mod import;
 mod libraries;
 mod link;
+mod listing;
 mod open_slots;
 mod outgoing;
 mod pause;

@@ -4,6 +4,7 @@
 //! The news is a request in the replication stream, `PING "eagledb-copies 0-99+200-200"`, since every version of Redis and
 //! Valkey runs that without harm, also from an append-only file. It names all such slots, so it can be repeated.
 
+use super::listing;
 use crate::node::{Node, unix_ms};
 use crate::repl::Phase;
 use crate::session::{PausedBy, Session};
@@ -66,10 +67,13 @@ pub(in crate::command) fn hear_ping(node: &Node, session: &Session, message: &[u
         && !session.is_file
         && session.import.is_none()
         && let Some(cluster) = &node.cluster
-        && let Some(ranges) = message.strip_prefix(WORD.as_bytes())
-        && let Some(slots) = str::from_utf8(ranges).ok().and_then(parse_ranges)
+        && let Ok(message) = str::from_utf8(message)
     {
-        change_copies(cluster, |copies| *copies = slots);
+        if let Some(slots) = message.strip_prefix(WORD).and_then(parse_ranges) {
+            change_copies(cluster, |copies| *copies = slots);
+        } else if let Some(news) = message.strip_prefix(listing::WORD) {
+            listing::hear(cluster, news);
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The thread that looks after all moves.
 
 use super::begin::{end_in, has_keys};
+use super::listing::Listing;
 use super::open_slots::Repeated;
 use super::replicas::{announce, announce_anew};
 use super::{export, fetch, import, pause};
@@ -37,7 +38,10 @@ pub fn restore(node: &Node) {
         let job = Job::new(one.name, role, one.peer, one.slots, phase);
         job.status().retries = 1;
         job.status().is_claiming = one.stage == Stage::Import;
-        tracing::info!("{job} resumes");
+        match one.stage == Stage::Export && export::retries_max(node) == 0 {
+            true => drop(job.fail("The source was restarted")),
+            false => tracing::info!("{job} resumes"),
+        }
         cluster.jobs.add(&job);
     }
 }
@@ -66,7 +70,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     }
     let mut threads: Vec<JoinHandle<()>> = Vec::new();
     let (mut replicas, mut round) = (Vec::new(), 0);
-    let mut open_slots = Repeated::default();
+    let (mut open_slots, mut listing) = (Repeated::default(), Listing::default());
     while !stop.load(Ordering::Acquire) {
         threads.retain(|thread| !thread.is_finished());
         for job in cluster.jobs.active().iter().rev() {
@@ -85,6 +89,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         round += 1;
         announce_anew(node, cluster, &mut replicas);
         open_slots.renew(node, cluster);
+        listing.renew(node, cluster);
         announce(node, cluster);
         let jobs_max = node
             .config
@@ -120,14 +125,15 @@ fn start(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Arc<Job>) -> Option<Joi
 
 /// Ends a job that cannot go on, and closes the connection of an import that has ended.
 fn check(node: &Node, cluster: &Cluster, job: &Job) {
+    // `listing` ends the jobs of a replica.
     if job.role == Role::Replica {
-        if cluster.topology().my_primary().is_none() {
-            job.fail("A failover occurred during slot import");
-        }
         return;
     }
     // With the state locked, the job cannot have gone on to its end meanwhile.
-    cluster.look(|state| state.check_move(job.name).map_err(|why| job.fail(why)).ok());
+    cluster.look(|state| match state.check_move(job.name) {
+        Err(why) if !is_ended_by_target(cluster, job) => drop(job.fail(why)),
+        _ => {}
+    });
     let timeout_ms = u64::from(node.config.load().replication.repl_timeout) * 1000;
     let heard_ms = job.status().heard_ms;
     if job.role == Role::Target && unix_ms().saturating_sub(heard_ms) > timeout_ms {
@@ -137,6 +143,17 @@ fn check(node: &Node, cluster: &Cluster, job: &Job) {
     if let Some(client) = client.and_then(|id| node.clients.find(id)) {
         client.kill();
     }
+}
+
+/// Whether the target of a running export has become a replica. It then closes the connection itself, so that its own list names
+/// the failover as the cause.
+fn is_ended_by_target(cluster: &Cluster, job: &Job) -> bool {
+    let topology = cluster.topology();
+    let mut nodes = topology.nodes();
+    job.role == Role::Source
+        && job.phase() != Phase::Connecting
+        && job.slots.iter().all(|slot| topology.is_mine(slot))
+        && nodes.any(|(_, node)| node.id == job.peer && node.primary.is_some())
 }
 
 /// Forgets moves that have ended, and has the keys deleted that they have left. `looks_at_all`: also at slots that were empty,

@@ -8,7 +8,7 @@
 //! the connection ends with [`ErrorKind::InvalidData`], and the replication ID is discarded. A write that replies an
 //! error ends the connection with [`FailedWrite`].
 
-use crate::command::gate::{disk, run};
+use crate::command::gate::{disk, run, take_usage};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
@@ -357,6 +357,11 @@ impl<'t> Applier<'t> {
                     .truncate(self.group.len().saturating_sub(bytes.len()));
             }
         })?;
+        if batch.counted.is_some()
+            && let Some((slot, usage)) = take_usage(batch, &self.session, bytes.len(), 0)
+        {
+            self.thread.node.slot_stats.add(slot, usage);
+        }
         let carried = batch.stream.carried().as_ref().expect("it is put back");
         // A request that has found no room is tried again.
         let is_postponed = carried.fate() == Fate::Refused && !carried.has_failed();

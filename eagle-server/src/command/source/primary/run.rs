@@ -6,7 +6,9 @@ use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::command::source::primary::{load, lossless, obstacle, while_followed};
 use crate::node::{Node, Thread};
-use crate::repl::follow::{Answer, Dialing, Introduction, Payload, Wire, ask, greet, node_id};
+use crate::repl::follow::{
+    Answer, Dialing, Introduction, Payload, Wire, ask, greet, node_id, tell_node_id,
+};
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
 use eagle_cluster::NodeFlags;
@@ -160,6 +162,9 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_phase(LinkPhase::Handshake);
     greet(&mut wire, &introduction(&config))?;
     check_identity(node, &mut wire)?;
+    if let Some(cluster) = &node.cluster {
+        tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
+    }
     let term = lossless::agree(node, &mut wire)?;
     let starts_over = match shortage.course(node, &mut wire)? {
         Course::GoOn => false,

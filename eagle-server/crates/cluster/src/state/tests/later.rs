@@ -52,6 +52,46 @@ fn an_election_begins_again_at_once_if_another_shard_has_taken_its_epoch() {
 }
 
 #[test]
+fn of_two_shards_that_ask_in_one_epoch_the_greater_id_asks_again_soon() {
+    let asks_again = |letter| {
+        let rival = Header {
+            primary: Some(id(b'c')),
+            flags: NodeFlags::REPLICA,
+            ..header(letter, 4, 300..400)
+        };
+        let mut bench = with_copy(replica_beside(&[rival]), 5);
+        bench.say(0, &Body::Fail(id(b'b')));
+        assert!(asks(&mut bench, 200));
+        bench.peers[3].header.current_epoch = bench.state.epochs().0;
+        bench.say(3, &Body::AuthRequest);
+        assert!(!asks(&mut bench, 900), "the votes may still come");
+        asks(&mut bench, 800)
+    };
+    assert!(asks_again(b'e'));
+    assert!(!asks_again(b'r'));
+}
+
+#[test]
+fn the_best_replica_waits_only_until_its_siblings_have_told_their_offsets() {
+    let asks_at_once = |offset| {
+        let sibling = Header {
+            primary: Some(id(b'b')),
+            flags: NodeFlags::REPLICA,
+            ..header(b's', 3, 200..300)
+        };
+        let mut bench = with_copy(replica_beside(&[sibling]), 5);
+        assert!(!asks(&mut bench, 100));
+        bench.say(0, &Body::Fail(id(b'b')));
+        assert!(!asks(&mut bench, 100));
+        bench.peers[3].header.offset = offset;
+        bench.say(3, &ping());
+        asks(&mut bench, 100)
+    };
+    assert!(asks_at_once(4));
+    assert!(!asks_at_once(6));
+}
+
+#[test]
 fn a_replica_that_may_not_fail_over_is_the_last_resort_of_a_primary_that_ends() {
     // The primary b ends at offset 9. `herald` says that it has failed.
     let stands = |herald: usize, mine: u64, sibling_offset: u64| {
