@@ -150,8 +150,11 @@ fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
                 at(&cluster, node, "CLUSTER COUNTKEYSINSLOT 3300").int() == 1500
             });
             assert_eq!(at(&cluster, node, "DBSIZE").int(), 0);
-            assert!(at(&cluster, node, "KEYS *").items().is_empty());
-            assert!(at(&cluster, node, "SCAN 0").items()[1].items().is_empty());
+            for pattern in ["*", "{b}*"] {
+                let keys = at(&cluster, node, &format!("KEYS {pattern}"));
+                let scanned = at(&cluster, node, &format!("SCAN 0 MATCH {pattern}"));
+                assert!(keys.items().is_empty() && scanned.items()[1].items().is_empty());
+            }
             assert!(at(&cluster, node, "RANDOMKEY").is_nil());
         }
     };

@@ -8,7 +8,7 @@ use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_pattern};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::saving;
-use crate::node::Thread;
+use crate::node::{Node, Thread};
 use crate::session::OUTPUT_BYTES_FREE;
 use eagle_core::store::{DATABASES_MAX, KeyInfo, TrashLeft};
 use eagle_core::text::{glob, integer};
@@ -101,10 +101,17 @@ fn list_keys(cx: &mut Context<'_>, pattern: &[u8]) {
         }
     };
     match slot_of_pattern(pattern) {
+        Some(slot) if is_hidden(cx.node, slot) => {}
         Some(slot) => cx.view.slot_keys(cx.session.db, slot, usize::MAX, visit),
         None => cx.view.for_each(cx.session.db, visit),
     }
     cx.out.finish_array(header, count);
+}
+
+/// Whether the keys of a slot are only copies that a slot migration has brought or left.
+fn is_hidden(node: &Node, slot: u16) -> bool {
+    let cluster = node.cluster.as_ref();
+    cluster.is_some_and(|cluster| cluster.topology().hidden().contains(slot))
 }
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type] -- some keys, and where to go on.
@@ -136,6 +143,7 @@ fn scan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let view = &cx.view;
     let visit = &mut |entry: &_, is_live| options.take((view, db), entry, is_live, &mut found);
     let next = match options.pattern.and_then(slot_of_pattern) {
+        Some(slot) if is_hidden(cx.node, slot) => 0,
         Some(slot) => view.scan_only(db, slot, cursor, options.count, visit),
         None => view.scan(db, cursor, options.count, visit),
     };

@@ -54,14 +54,18 @@ impl ClusterState {
             && self.now_ms.saturating_sub(node.created_ms) > self.handshake_timeout_ms()
     }
 
-    /// Sends another MEET to a node that has answered CLUSTER MEET, but has never connected to this node: its own handshake has
-    /// timed out, so it does not know this node. Any other node gets none, since that would undo CLUSTER FORGET and RESET.
+    /// Whether it is clearly too early for the timeout of a handshake whose link was opened at this time.
+    pub(super) fn is_before_handshake_timeout(&self, opened_ms: u64) -> bool {
+        self.now_ms.saturating_sub(opened_ms) < self.handshake_timeout_ms() / 4 * 3
+    }
+
+    /// Sends another MEET to a node that has answered CLUSTER MEET, but whose own handshake has timed out: it has never connected
+    /// to this node, or has sent one ping and closed the link after the timeout. Any other node gets none, since that would undo
+    /// CLUSTER FORGET and RESET.
     pub(super) fn repeat_meet(&mut self, key: NodeKey, link: LinkId) {
-        if self
-            .node(key)
-            .meet_again_ms
-            .is_some_and(|due_ms| self.now_ms > due_ms)
-        {
+        let node = self.node(key);
+        let is_due = |due_ms| self.now_ms > due_ms;
+        if node.inbound.is_none() && node.meet_again_ms.is_some_and(is_due) {
             self.node_mut(key).meet_again_ms =
                 Some(self.now_ms.saturating_add(self.handshake_timeout_ms()));
             let text = format!(

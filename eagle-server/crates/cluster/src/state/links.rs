@@ -122,6 +122,8 @@ impl ClusterState {
     /// Assigns an inbound link to the node that it comes from. An older link from the same node is closed.
     pub(super) fn bind_inbound(&mut self, link: LinkId, key: NodeKey) {
         if self.node(key).inbound == Some(link) {
+            // A node sends only one message on the link of its handshake, until that is complete.
+            self.node_mut(key).meet_again_ms = None;
             return;
         }
         if let Some(older) = self.node(key).inbound {
@@ -133,7 +135,6 @@ impl ClusterState {
                 former.inbound = None;
             }
             self.node_mut(key).inbound = Some(link);
-            self.node_mut(key).meet_again_ms = None;
         }
     }
 
@@ -154,7 +155,12 @@ impl ClusterState {
         let Some(entry) = self.links.remove(&link) else {
             return;
         };
+        let is_early = self.is_before_handshake_timeout(entry.created_ms);
         if let Some(node) = entry.node.and_then(|key| self.nodes.get_mut(&key)) {
+            if node.inbound == Some(link) && is_early {
+                // Its handshake has not timed out, so it may have forgotten this node on purpose.
+                node.meet_again_ms = None;
+            }
             node.outbound = node.outbound.filter(|of_node| *of_node != link);
             node.inbound = node.inbound.filter(|of_node| *of_node != link);
         }

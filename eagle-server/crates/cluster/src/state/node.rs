@@ -59,7 +59,7 @@ pub(super) struct Node {
     pub created_ms: u64,
     /// When the last handshake with it was completed.
     pub met_ms: u64,
-    /// When it is sent another MEET. Set while it has answered CLUSTER MEET, but has not connected to this node.
+    /// When it is sent another MEET. Set while it has answered CLUSTER MEET, but may not have completed its own handshake.
     pub meet_again_ms: Option<u64>,
     /// When the unanswered ping was sent.
     pub ping_sent_ms: u64,

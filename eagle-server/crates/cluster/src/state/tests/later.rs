@@ -115,7 +115,7 @@ fn a_replica_that_may_not_fail_over_is_the_last_resort_of_a_primary_that_ends() 
 }
 
 #[test]
-fn a_meet_is_repeated_until_the_other_node_has_connected() {
+fn a_meet_is_repeated_until_the_other_node_has_completed_its_handshake() {
     let has_meet = |effects: &[Effect]| {
         sent(effects)
             .iter()
@@ -150,6 +150,17 @@ fn a_meet_is_repeated_until_the_other_node_has_connected() {
         has_meet(&bench.pass(T, &[0])),
         "it answers, but does not connect"
     );
+    bench.say(0, &ping());
+    assert!(!has_meet(&bench.pass(2 * T, &[0])), "it is connected");
+    bench.state.on_link_down(inbound, bench.now_ms);
+    assert!(
+        has_meet(&bench.pass(T, &[0])),
+        "its handshake has timed out"
+    );
+    let inbound = bench
+        .state
+        .on_accept(ip("10.0.0.97"), ip("10.0.0.1"), bench.now_ms);
+    bench.peers[0].inbound = inbound;
     bench.say(0, &ping());
     bench.state.on_link_down(inbound, bench.now_ms);
     assert!(
