@@ -8,11 +8,13 @@ cluster_lanes=${REDIS_TESTS_LANES:-4}
 # run_cluster_suite MODE FILE LOG OPTION...: one run of one file in the tree and on the ports of its lane.
 run_cluster_suite() {
   local file=$2 log=$3 options=()
+  local -x PING_INTERVAL_MS=100
+  [[ ! $server_options =~ --cluster-ping-interval\ ([0-9]+) ]] || PING_INTERVAL_MS=${BASH_REMATCH[1]}
   is_reference || read -ra options <<<"--config dialect ${dialect_of[$1]} ${server_options//--/--config }"
   shift 3
   # The suite itself listens on one of the 32 ports before those of its servers.
-  (cd "$tree" && TERM=dumb timeout "$file_seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout 600 --dont-clean \
-    --baseport $((port_base + 100 * lane + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 ||
+  (cd "$tree" && TERM=dumb timeout "$seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout $((seconds_max - 300)) \
+    --dont-clean --baseport $((port_base + 100 * lane + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 ||
     echo "runtest ended with $?" >>"$log"
   tail -v -n 2000 "$tree"/tests/tmp/server*/std{out,err} >"$log.server" 2>/dev/null || true
   rm -rf "$tree"/tests/tmp/*
@@ -26,13 +28,17 @@ make_cluster_tree() {
   ln -s "$PWD/.work/$1/server" "$tree/src/$name-server"
   ln -s "$PWD/.work/peers/bin/$name"-{cli,benchmark} "$tree/src/"
   extend_suite "$tree"
+  # The interval of start_cluster would override that of the list.
+  # shellcheck disable=SC2016 # a variable of Tcl
+  sed -i 's/cluster-ping-interval 100 /cluster-ping-interval $::env(PING_INTERVAL_MS) /' "$tree/tests/support/cluster_util.tcl"
 }
 
 # run_cluster_lane MODE LANE LINES: runs each file of LINES that no other lane has taken.
 run_cluster_lane() {
-  local mode=$1 lane=$2 tree=$PWD/.work/$1/$2 failed=0 file passed server_options
+  local mode=$1 lane=$2 tree=$PWD/.work/$1/$2 failed=0 file passed seconds seconds_max server_options
   make_cluster_tree "$mode"
-  while read -r file passed _ server_options <&3; do
+  while read -r file passed seconds server_options <&3; do
+    seconds_max=$((5 * seconds > file_seconds_max ? 5 * seconds : file_seconds_max))
     mkdir ".work/$mode/taken/${file##*/}" 2>/dev/null || continue
     timed "$mode $file" run_file "$mode" "$file" "${passed/#-/0}" || failed=1
   done 3<<<"$3"

@@ -150,8 +150,11 @@ fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
                 at(&cluster, node, "CLUSTER COUNTKEYSINSLOT 3300").int() == 1500
             });
             assert_eq!(at(&cluster, node, "DBSIZE").int(), 0);
-            assert!(at(&cluster, node, "KEYS *").items().is_empty());
-            assert!(at(&cluster, node, "SCAN 0").items()[1].items().is_empty());
+            for pattern in ["*", "{b}*"] {
+                let keys = at(&cluster, node, &format!("KEYS {pattern}"));
+                let scanned = at(&cluster, node, &format!("SCAN 0 MATCH {pattern}"));
+                assert!(keys.items().is_empty() && scanned.items()[1].items().is_empty());
+            }
             assert!(at(&cluster, node, "RANDOMKEY").is_nil());
         }
     };
@@ -243,6 +246,26 @@ fn a_script_cannot_change_granted_keys_that_it_did_not_declare() {
     assert!(!has_run.expect("connected"));
     at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").ok();
     assert!(writer.receive().expect("a reply").error().is_some());
+}
+
+#[test]
+fn a_granted_move_is_cancelled_if_the_target_has_not_claimed_the_slots() {
+    let cluster = cluster();
+    fill(&cluster, 10);
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").ok();
+    // As valkey-cli spells it.
+    let order = format!(
+        "CLUSTER MIGRATESLOTS SLOTSRANGE\0 0 4000 NODE {}",
+        cluster.id(1)
+    );
+    at(&cluster, 0, &order).ok();
+    wait_state(&cluster.nodes[1], "failover-granted");
+    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").ok();
+    wait_state(&cluster.nodes[0], "cancelled");
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").ok();
+    at(&cluster, 0, "SET {b}new 1").ok();
+    assert_eq!(at(&cluster, 0, "DBSIZE").int(), 11);
+    wait_no_keys(&cluster, 1);
 }
 
 #[test]
