@@ -1,9 +1,10 @@
 //! `cluster-form`: nodes with the same line form one cluster, join it, and take their places again.
 
+use crate::lossless::{has_full_record, served};
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, wait_linked};
-use eagledb_tests::{Certificates, Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
+use eagledb_tests::{Certificates, Cluster, KEYS_OF_ALL, Launch, Server, admin, wait_until};
 
 /// Nodes with the same line, not yet started. The first three are the seeds.
 fn nodes(launch: Launch, shape: &str, count: usize) -> Vec<Server> {
@@ -172,4 +173,38 @@ fn a_cluster_made_by_hand_admits_nodes_and_never_merges_with_another() {
     let mut client = cluster.nodes[3].client();
     client.call(&["CLUSTER", "RESET", "HARD"]).ok();
     assert_eq!(client.cluster_info("cluster_form_state"), "stopped");
+}
+
+/// With a witness all nodes vote, so a replaced node that stayed known would be a fourth voter that never answers.
+#[test]
+fn with_a_witness_a_replaced_node_is_forgotten_and_the_next_failover_works() {
+    let lossless = Launch::eagledb().option("cluster-lossless", "yes");
+    let mut nodes = start_together(nodes(lossless, "1 1", 2)).nodes;
+    let witness = Launch::eagledb().cluster_node(NODE_TIMEOUT_MS);
+    let witness = witness.option("cluster-witness", "yes").start();
+    let ports = [&witness, &nodes[0]].map(|node| node.port().to_string());
+    let said = admin::run(&["cluster", "add", &ports[0], "-p", &ports[1], "--yes"]).success();
+    assert!(!said.contains("no replica is elected"), "{said}");
+    let wait_lossless = |nodes: &[Server]| {
+        wait_until("the record to have three keepers", LONG, || {
+            nodes.iter().chain([&witness]).all(has_full_record)
+        });
+    };
+    wait_lossless(&nodes);
+    let said = admin::run(&["cluster", "status", "-p", &ports[1]]).success();
+    assert!(said.contains("Lossless failover is on at all"), "{said}");
+
+    let first = usize::from(is_replica(&nodes[0]));
+    served(&nodes[first], &["SET", "key", "value"]).ok();
+    let old_id = nodes[first].client().call(&["CLUSTER", "MYID"]).text();
+    restart_empty(&mut nodes[first]);
+    wait_until("the old ID to be forgotten", LONG, || {
+        nodes.iter().chain([&witness]).all(|node| {
+            let known = node.client().call(&["CLUSTER", "NODES"]).text();
+            known.lines().count() == 3 && !known.contains(&old_id)
+        })
+    });
+    wait_lossless(&nodes);
+    nodes[1 - first].kill9();
+    assert_eq!(served(&nodes[first], &["GET", "key"]).text(), "value");
 }

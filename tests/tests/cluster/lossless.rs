@@ -55,24 +55,26 @@ fn shard_of(mode: &str, adapt: impl Fn(usize, Launch) -> Launch) -> Vec<Server> 
 
 /// Waits until the replica is a member, and all three nodes are the keepers of that record.
 fn wait_synchronous(nodes: &[Server], replica: usize) {
-    let has_record = |node: &Server| {
-        let dir = node.client().call(&["CONFIG", "GET", "dir"]).items()[1].text();
-        let file = std::fs::read_to_string(format!("{dir}/nodes.conf")).unwrap();
-        let record = file
-            .split_once(" records ")
-            .and_then(|(_, rest)| rest.split_whitespace().next());
-        let lists = record.unwrap_or_default().split('/').skip(3).take(3);
-        lists
-            .map(|ids| ids.split_terminator('+').count())
-            .eq([2, 3, 0])
-    };
     wait_until("the replica to be synchronous", LONG, || {
         state(&nodes[replica]) == "synchronous"
-            && nodes.iter().all(has_record)
+            && nodes.iter().all(has_full_record)
             && nodes
                 .iter()
                 .all(|node| node.client().cluster_info("cluster_state") == "ok")
     });
+}
+
+/// Whether a node has stored a record with two members and three keepers.
+pub fn has_full_record(node: &Server) -> bool {
+    let dir = node.client().call(&["CONFIG", "GET", "dir"]).items()[1].text();
+    let file = std::fs::read_to_string(format!("{dir}/nodes.conf")).unwrap();
+    let record = file
+        .split_once(" records ")
+        .and_then(|(_, rest)| rest.split_whitespace().next());
+    let lists = record.unwrap_or_default().split('/').skip(3).take(3);
+    lists
+        .map(|ids| ids.split_terminator('+').count())
+        .eq([2, 3, 0])
 }
 
 fn state(node: &Server) -> String {
@@ -80,7 +82,7 @@ fn state(node: &Server) -> String {
 }
 
 /// The first reply that is neither a redirection nor a refusal.
-fn served(node: &Server, command: &[&str]) -> Reply {
+pub fn served(node: &Server, command: &[&str]) -> Reply {
     let mut reply = None;
     wait_until("the node to serve", LONG, || {
         reply = node
@@ -246,6 +248,10 @@ fn a_replica_that_has_deleted_its_data_for_a_full_synchronisation_is_not_elected
         "2"
     );
     assert_eq!(state(&nodes[REPLICA]), "asynchronous");
+    let reply = nodes[REPLICA]
+        .client()
+        .call(&["CLUSTER", "FAILOVER", "FORCE"]);
+    assert!(reply.expect_error().contains("not synchronous"));
     nodes[PRIMARY].start();
     assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "value");
 }

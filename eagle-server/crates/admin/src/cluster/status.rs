@@ -50,6 +50,7 @@ impl Status {
         say(&totals(&overview));
         let sections = [
             table(&overview),
+            lossless(&overview),
             hot_keys(&overview),
             changes(&overview),
             findings(&overview, is_up),
@@ -164,6 +165,46 @@ fn table(overview: &Overview) -> Vec<String> {
         lines.push(row([&name, role, &slots, &keys, &memory, &requests, state]));
     }
     lines
+}
+
+/// Whether lossless failover works, if any node has it on.
+fn lossless(overview: &Overview) -> Vec<String> {
+    let holders = || overview.answers().filter(|(_, answer)| !answer.is_witness);
+    if holders().all(|(_, answer)| answer.lossless_state.is_empty()) {
+        return Vec::new();
+    }
+    let exceptions = [
+        (
+            "",
+            "is off at",
+            "A failover there can lose acknowledged writes.",
+        ),
+        (
+            "asynchronous",
+            "has no synchronous copy at",
+            "Such a replica cannot be elected until it has caught up.",
+        ),
+        ("waiting", "waits for the voters at", "Replies wait too."),
+        (
+            "refusing",
+            "refuses requests at",
+            "The error for clients names the cause.",
+        ),
+    ];
+    let line = |(state, text, effect): (&str, &str, &str)| {
+        let meant = holders().filter(|(_, answer)| answer.lossless_state == state);
+        let names: Vec<String> = meant.map(|(node, _)| node.name.clone()).collect();
+        (!names.is_empty())
+            .then(|| format!("Lossless failover {text} {}. {effect}", listed(&names)))
+    };
+    let lines: Vec<String> = exceptions.into_iter().filter_map(line).collect();
+    match lines.is_empty() {
+        true => vec![
+            "Lossless failover is on at all nodes that answer, and their replicas are synchronous."
+                .to_owned(),
+        ],
+        false => lines,
+    }
 }
 
 fn hot_keys(overview: &Overview) -> Vec<String> {

@@ -23,6 +23,8 @@ pub struct Answer {
     pub maxmemory: u64,
     pub requests_per_s: u64,
     pub is_witness: bool,
+    /// `cluster_lossless_state`. It is empty if lossless failover is off.
+    pub(crate) lossless_state: String,
     pub(crate) findings: Vec<Finding>,
     /// `None` if the node does not sample keys.
     pub(crate) hot_keys: Option<Vec<HotKey>>,
@@ -65,6 +67,7 @@ impl Answer {
             maxmemory: info.number("maxmemory"),
             requests_per_s: info.number("instantaneous_ops_per_sec"),
             is_witness: cluster.text("cluster_witness") == "yes",
+            lossless_state: cluster.text("cluster_lossless_state").to_owned(),
             findings: Vec::new(),
             hot_keys: None,
             migrations: Vec::new(),

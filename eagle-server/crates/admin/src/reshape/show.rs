@@ -118,6 +118,13 @@ fn risks_of_steps(before: &Cluster, plan: &Plan) -> Vec<String> {
             node.name()
         ));
     }
+    let ordinary = || plan.after.holders().filter(|node| !node.is_lossless);
+    if before.holders().any(|node| node.is_lossless) && ordinary().next().is_some() {
+        risks.push(format!(
+            "cluster-lossless is off at {}, so a failover there can lose acknowledged writes.",
+            names(ordinary())
+        ));
+    }
     let mut cluster = before.clone();
     for step in &plan.steps {
         if let Step::Replicate(pairs) = step {
@@ -160,7 +167,12 @@ fn risks_of_result(cluster: &Cluster) -> Vec<String> {
         let names = names(cluster.owners().filter(is_bare));
         risks.push(format!("no replica can take over from {names}."));
     }
-    if shards + cluster.witnesses().count() < SHARDS_FOR_FAILOVER {
+    // With a witness, all nodes vote.
+    let voters = match cluster.witnesses().next() {
+        Some(_) => cluster.living().count(),
+        None => shards,
+    };
+    if voters < SHARDS_FOR_FAILOVER {
         risks.push(format!(
             "with fewer than {SHARDS_FOR_FAILOVER} shards, no replica is elected when a primary fails."
         ));

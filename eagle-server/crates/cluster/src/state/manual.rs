@@ -52,6 +52,11 @@ impl ClusterState {
                 "I'm a replica but my master is unknown to me",
             ));
         };
+        if way == Takeover::Forced && self.is_asynchronous() {
+            return Err(AdminError::Refused(
+                "This replica is not synchronous, and may lack acknowledged writes. CLUSTER FAILOVER TAKEOVER accepts their loss",
+            ));
+        }
         let link = self.node(primary).outbound;
         self.manual = Manual::Takes {
             until_ms: now_ms + self.profile.manual_timeout_ms,

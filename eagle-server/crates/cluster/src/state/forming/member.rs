@@ -125,7 +125,7 @@ impl ClusterState {
 
     /// Forgets failed nodes without slots, once other nodes have taken their places. While a primary is down, any of them
     /// may have the last copy of its keys, so none is forgotten.
-    fn forget_ghosts(&mut self) {
+    pub(super) fn forget_ghosts(&mut self) {
         let is_dead = |(key, node): &(&NodeKey, &Node)| {
             // A node is never marked FAIL here if the voters have forgotten it first.
             let silent_ms = self
@@ -133,17 +133,21 @@ impl ClusterState {
                 .saturating_sub(node.data_received_ms.max(node.created_ms));
             let is_gone = self.is_absent(**key)
                 || node.is_unreachable() && silent_ms > 3 * self.config.node_timeout_ms;
-            is_gone && !node.is_voter() && self.me().primary != Some(**key)
+            is_gone
+                && !node.serves_slots()
+                && !node.is_witness()
+                && self.me().primary != Some(**key)
         };
         let dead: Vec<(&NodeKey, &Node)> = self.nodes.iter().filter(is_dead).collect();
-        let voters = || self.nodes.values().filter(|node| node.is_voter());
-        if dead.is_empty() || !self.health.ok || voters().any(Node::is_unreachable) {
+        let owners = || self.nodes.values().filter(|node| node.serves_slots());
+        if dead.is_empty() || !self.health.ok || owners().any(Node::is_unreachable) {
             return;
         }
         let working =
             || (self.nodes.values()).filter(|node| !node.is_unreachable() && !node.in_handshake());
-        let wanted = voters().count() * (1 + usize::from(self.forming.shape.1));
-        let has_enough = working().count() >= wanted;
+        let wanted = owners().count() * (1 + usize::from(self.forming.shape.1));
+        let has_enough =
+            self.forming.is_on && working().filter(|node| !node.is_witness()).count() >= wanted;
         let has_heir = |dead: &Node| match dead.host_name.as_str() {
             "" => dead.flags.contains(NodeFlags::NOADDR),
             _ => working().any(|node| node.host_name == dead.host_name),
@@ -173,7 +177,7 @@ impl ClusterState {
     fn missing_data(&self) -> Option<Report> {
         let primary = self.node(self.me().primary?);
         if !primary.is_unreachable()
-            || !primary.is_voter()
+            || !primary.serves_slots()
             || self.replication.data_age_ms.is_some()
         {
             return None;
@@ -182,6 +186,11 @@ impl ClusterState {
         let holder = replicas
             .find(|node| node.id != self.my_id() && !node.is_unreachable() && node.offset > 0);
         let (id, count) = (primary.id, primary.slot_count);
+        let way = if self.is_lossless() {
+            "TAKEOVER"
+        } else {
+            "FORCE"
+        };
         Some(Report::Waiting(match holder {
             Some(holder) => format!(
                 "a failover from the primary {id} to its replica {}",
@@ -189,7 +198,7 @@ impl ClusterState {
             ),
             None => format!(
                 "a node with the keys of {count} slots: their primary {id} is down, and this node has no copy. If all copies \
-                 are lost, CLUSTER FAILOVER FORCE on this node serves the slots without their keys"
+                 are lost, CLUSTER FAILOVER {way} on this node serves the slots without their keys"
             ),
         }))
     }

@@ -115,6 +115,10 @@ pub fn needs_seeds(state: &ClusterState) -> bool {
 impl ClusterState {
     pub(in crate::state) fn tick_forming(&mut self) {
         if !self.forming.is_on {
+            // A witness has no line, and would count the replaced nodes of a cluster that forms itself as voters.
+            if self.me().is_witness() && self.ticks.is_multiple_of(MEMBER_ROUND_TICKS) {
+                self.forget_ghosts();
+            }
             return;
         }
         let is_empty = self.stage() == Stage::Empty;

@@ -70,7 +70,7 @@ impl ClusterState {
         if is_chosen && is_complete && self.me().primary == Some(sender) && !self.takes_over() {
             let text = "Lossless failover: my primary may lack acknowledged writes, and has asked me to replace it.";
             self.log(LogLevel::Warning, text);
-            // This cannot fail at a replica that knows its primary.
+            // This fails if the record that names this replica has not arrived. The primary then asks again.
             let _ = self.fail_over(Takeover::Forced, self.now_ms);
         }
     }
