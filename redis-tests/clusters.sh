@@ -8,8 +8,9 @@ cluster_lanes=${REDIS_TESTS_LANES:-4}
 # run_cluster_suite MODE FILE LOG OPTION...: one run of one file in the tree and on the ports of its lane.
 run_cluster_suite() {
   local file=$2 log=$3 options=()
-  local -x PING_INTERVAL_MS=100
+  local -x PING_INTERVAL_MS=100 NODE_TIMEOUT_MS=3000
   [[ ! $server_options =~ --cluster-ping-interval\ ([0-9]+) ]] || PING_INTERVAL_MS=${BASH_REMATCH[1]}
+  [[ ! $server_options =~ --cluster-node-timeout\ ([0-9]+) ]] || NODE_TIMEOUT_MS=${BASH_REMATCH[1]}
   is_reference || read -ra options <<<"--config dialect ${dialect_of[$1]} ${server_options//--/--config }"
   shift 3
   # The suite itself listens on one of the 32 ports before those of its servers.
@@ -28,9 +29,10 @@ make_cluster_tree() {
   ln -s "$PWD/.work/$1/server" "$tree/src/$name-server"
   ln -s "$PWD/.work/peers/bin/$name"-{cli,benchmark} "$tree/src/"
   extend_suite "$tree"
-  # The interval of start_cluster would override that of the list.
-  # shellcheck disable=SC2016 # a variable of Tcl
-  sed -i 's/cluster-ping-interval 100 /cluster-ping-interval $::env(PING_INTERVAL_MS) /' "$tree/tests/support/cluster_util.tcl"
+  # These two defaults of start_cluster would override the options in the list.
+  # shellcheck disable=SC2016 # variables of Tcl
+  sed -i -e 's/cluster-ping-interval 100 /cluster-ping-interval $::env(PING_INTERVAL_MS) /' \
+    -e 's/cluster-node-timeout 3000/cluster-node-timeout $::env(NODE_TIMEOUT_MS)/' "$tree/tests/support/cluster_util.tcl"
 }
 
 # run_cluster_lane MODE LANE LINES: runs each file of LINES that no other lane has taken.
