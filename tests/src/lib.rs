@@ -21,6 +21,7 @@ pub mod filling;
 pub mod folder;
 pub mod growing;
 pub mod histories;
+pub mod json;
 pub mod ledger;
 pub mod libraries;
 pub mod line;

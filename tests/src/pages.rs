@@ -36,6 +36,7 @@ pub const CHECKED_PAGES: &[Page] = &[
     Page("forming.md"),
     Page("forwarding.md"),
     Page("installing.md"),
+    Page("json.md"),
     Page("lossless-protocol.md"),
     Page("lossless.md"),
     Page("monitoring.md"),

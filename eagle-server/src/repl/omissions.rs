@@ -7,6 +7,7 @@
 //! The account outlives the connection, as a partial synchronisation continues the old data. If the primary has no
 //! account of a replica that continues, as after a restart or a failover, it searches its keyspace for such keys.
 
+use eagle_rdb::module_type::changes_at_replicas;
 use eagle_rdb::{Lack, LeftOut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -62,6 +63,8 @@ pub(crate) struct Account {
     name: String,
     /// The RDB version that the replica is assumed to read.
     pub version: u16,
+    /// How often `repl-modules` had changed when the replica connected.
+    module_changes: u64,
     omissions: Mutex<Omissions>,
 }
 
@@ -70,8 +73,14 @@ impl Account {
         Arc::new(Account {
             name,
             version,
+            module_changes: changes_at_replicas(),
             omissions: Mutex::default(),
         })
+    }
+
+    /// Whether `repl-modules` has changed since the replica connected.
+    pub fn has_other_modules(&self) -> bool {
+        self.module_changes != changes_at_replicas()
     }
 
     pub fn omissions(&self) -> Omissions {
@@ -135,7 +144,8 @@ impl Account {
     pub fn may_continue(&self, version: Option<u16>) -> bool {
         let own = self.omissions.lock();
         let may_lack = !own.is_empty() || own.is_searching;
-        !own.needs_snapshot && (!may_lack || version == Some(self.version))
+        let is_unchanged = version == Some(self.version) && !self.has_other_modules();
+        !own.needs_snapshot && (!may_lack || is_unchanged)
     }
 
     fn change(&self, change: impl FnOnce(&mut Omissions)) {

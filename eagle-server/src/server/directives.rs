@@ -84,6 +84,16 @@ fn follow_bus_secret(node: &Node) {
         });
 }
 
+/// Tells the writers of snapshots and replication streams which modules the replicas have.
+fn follow_modules_at_replicas(node: &Node) {
+    use eagle_rdb::module_type::set_at_replicas;
+    set_at_replicas(&node.config.added().load().modules.repl_modules);
+    node.config.on_apply_added(&["repl-modules"], |change| {
+        set_at_replicas(&change.new.added.modules.repl_modules);
+        Ok(())
+    });
+}
+
 /// Switches the observers of commands that directives ask for.
 fn switch_observers(node: &Node, settings: &Settings) {
     let events = settings.config.monitoring.notify_keyspace_events;
@@ -132,6 +142,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
         },
     );
     command::follow_slot_stats(node);
+    follow_modules_at_replicas(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());

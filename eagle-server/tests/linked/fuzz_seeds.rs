@@ -85,6 +85,7 @@ fn every_fuzz_target_has_seeds() {
         .for_each(|payload| seeds.add_dump(payload));
     add_frames(&mut seeds);
     add_tls_clients(&mut seeds);
+    add_json(&mut seeds);
     let folder = tempfile::tempdir().expect("a folder can be made");
     let asked = std::env::var_os("EAGLEDB_FUZZ_SEEDS").map(PathBuf::from);
     seeds.write(asked.as_deref().unwrap_or(folder.path()));
@@ -92,6 +93,22 @@ fn every_fuzz_target_has_seeds() {
         let count = seeds.0.get(&*target).map_or(0, BTreeSet::len);
         println!("{target}: {count} seeds");
         assert!(count > SEEDS_MIN, "{target}: {count} seeds");
+    }
+}
+
+/// The documents and arguments of the recorded JSON cases. The first byte of a request chooses its command.
+fn add_json(seeds: &mut Seeds) {
+    let path = workspace().join("tests/cases/json/redis-8.0");
+    let cases = std::fs::read_to_string(path).expect("the cases are there");
+    for (number, line) in cases.lines().enumerate() {
+        let (_, document, request, ..): (u8, String, Vec<String>, String, String) =
+            serde_json::from_str(line).expect("a case");
+        seeds.add("json_document", document.into_bytes());
+        let arguments = request[2..].join("\0");
+        seeds.add(
+            "json_request",
+            [&[number as u8], arguments.as_bytes()].concat(),
+        );
     }
 }
 

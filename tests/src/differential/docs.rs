@@ -72,7 +72,7 @@ pub fn read(client: &mut Client) -> Vec<Documented> {
             found.push(documented(name, &map(&doc), false));
         }
     }
-    // Later servers come with modules, which EagleDB has not.
+    // The commands of modules are compared in `tests/lab/modules`.
     found.retain(|command| command.group != "module");
     found.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<String> = found.iter().map(|command| command.name.clone()).collect();

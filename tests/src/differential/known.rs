@@ -70,11 +70,15 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
     Known {
-        name: "MODULE LIST is empty",
-        references: LATER,
+        name: "MODULE LIST names the modules whose types are built in",
+        references: ALL,
         requests: &["module list"],
-        ours: &["[]"],
-        theirs: &["[*\"name\"* \"vectorset\", *]", "[*\"name\"* \"lua\", *]"],
+        ours: &["[*\"name\"* \"ReJSON\", *]", "[*\"name\"* \"json\", *]"],
+        theirs: &[
+            "[]",
+            "[*\"name\"* \"vectorset\", *]",
+            "[*\"name\"* \"lua\", *]",
+        ],
         example: "MODULE LIST",
         ..REPLY
     },

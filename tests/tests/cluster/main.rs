@@ -16,6 +16,7 @@ mod forming;
 mod forwarding;
 mod handovers;
 mod health;
+mod json;
 mod killed_clients;
 mod late_requests;
 mod local_cluster;

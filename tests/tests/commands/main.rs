@@ -19,6 +19,7 @@ mod growth;
 mod hot_keys;
 mod hot_slot;
 mod image;
+mod json;
 mod later_streams;
 mod linearizable;
 mod linearizable_faults;

@@ -221,8 +221,8 @@ fn dumps_of_later_versions_are_read() {
         let server = start_with(Launch::eagledb(), &dump(head, &[b"\xfe\0\0\x01a\x011"]));
         assert_eq!(server.client().call(&["GET", "a"]).text(), "1", "{head}");
     }
-    // The type "ReJSON-RL" in version 3.
-    let id = b"\x81\x45\xe2\x52\x38\xbe\x44\x8f\x03";
+    // The type "nosuchtyp" in version 3.
+    let id = b"\x81\x9e\x8b\x2e\x72\x1b\x72\xa4\x03";
     let text = refusal(&dump("REDIS0009", &[b"\xfe\0\x07\x03key", id, b"\0"]));
     assert!(text.contains("module") && text.contains("'key'"), "{text}");
 }

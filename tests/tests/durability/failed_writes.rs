@@ -187,7 +187,7 @@ fn a_write_that_fails_is_reported_and_healed_by_a_snapshot_even_after_a_kill() {
 #[test]
 fn a_replica_that_leaves_out_writes_is_not_counted_until_it_has_had_a_snapshot() {
     // One fails when it runs, and one is unknown.
-    for (write, has_pool) in [("LPUSH text 1", true), ("JSON.SET doc $ 1", false)] {
+    for (write, has_pool) in [("LPUSH text 1", true), ("NOSUCH.SET doc 1", false)] {
         let primary = primary(Launch::redis()).start();
         let mut launch = Launch::eagledb()
             .option("replica-skip-unknown-commands", "yes")
@@ -257,7 +257,7 @@ fn an_incomplete_replica_shows_no_offset_to_its_cluster_and_starts_a_new_history
     wait_until("the replica to show its offset", LONG, || {
         shows_offset(&mut client)
     });
-    run(&mut client, &["DEBUG REPLICATE JSON.SET doc $ 1"]);
+    run(&mut client, &["DEBUG REPLICATE NOSUCH.SET doc 1"]);
     wait_until("the replica to show no offset", LONG, || {
         !shows_offset(&mut client)
     });

@@ -23,6 +23,7 @@ mod histories;
 mod idempotent;
 mod in_step;
 mod incomplete_copies;
+mod json;
 mod kill9;
 mod kill9_commands;
 mod large_values;

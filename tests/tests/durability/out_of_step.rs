@@ -192,7 +192,7 @@ fn followed() -> (TcpListener, Server, Replica) {
 #[test]
 fn what_is_unknown_here_ends_the_link_by_name_and_nothing_after_it_is_applied() {
     for (unknown, name) in [
-        (&["JSON.SET", "doc", "$", "1"][..], "the command 'JSON.SET'"),
+        (&["NOSUCH.SET", "doc", "1"][..], "the command 'NOSUCH.SET'"),
         (&["SELECT", "16"], "the database 16"),
     ] {
         let (listener, server, mut replica) = followed();

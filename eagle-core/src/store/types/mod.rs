@@ -4,9 +4,9 @@
 //! have a subtype. The items that callers need for an extended type are in its module here.
 
 pub(super) mod array;
-#[allow(dead_code, reason = "a build may have no extended type")]
 mod extended;
 pub(super) mod hash;
+pub mod json;
 pub(super) mod list;
 pub(super) mod set;
 pub(super) mod stream;
@@ -35,6 +35,7 @@ pub(super) const TABLE: &[Type] = &[
     zset::entry::TYPE,
     stream::entry::TYPE,
     array::entry::TYPE,
+    json::TYPE,
     #[cfg(any(test, feature = "trial-type"))]
     trial::TYPE,
 ];

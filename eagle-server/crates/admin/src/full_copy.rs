@@ -59,7 +59,7 @@ impl Verdict {
                 reason: format!(
                     "{} is not a full copy of {}: it lacks {} ({} and {}), as it is assumed to read RDB version {}. \
                      Remove these data, or use a version that has them; `repl-oldest-redis` at the primary says which \
-                     Redis its replicas are",
+                     Redis its replicas are, and `repl-modules` which modules they have",
                     replica.address,
                     primary.address,
                     part(line, "lacks"),

@@ -325,6 +325,12 @@ impl Info {
         self.0.lines().filter_map(|line| line.split_once(':'))
     }
 
+    /// The names of the server's modules.
+    pub fn modules(&self) -> impl Iterator<Item = &str> {
+        let lines = self.fields().filter(|(field, _)| *field == "module");
+        lines.map(|(_, line)| part(line, "name"))
+    }
+
     /// Empty if there is no such field.
     pub fn text(&self, name: &str) -> &str {
         let found = self.fields().find(|(known, _)| *known == name);

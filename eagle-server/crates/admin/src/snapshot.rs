@@ -65,7 +65,12 @@ impl Contents {
         let Some(format) = Release::of(info).format() else {
             return Ok(());
         };
-        let mut modules = self.first_of_modules.iter();
+        let is_loaded =
+            |of: &ModuleType| info.modules().any(|name| of.codec.module.is_called(name));
+        let mut modules = self
+            .first_of_modules
+            .iter()
+            .filter(|(of, _)| !is_loaded(of));
         let module = modules.find_map(|(of, key)| Some((of.lack_of(format)?, key)));
         let (lack, key) = match (&self.first_array, &self.first_timed_hash, module) {
             (Some(key), ..) if !format.knows(ARRAY) => (Lack::ARRAYS, key),

@@ -186,7 +186,8 @@ impl LeftOut {
             Lack::Type(_) => "It does not get these keys",
         };
         tracing::warn!(
-            "Left out for a replica that reads RDB version {}: {}. {outcome}. If it is a later Redis, set repl-oldest-redis",
+            "Left out for a replica that reads RDB version {}: {}. {outcome}. If it is a later Redis, set repl-oldest-redis. \
+             If it has the module, set repl-modules",
             format.version,
             lack.name()
         );

@@ -4,7 +4,7 @@
 //! reads or writes a value. A value of a module type that is not registered is refused by name.
 
 use std::ops::RangeInclusive;
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use eagle_core::store::{KeyInfo, StoreError, ValueType, View};
 
@@ -37,6 +37,7 @@ pub enum Coding {
 pub struct Codec {
     /// The name in the module type ID: nine of the characters `A-Z a-z 0-9 - _`.
     pub name: &'static str,
+    pub module: Module,
     /// The version that is written, below 1024.
     pub version: u16,
     /// The versions that are read.
@@ -47,6 +48,61 @@ pub struct Codec {
     pub load: fn(&mut Loader<'_>, u16) -> Result<(), LoadFault>,
     /// Begins to write a value as requests.
     pub rewrite: fn() -> Rewrite,
+}
+
+/// The module that has a type: its name and version in MODULE LIST.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Module {
+    pub in_redis: (&'static str, u32),
+    pub in_valkey: (&'static str, u32),
+}
+
+/// The value of `repl-modules`, and how often it has changed.
+static AT_REPLICAS: Mutex<(String, u64)> = Mutex::new((String::new(), 0));
+
+fn at_replicas() -> MutexGuard<'static, (String, u64)> {
+    AT_REPLICAS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Notes the names of the modules that all Redis and Valkey replicas have, separated by spaces.
+pub fn set_at_replicas(names: &str) {
+    let mut known = at_replicas();
+    if known.0 != names {
+        *known = (names.to_owned(), known.1 + 1);
+    }
+}
+
+/// How often [`set_at_replicas`] has changed the names.
+pub fn changes_at_replicas() -> u64 {
+    at_replicas().1
+}
+
+impl Module {
+    pub fn is_called(self, name: &str) -> bool {
+        name.eq_ignore_ascii_case(self.in_redis.0) || name.eq_ignore_ascii_case(self.in_valkey.0)
+    }
+
+    /// Whether it is among these names, which are separated by spaces.
+    pub fn is_among(self, names: &str) -> bool {
+        names.split(' ').any(|name| self.is_called(name))
+    }
+
+    /// Whether all Redis and Valkey replicas have the module.
+    pub fn is_at_replicas(self) -> bool {
+        self.is_among(&at_replicas().0)
+    }
+}
+
+/// The modules of the registered types.
+pub fn modules() -> Vec<Module> {
+    let mut modules: Vec<_> = registered().iter().map(|of| of.codec.module).collect();
+    modules.dedup();
+    modules
+}
+
+/// Whether a registered type belongs to the module of this name.
+pub fn has_module(name: &str) -> bool {
+    modules().iter().any(|module| module.is_called(name))
 }
 
 /// A registered type.

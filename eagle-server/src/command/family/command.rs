@@ -7,6 +7,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::{self, KeyRefs};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler};
 use crate::command::request::table::{Entry, Lookup, table};
+use crate::command::request::types::modules;
 use eagle_core::text::glob;
 
 pub const FAMILY: Family = Family {
@@ -140,7 +141,7 @@ fn list(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let entries: Vec<&Entry> = match args.rest() {
         [] => table().entries().iter().collect(),
         [keyword, kind, value] if keyword.eq_ignore_ascii_case(b"FILTERBY") => {
-            filtered(kind, value)?
+            filtered(cx, kind, value)?
         }
         _ => return Err(errors::SYNTAX),
     };
@@ -151,11 +152,21 @@ fn list(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-fn filtered(kind: &[u8], value: &[u8]) -> Result<Vec<&'static Entry>, CommandError> {
+fn filtered(
+    cx: &Context<'_>,
+    kind: &[u8],
+    value: &[u8],
+) -> Result<Vec<&'static Entry>, CommandError> {
     let entries = table().entries().iter();
     Ok(match kind.to_ascii_uppercase().as_slice() {
-        // There are no modules, so no command belongs to one.
-        b"MODULE" => Vec::new(),
+        b"MODULE" => {
+            let is_in = |entry: &&Entry| {
+                let container = entry.full_name.split('|').next().unwrap_or_default();
+                modules::of_types(&cx.config)
+                    .any(|((name, _), of)| name.as_bytes() == value && of.has_command(container))
+            };
+            entries.filter(is_in).collect()
+        }
         b"ACLCAT" => {
             let is_in = |entry: &&Entry| {
                 let mut names = entry.category_names();

@@ -24,6 +24,7 @@ mod hash;
 mod hot_keys;
 mod hyperloglog;
 mod info;
+mod json;
 mod keyspace;
 mod latency;
 mod list;
@@ -96,6 +97,7 @@ const TABLE: &[Part] = &[
     Commands(&persistence::FAMILY),
     Commands(&server::FAMILY),
     Commands(&trim_slots::FAMILY),
+    Type(&json::TYPE),
     #[cfg(test)]
     Type(&trial::TYPE),
 ];

@@ -1,10 +1,11 @@
-//! MODULE. Modules cannot be loaded, as they are native code that uses the internals of Redis, so the list is always
-//! empty.
+//! MODULE. Modules cannot be loaded, as they are native code that uses the internals of Redis. The list names those whose
+//! types are built in.
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::types::modules;
 
 pub const FAMILY: Family = Family {
     name: "module",
@@ -56,7 +57,7 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     ])
 }
 
-/// MODULE LIST -- lists the loaded modules: always none.
+/// MODULE LIST -- lists the built-in modules.
 const LIST: Command = Command::new(
     "list",
     2,
@@ -68,7 +69,19 @@ const LIST: Command = Command::new(
 .tips(&["nondeterministic_output_order"]);
 
 fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.out.array(0);
+    let modules = modules::listed(&cx.config);
+    cx.out.array(modules.len());
+    for (name, version) in modules {
+        cx.out.map(4);
+        ["name", name, "ver"]
+            .iter()
+            .for_each(|word| cx.out.bulk(word));
+        cx.out.integer(version.into());
+        ["path", "", "args"]
+            .iter()
+            .for_each(|word| cx.out.bulk(word));
+        cx.out.array(0);
+    }
     Ok(Flow::Done)
 }
 
@@ -99,7 +112,7 @@ fn load(_: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     ))
 }
 
-/// MODULE UNLOAD name -- always returns an error, as no module has that name.
+/// MODULE UNLOAD name -- always returns an error, as no module was loaded.
 const UNLOAD: Command = loader(
     "unload",
     3,

@@ -237,7 +237,7 @@ mod tests {
         let mut rows: Vec<(&str, &str)> = table()
             .entries()
             .iter()
-            .filter(|entry| entry.subcommands.is_empty() && !entry.is_of_module())
+            .filter(|entry| entry.subcommands.is_empty() && !entry.full_name.starts_with("trial"))
             .map(|entry| (entry.full_name.as_str(), word(entry.command.forwarding())))
             .collect();
         rows.sort_unstable();
@@ -298,7 +298,12 @@ mod tests {
             );
             assert_eq!(kind == Forwarding::Script, command.runs_script(), "{name}");
             if let Forwarding::Split { words, .. } = kind {
-                assert_eq!(words, if name == "mset" { 2 } else { 1 });
+                let expected = match name {
+                    "mset" => 2,
+                    "json.mset" => 3,
+                    _ => 1,
+                };
+                assert_eq!(words, expected);
             }
         }
     }

@@ -17,10 +17,12 @@ const KEYS_PER_LOCK: usize = 128;
 /// How long to wait for a slot before checking that the search is still wanted.
 const SLOT_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// Whether `repl-oldest-redis` now gives the replica another version than when it connected.
+/// Whether `repl-oldest-redis` or `repl-modules` now says something else about the replica than when it connected.
 pub(crate) fn is_outdated(replica: &Replica, config: &Config) -> bool {
     let offer = &replica.offer;
-    offer.limit.is_some() && offer.limit != limit_of(offer, config.replication.repl_oldest_redis)
+    let has_other_version = offer.limit != limit_of(offer, config.replication.repl_oldest_redis);
+    let has_other_modules = (replica.account.as_deref()).is_some_and(Account::has_other_modules);
+    offer.limit.is_some() && (has_other_version || has_other_modules)
 }
 
 /// Disconnects such replicas. They come back by themselves, and get a snapshot if they lack something.
@@ -28,7 +30,7 @@ pub(super) fn reconnect_outdated(node: &Node) {
     for replica in node.replicas.all() {
         if is_outdated(&replica, &node.config.load()) {
             tracing::info!(
-                "Disconnecting replica {}: repl-oldest-redis has changed",
+                "Disconnecting replica {}: repl-oldest-redis or repl-modules has changed",
                 replica.name()
             );
             replica.client.kill();

@@ -51,7 +51,8 @@ fn a_command_refuses_a_key_of_another_type() {
                 for line in other.samples.reads.iter().chain([&first_write(other)]) {
                     let reply = server.ask(line);
                     assert!(
-                        is_error(&reply, "WRONGTYPE"),
+                        is_error(&reply, "WRONGTYPE")
+                            || is_error(&reply, "Existing key has wrong Redis type"),
                         "{line} on {}: {reply:?}",
                         sample.name
                     );

@@ -144,12 +144,15 @@ impl Findings {
                 .filter_map(|module| items_of(module).get(1));
             // Redis 8 and Valkey 9 list built-in parts as modules. `check_commands` finds their commands if they were
             // used.
-            let is_loaded = |name: &String| !["vectorset", "lua"].contains(&name.as_str());
+            let is_loaded = |name: &String| {
+                !["vectorset", "lua"].contains(&name.as_str())
+                    && !eagle_rdb::module_type::has_module(name)
+            };
             let names: Vec<String> = names.map(text_of).filter(is_loaded).collect();
             if !names.is_empty() {
                 self.warning(format!(
-                    "the old server has modules ({}). EagleDB does not support modules, and cannot replicate their \
-                     data.",
+                    "the old server has modules ({}). EagleDB does not have these modules, and cannot replicate \
+                     their data.",
                     names.join(", ")
                 ));
             }
@@ -157,8 +160,37 @@ impl Findings {
         Ok(())
     }
 
+    /// The two JSON modules replicate writes as they were typed, and run some of them differently.
+    fn check_json(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        let module_of = |info: &Info| {
+            let mut known = ["ReJSON", "json"].into_iter();
+            known.find(|known| info.modules().any(|name| name == *known))
+        };
+        let info = old.info()?;
+        let (Some(before), Some(after)) = (module_of(&info), module_of(&new.info()?)) else {
+            return Ok(());
+        };
+        let is_json = |field: &str| field.to_ascii_lowercase().starts_with("cmdstat_json.");
+        if before != after
+            && Release::of(&info) != Release::EagleDb
+            && (old.section("commandstats")?.fields()).any(|(field, _)| is_json(field))
+        {
+            let dialect = match before {
+                "json" => "valkey-9.1",
+                _ => "redis-8.0",
+            };
+            self.obstacle(format!(
+                "clients of {} use the module {before}, but {} runs JSON commands as the module {after} does, so \
+                 documents could differ. Start EagleDB with `dialect {dialect}`",
+                old.address, new.address
+            ));
+        }
+        Ok(())
+    }
+
     /// A replica stops at a write that it does not know, so such commands must not be in use.
     fn check_commands(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+        self.check_json(old, new)?;
         let (mut writes, mut others) = (Vec::new(), Vec::new());
         for (field, value) in old.section("commandstats")?.fields() {
             let Some(name) = field
@@ -256,7 +288,7 @@ pub fn read_all_data(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Fail
     let (keys, tally) = (old.section("keyspace")?.keys(), Tally::default());
     let read = || snapshot::fetch(old, &SlotSet::full(), io::sink(), &tally);
     let contents = waiting::showing(|| tally.line(keys), read)?;
-    let info = new.section("server")?;
+    let info = new.info()?;
     contents.check_held_by(&new.address, &info)?;
     Ok(contents.keys)
 }

@@ -207,14 +207,15 @@ fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), 
     let mut nodes: Vec<Peer<'_>> = nodes
         .map(|member| Peer::new(&member.address, access))
         .collect();
-    let release = |node: &mut Peer<'_>| Ok(Release::of(&node.section("server")?));
-    let releases = nodes
+    let infos = nodes
         .iter_mut()
-        .map(release)
+        .map(Peer::info)
         .collect::<Result<Vec<_>, Failure>>()?;
+    let releases: Vec<Release> = infos.iter().map(Release::of).collect();
     let mut given_login = Vec::new();
     for node in &mut nodes {
         versions::tell(node, &releases, true)?;
+        versions::tell_modules(node, &infos, true)?;
     }
     let mut sign_in_and_join = || {
         for (primary, new) in

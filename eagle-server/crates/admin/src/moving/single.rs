@@ -174,8 +174,8 @@ impl Single<'_> {
             .map_err(|failure| failure.and("Nothing was changed."))
     }
 
-    /// Sets `repl-oldest-redis` on both servers, because each replicates from the other at some stage. The value is not
-    /// raised on a server with other replicas of unknown version, which may be older.
+    /// Sets `repl-oldest-redis` and `repl-modules` on both servers, because each replicates from the other at some stage.
+    /// Neither is raised on a server with other replicas, which may be older or lack a module.
     fn tell_versions(&mut self, stage: Stage) -> Result<(), Failure> {
         let (old, new) = (
             Release::of(&self.old.info()?),
@@ -184,6 +184,10 @@ impl Single<'_> {
         let is_linked = stage == Stage::Following && self.new.section("replication")?.is_linked();
         let may_raise = versions::count_unknown(&mut self.old)? <= usize::from(is_linked);
         versions::tell(&mut self.old, &[new], may_raise)?;
+        let may_add = versions::count_others(&mut self.old)? <= usize::from(is_linked);
+        versions::tell_modules(&mut self.old, &[self.new.info()?], may_add)?;
+        let may_add = versions::count_others(&mut self.new)? == 0;
+        versions::tell_modules(&mut self.new, &[self.old.info()?], may_add)?;
         let may_raise = versions::count_unknown(&mut self.new)? == 0;
         versions::tell(&mut self.new, &[old], may_raise)
     }

@@ -1,8 +1,9 @@
-//! Tells EagleDB the Redis version of its replicas. Redis sends no version in its handshake, but this command knows it.
+//! Tells EagleDB the Redis version and the modules of its replicas. Their handshake has neither, but this command knows both.
 
 use crate::outcome::{Failure, say};
-use crate::peer::{Peer, part};
+use crate::peer::{Info, Peer, part};
 use crate::release::Release;
+use eagle_rdb::module_type::{self, Module};
 use eagle_rdb::{VERSION_ACTIVE, VERSION_VALKEY};
 
 const DIRECTIVE: &str = "repl-oldest-redis";
@@ -30,6 +31,42 @@ pub fn tell(server: &mut Peer<'_>, replicas: &[Release], may_raise: bool) -> Res
         ));
     }
     Ok(())
+}
+
+/// Sets `repl-modules` at `server` to the modules that all of `replicas` have, if `server` is EagleDB. With `may_add` false,
+/// modules are only removed.
+pub fn tell_modules(
+    server: &mut Peer<'_>,
+    replicas: &[Info],
+    may_add: bool,
+) -> Result<(), Failure> {
+    const MODULES: &str = "repl-modules";
+    let others = || (replicas.iter()).filter(|info| Release::of(info) != Release::EagleDb);
+    let (Some(first), Some(present)) = (others().next(), server.setting(MODULES)?) else {
+        return Ok(());
+    };
+    let (present, all) = (String::from_utf8_lossy(&present), module_type::modules());
+    let is_wanted = |module: &Module| {
+        (may_add || module.is_among(&present))
+            && others().all(|info| info.modules().any(|name| module.is_called(name)))
+    };
+    if (all.iter()).any(|module| is_wanted(module) != module.is_among(&present)) {
+        let is_named = |name: &&str| (all.iter()).any(|of| of.is_called(name) && is_wanted(of));
+        let names: Vec<&str> = first.modules().filter(is_named).collect();
+        let wanted = names.join(" ");
+        server.set(MODULES, wanted.as_bytes())?;
+        say(&format!(
+            "Set `{MODULES} \"{wanted}\"` at {}, until it restarts: its replica has these modules.",
+            server.address
+        ));
+    }
+    Ok(())
+}
+
+/// How many replicas of `server` are not EagleDB.
+pub fn count_others(server: &mut Peer<'_>) -> Result<usize, Failure> {
+    let info = server.section("replication")?;
+    Ok(info.numbered("older_replica").count())
 }
 
 /// How many replicas of `server` have reported no version.

@@ -51,6 +51,15 @@ const INFO: Command = Command::new(
 ])
 .is(Traits::OF_SERVER);
 
+fn modules(report: &mut Report, cx: &Context<'_>) {
+    for (name, version) in crate::command::request::types::modules::listed(&cx.config) {
+        report.field(
+            "module",
+            format_args!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"),
+        );
+    }
+}
+
 /// The requests that include a section.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Width {
@@ -107,7 +116,7 @@ const SECTIONS: &[Section] = &[
         data::replication,
     ),
     section("cpu", "CPU", Width::Default, process::cpu),
-    section("modules", "Modules", Width::Default, |_, _| ()),
+    section("modules", "Modules", Width::Default, modules),
     section(
         "commandstats",
         "Commandstats",

@@ -6,7 +6,7 @@ use crate::repl::Rule;
 use eagle_base::config::EventClasses;
 use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, ValueType, View};
-use eagle_rdb::module_type::{Budget, Codec, Coding};
+use eagle_rdb::module_type::{Budget, Codec, Coding, Module};
 use eagle_rdb::{Lack, VERSION_MAX};
 
 pub(in crate::command) const TYPE: DataType = DataType {
@@ -46,6 +46,10 @@ pub(in crate::command) const TYPE: DataType = DataType {
 /// The fields of a value are the number of its records, and then each record.
 const CODEC: Codec = Codec {
     name: "trialtype",
+    module: Module {
+        in_redis: ("trial", 1),
+        in_valkey: ("trial", 1),
+    },
     version: 1,
     reads: 1..=1,
     save: || {

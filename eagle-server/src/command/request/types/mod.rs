@@ -5,6 +5,7 @@
 //! pass.
 
 pub(in crate::command) mod digest;
+pub(in crate::command) mod modules;
 pub(in crate::command) mod pieces;
 
 use self::digest::Digest;

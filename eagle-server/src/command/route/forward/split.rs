@@ -47,14 +47,14 @@ struct Part {
 }
 
 /// Groups the keys by the result of `place`. `None` if there is only one part. A command whose arguments do not divide
-/// evenly is left to its handler, which rejects it.
+/// evenly is left to its handler, which rejects it. The last `shared` arguments go to every part.
 fn parts_of<'k, P: Ord>(
     argv: &[&'k [u8]],
-    words: usize,
+    (words, shared): (usize, usize),
     place: impl Fn(&'k [u8]) -> P,
 ) -> Option<Vec<Part>> {
     let name = argv.first()?;
-    let rest = &argv[1..];
+    let (rest, shared) = argv[1..].split_at((argv.len() - 1).checked_sub(shared)?);
     if !rest.len().is_multiple_of(words) {
         return None;
     }
@@ -68,7 +68,17 @@ fn parts_of<'k, P: Ord>(
         part.argv
             .extend(group.iter().map(|word| Bytes::copy_from_slice(word)));
     }
+    for part in parts.values_mut() {
+        part.argv
+            .extend(shared.iter().map(|word| Bytes::copy_from_slice(word)));
+    }
     (parts.len() > 1).then(|| parts.into_values().collect())
+}
+
+/// How many arguments follow those of the last key, as the path of JSON.MGET does.
+fn shared_words(entry: &Entry) -> usize {
+    let (_, last, _) = entry.command.legacy_range();
+    usize::try_from(-last - 1).unwrap_or(0)
 }
 
 /// Runs a command part by part, in which `words` arguments belong to each key. `None` if it can run as a whole.
@@ -86,7 +96,7 @@ pub(in crate::command) fn split(
         return None;
     }
     if slots.len() > 1
-        && let Some(parts) = parts_of(request.argv, words, key_slot)
+        && let Some(parts) = parts_of(request.argv, (words, shared_words(request.entry)), key_slot)
     {
         return Some(run_parts(batch, session, out, request.entry, parts, merge));
     }
@@ -208,7 +218,7 @@ fn run_in_motion(
     if session.order.under_way() > 0 {
         return Some(WAIT);
     }
-    let parts = parts_of(argv, words, |key| key)?;
+    let parts = parts_of(argv, (words, shared_words(entry)), |key| key)?;
     let whole: Vec<Bytes> = argv
         .iter()
         .map(|word| Bytes::copy_from_slice(word))
@@ -318,13 +328,16 @@ mod tests {
 
     #[test]
     fn a_command_is_split_by_slot() {
-        assert_eq!(parts_of(&[b"DEL", b"{a}1", b"{a}2"], 1, key_slot), None);
         assert_eq!(
-            parts_of(&[b"MSET", b"foo", b"1", b"bar"], 2, key_slot),
+            parts_of(&[b"DEL", b"{a}1", b"{a}2"], (1, 0), key_slot),
+            None
+        );
+        assert_eq!(
+            parts_of(&[b"MSET", b"foo", b"1", b"bar"], (2, 0), key_slot),
             None
         );
         let argv: [&[u8]; 7] = [b"MSET", b"foo", b"1", b"bar", b"2", b"foo", b"3"];
-        let parts = parts_of(&argv, 2, key_slot).expect("two slots");
+        let parts = parts_of(&argv, (2, 0), key_slot).expect("two slots");
         let words = |list: &[&'static [u8]]| list.iter().map(|w| Bytes::from_static(w)).collect();
         let expected = [
             Part {
@@ -338,7 +351,7 @@ mod tests {
         ];
         assert_eq!(parts, expected);
         let together: [&[u8]; 4] = [b"DEL", b"{a}1", b"{a}2", b"{a}1"];
-        let parts = parts_of(&together, 1, |key| key).expect("two keys");
+        let parts = parts_of(&together, (1, 0), |key| key).expect("two keys");
         let keys: Vec<_> = parts.iter().map(|part| &part.keys[..]).collect();
         assert_eq!(keys, [&[0, 2][..], &[1]]);
     }

@@ -1,0 +1,262 @@
+//! The commands that reply a fact about each selected value.
+
+use super::get::{Shape, Shaper};
+use super::{Call, NO_PATH, Outcome, Reply};
+use crate::Error;
+use crate::document::{Document, Measure};
+use crate::parse::parse;
+use crate::path::{Match, Path, Selector};
+use crate::value::{Kind, Value};
+
+impl Call<'_> {
+    /// Replies a fact about each value of a kind. For a legacy path that is the first value, and `refuse` gives Redis's reply
+    /// if that is missing or of another kind.
+    fn facts<'p>(
+        &self,
+        (selector, path): (&mut Selector<'p>, &'p Path<'p>),
+        kind: Kind,
+        refuse: impl Fn(Option<Value<'_>>) -> Outcome,
+        mut fact: impl FnMut(&mut Selector<'p>, Value<'p>) -> Result<Reply, Error>,
+    ) -> Outcome {
+        let matches = self.read(selector, path)?;
+        let values = || matches.iter().map(|found: &Match<'p>| found.value);
+        if !path.is_legacy {
+            let other = if kind == Kind::Object && self.name == "json.objkeys" {
+                self.rules.either(Reply::Null, Reply::Array(Vec::new()))
+            } else {
+                Reply::Null
+            };
+            let each = |value: Value<'p>| {
+                if value.kind() == kind {
+                    fact(selector, value)
+                } else {
+                    Ok(other.clone())
+                }
+            };
+            return Reply::Array(values().map(each).collect::<Result<_, _>>()?).alone();
+        }
+        match values()
+            .take(self.rules.either(1, usize::MAX))
+            .find(|value| value.kind() == kind)
+        {
+            Some(value) => fact(selector, value)?.alone(),
+            None if self.rules.is_redis() => refuse(values().next()),
+            None => Err(self.none_of(kind, "", &matches)),
+        }
+    }
+
+    fn length(
+        &self,
+        kind: Kind,
+        refuse: impl Fn(&Path<'_>, Option<Value<'_>>) -> Outcome,
+    ) -> Outcome {
+        self.at_most(1)?;
+        if self.document.is_none() && (self.is_legacy() || !self.rules.is_redis()) {
+            return Reply::Null.alone();
+        } else if self.document.is_none() && kind == Kind::Object {
+            return Err(self.none_of(kind, &String::from_utf8_lossy(self.path_text()), &[]));
+        }
+        let (document, path) = (self.existing()?, self.path()?);
+        let selector = &mut Selector::new(document, self.rules, false);
+        self.facts(
+            (selector, &path),
+            kind,
+            |first| refuse(&path, first),
+            |_, value| Ok(Reply::count(value.count())),
+        )
+    }
+
+    fn not_a(&self, wanted: &str, path: &Path<'_>, first: Option<Value<'_>>) -> Outcome {
+        Err(first.map_or_else(
+            || self.no_path(&path.shown()),
+            |value| self.expected(wanted, self.type_name(value)),
+        ))
+    }
+
+    fn measures(&self, figure: fn(Value<'_>, Measure) -> usize) -> Outcome {
+        self.at_most(1)?;
+        let Some(document) = self.document.map(Document) else {
+            return self
+                .rules
+                .either(
+                    if self.is_legacy() {
+                        Reply::Integer(0)
+                    } else {
+                        Reply::Array(Vec::new())
+                    },
+                    Reply::Null,
+                )
+                .alone();
+        };
+        let path = self.path()?;
+        let (mut selector, mut replies) = (Selector::new(document, self.rules, false), Vec::new());
+        for Match { value, .. } in self.read(&mut selector, &path)? {
+            let measure = document.measure(value);
+            selector.spend(measure.values)?;
+            replies.push(Reply::count(figure(value, measure)));
+        }
+        match path.is_legacy {
+            true => replies
+                .into_iter()
+                .next()
+                .ok_or_else(|| self.no_path(&path.shown()))?
+                .alone(),
+            false => Reply::Array(replies).alone(),
+        }
+    }
+}
+
+pub fn strlen(call: &Call<'_>) -> Outcome {
+    call.length(Kind::String, |path, first| {
+        call.not_a("string", path, first)
+    })
+}
+
+pub fn arrlen(call: &Call<'_>) -> Outcome {
+    let shown = || String::from_utf8_lossy(call.path_text());
+    call.length(Kind::Array, |_, first| {
+        Err(first.map_or_else(
+            || call.no_path(&shown()),
+            |_| call.none_of(Kind::Array, &shown(), &[]),
+        ))
+    })
+}
+
+pub fn objlen(call: &Call<'_>) -> Outcome {
+    call.length(Kind::Object, |path, first| {
+        first.map_or(Reply::Null.alone(), |_| call.not_a("object", path, first))
+    })
+}
+
+pub fn objkeys(call: &Call<'_>) -> Outcome {
+    call.at_most(1)?;
+    if call.document.is_none() && (call.is_legacy() || !call.rules.is_redis()) {
+        return Reply::Null.alone();
+    }
+    let (document, path) = (call.existing()?, call.path()?);
+    let (mut selector, mut shaper) = (
+        Selector::new(document, call.rules, false),
+        Shaper::new(call, document, Shape::Text),
+    );
+    let refuse = |first: Option<Value<'_>>| {
+        first.map_or(Reply::Null.alone(), |_| {
+            Err(call.none_of(Kind::Object, &path.shown(), &[]))
+        })
+    };
+    null_if_missing(
+        call.facts((&mut selector, &path), Kind::Object, refuse, |_, object| {
+            document
+                .children(object, 0)
+                .map(|(name, _)| shaper.bulk(name))
+                .collect::<Result<_, _>>()
+                .map(Reply::Array)
+        }),
+    )
+}
+
+/// Some commands of Valkey reply null for these errors.
+fn null_if_missing(outcome: Outcome) -> Outcome {
+    outcome.or_else(|error| {
+        if error == NO_PATH || error == "SYNTAXERR Invalid JSON path" {
+            Reply::Null.alone()
+        } else {
+            Err(error)
+        }
+    })
+}
+
+pub fn type_of(call: &Call<'_>) -> Outcome {
+    call.at_most(1)?;
+    let names = |document| {
+        let path = call.path()?;
+        let matches = call.read(&mut Selector::new(document, call.rules, false), &path)?;
+        let name = |name: &'static str| {
+            call.rules
+                .either(Reply::Bulk(name.into()), Reply::Simple(name))
+        };
+        let mut names = matches
+            .iter()
+            .map(|found| name(call.type_name(found.value)));
+        if path.is_legacy {
+            names.next().unwrap_or(Reply::Null)
+        } else {
+            Reply::Array(names.collect())
+        }
+        .alone()
+    };
+    let reply = null_if_missing(
+        call.document
+            .map(Document)
+            .map_or(Reply::Null.alone(), names),
+    )?
+    .reply;
+    if call.is_resp3 && call.rules.is_redis() {
+        Reply::Array(vec![reply])
+    } else {
+        reply
+    }
+    .alone()
+}
+
+pub fn arrindex(call: &Call<'_>) -> Outcome {
+    if call.args.len() > 4 {
+        return Err(call.wrong_arity());
+    }
+    let bound = |at| {
+        if at < call.args.len() {
+            call.integer(at)
+        } else {
+            Ok(0)
+        }
+    };
+    let (start, end, is_redis) = (bound(2)?, bound(3)?, call.rules.is_redis());
+    let sought = parse(call.word(1)?, call.rules, None)
+        .map_err(|error| call.rules.either(format!("ERR {error}").into(), error))?;
+    let path = call.path()?;
+    let document = call
+        .existing()
+        .map_err(|error| call.rules.either(call.no_path(&path.shown()), error))?;
+    let selector = &mut Selector::new(document, call.rules, false);
+    call.facts(
+        (selector, &path),
+        Kind::Array,
+        |first| call.not_a("array", &path, first),
+        |selector, array| {
+            let len = array.count() as i64;
+            let (start, end) = match is_redis {
+                true => (
+                    if start < 0 {
+                        start + len
+                    } else {
+                        start.min(len - 1)
+                    },
+                    if end <= 0 { end + len } else { end },
+                ),
+                false => (start, if end == 0 || end == -1 { len } else { end }),
+            };
+            let range = start.max(0)..end.min(len);
+            selector.spend(range.clone().count())?;
+            let mut elements = document.children(array, range.start as usize).zip(range);
+            Ok(Reply::Integer(
+                elements
+                    .find(|((_, element), _)| document.equal(*element, sought.value(), is_redis))
+                    .map_or(-1, |(_, at)| at),
+            ))
+        },
+    )
+}
+
+/// JSON.DEBUG MEMORY.
+pub fn memory(call: &Call<'_>) -> Outcome {
+    call.measures(|_, measure| measure.bytes)
+}
+
+/// JSON.DEBUG FIELDS.
+pub fn fields(call: &Call<'_>) -> Outcome {
+    call.measures(|value, measure| measure.values - usize::from(value.is_container()))
+}
+
+/// JSON.DEBUG DEPTH.
+pub fn depth(call: &Call<'_>) -> Outcome {
+    call.measures(|_, measure| measure.depth)
+}

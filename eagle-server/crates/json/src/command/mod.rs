@@ -1,0 +1,221 @@
+//! The commands. Each takes the document of its key, and returns a reply and the change to store.
+
+mod arrays;
+mod editor;
+mod get;
+mod inspect;
+mod scalars;
+mod set;
+
+pub use arrays::{arrappend, arrinsert, arrpop, arrtrim};
+pub use get::{get, get_of_many, resp};
+pub use inspect::{arrindex, arrlen, depth, fields, memory, objkeys, objlen, strlen, type_of};
+pub use scalars::{clear, numincrby, nummultby, numpowby, strappend, toggle};
+pub use set::{del, merge, set, set_of_many};
+
+use crate::document::Document;
+use crate::path::{Match, Miss, Path, Selection, Selector};
+use crate::requests::SET;
+use crate::value::{Kind, UNSIGNED, Value};
+use crate::{Changes, Error, Pieces, Request, Rules};
+
+/// A request for one key.
+#[derive(Clone, Copy)]
+pub struct Call<'a> {
+    pub rules: Rules,
+    pub is_resp3: bool,
+    /// The command's name, for errors.
+    pub name: &'a str,
+    /// The words after the key.
+    pub args: &'a [&'a [u8]],
+    /// `None` if the key does not exist.
+    pub document: Option<&'a dyn Pieces>,
+    /// Whether [`Done::instead`] is wanted.
+    pub is_replicated: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Reply {
+    Null,
+    Simple(&'static str),
+    Bool(bool),
+    Integer(i64),
+    Double(f64),
+    Bulk(Vec<u8>),
+    Array(Vec<Reply>),
+    Map(Vec<(Vec<u8>, Reply)>),
+}
+
+pub enum Change {
+    None,
+    /// Some pieces of the document.
+    Edit(Changes),
+    /// All pieces of a new document.
+    Replace(Changes),
+    RemoveKey,
+}
+
+/// The result of a command.
+pub struct Done {
+    pub reply: Reply,
+    pub change: Change,
+    /// The requests to replicate, if the two families might run the command itself differently.
+    pub instead: Option<Vec<Request>>,
+}
+
+impl Done {
+    /// Whether JSON.SET of the root is among the requests for replicas, or is the command itself.
+    pub fn sets_root(&self) -> bool {
+        let is_of_root = |(name, words): &Request| *name == SET && Path::is_root(&words[0]);
+        matches!(self.change, Change::Replace(_)) || self.instead.iter().flatten().any(is_of_root)
+    }
+}
+
+pub type Outcome = Result<Done, Error>;
+
+const OK: Reply = Reply::Simple("OK");
+const NO_PATH: &str = "NONEXISTENT JSON path does not exist";
+
+impl Reply {
+    fn count(count: usize) -> Reply {
+        Reply::Integer(count as i64)
+    }
+
+    /// The outcome of a command that changes nothing.
+    fn alone(self) -> Outcome {
+        Ok(Done {
+            reply: self,
+            change: Change::None,
+            instead: None,
+        })
+    }
+}
+
+impl<'a> Call<'a> {
+    fn wrong_arity(&self) -> Error {
+        format!("ERR wrong number of arguments for '{}' command", self.name).into()
+    }
+
+    /// Valkey refuses more arguments; Redis ignores them.
+    fn at_most(&self, count: usize) -> Result<(), Error> {
+        if self.args.len() > count && !self.rules.is_redis() {
+            Err(self.wrong_arity())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn word(&self, at: usize) -> Result<&'a [u8], Error> {
+        self.args.get(at).copied().ok_or_else(|| self.wrong_arity())
+    }
+
+    fn integer(&self, at: usize) -> Result<i64, Error> {
+        let word = self.word(at)?;
+        let number = str::from_utf8(word)
+            .ok()
+            .and_then(|text| text.parse::<i64>().ok());
+        let number = number.filter(|number| itoa::Buffer::new().format(*number).as_bytes() == word);
+        number.ok_or_else(|| {
+            self.rules.error(
+                "Couldn't parse as integer",
+                "WRONGTYPE Value is not an integer",
+            )
+        })
+    }
+
+    /// The first argument; by default the root, in the legacy syntax.
+    fn path_text(&self) -> &'a [u8] {
+        self.args.first().copied().unwrap_or(b".")
+    }
+
+    fn is_legacy(&self) -> bool {
+        Path::is_legacy(self.path_text(), self.rules)
+    }
+
+    fn path(&self) -> Result<Path<'a>, Error> {
+        Path::parse(self.path_text(), self.rules)
+    }
+
+    fn existing(&self) -> Result<Document<'a>, Error> {
+        const REDIS: &str = "ERR could not perform this operation on a key that doesn't exist";
+        self.document.map(Document).ok_or_else(|| {
+            self.rules
+                .error(REDIS, "NONEXISTENT Document key does not exist")
+        })
+    }
+
+    /// Valkey's error for a path that has ended early.
+    fn check_miss(&self, found: &Selection<'_>, is_legacy: bool) -> Result<(), Error> {
+        Err(match found.miss.filter(|_| !self.rules.is_redis()) {
+            Some(Miss::NoArray) => "WRONGTYPE JSON element is not an array".into(),
+            Some(Miss::OutOfBounds) => "OUTOFBOUNDARIES Array index is out of bounds".into(),
+            Some(Miss::NoContainer) if is_legacy => "SYNTAXERR Invalid JSON path".into(),
+            Some(Miss::NoContainer) => "ERR Invalid use of wildcard".into(),
+            _ => return Ok(()),
+        })
+    }
+
+    /// The values that a path selects, for reading.
+    fn read<'p>(
+        &self,
+        selector: &mut Selector<'p>,
+        path: &'p Path<'p>,
+    ) -> Result<Vec<Match<'p>>, Error> {
+        let found = selector.select(&path.steps)?;
+        if path.is_legacy {
+            self.check_miss(&found, true)?;
+        }
+        Ok(found.matches)
+    }
+
+    fn no_path(&self, shown: &str) -> Error {
+        self.rules.either(
+            format!("ERR Path '{shown}' does not exist").into(),
+            NO_PATH.into(),
+        )
+    }
+
+    /// The error if a legacy path selects no value of a kind.
+    fn none_of(&self, kind: Kind, shown: &str, matches: &[Match<'_>]) -> Error {
+        let noun = match kind {
+            Kind::Array => "an array",
+            Kind::Object => "an object",
+            Kind::String => "a string",
+            Kind::Number => "a number",
+            Kind::Boolean | Kind::Null => "a bool",
+        };
+        match self.rules.is_redis() {
+            true if kind == Kind::Number => {
+                format!("ERR Path '{shown}' does not exist or does not contains a number").into()
+            }
+            true => format!("ERR Path '{shown}' does not exist or not {noun}").into(),
+            false if matches.is_empty() => NO_PATH.into(),
+            false => format!("WRONGTYPE JSON element is not {noun}").into(),
+        }
+    }
+
+    fn type_name(&self, value: Value<'_>) -> &'static str {
+        match value.kind() {
+            Kind::Null => "null",
+            Kind::Boolean => "boolean",
+            Kind::Number
+                if value.integer().is_some() || value.tag == UNSIGNED && self.rules.is_redis() =>
+            {
+                "integer"
+            }
+            Kind::Number => "number",
+            Kind::String => "string",
+            Kind::Array => "array",
+            Kind::Object => "object",
+        }
+    }
+
+    /// Redis's error for a value of another type.
+    fn expected(&self, wanted: &str, found: &str) -> Error {
+        format!("WRONGTYPE wrong type of path value - expected {wanted} but found {found}").into()
+    }
+}
+
+fn is(word: &[u8], keyword: &str) -> bool {
+    word.eq_ignore_ascii_case(keyword.as_bytes())
+}

@@ -1,0 +1,215 @@
+//! Runs a command of `eagle_json` on the document of a key: stores its change, and writes its reply.
+
+use crate::command::request::args::Args;
+use crate::command::request::context::{Again, Context, Flow, Outcome};
+use crate::command::request::errors::CommandError;
+use crate::command::request::types::modules::is_valkey;
+use eagle_base::config::EventClasses;
+use eagle_core::resp::{Protocol, Writer};
+use eagle_core::store::types::json::JsonRef;
+use eagle_core::store::{StoreError, View};
+use eagle_json::command::{self, Call, Change, Done, Reply};
+use eagle_json::{Changes, Family, Pieces, Rules};
+use smallvec::SmallVec;
+
+type Command = fn(&Call<'_>) -> command::Outcome;
+
+/// A document in the pool.
+pub(super) struct Stored<'a>(pub JsonRef<'a>);
+
+impl Pieces for Stored<'_> {
+    fn piece(&self, number: u64) -> &[u8] {
+        self.0
+            .piece(number)
+            .expect("the pool is damaged: a document lacks a piece")
+    }
+
+    fn last_number(&self) -> u64 {
+        self.0.last_number()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+}
+
+pub(super) fn store(
+    view: &mut View<'_>,
+    db: u8,
+    key: &[u8],
+    changes: &Changes,
+    replaces: bool,
+) -> Result<(), StoreError> {
+    let pieces: SmallVec<[_; 4]> = changes
+        .iter()
+        .map(|(number, piece)| (*number, piece.as_deref()))
+        .collect();
+    view.write_json(db, key, &pieces, replaces)
+}
+
+fn rules(cx: &Context<'_>) -> Rules {
+    let family = if is_valkey(&cx.config) {
+        Family::Valkey
+    } else {
+        Family::Redis
+    };
+    Rules {
+        family,
+        is_trusted: cx.session.is_primary,
+    }
+}
+
+fn call(
+    cx: &Context<'_>,
+    found: Result<Option<JsonRef<'_>>, StoreError>,
+    args: &[&[u8]],
+    command: Command,
+) -> Result<Done, CommandError> {
+    let rules = rules(cx);
+    let stored = found
+        .map_err(|_| CommandError::new(rules.wrong_type()))?
+        .map(Stored);
+    let call = Call {
+        rules,
+        is_resp3: cx.out.protocol() == Protocol::Resp3,
+        name: &cx.entry.full_name,
+        args,
+        document: stored.as_ref().map(|stored| stored as &dyn Pieces),
+        is_replicated: cx.effects.are_wanted(),
+    };
+    command(&call).map_err(|error| CommandError::owned(error.into_owned()))
+}
+
+pub(super) fn read(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) -> Outcome {
+    let found = cx.view.json(cx.db(), args.word()?);
+    if matches!(found, Ok(Some(json)) if !json.is_packed()) && !cx.view.may_write() {
+        cx.again = Some(Again::WithKeys);
+        return Ok(Flow::Done);
+    }
+    cx.note_lookup(!matches!(found, Ok(None)));
+    let done = call(cx, found, args.rest(), command)?;
+    reply(cx.out, done.reply);
+    Ok(Flow::Done)
+}
+
+pub(super) fn write(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) -> Outcome {
+    let result = change(cx, args.word()?, args.rest(), command)?;
+    reply(cx.out, result);
+    Ok(Flow::Done)
+}
+
+fn change(
+    cx: &mut Context<'_>,
+    key: &[u8],
+    args: &[&[u8]],
+    command: Command,
+) -> Result<Reply, CommandError> {
+    let db = cx.db();
+    let done = call(cx, cx.view.json(db, key), args, command)?;
+    match &done.change {
+        Change::None => return Ok(done.reply),
+        Change::Edit(changes) => store(&mut cx.view, db, key, changes, false)?,
+        Change::Replace(changes) => store(&mut cx.view, db, key, changes, true)?,
+        Change::RemoveKey => _ = cx.view.remove(db, key)?,
+    }
+    for (name, rest) in done.instead.iter().flatten() {
+        let words: Vec<&[u8]> = [name.as_bytes(), key]
+            .into_iter()
+            .chain(rest.iter().map(Vec::as_slice))
+            .collect();
+        cx.effects.instead(db, &words);
+    }
+    if done.sets_root() {
+        settle_expiry(cx, key, matches!(done.change, Change::Replace(_)))?;
+    }
+    let class = if is_valkey(&cx.config) {
+        EventClasses::GENERIC
+    } else {
+        EventClasses::MODULE
+    };
+    let name = cx.entry.command.name;
+    cx.notify(
+        class,
+        if name == "json.forget" {
+            "json.del"
+        } else {
+            name
+        },
+        key,
+    );
+    Ok(done.reply)
+}
+
+/// JSON.SET of the root removes the key's expiry in Valkey, and keeps it in Redis. So replicas are told the outcome.
+fn settle_expiry(cx: &mut Context<'_>, key: &[u8], is_replaced: bool) -> Result<(), StoreError> {
+    let (db, removes) = (cx.db(), is_replaced && is_valkey(&cx.config));
+    if !removes && !cx.effects.are_wanted() {
+        return Ok(());
+    }
+    match cx.view.find(db, key).and_then(|entry| entry.ttl_at()) {
+        None => {}
+        Some(_) if removes => {
+            cx.view.set_ttl(db, key, None)?;
+            cx.effects.also(db, &[b"PERSIST", key]);
+        }
+        Some(at_ms) => {
+            let mut buffer = itoa::Buffer::new();
+            let words: [&[u8]; 3] = [b"PEXPIREAT", key, buffer.format(at_ms).as_bytes()];
+            cx.effects.also(db, &words);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn mget(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let (keys, path) = args.rest().split_at(args.len() - 1);
+    cx.out.array(keys.len());
+    for key in keys {
+        let found = cx.view.json(cx.db(), key);
+        cx.note_lookup(!matches!(found, Ok(None)));
+        // Redis replies null for a key of another type.
+        let found = if is_valkey(&cx.config) {
+            found
+        } else {
+            found.or(Ok(None))
+        };
+        let done = call(cx, found, path, command::get_of_many)?;
+        reply(cx.out, done.reply);
+    }
+    Ok(Flow::Done)
+}
+
+/// An error undoes the changes of the keys before it.
+pub(super) fn mset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    if !args.len().is_multiple_of(3) {
+        return Err(CommandError::new(
+            "ERR wrong number of arguments for 'json.mset' command",
+        ));
+    }
+    for words in args.rest().chunks(3) {
+        change(cx, words[0], &words[1..], command::set_of_many)?;
+    }
+    cx.reply_ok()
+}
+
+fn reply(out: &mut Writer, value: Reply) {
+    match value {
+        Reply::Null => out.null(),
+        Reply::Simple(text) => out.simple(text),
+        Reply::Bool(value) => out.bool(value),
+        Reply::Integer(number) => out.integer(number),
+        Reply::Double(number) => out.double(number),
+        Reply::Bulk(bytes) => out.bulk_owned(bytes),
+        Reply::Array(items) => {
+            out.array(items.len());
+            items.into_iter().for_each(|item| reply(out, item));
+        }
+        Reply::Map(pairs) => {
+            out.map(pairs.len());
+            for (name, item) in pairs {
+                out.bulk(name);
+                reply(out, item);
+            }
+        }
+    }
+}

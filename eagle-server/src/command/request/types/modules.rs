@@ -1,0 +1,28 @@
+//! The modules that this server reports: those whose types are in the table.
+
+use crate::command::request::table::TYPES;
+use eagle_base::config::Config;
+use eagle_rdb::module_type::Coding;
+
+/// Whether the commands of modules behave as those of Valkey's modules do.
+pub(in crate::command) fn is_valkey(config: &Config) -> bool {
+    config.manners().product.name == "valkey"
+}
+
+/// The name and version of the module of each type that has one, with the type's commands.
+pub(in crate::command) fn of_types(
+    config: &Config,
+) -> impl Iterator<Item = ((&'static str, u32), &'static super::DataType)> {
+    TYPES.iter().filter_map(move |of| match of.coding {
+        Coding::Module(codec) if is_valkey(config) => Some((codec.module.in_valkey, *of)),
+        Coding::Module(codec) => Some((codec.module.in_redis, *of)),
+        Coding::Redis => None,
+    })
+}
+
+/// The name and version of each module. The types of one module stand together in the table.
+pub(in crate::command) fn listed(config: &Config) -> Vec<(&'static str, u32)> {
+    let mut modules: Vec<_> = of_types(config).map(|(module, _)| module).collect();
+    modules.dedup();
+    modules
+}
