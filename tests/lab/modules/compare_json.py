@@ -14,17 +14,19 @@ import subprocess
 import sys
 from typing import Any
 
-from harness import Client, Server, bulk, server, wait_until
-from json_known import Case, explain
+from harness import Client, Server, server, wait_until
+from json_known import Case, explain, has_number_array
 from json_requests import READS, Generator
 
 
 def run(client: Client, document: str, request: list[str]) -> tuple[bytes, bytes]:
     """The reply, and the state of the keys afterwards."""
     before = [["DEL", "k", "none"], ["JSON.SET", "k", "$", document], ["EXPIRE", "k", 1000]]
-    client.send(*before, request, ["JSON.GET", "k"], ["JSON.GET", "none"], ["PERSIST", "k"])
-    replies = [client.receive() for _ in range(7)]
-    return replies[3], b"".join(replies[4:])
+    # A faulty reply of a module may have more or fewer parts than it announces, so the replies are not parsed.
+    mark = ["ECHO", "end of the replies"]
+    client.send(*before, mark, request, mark, ["JSON.GET", "k"], ["JSON.GET", "none"], ["PERSIST", "k"], mark)
+    _, reply, state = (client.read_until(b"$18\r\nend of the replies\r\n") for _ in range(3))
+    return reply, state
 
 
 def signature(case: Case) -> tuple[Any, ...]:
@@ -35,17 +37,30 @@ def signature(case: Case) -> tuple[Any, ...]:
     return case.request[0], path[:1] == "$", case.request[1], form, steps
 
 
-def compare_replies(ours: Client, theirs: Client, generator: Generator, options: argparse.Namespace) -> bool:
+def connect(to: Server, protocol: int) -> Client:
+    client = Client(to.port)
+    client.must("HELLO", protocol)
+    client.must("SET", "text", "plain")
+    return client
+
+
+def compare_replies(eagledb: Server, reference: Server, generator: Generator, options: argparse.Namespace) -> bool:
     explained: collections.Counter[str] = collections.Counter()
     unexplained, samples = [], {}
     for protocol in (2, 3):
-        for client in (ours, theirs):
-            client.must("HELLO", protocol)
-            client.must("SET", "text", "plain")
+        ours, theirs = connect(eagledb, protocol), connect(reference, protocol)
         for _ in range(options.requests // 2):
             document = generator.value(3)
             request = generator.request(json.loads(document))
-            (our, our_state), (their, their_state) = (run(client, document, request) for client in (ours, theirs))
+            our, our_state = run(ours, document, request)
+            try:
+                their, their_state = run(theirs, document, request)
+            except ConnectionError:
+                explained["the reference has crashed"] += 1
+                reference.kill()
+                reference.start()
+                theirs = connect(reference, protocol)
+                continue
             case = Case(generator.is_redis, document, request, our, their, our_state, their_state)
             if (our, our_state) == (their, their_state):
                 if len(document) < 70 and len(case.paths()) < 2:
@@ -57,7 +72,7 @@ def compare_replies(ours: Client, theirs: Client, generator: Generator, options:
     print(f"replies: {options.requests} requests, {len(unexplained)} unexplained differences")
     for reason, count in explained.most_common():
         print(f"  {count:5} explained: {reason}")
-    shown = {(signature(case), case.ours[:6]): case for case in sorted(unexplained, key=Case.size, reverse=True)}
+    shown = {case.kind(): case for case in sorted(unexplained, key=Case.size, reverse=True)}
     for case in sorted(shown.values(), key=lambda case: case.request[0])[:options.show]:
         print(case)
     if options.record:
@@ -91,18 +106,26 @@ def fill(client: Client, generator: Generator) -> None:
 
 
 def write(client: Client, generator: Generator) -> None:
-    """Sends generated writes that do not show a known difference of state."""
+    """Sends generated writes. A module gets none that shows a known difference."""
+    is_eagledb = is_ours(client)
     for round_number in range(1500):
         key = str(generator.randrange(1, 200) if round_number % 15 else 0)
-        text = bulk(client.call("JSON.GET", key))
-        if text[:1] in b"$_":
+        text = client.must("JSON.GET", key).decode()
+        if text.startswith("$-1"):
             client.must("JSON.SET", key, "$", generator.value(3))
             continue
-        request = generator.request(json.loads(text))
-        is_risky = re.search(r"\?|\.\.|,", request[2] if len(request) > 2 else "") or request[0].startswith("JSON.NUM")
-        is_whole = key == "0" and len(request[2] if len(request) > 2 else "") < 6
-        if request[0][5:] not in READS and request[1] == "k" and not is_whole and not (is_risky and b"eagledb" not in client.must("INFO", "server").lower()):
-            client.call(request[0], key, *request[2:])
+        name, named, *rest = generator.request(json.loads(text))
+        path = "".join(rest[:1])
+        # RedisJSON 8.8.0 crashes if the element of an array of numbers gets a value of another type.
+        may_crash = generator.is_redis and has_number_array(text) and not name.startswith(("JSON.ARR", "JSON.DEL"))
+        may_differ = not is_eagledb and re.search(r"\?|\.\.|,", path)
+        empties_large = key == "0" and len(path) < 6
+        if name[5:] not in READS and named == "k" and not (may_crash or may_differ or empties_large):
+            client.call(name, key, *rest)
+
+
+def is_ours(client: Client) -> bool:
+    return b"eagledb" in client.must("INFO", "server").lower()
 
 
 def compare_copies(name: str, source: Server, target_command: list[str], generator: Generator) -> None:
@@ -126,7 +149,7 @@ def compare_copies(name: str, source: Server, target_command: list[str], generat
         shutil.copy(f"{source.dir}/dump.rdb", target.dir)
         assert_equal(f"{name}, snapshot", client, target.start())
     for preamble in ("yes", "no"):
-        if preamble == "no" and b"eagledb" not in client.must("INFO", "server").lower() and generator.is_redis:
+        if preamble == "no" and not is_ours(client) and generator.is_redis:
             # RedisJSON cannot write a document as commands.
             continue
         client.must("CONFIG", "SET", "aof-use-rdb-preamble", preamble, "appendfsync", "always", "appendonly", "yes")
@@ -166,7 +189,7 @@ def main() -> int:
     parser.add_argument("--only", choices=["replies", "copies"])
     parser.add_argument("--record", metavar="FILE", help="write samples of equal replies, as in tests/cases/json")
     options = parser.parse_args()
-    reference = [options.server, "--loadmodule", os.path.abspath(options.module)]
+    reference = [options.server, "--loadmodule", os.path.abspath(options.module), "--crash-log-enabled", "no"]
     with server(reference) as theirs:
         is_redis = b"ReJSON" in theirs.start().call("MODULE", "LIST")
         eagledb = [os.path.abspath(options.eagledb), "--dialect", "redis-8.0" if is_redis else "valkey-9.1"]
@@ -174,7 +197,7 @@ def main() -> int:
         with server([*eagledb, "--repl-modules", "json"]) as ours:
             ours.start()
             if options.only != "copies":
-                is_equal = compare_replies(Client(ours.port), Client(theirs.port), generator, options)
+                is_equal = compare_replies(ours, theirs, generator, options)
             if options.only != "replies":
                 compare_copies("to EagleDB", theirs, eagledb, generator)
                 compare_copies("from EagleDB", ours, reference, generator)

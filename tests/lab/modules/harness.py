@@ -35,6 +35,15 @@ class Client:
             return line + b"".join(self.receive() for _ in range(count))
         return line
 
+    def read_until(self, end: bytes) -> bytes:
+        """The bytes before `end`, which ends a line."""
+        found = b""
+        while not found.endswith(end):
+            found += (line := self.input.readline())
+            if not line:
+                raise ConnectionError("the server has closed the connection")
+        return found.removesuffix(end)
+
     def call(self, *words: Word) -> bytes:
         self.send(words)
         return self.receive()

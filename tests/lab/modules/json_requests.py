@@ -54,7 +54,7 @@ class Generator(random.Random):
         return self.choice(["x", "1.5"]) if self.one_in(40) else str(self.choice([0, 0, 1, 1, 2, 3, 9, -1, -1, -2, -9]))
 
     def test(self) -> str:
-        left = self.choice(["@", f"@.{self.choice(NAMES)}", f"@.{self.choice(NAMES)}", "@[0]"])
+        left = self.choice(["@", f"@.{self.choice(NAMES)}", f"@.{self.choice(NAMES)}"] + ["@[0]"] * self.is_redis)
         if self.one_in(6) and left != "@":
             return left
         if self.is_redis and self.one_in(10):

@@ -17,7 +17,8 @@ from harness import server
 HERE = pathlib.Path(__file__).resolve().parent
 INSTALLED = HERE.parent / ".modules"
 REDIS_PY, FAKEREDIS = "redis==8.2.1", "fakeredis==2.42.0"
-TOOLS = ["pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout", "redis-entraid==1.2.2", "valkey", "jsonpath-ng", "pyprobables"]
+TOOLS = ["pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout", "redis-entraid==1.2.2", "valkey", "ujson", "jsonpath-ng",
+         "pyprobables"]
 
 # For each type: the files of redis-py, and those of fakeredis.
 TYPES = {

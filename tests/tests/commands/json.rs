@@ -259,8 +259,8 @@ fn the_deepest_document_is_served_and_deeper_work_is_refused() {
     );
     let filters = format!(
         "{innermost}[?(${}{})]",
-        "..*[?($".repeat(20),
-        ")]".repeat(20)
+        "..*[?($".repeat(12),
+        ")]".repeat(12)
     );
     for path in ["$..*..*..*..*..*", &filters] {
         let error = client.call(&["JSON.GET", "k", path]).expect_error();

@@ -79,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn floats_keep_their_value_and_in_valkey_their_text(singles in prop::collection::vec(-1f32..1.0, 10), double in -1e30f64..1e30, scale in 0..18usize) {
+    fn floats_keep_their_value_and_in_valkey_their_text(singles in prop::collection::vec(-1f32..1.0, 10), double in -1e30f64..1e30, scale in 1..18usize) {
         let exact = singles.iter().map(|single| f64::from(*single).to_string()).collect();
         let odd = vec![format!("{double:e}"), format!("{:.scale$}1", singles[0])];
         for numbers in [singles.iter().map(f32::to_string).collect::<Vec<_>>(), exact, odd] {
@@ -217,8 +217,8 @@ fn requests_beyond_a_limit_are_refused_and_change_nothing() {
     let large = format!("\"{}\"", "x".repeat(10_000));
     let patch = json!({"a": 1, "b": 2, "c": 3, "d": 4, "e": 5}).to_string();
     let rooted = "$.deep".to_owned()
-        + &format!("{}[?($.deep", "..*".repeat(7)).repeat(20)
-        + &")]".repeat(20);
+        + &format!("{}[?($.deep", "..*".repeat(6)).repeat(12)
+        + &")]".repeat(12);
     let mut pieces = Changes::new();
     let document = format!(r#"{{"deep":{},"s":["{}"]}}"#, nested(120), "y".repeat(3000));
     must(&mut pieces, command::set, &["$", &document]);

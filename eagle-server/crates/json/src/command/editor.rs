@@ -175,10 +175,7 @@ impl Call<'_> {
             self.check_miss(&found, path.is_legacy)?;
         }
         match path.is_legacy && !found.matches.iter().any(|found| found.value.kind() == kind) {
-            true if self.name == "json.arrappend" => {
-                Err(self.none_of(kind, &String::from_utf8_lossy(path.text), &found.matches))
-            }
-            true => Err(self.none_of(kind, &path.shown(), &found.matches)),
+            true => Err(self.none_of(kind, &found.matches)),
             false => Ok(found.matches),
         }
     }

@@ -172,13 +172,7 @@ fn print_one(call: &Call<'_>, document: Document<'_>, text: &[u8], layout: Layou
     let mut printer = Printer::new(document, call.rules.family);
     printer.layout = layout;
     match path.is_legacy {
-        true => printer.value(
-            matches
-                .first()
-                .ok_or_else(|| call.no_path(&path.shown()))?
-                .value,
-            0,
-        )?,
+        true => printer.value(matches.first().ok_or_else(|| call.no_path())?.value, 0)?,
         false => printer.list(matches.iter().map(|found| found.value), 0)?,
     }
     Reply::Bulk(printer.out).alone()
@@ -211,13 +205,7 @@ fn print_many(
         printer.child(at, 0)?;
         printer.name(path.text);
         match is_legacy {
-            true => printer.value(
-                matches
-                    .first()
-                    .ok_or_else(|| call.no_path(&String::from_utf8_lossy(path.text)))?
-                    .value,
-                1,
-            )?,
+            true => printer.value(matches.first().ok_or_else(|| call.no_path())?.value, 1)?,
             false => printer.list(matches.iter().map(|found| found.value), 1)?,
         }
     }
@@ -290,10 +278,7 @@ pub fn resp(call: &Call<'_>) -> Outcome {
     let mut shaper = Shaper::new(call, document, Shape::Resp);
     let mut replies = matches.iter().map(|found| shaper.reply(found.value));
     match path.is_legacy {
-        true => replies
-            .next()
-            .ok_or_else(|| call.no_path(&path.shown()))??
-            .alone(),
+        true => replies.next().ok_or_else(|| call.no_path())??.alone(),
         false => Reply::Array(replies.collect::<Result<_, _>>()?).alone(),
     }
 }

@@ -41,36 +41,26 @@ impl Call<'_> {
         {
             Some(value) => fact(selector, value)?.alone(),
             None if self.rules.is_redis() => refuse(values().next()),
-            None => Err(self.none_of(kind, "", &matches)),
+            None => Err(self.none_of(kind, &matches)),
         }
     }
 
-    fn length(
-        &self,
-        kind: Kind,
-        refuse: impl Fn(&Path<'_>, Option<Value<'_>>) -> Outcome,
-    ) -> Outcome {
+    fn length(&self, kind: Kind, refuse: impl Fn(Option<Value<'_>>) -> Outcome) -> Outcome {
         self.at_most(1)?;
         if self.document.is_none() && (self.is_legacy() || !self.rules.is_redis()) {
             return Reply::Null.alone();
         } else if self.document.is_none() && kind == Kind::Object {
-            return Err(self.none_of(kind, &String::from_utf8_lossy(self.path_text()), &[]));
+            return Err(self.none_of(kind, &[]));
         }
         let (document, path) = (self.existing()?, self.path()?);
         let selector = &mut Selector::new(document, self.rules, false);
-        self.facts(
-            (selector, &path),
-            kind,
-            |first| refuse(&path, first),
-            |_, value| Ok(Reply::count(value.count())),
-        )
+        self.facts((selector, &path), kind, refuse, |_, value| {
+            Ok(Reply::count(value.count()))
+        })
     }
 
-    fn not_a(&self, wanted: &str, path: &Path<'_>, first: Option<Value<'_>>) -> Outcome {
-        Err(first.map_or_else(
-            || self.no_path(&path.shown()),
-            |value| self.expected(wanted, self.type_name(value)),
-        ))
+    fn not_a(&self, wanted: &str, first: Option<Value<'_>>) -> Outcome {
+        Err(first.map_or_else(|| self.no_path(), |_| self.expected(wanted)))
     }
 
     fn measures(&self, figure: fn(Value<'_>, Measure) -> usize) -> Outcome {
@@ -99,7 +89,7 @@ impl Call<'_> {
             true => replies
                 .into_iter()
                 .next()
-                .ok_or_else(|| self.no_path(&path.shown()))?
+                .ok_or_else(|| self.no_path())?
                 .alone(),
             false => Reply::Array(replies).alone(),
         }
@@ -107,24 +97,18 @@ impl Call<'_> {
 }
 
 pub fn strlen(call: &Call<'_>) -> Outcome {
-    call.length(Kind::String, |path, first| {
-        call.not_a("string", path, first)
-    })
+    call.length(Kind::String, |first| call.not_a("string", first))
 }
 
 pub fn arrlen(call: &Call<'_>) -> Outcome {
-    let shown = || String::from_utf8_lossy(call.path_text());
-    call.length(Kind::Array, |_, first| {
-        Err(first.map_or_else(
-            || call.no_path(&shown()),
-            |_| call.none_of(Kind::Array, &shown(), &[]),
-        ))
+    call.length(Kind::Array, |first| {
+        Err(first.map_or_else(|| call.no_path(), |_| call.none_of(Kind::Array, &[])))
     })
 }
 
 pub fn objlen(call: &Call<'_>) -> Outcome {
-    call.length(Kind::Object, |path, first| {
-        first.map_or(Reply::Null.alone(), |_| call.not_a("object", path, first))
+    call.length(Kind::Object, |first| {
+        first.map_or(Reply::Null.alone(), |_| call.not_a("object", first))
     })
 }
 
@@ -139,9 +123,10 @@ pub fn objkeys(call: &Call<'_>) -> Outcome {
         Shaper::new(call, document, Shape::Text),
     );
     let refuse = |first: Option<Value<'_>>| {
-        first.map_or(Reply::Null.alone(), |_| {
-            Err(call.none_of(Kind::Object, &path.shown(), &[]))
-        })
+        first.map_or(
+            Reply::Null.alone(),
+            |_| Err(call.none_of(Kind::Object, &[])),
+        )
     };
     null_if_missing(
         call.facts((&mut selector, &path), Kind::Object, refuse, |_, object| {
@@ -215,12 +200,12 @@ pub fn arrindex(call: &Call<'_>) -> Outcome {
     let path = call.path()?;
     let document = call
         .existing()
-        .map_err(|error| call.rules.either(call.no_path(&path.shown()), error))?;
+        .map_err(|error| call.rules.either(call.no_path(), error))?;
     let selector = &mut Selector::new(document, call.rules, false);
     call.facts(
         (selector, &path),
         Kind::Array,
-        |first| call.not_a("array", &path, first),
+        |first| call.not_a("array", first),
         |selector, array| {
             let len = array.count() as i64;
             let (start, end) = match is_redis {

@@ -93,7 +93,10 @@ impl Reply {
 
 impl<'a> Call<'a> {
     fn wrong_arity(&self) -> Error {
-        format!("ERR wrong number of arguments for '{}' command", self.name).into()
+        let name = self
+            .rules
+            .either(self.name.to_owned(), self.name.to_uppercase());
+        format!("ERR wrong number of arguments for '{name}' command").into()
     }
 
     /// Valkey refuses more arguments; Redis ignores them.
@@ -168,15 +171,12 @@ impl<'a> Call<'a> {
         Ok(found.matches)
     }
 
-    fn no_path(&self, shown: &str) -> Error {
-        self.rules.either(
-            format!("ERR Path '{shown}' does not exist").into(),
-            NO_PATH.into(),
-        )
+    fn no_path(&self) -> Error {
+        self.rules.error("ERR Path does not exist", NO_PATH)
     }
 
     /// The error if a legacy path selects no value of a kind.
-    fn none_of(&self, kind: Kind, shown: &str, matches: &[Match<'_>]) -> Error {
+    fn none_of(&self, kind: Kind, matches: &[Match<'_>]) -> Error {
         let noun = match kind {
             Kind::Array => "an array",
             Kind::Object => "an object",
@@ -186,9 +186,9 @@ impl<'a> Call<'a> {
         };
         match self.rules.is_redis() {
             true if kind == Kind::Number => {
-                format!("ERR Path '{shown}' does not exist or does not contains a number").into()
+                "ERR Path does not exist or does not contains a number".into()
             }
-            true => format!("ERR Path '{shown}' does not exist or not {noun}").into(),
+            true => format!("ERR Path does not exist or not {noun}").into(),
             false if matches.is_empty() => NO_PATH.into(),
             false => format!("WRONGTYPE JSON element is not {noun}").into(),
         }
@@ -211,8 +211,8 @@ impl<'a> Call<'a> {
     }
 
     /// Redis's error for a value of another type.
-    fn expected(&self, wanted: &str, found: &str) -> Error {
-        format!("WRONGTYPE wrong type of path value - expected {wanted} but found {found}").into()
+    fn expected(&self, wanted: &str) -> Error {
+        format!("WRONGTYPE wrong type of path value - expected {wanted}").into()
     }
 }
 

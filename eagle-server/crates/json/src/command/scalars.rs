@@ -63,7 +63,7 @@ fn result(
         Some(Some(number)) => value::write_integer(&mut out, number),
         Some(None) if is_redis => return Err("ERR numeric overflow".into()),
         _ if !float.is_finite() => {
-            return Err(call.rules.error("result is not a number", overflow));
+            return Err(call.rules.error("ERR result is not a number", overflow));
         }
         _ if is_redis => write_float(&mut out, float),
         _ if operation == Operation::Multiply
@@ -146,9 +146,10 @@ fn calculate(call: &Call<'_>, operation: Operation) -> Outcome {
 }
 
 pub fn toggle(call: &Call<'_>) -> Outcome {
-    call.at_most(1)?;
-    if call.rules.is_redis() {
-        call.word(0)?;
+    if call.args.len() > 1
+        || call.args.is_empty() && call.rules.is_redis() && !call.rules.is_trusted
+    {
+        return Err(call.wrong_arity());
     }
     let (document, path) = (call.existing()?, call.path()?);
     let matches = call.targets(document, &path, Kind::Boolean)?;
@@ -189,7 +190,7 @@ pub fn strappend(call: &Call<'_>) -> Outcome {
         .map_err(|error| call.rules.either(format!("ERR {error}").into(), error))?];
     if suffix[0].value().kind() != Kind::String {
         return Err(call.rules.either(
-            call.expected("string", &String::from_utf8_lossy(text)),
+            call.expected("string"),
             "WRONGTYPE Value is not a string".into(),
         ));
     }

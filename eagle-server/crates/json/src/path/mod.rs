@@ -88,15 +88,4 @@ impl<'p> Path<'p> {
             && rest.iter().all(is_plain)
             && (self.is_legacy && !rest.is_empty() || matches!(rest, [] | [b'.' | b'[', ..]))
     }
-
-    /// The path as RedisJSON names it in errors.
-    pub fn shown(&self) -> String {
-        let text = String::from_utf8_lossy(self.text);
-        match self.text {
-            _ if !self.is_legacy => text.into_owned(),
-            b"." => "$".to_owned(),
-            [b'.', ..] => format!("${text}"),
-            _ => format!("$.{text}"),
-        }
-    }
 }

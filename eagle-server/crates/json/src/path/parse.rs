@@ -34,7 +34,7 @@ pub(super) fn steps(text: &[u8], rules: Rules) -> Result<Vec<Step<'_>>, Error> {
     };
     let position = text.len() - parser.rest.len();
     Err(match cause.split_once(' ').filter(|_| rules.is_redis()) {
-        Some((_, why)) => format!("Error occurred on position {position}, {why}").into(),
+        Some((_, why)) => format!("Error occurred at position {position}, {why}").into(),
         None => cause.into(),
     })
 }
@@ -76,6 +76,10 @@ impl<'p> Parser<'p> {
             let is_descent = self.accept("..");
             let has_dot = is_descent || self.accept(".");
             steps.extend(is_descent.then_some(Step::Descend));
+            if is_descent && self.rest.is_empty() && !self.rules.is_redis() {
+                // In Valkey, `..` at the end selects all containers.
+                return Ok(steps);
+            }
             let step = if self.accept("[") {
                 self.bracket()?
             } else if !has_dot && (!is_bare || !steps.is_empty() || self.rest.is_empty()) {

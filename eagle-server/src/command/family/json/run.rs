@@ -4,7 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::types::modules::is_valkey;
-use eagle_base::config::EventClasses;
+use eagle_base::config::{Config, EventClasses};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::json::JsonRef;
 use eagle_core::store::{StoreError, View};
@@ -88,13 +88,13 @@ pub(super) fn read(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) -
     }
     cx.note_lookup(!matches!(found, Ok(None)));
     let done = call(cx, found, args.rest(), command)?;
-    reply(cx.out, done.reply);
+    reply(cx.out, &cx.config, done.reply);
     Ok(Flow::Done)
 }
 
 pub(super) fn write(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) -> Outcome {
     let result = change(cx, args.word()?, args.rest(), command)?;
-    reply(cx.out, result);
+    reply(cx.out, &cx.config, result);
     Ok(Flow::Done)
 }
 
@@ -174,7 +174,7 @@ pub(super) fn mget(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             found.or(Ok(None))
         };
         let done = call(cx, found, path, command::get_of_many)?;
-        reply(cx.out, done.reply);
+        reply(cx.out, &cx.config, done.reply);
     }
     Ok(Flow::Done)
 }
@@ -192,23 +192,25 @@ pub(super) fn mset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-fn reply(out: &mut Writer, value: Reply) {
+fn reply(out: &mut Writer, config: &Config, value: Reply) {
     match value {
         Reply::Null => out.null(),
         Reply::Simple(text) => out.simple(text),
         Reply::Bool(value) => out.bool(value),
         Reply::Integer(number) => out.integer(number),
-        Reply::Double(number) => out.double(number),
+        Reply::Double(number) => {
+            out.double_text(config.manners().double_form.text(number).as_bytes())
+        }
         Reply::Bulk(bytes) => out.bulk_owned(bytes),
         Reply::Array(items) => {
             out.array(items.len());
-            items.into_iter().for_each(|item| reply(out, item));
+            items.into_iter().for_each(|item| reply(out, config, item));
         }
         Reply::Map(pairs) => {
             out.map(pairs.len());
             for (name, item) in pairs {
                 out.bulk(name);
-                reply(out, item);
+                reply(out, config, item);
             }
         }
     }
