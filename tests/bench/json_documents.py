@@ -62,7 +62,7 @@ def show(name: str, figures: list[float], digits: int, target: float) -> None:
 
 def measure(servers: list[Server], seconds: float, scale: int) -> None:
     chance, vector = random.Random(1), embedding()
-    users = [f"user:{number:07}" for number in range(20_000 // scale)]
+    users = [f"user:{number:07}" for number in range(100_000 // scale)]
     vectors = [f"text:{number:07}" for number in range(1000 // scale)]
     count = 35_000 // scale
     loads = {
@@ -78,7 +78,7 @@ def measure(servers: list[Server], seconds: float, scale: int) -> None:
             send(server, pipelines)
             figures.append((server.used_bytes() - before) / len(requests))
         show(name, figures, 0, 1)
-    chance.shuffle(users)
+    users = chance.sample(users, len(users) // 5)
     places = [f"$[{chance.randrange(count)}].age" for _ in range(2000)]
     cases = {
         "JSON.GET record": [["JSON.GET", key, "$"] for key in users],

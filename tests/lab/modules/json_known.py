@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 
 from harness import bulk
-from json_requests import BAD_PATHS, BAD_VALUES
+from json_requests import BAD_PATHS, BAD_VALUES, READS
 
 
 @dataclasses.dataclass
@@ -53,6 +53,11 @@ def has_number_array(text: str) -> bool:
     return re.search(r"\[[-+.,\deE]+\]", text) is not None
 
 
+def has_nesting(case: Case) -> bool:
+    """Whether a container of the document lies in another one, or could be selected with it."""
+    return case.document.count("[") + case.document.count("{") > 1
+
+
 def has_two_faults(case: Case) -> bool:
     is_bad = case.request[1] != "k" or any(word in [*BAD_VALUES, "more", "YY"] for word in case.request[3:])
     return case.both_refuse() and is_bad
@@ -61,7 +66,7 @@ def has_two_faults(case: Case) -> bool:
 def is_refused_by_valkey(case: Case) -> bool:
     """Some commands reply nil in place of the error."""
     has_nil = case.request[0] in ("JSON.TYPE", "JSON.OBJKEYS", "JSON.MGET") and case.theirs.endswith((b"$-1\r\n", b"_\r\n"))
-    errors = (b"-SYNTAXERR Invalid JSON path", b"-WRONGTYPE JSON element is not an array", b"-OUTOFBOUNDARIES")
+    errors = (b"-SYNTAXERR Invalid JSON path", b"-WRONGTYPE JSON element is not an array", b"-OUTOFBOUNDARIES", b"-ERROR Cannot insert")
     return has_nil or case.theirs.startswith(errors)
 
 
@@ -100,8 +105,8 @@ VALKEY: list[Rule] = [
      lambda case: case.request[0] == "JSON.RESP" and case.has(SEVERAL) and case.theirs.startswith(case.ours)),
     ("valkey-json passes over empty objects for JSON.OBJKEYS with a legacy path",
      lambda case: case.request[0] == "JSON.OBJKEYS" and case.has(SEVERAL) and case.ours == b"*0\r\n"),
-    ("valkey-json sets values again inside a value that it has just set",
-     lambda case: case.request[0] in ("JSON.SET", "JSON.MSET") and case.has(r"\.\.") and case.ours == case.theirs),
+    ("`..` selects a value inside another one: valkey-json changes the outer one first, and may lose or repeat the inner change",
+     lambda case: case.request[0][5:] not in READS and case.has(r"\.\.") and case.ours[:1] == case.theirs[:1] and has_nesting(case)),
     ("valkey-json checks NX and XX before the value",
      lambda case: case.request[0] == "JSON.SET" and case.request[3] in BAD_VALUES and case.theirs in (b"$-1\r\n", b"_\r\n")),
     ("valkey-json calculates with -0 and the lowest integer as floats",

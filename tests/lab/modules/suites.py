@@ -69,7 +69,8 @@ def main() -> int:
                 title = f"{name}: {package} {arguments[-1]}"
                 print(f"== {title}", flush=True)
                 command = [python, "-m", "pytest", "-p", "suites_plugin", "-q", "-rsfE", "--tb=short", "--disable-warnings"]
-                if not files or subprocess.run([*command, *arguments, *files], cwd=folder(package), env=environment, check=False).returncode:
+                command += [*arguments, *files]
+                if not files or subprocess.run(command, cwd=folder(package), env=environment, check=False).returncode:
                     failed.append(title)
     print(f"failed: {'; '.join(failed)}" if failed else "all suites pass")
     return 1 if failed else 0

@@ -94,10 +94,14 @@ fn the_module_has_the_name_of_the_dialect() {
 fn a_document_takes_about_as_many_bytes_as_its_text_and_an_embedding_far_fewer() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
+    // A key's share of its slot's table is small if the slot has many keys.
+    client.pipeline(&Vec::from_iter(
+        (0..100).map(|number| vec!["INCR".to_owned(), format!("{{user}}:{number}")]),
+    ));
     let mut usage = |text: &str| {
-        client.call(&["JSON.SET", "user:1234567", "$", text]).ok();
-        assert!(call(&mut client, "JSON.GET user:1234567").text() == text);
-        call(&mut client, "MEMORY USAGE user:1234567").int() as usize
+        client.call(&["JSON.SET", "{user}:12345", "$", text]).ok();
+        assert!(call(&mut client, "JSON.GET {user}:12345").text() == text);
+        call(&mut client, "MEMORY USAGE {user}:12345").int() as usize
     };
     assert_eq!(RECORD.len(), 295);
     let record = usage(RECORD);

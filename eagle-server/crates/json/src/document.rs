@@ -48,6 +48,15 @@ impl<'a> Document<'a> {
         value.map(|value| self.near(value))
     }
 
+    /// An element of an array.
+    pub fn element(self, mut array: Value<'a>, mut index: usize) -> Option<Value<'a>> {
+        while array.tag == PARTS {
+            let (_, (_, number)) = array.part_with(&mut index)?;
+            array = self.value(number);
+        }
+        array.items().nth(index).map(|value| self.near(value))
+    }
+
     /// The leaf of a member of a wide object, and the member's value.
     pub fn find(self, wide: Wide, name: &[u8]) -> Option<(u64, Value<'a>)> {
         let (hash, mut number, mut shift) = (wide.hash(name), wide.index, 0);

@@ -127,9 +127,14 @@ pub(crate) fn floats(count: usize, items: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     [EXACT, SHORT].into_iter().find_map(|tag| {
-        let mut body = vec![tag];
+        let mut body = Vec::new();
         for value in Items::of(items) {
-            body.extend_from_slice(&single(value, tag)?.to_le_bytes());
+            let single = single(value, tag)?;
+            if body.is_empty() {
+                body.reserve_exact(1 + 4 * count);
+                body.push(tag);
+            }
+            body.extend_from_slice(&single.to_le_bytes());
         }
         Some(
             Value {

@@ -249,6 +249,11 @@ impl Parser<'_> {
     /// Takes one digit or more, and appends them to `number`, which saturates. Returns how many there were.
     fn digits(&mut self, number: &mut u64) -> Step<usize> {
         let start = self.at;
+        while *number < 10u64.pow(11)
+            && let Some(eight) = self.text[self.at..].first_chunk().and_then(eight_digits)
+        {
+            (*number, self.at) = (*number * 10u64.pow(8) + eight, self.at + 8);
+        }
         while let Some(byte @ b'0'..=b'9') = self.text.get(self.at) {
             *number = number
                 .saturating_mul(10)
@@ -328,6 +333,19 @@ impl Parser<'_> {
         }
         Ok(())
     }
+}
+
+/// The value of eight bytes, if all are digits. Neighbours are joined in three steps: to two digits, to four, and to eight.
+#[inline]
+fn eight_digits(bytes: &[u8; 8]) -> Option<u64> {
+    const ONES: u64 = u64::MAX / 255;
+    let digits = u64::from_le_bytes(*bytes) ^ (ONES * 0x30);
+    if (digits | digits.wrapping_add(ONES * 6)) & (ONES * 0xf0) != 0 {
+        return None;
+    }
+    let pairs = (digits * 10 + (digits >> 8)) & 0x00ff_00ff_00ff_00ff;
+    let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
+    Some((fours & 0xffff) * 10_000 + (fours >> 32))
 }
 
 /// The number of bytes before the first one that needs an escape.

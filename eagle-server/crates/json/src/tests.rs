@@ -79,6 +79,12 @@ proptest! {
     }
 
     #[test]
+    fn integers_of_every_length_keep_their_value(numbers in prop::collection::vec((any::<u64>(), 0..64u32), 20)) {
+        let value = Value::from_iter(numbers.iter().flat_map(|(bits, shift)| [json!(bits >> shift), json!(*bits as i64 >> shift)]));
+        assert_is(&stored(&json!([value])), &json!([value]));
+    }
+
+    #[test]
     fn floats_keep_their_value_and_in_valkey_their_text(singles in prop::collection::vec(-1f32..1.0, 10), double in -1e30f64..1e30, scale in 1..18usize) {
         let exact = singles.iter().map(|single| f64::from(*single).to_string()).collect();
         let odd = vec![format!("{double:e}"), format!("{:.scale$}1", singles[0])];

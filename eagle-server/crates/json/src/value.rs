@@ -148,6 +148,17 @@ impl<'a> Value<'a> {
             .chunks_exact(16)
             .map(|part| (word(part, 0) as usize, word(part, 1)))
     }
+
+    /// The part of a long array that has an element, with its position. `index` becomes the element's index in that part.
+    pub fn part_with(self, index: &mut usize) -> Option<(usize, (usize, u64))> {
+        for (at, part) in self.parts().enumerate() {
+            if *index < part.0 {
+                return Some((at, part));
+            }
+            *index -= part.0;
+        }
+        None
+    }
 }
 
 /// The items of a flat container.

@@ -76,10 +76,7 @@ impl<'a> Editor<'a> {
             .iter()
             .try_fold(document.value(0), |parent, key| match key {
                 Key::Name(name) => document.member(parent, name),
-                Key::Index(at) if parent.kind() == Kind::Array => document
-                    .children(parent, *at)
-                    .next()
-                    .map(|(_, child)| child),
+                Key::Index(at) if parent.kind() == Kind::Array => document.element(parent, *at),
                 Key::Index(_) => None,
             })
     }

@@ -246,7 +246,9 @@ pub fn del(call: &Call<'_>) -> Outcome {
         return Reply::Integer(0).alone();
     };
     let path = call.path()?;
-    let found = Selector::new(document, call.rules, true).select(&path.steps)?;
+    let mut found = Selector::new(document, call.rules, true).select(&path.steps)?;
+    // In Valkey, `..` and filters may select the root. Only the root's own path deletes the key.
+    (found.matches).retain(|found| path.steps.is_empty() || !found.place.is_empty());
     match found.miss.filter(|_| !call.rules.is_redis()) {
         Some(Miss::NoObject) => {
             return Err("ERROR Cannot insert a member into a non-object value".into());

@@ -109,14 +109,17 @@ impl<'a> Draft<'a> {
         rest: &[Key<'_>],
         edit: Edit<'_, 'a>,
     ) -> Option<Vec<u8>> {
-        let old: Vec<Part> = array.parts().collect();
-        let at = old
-            .iter()
-            .position(|(count, _)| index.checked_sub(*count).map(|rest| index = rest).is_none())?;
-        let (piece, place) = (self.load(old[at].1), [&[Key::Index(index)], rest].concat());
+        let (at, (count, number)) = array.part_with(&mut index)?;
+        let (piece, place) = (self.load(number), [&[Key::Index(index)], rest].concat());
         let new = self.edit_in(Value::of(&piece), &place, edit)?;
+        // Most edits leave a flat part with as many elements, so that no other piece changes.
+        if Value::of(&new).tag != PARTS && Value::of(&new).count() == count {
+            self.put(number, new);
+            return None;
+        }
+        let old: Vec<Part> = array.parts().collect();
         let mut parts = old[..at].to_vec();
-        self.push_part(&mut parts, array.body[0], old[at].1, new);
+        self.push_part(&mut parts, array.body[0], number, new);
         parts.extend(&old[at + 1..]);
         (parts != old).then(|| self.join(array.body[0], &parts))
     }

@@ -255,9 +255,9 @@ impl<'a> Selector<'a> {
         };
         match usize::try_from(index)
             .ok()
-            .and_then(|at| self.document.children(array, at).next())
+            .and_then(|at| self.document.element(array, at))
         {
-            Some((_, child)) => self
+            Some(child) => self
                 .enter(Key::Index(index as usize), child, rest, is_single)
                 .map(|()| None),
             None => Ok(Some(Miss::OutOfBounds)),
