@@ -85,7 +85,11 @@ def compare_replies(eagledb: Server, reference: Server, generator: Generator, op
 
 def contents(client: Client) -> dict[bytes, bytes]:
     keys = client.call("KEYS", "*").split(b"\r\n")[2::2]
-    return {key: client.must("JSON.GET", key) for key in keys}
+    texts = {key: client.must("JSON.GET", key) for key in keys}
+    if b"ReJSON" not in client.call("MODULE", "LIST"):
+        return texts
+    # RedisJSON does not always parse a float of 17 digits to the nearest one.
+    return {key: re.sub(rb"\d+\.\d{7,}", lambda found: b"%.12g" % float(found[0]), text) for key, text in texts.items()}
 
 
 def assert_equal(what: str, source: Client, copy: Client) -> None:
@@ -116,8 +120,9 @@ def write(client: Client, generator: Generator) -> None:
             continue
         name, named, *rest = generator.request(json.loads(text))
         path = "".join(rest[:1])
-        # RedisJSON 8.8.0 crashes if the element of an array of numbers gets a value of another type.
-        may_crash = generator.is_redis and has_number_array(text) and not name.startswith(("JSON.ARR", "JSON.DEL"))
+        # RedisJSON 8.8.0 crashes if an array of numbers loses its last element and gets a value of another type.
+        is_in_large = key == "0" and name in ("JSON.SET", "JSON.DEL") and re.fullmatch(r"\$?\.[abc]\[[^]]+\]", path)
+        may_crash = generator.is_redis and has_number_array(text) and not is_in_large
         may_differ = not is_eagledb and re.search(r"\?|\.\.|,", path)
         empties_large = key == "0" and len(path) < 6
         if name[5:] not in READS and named == "k" and not (may_crash or may_differ or empties_large):
