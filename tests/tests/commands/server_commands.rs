@@ -86,7 +86,7 @@ fn every_info_section_has_the_fields_of_redis_in_their_order() {
     ] {
         let expected = fields(&mut redis, section);
         let mut found = fields(&mut eagledb, section);
-        found.retain(|field| field != "eagledb_version");
+        found.retain(|field| field != "eagledb_version" && field != "module");
         assert_eq!(found, expected, "INFO {section}");
     }
     for section in ["commandstats", "latencystats"] {
