@@ -48,8 +48,8 @@ pub(in crate::command) const TYPE: DataType = DataType {
         ],
         grow: |number, filler| match number {
             0 => r#"JSON.SET k $ {"list":[]}"#.to_owned(),
-            _ if number % 2 == 0 => format!(r#"JSON.SET k $.m{number} "{filler}""#),
-            _ => format!(r#"JSON.ARRAPPEND k $.list "{number}{filler}""#),
+            _ if number % 2 == 1 => format!(r#"JSON.ARRAPPEND k $.list "{number}{filler}""#),
+            _ => format!(r#"JSON.SET k $.m{number} "{filler}""#),
         },
         changes: &["JSON.SET k $.m2 1", "JSON.ARRPOP k $.list 0"],
         reads: &["JSON.GET k"],
