@@ -1,0 +1,190 @@
+//! Bloom filters in RDB files, and as chunks.
+
+use super::{Chain, LINKS_MAX, Link, RANDOM_SEED, Valkey};
+use crate::Field::{Double, Number, Table};
+use crate::call::is_fraction;
+use crate::draft::{Draft, words};
+use crate::fields::{put, take};
+use crate::{Bytes, Chunks, Edit, Field, Input, Kind};
+
+const OPTIONS_MAX: u64 = 15;
+
+/// The lengths of the parts of the first chunk: the header, and the description of each bitmap.
+const CHUNK_HEADER_BYTES: usize = 20;
+const CHUNK_LINK_BYTES: usize = 53;
+
+/// Valkey's bitmap begins with a version, its length, its hashes and the seed.
+const BITMAP_VERSION: u64 = 1;
+const BITMAP_HEADER_BYTES: usize = 45;
+
+impl Chain {
+    fn is_valid(&self) -> bool {
+        (1..=LINKS_MAX).contains(&self.count) && self.options <= OPTIONS_MAX && self.expansion <= u32::MAX.into()
+    }
+}
+
+impl Link {
+    fn is_valid_in_redis(&self) -> bool {
+        self.is_valid() && is_fraction(self.error) && self.bits_per_item.is_finite()
+    }
+
+    fn store<I: Input>(&self, input: &mut I, bitmap: &[u8]) -> Result<(), I::Fault> {
+        input.store(&Edit {
+            len: self.end(),
+            words: (self.at..).step_by(8).zip(self.words()).collect(),
+            ..Edit::default()
+        })?;
+        input.store_table(self.end(), self.bitmap().start, bitmap)
+    }
+}
+
+pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
+    let chain = Chain::read(Kind::Bloom, value);
+    let mut fields = [chain.items, chain.count, chain.options, chain.expansion].map(Number).to_vec();
+    for link in chain.links(value) {
+        fields.extend([Number(link.capacity), Double(link.error), Number(link.hashes), Double(link.bits_per_item)]);
+        fields.extend([Number(link.bits), Number(link.power), Table(Vec::new(), link.bitmap()), Number(link.items)]);
+    }
+    fields
+}
+
+pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
+    let [items, count, options, expansion] = input.numbers()?;
+    let chain = Chain {
+        items,
+        count,
+        options,
+        expansion,
+        valkey: None,
+    };
+    input.require(chain.is_valid())?;
+    input.store(&chain.draft().into_edit())?;
+    let mut at = chain.header_bytes();
+    for _ in 0..count {
+        let (capacity, error, hashes, bits_per_item) = (input.number()?, input.double()?, input.number()?, input.double()?);
+        let ([bits, power], bitmap, items) = (input.numbers()?, input.string()?, input.number()?);
+        let link = Link {
+            at,
+            capacity,
+            error,
+            bits_per_item,
+            items,
+            bits,
+            bytes: bitmap.len() as u64,
+            hashes,
+            power,
+        };
+        input.require(link.is_valid_in_redis())?;
+        link.store(input, &bitmap)?;
+        at = link.end();
+    }
+    Ok(())
+}
+
+pub(crate) fn valkey_fields(value: &dyn Bytes) -> Vec<Field> {
+    let chain = Chain::read(Kind::ValkeyBloom, value);
+    let valkey = chain.valkey.expect("the chain was read as Valkey's");
+    let mut fields = vec![Number(chain.count), Number(chain.expansion), Double(valkey.error), Double(valkey.tightening)];
+    fields.push(Number(chain.options & RANDOM_SEED));
+    for (link, count) in chain.links(value).zip(1..) {
+        let mut header = Vec::new();
+        put(&mut header, &[(BITMAP_VERSION, 1), (link.bytes, 8), (link.hashes, 4)]);
+        put(&mut header, &valkey.seed.map(|word| (word, 8)));
+        fields.push(Number(link.capacity));
+        fields.extend((count == chain.count).then_some(Number(link.items)));
+        fields.push(Table(header, link.bitmap()));
+    }
+    fields
+}
+
+pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
+    let ([count, expansion], error, tightening, options) = (input.numbers()?, input.double()?, input.double()?, input.number()?);
+    let seed = [0; 4];
+    let (mut valkey, items) = (Valkey { error, tightening, seed }, 0);
+    let mut chain = Chain {
+        items,
+        count,
+        options,
+        expansion,
+        valkey: Some(valkey),
+    };
+    input.require(chain.is_valid() && options <= RANDOM_SEED && is_fraction(error) && is_fraction(tightening))?;
+    let mut at = chain.header_bytes();
+    for number in 0..count {
+        let capacity = input.number()?;
+        let items = if number + 1 == count { input.number()? } else { capacity };
+        let string = input.string()?;
+        let (mut header, bitmap) = string.split_at(BITMAP_HEADER_BYTES.min(string.len()));
+        let [version, bytes, hashes] = [1, 8, 4].map(|len| take(&mut header, len));
+        let seed = words(&header.to_vec(), 0);
+        input.require(version == BITMAP_VERSION && bytes == bitmap.len() as u64 && (number == 0 || seed == valkey.seed))?;
+        let link = Link {
+            at,
+            capacity,
+            error: error * tightening.powf(number as f64),
+            items,
+            bits: 8 * bytes,
+            bytes,
+            hashes,
+            ..Link::default()
+        };
+        input.require(link.is_valid())?;
+        link.store(input, bitmap)?;
+        (at, valkey.seed, chain.items) = (link.end(), seed, chain.items.wrapping_add(items));
+    }
+    chain.valkey = Some(valkey);
+    input.store(&Edit {
+        replaces: false,
+        len: at,
+        ..chain.draft().into_edit()
+    })
+}
+
+pub(crate) fn chunks(value: &dyn Bytes) -> Chunks {
+    let (chain, mut header) = (Chain::read(Kind::Bloom, value), Vec::new());
+    put(&mut header, &[(chain.items, 8), (chain.count, 4), (chain.options, 4), (chain.expansion, 4)]);
+    for link in chain.links(value) {
+        let words = [link.bytes, link.bits, link.items, link.error.to_bits(), link.bits_per_item.to_bits()];
+        put(&mut header, &words.map(|word| (word, 8)));
+        put(&mut header, &[(link.hashes, 4), (link.capacity, 8), (link.power, 1)]);
+    }
+    let tables = chain.links(value).map(|link| link.bitmap()).collect();
+    Chunks { header, tables }
+}
+
+/// The empty filter that a first chunk describes.
+pub(super) fn from_header(mut header: &[u8]) -> Option<Draft<'static>> {
+    let len = header.len();
+    let [items, count, options, expansion] = [8, 4, 4, 4].map(|len| take(&mut header, len));
+    let chain = Chain {
+        items,
+        count,
+        options,
+        expansion,
+        valkey: None,
+    };
+    if !chain.is_valid() || len != CHUNK_HEADER_BYTES + count as usize * CHUNK_LINK_BYTES {
+        return None;
+    }
+    let mut draft = chain.draft();
+    for _ in 0..count {
+        let [bytes, bits, items, error, bits_per_item, hashes, capacity, power] = [8, 8, 8, 8, 8, 4, 8, 1].map(|len| take(&mut header, len));
+        let link = Link {
+            at: draft.bytes(),
+            capacity,
+            error: f64::from_bits(error),
+            bits_per_item: f64::from_bits(bits_per_item),
+            items,
+            bits,
+            bytes,
+            hashes,
+            power,
+        };
+        if !link.is_valid_in_redis() {
+            return None;
+        }
+        draft.resize(link.end());
+        draft.set_words(link.at, &link.words());
+    }
+    Some(draft)
+}

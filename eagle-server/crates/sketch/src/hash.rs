@@ -1,0 +1,37 @@
+//! Austin Appleby's MurmurHash2 and MurmurHash64A, which fix the places of items in the values of Redis's module.
+
+pub(crate) fn murmur_32(bytes: &[u8], seed: u32) -> u32 {
+    const M: u32 = 0x5bd1_e995;
+    let (words, tail) = bytes.as_chunks::<4>();
+    let mut hash = seed ^ bytes.len() as u32;
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(M);
+        hash = hash.wrapping_mul(M) ^ (word ^ (word >> 24)).wrapping_mul(M);
+    }
+    if !tail.is_empty() {
+        hash = (hash ^ little_endian(tail) as u32).wrapping_mul(M);
+    }
+    hash = (hash ^ (hash >> 13)).wrapping_mul(M);
+    hash ^ (hash >> 15)
+}
+
+pub(crate) const M_64: u64 = 0xc6a4_a793_5bd1_e995;
+
+pub(crate) fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
+    let (words, tail) = bytes.as_chunks::<8>();
+    let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(M_64);
+    for word in words {
+        let word = u64::from_le_bytes(*word).wrapping_mul(M_64);
+        hash = (hash ^ (word ^ (word >> 47)).wrapping_mul(M_64)).wrapping_mul(M_64);
+    }
+    if !tail.is_empty() {
+        hash = (hash ^ little_endian(tail)).wrapping_mul(M_64);
+    }
+    hash = (hash ^ (hash >> 47)).wrapping_mul(M_64);
+    hash ^ (hash >> 47)
+}
+
+/// The number that up to eight bytes stand for.
+pub(crate) fn little_endian(bytes: &[u8]) -> u64 {
+    bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
