@@ -40,6 +40,7 @@ pub mod reply;
 pub mod routed;
 pub mod seeds;
 pub mod server;
+pub mod sketches;
 pub mod skip;
 pub mod socket_state;
 pub mod steps;

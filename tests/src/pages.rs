@@ -33,6 +33,7 @@ pub const CHECKED_PAGES: &[Page] = &[
     Page("disk.md"),
     Page("durability.md"),
     Page("figures.md"),
+    Page("filters.md"),
     Page("forming.md"),
     Page("forwarding.md"),
     Page("installing.md"),

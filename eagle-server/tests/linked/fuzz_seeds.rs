@@ -86,6 +86,7 @@ fn every_fuzz_target_has_seeds() {
     add_frames(&mut seeds);
     add_tls_clients(&mut seeds);
     add_json(&mut seeds);
+    add_sketches(&mut seeds);
     let folder = tempfile::tempdir().expect("a folder can be made");
     let asked = std::env::var_os("EAGLEDB_FUZZ_SEEDS").map(PathBuf::from);
     seeds.write(asked.as_deref().unwrap_or(folder.path()));
@@ -109,6 +110,21 @@ fn add_json(seeds: &mut Seeds) {
             "json_request",
             [&[number as u8], arguments.as_bytes()].concat(),
         );
+    }
+}
+
+/// The recorded sessions with filters and sketches: a line for each request, without its key.
+fn add_sketches(seeds: &mut Seeds) {
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches")).expect("the cases are there");
+    let mut session = String::new();
+    for line in cases.lines() {
+        let (_, mut request, _): (u8, Vec<String>, String) = serde_json::from_str(line).expect("a case");
+        if request[0] == "FLUSHALL" {
+            seeds.add("sketch_requests", std::mem::take(&mut session).into_bytes());
+        } else if request[0].contains('.') && request.len() > 1 {
+            request.remove(1);
+            session += &(request.join(" ") + "\n");
+        }
     }
 }
 

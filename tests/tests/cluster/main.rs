@@ -46,6 +46,7 @@ mod redis_cli;
 mod replica_validity;
 mod reshape;
 mod sharing;
+mod sketches;
 mod slot_moves;
 mod taken_address;
 mod tls_cluster;

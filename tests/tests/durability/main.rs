@@ -52,6 +52,7 @@ mod shared_blocks;
 mod shared_folder;
 mod shared_memory;
 mod shutdown_races;
+mod sketches;
 mod snapshots;
 mod tls_replication;
 mod wait_aof;

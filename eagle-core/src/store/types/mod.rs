@@ -9,6 +9,7 @@ pub(super) mod hash;
 pub mod json;
 pub(super) mod list;
 pub(super) mod set;
+pub mod sketch;
 pub(super) mod stream;
 pub(super) mod string;
 #[cfg(any(test, feature = "trial-type"))]
@@ -36,6 +37,12 @@ pub(super) const TABLE: &[Type] = &[
     stream::entry::TYPE,
     array::entry::TYPE,
     json::TYPE,
+    sketch::BLOOM,
+    sketch::VALKEY_BLOOM,
+    sketch::CUCKOO,
+    sketch::COUNT_MIN,
+    sketch::TOP_K,
+    sketch::T_DIGEST,
     #[cfg(any(test, feature = "trial-type"))]
     trial::TYPE,
 ];

@@ -50,6 +50,15 @@ pub struct Codec {
     pub rewrite: fn() -> Rewrite,
 }
 
+impl Codec {
+    /// The bytes before the fields of a value: the type byte and the module type ID.
+    pub fn value_head(&self) -> Vec<u8> {
+        let mut head = vec![module::VALUE];
+        super::length::write(&mut head, module::id(self.name, self.version));
+        head
+    }
+}
+
 /// The module that has a type: its name and version in MODULE LIST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Module {

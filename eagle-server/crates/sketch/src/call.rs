@@ -94,7 +94,8 @@ impl Call<'_, '_> {
 
     pub(crate) fn double(&mut self, number: f64) {
         let number = if number.is_nan() { f64::NAN } else { number };
-        self.out.double_text(self.server.doubles().text(number).as_bytes());
+        self.out
+            .double_text(self.server.doubles().text(number).as_bytes());
     }
 
     /// Replies a name with its number, as a part of a map.
@@ -105,7 +106,9 @@ impl Call<'_, '_> {
 
     pub(crate) fn fields(&mut self, fields: &[(&str, u64)]) {
         self.out.map(fields.len());
-        fields.iter().for_each(|(name, number)| self.field(name, *number));
+        fields
+            .iter()
+            .for_each(|(name, number)| self.field(name, *number));
     }
 }
 
@@ -132,18 +135,31 @@ pub(crate) fn is(word: &[u8], keyword: &str) -> bool {
 
 /// The arguments after the first occurrence of a keyword.
 pub(crate) fn after<'a>(args: &'a [&'a [u8]], keyword: &str) -> Option<&'a [&'a [u8]]> {
-    args.iter().position(|word| is(word, keyword)).map(|at| &args[at + 1..])
+    args.iter()
+        .position(|word| is(word, keyword))
+        .map(|at| &args[at + 1..])
 }
 
 pub(crate) fn integer(word: &[u8], error: &'static str) -> Result<i64, Error> {
     Ok(parse_i64(word).ok_or(error)?)
 }
 
-pub(crate) fn within(number: i64, range: RangeInclusive<u64>, error: &'static str) -> Result<u64, Error> {
-    Ok(u64::try_from(number).ok().filter(|number| range.contains(number)).ok_or(error)?)
+pub(crate) fn within(
+    number: i64,
+    range: RangeInclusive<u64>,
+    error: &'static str,
+) -> Result<u64, Error> {
+    Ok(u64::try_from(number)
+        .ok()
+        .filter(|number| range.contains(number))
+        .ok_or(error)?)
 }
 
-pub(crate) fn integer_in(word: &[u8], range: RangeInclusive<u64>, error: &'static str) -> Result<u64, Error> {
+pub(crate) fn integer_in(
+    word: &[u8],
+    range: RangeInclusive<u64>,
+    error: &'static str,
+) -> Result<u64, Error> {
     within(integer(word, error)?, range, error)
 }
 
@@ -157,5 +173,7 @@ pub(crate) fn is_fraction(number: f64) -> bool {
 }
 
 pub(crate) fn fraction(word: &[u8], error: &'static str) -> Result<f64, Error> {
-    Ok(parse_f64(word).filter(|number| is_fraction(*number)).ok_or(error)?)
+    Ok(parse_f64(word)
+        .filter(|number| is_fraction(*number))
+        .ok_or(error)?)
 }

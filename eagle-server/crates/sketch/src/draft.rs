@@ -138,7 +138,11 @@ impl<'v> Draft<'v> {
     fn place(&self, at: u64) -> Option<usize> {
         match &self.index {
             Some(index) => index.get(&at).copied(),
-            None => self.edit.words.iter().position(|(changed, _)| *changed == at),
+            None => self
+                .edit
+                .words
+                .iter()
+                .position(|(changed, _)| *changed == at),
         }
     }
 
@@ -158,7 +162,9 @@ impl<'v> Draft<'v> {
         words.push((at, new));
         match &mut self.index {
             Some(index) => _ = index.insert(at, words.len() - 1),
-            None if words.len() > SCANNED_MAX => self.index = Some(words.iter().map(|(at, _)| *at).zip(0..).collect()),
+            None if words.len() > SCANNED_MAX => {
+                self.index = Some(words.iter().map(|(at, _)| *at).zip(0..).collect())
+            }
             None => {}
         }
     }
@@ -182,12 +188,16 @@ impl<'v> Draft<'v> {
 
     pub(crate) fn set_u8(&mut self, at: u64, number: u8) {
         let shift = at % 8 * 8;
-        self.update(at, |word| word & !(0xff << shift) | u64::from(number) << shift);
+        self.update(at, |word| {
+            word & !(0xff << shift) | u64::from(number) << shift
+        });
     }
 
     pub(crate) fn set_u32(&mut self, at: u64, number: u32) {
         let shift = at % 8 * 8;
-        self.update(at, |word| word & !(0xffff_ffff << shift) | u64::from(number) << shift);
+        self.update(at, |word| {
+            word & !(0xffff_ffff << shift) | u64::from(number) << shift
+        });
     }
 
     pub(crate) fn is_changed(&self) -> bool {

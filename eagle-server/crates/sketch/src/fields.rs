@@ -28,7 +28,11 @@ pub trait Input {
     fn corrupt(&self) -> Self::Fault;
 
     fn require(&self, is_valid: bool) -> Result<(), Self::Fault> {
-        if is_valid { Ok(()) } else { Err(self.corrupt()) }
+        if is_valid {
+            Ok(())
+        } else {
+            Err(self.corrupt())
+        }
     }
 
     fn numbers<const N: usize>(&mut self) -> Result<[u64; N], Self::Fault> {
@@ -42,7 +46,8 @@ pub trait Input {
     /// Stores bytes at a position of the value, which gets the length `len`.
     fn store_table(&mut self, len: u64, at: u64, table: &[u8]) -> Result<(), Self::Fault> {
         let mut pieces = table.chunks(PIECE_BYTES).zip((at..).step_by(PIECE_BYTES));
-        pieces.try_for_each(|(piece, at)| self.store(&Edit::run(len.next_multiple_of(8), at, piece)))
+        pieces
+            .try_for_each(|(piece, at)| self.store(&Edit::run(len.next_multiple_of(8), at, piece)))
     }
 }
 

@@ -33,5 +33,8 @@ pub(crate) fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
 
 /// The number that up to eight bytes stand for.
 pub(crate) fn little_endian(bytes: &[u8]) -> u64 {
-    bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
+    bytes
+        .iter()
+        .rev()
+        .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }

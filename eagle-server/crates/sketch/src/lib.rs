@@ -17,6 +17,7 @@ mod tests;
 pub mod bloom;
 pub mod count_min;
 pub mod cuckoo;
+pub mod fuzzing;
 pub mod t_digest;
 pub mod top_k;
 
@@ -109,8 +110,12 @@ impl Kind {
     /// filters and count-min sketches can tell.
     pub fn words_of_item(self, value: &dyn Bytes, item: &[u8], visit: &mut dyn FnMut(u64)) {
         match self {
-            Kind::Bloom | Kind::ValkeyBloom => bloom::Chain::read(self, value).words_of(value, item, visit),
-            Kind::CountMin => count_min::CountMin::read(value).cells(item).for_each(|at| visit(at & !7)),
+            Kind::Bloom | Kind::ValkeyBloom => {
+                bloom::Chain::read(self, value).words_of(value, item, visit)
+            }
+            Kind::CountMin => count_min::CountMin::read(value)
+                .cells(item)
+                .for_each(|at| visit(at & !7)),
             _ => {}
         }
     }

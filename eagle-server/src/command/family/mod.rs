@@ -1,7 +1,7 @@
 //! The commands, one file or folder per family: the table row, the handler and the tests of a command are in the same
 //! file.
 
-use self::Part::{Commands, Type};
+use self::Part::{Commands, Twin, Type};
 use crate::command::request::spec::Family;
 use crate::command::request::types::DataType;
 
@@ -42,6 +42,7 @@ mod replication;
 pub mod scripting;
 mod server;
 mod set;
+mod sketch;
 mod slowlog;
 mod sort;
 mod stream;
@@ -98,6 +99,12 @@ const TABLE: &[Part] = &[
     Commands(&server::FAMILY),
     Commands(&trim_slots::FAMILY),
     Type(&json::TYPE),
+    Type(&sketch::BLOOM),
+    Twin(&sketch::VALKEY_BLOOM),
+    Type(&sketch::CUCKOO),
+    Type(&sketch::COUNT_MIN),
+    Type(&sketch::TOP_K),
+    Type(&sketch::T_DIGEST),
     #[cfg(test)]
     Type(&trial::TYPE),
 ];
@@ -106,6 +113,8 @@ const TABLE: &[Part] = &[
 enum Part {
     /// A data type, with its commands.
     Type(&'static DataType),
+    /// A data type that has the commands of another one.
+    Twin(&'static DataType),
     /// Commands that bring no type of their own.
     Commands(&'static Family),
 }
@@ -116,6 +125,10 @@ pub const FAMILIES: &[&Family] = &{
     while at < TABLE.len() {
         families[at] = match TABLE[at] {
             Type(of) => of.family,
+            Twin(_) => &Family {
+                name: "",
+                commands: &[],
+            },
             Commands(family) => family,
         };
         at += 1;
@@ -128,7 +141,7 @@ pub(super) const TYPES: &[&DataType] = {
     const FOUND: &([&DataType; TABLE.len()], usize) = &{
         let (mut types, mut count, mut at) = ([&string::TYPE; TABLE.len()], 0, 0);
         while at < TABLE.len() {
-            if let Type(of) = TABLE[at] {
+            if let Type(of) | Twin(of) = TABLE[at] {
                 types[count] = of;
                 count += 1;
             }

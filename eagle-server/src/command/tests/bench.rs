@@ -147,7 +147,10 @@ impl Server {
     /// Runs requests in the form of the replication stream. All must succeed.
     pub fn replay(&mut self, bytes: &[u8]) {
         for argv in requests(bytes) {
+            // Clients may not send the stored bytes of a sketch.
+            self.session.is_primary = argv[0].ends_with(b".PIECE");
             self.must(&argv);
+            self.session.is_primary = false;
         }
     }
 

@@ -42,7 +42,10 @@ fn a_command_refuses_a_key_of_another_type() {
         for sample in [Sample::small(held).next().unwrap(), Sample::large(held)] {
             server.build(&sample);
             let before = server.state(held);
-            for other in TYPES.iter().filter(|other| other.id != held.id) {
+            for other in TYPES
+                .iter()
+                .filter(|other| other.family.name != held.family.name)
+            {
                 assert!(
                     !other.samples.reads.is_empty(),
                     "{:?} has no reads",
@@ -52,7 +55,9 @@ fn a_command_refuses_a_key_of_another_type() {
                     let reply = server.ask(line);
                     assert!(
                         is_error(&reply, "WRONGTYPE")
-                            || is_error(&reply, "Existing key has wrong Redis type"),
+                            || is_error(&reply, "Existing key has wrong Redis type")
+                            || is_error(&reply, "CMS: key already exists")
+                            || is_error(&reply, "TopK: key already exists"),
                         "{line} on {}: {reply:?}",
                         sample.name
                     );

@@ -8,7 +8,10 @@ use crate::store::dash::{Words, WordsMut};
 use crate::store::error::StoreError;
 use crate::store::types::string::large::{CHUNK_BYTES, Large, chunks};
 
-pub(super) fn fresh_chunk(writer: &mut PoolWriter<'_, '_>, content: &[u8]) -> Result<u64, StoreError> {
+pub(super) fn fresh_chunk(
+    writer: &mut PoolWriter<'_, '_>,
+    content: &[u8],
+) -> Result<u64, StoreError> {
     let chunk = writer.alloc(content.len())?;
     writer.fill(chunk, content);
     Ok(chunk)
@@ -35,9 +38,16 @@ impl Chunks {
     }
 
     /// Gives the array of this header another length.
-    pub(super) fn resize(self, writer: &mut PoolWriter<'_, '_>, header: u64, len: u64) -> Result<Chunks, StoreError> {
+    pub(super) fn resize(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        header: u64,
+        len: u64,
+    ) -> Result<Chunks, StoreError> {
         let reader = writer.reader();
-        let mut words: Vec<u64> = (0..self.count()).map(|number| self.chunk(&reader, number)).collect();
+        let mut words: Vec<u64> = (0..self.count())
+            .map(|number| self.chunk(&reader, number))
+            .collect();
         let last = self.count() - 1;
         let old = words[last as usize];
         if len > self.len && old != 0 && self.chunk_len(last) < CHUNK_BYTES {
@@ -46,7 +56,11 @@ impl Chunks {
             words[last as usize] = fresh_chunk(writer, &content)?;
             writer.free(old)?;
         }
-        for chunk in words.iter().skip(chunks(len) as usize).filter(|chunk| **chunk != 0) {
+        for chunk in words
+            .iter()
+            .skip(chunks(len) as usize)
+            .filter(|chunk| **chunk != 0)
+        {
             writer.free(*chunk)?;
         }
         words.resize(chunks(len) as usize, 0);
@@ -58,12 +72,19 @@ impl Chunks {
     }
 
     /// Writes the runs and the words of an edit.
-    pub(super) fn write(self, writer: &mut PoolWriter<'_, '_>, edit: &SketchEdit<'_>) -> Result<(), StoreError> {
+    pub(super) fn write(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        edit: &SketchEdit<'_>,
+    ) -> Result<(), StoreError> {
         for (at, bytes) in edit.runs {
             self.write_run(writer, *at, bytes)?;
         }
         for &(at, word) in edit.words {
-            assert!(at < self.len && at.is_multiple_of(8), "a word lies outside the sketch");
+            assert!(
+                at < self.len && at.is_multiple_of(8),
+                "a word lies outside the sketch"
+            );
             match self.chunk(writer, at / CHUNK_BYTES) {
                 0 => self.write_run(writer, at, &word.to_le_bytes())?,
                 chunk => writer.store(chunk + at % CHUNK_BYTES, word)?,
@@ -73,8 +94,16 @@ impl Chunks {
     }
 
     /// Overwrites up to half a chunk in place, under the undo log. More goes into a fresh chunk.
-    pub(super) fn write_run(self, writer: &mut PoolWriter<'_, '_>, at: u64, bytes: &[u8]) -> Result<(), StoreError> {
-        assert!(at + bytes.len() as u64 <= self.len, "a run lies outside the sketch");
+    pub(super) fn write_run(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        at: u64,
+        bytes: &[u8],
+    ) -> Result<(), StoreError> {
+        assert!(
+            at + bytes.len() as u64 <= self.len,
+            "a run lies outside the sketch"
+        );
         for (number, skip, part) in parts(at, bytes.len()) {
             let (part, word_at) = (&bytes[part], self.directory + 8 * number);
             let (old, len) = (writer.load(word_at), self.chunk_len(number) as usize);

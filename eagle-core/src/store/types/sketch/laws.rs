@@ -108,14 +108,24 @@ fn write<const SUBTYPE: u8>(len: u64, at: u64, run: usize, words: &[u64]) -> Op 
 fn op<const SUBTYPE: u8>(db: u8, key: u8) -> BoxedStrategy<Op> {
     let words = prop::collection::vec((any::<u64>(), 0..3u64), 0..4);
     let len = prop_oneof![Just(30u64), 1..5u64, 1..40u64];
-    (prop::bool::weighted(0.1), len, any::<u64>(), 0..150u64, 0..3u8, words)
+    (
+        prop::bool::weighted(0.1),
+        len,
+        any::<u64>(),
+        0..150u64,
+        0..3u8,
+        words,
+    )
         .prop_map(move |(replaces, len, at, run, byte, words)| {
             let at = at % (8 * len);
             let write = Write::<SUBTYPE> {
                 replaces,
                 len: 8 * len,
                 run: (at, vec![byte; run.min(8 * len - at) as usize]),
-                words: words.iter().map(|(at, word)| (at % len * 8, *word)).collect(),
+                words: words
+                    .iter()
+                    .map(|(at, word)| (at % len * 8, *word))
+                    .collect(),
             };
             write.on(db, key)
         })

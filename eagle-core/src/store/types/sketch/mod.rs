@@ -129,7 +129,10 @@ fn copy(writer: &mut PoolWriter<'_, '_>, id: ValueType, header: u64) -> Result<u
     for number in 0..array.count() {
         directory.push(match array.chunk(&reader, number) {
             0 => 0,
-            chunk => edit::fresh_chunk(writer, reader.bytes(chunk, array.chunk_len(number) as usize))?,
+            chunk => edit::fresh_chunk(
+                writer,
+                reader.bytes(chunk, array.chunk_len(number) as usize),
+            )?,
         });
     }
     let directory = writer.alloc_words(&directory)?;
@@ -137,7 +140,11 @@ fn copy(writer: &mut PoolWriter<'_, '_>, id: ValueType, header: u64) -> Result<u
 }
 
 /// Frees the last chunks, and lowers the length.
-fn discard(writer: &mut PoolWriter<'_, '_>, header: u64, freed: &mut usize) -> Result<bool, StoreError> {
+fn discard(
+    writer: &mut PoolWriter<'_, '_>,
+    header: u64,
+    freed: &mut usize,
+) -> Result<bool, StoreError> {
     let array = Chunks::of(writer, header);
     let kept = array.count().saturating_sub(FREED_MAX);
     for number in kept..array.count() {

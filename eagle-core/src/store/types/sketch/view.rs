@@ -87,7 +87,10 @@ impl SketchRef<'_> {
             _ if len == 0 => {}
             Form::Packed(bytes) => out[..len].copy_from_slice(&bytes[at as usize..][..len]),
             Form::Apart(array) => {
-                assert!(self.stamp.is_none(), "chunks are copied with their slot locked");
+                assert!(
+                    self.stamp.is_none(),
+                    "chunks are copied with their slot locked"
+                );
                 for (number, skip, part) in parts(at, len) {
                     let (chunk, out) = (array.chunk(&self.reader, number), &mut out[part]);
                     if chunk != 0 {
@@ -135,7 +138,13 @@ impl<'a> View<'a> {
     }
 
     /// Changes the filter or sketch of the type `id` at `key`. A missing key counts as zeros. The key keeps its expiry.
-    pub fn edit_sketch(&mut self, db: u8, key: &[u8], id: ValueType, edit: &SketchEdit<'_>) -> Result<(), StoreError> {
+    pub fn edit_sketch(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        id: ValueType,
+        edit: &SketchEdit<'_>,
+    ) -> Result<(), StoreError> {
         assert!(is_sketch(id) && edit.len > 0 && edit.len.is_multiple_of(8));
         self.change(|change| {
             let (place, reader) = (change.place(db, key), change.writer.reader());

@@ -13,7 +13,9 @@ const BAD_DATA: &str = "ERR received bad data";
 fn filter(found: Found<'_>) -> Result<Option<(Chain, &dyn Bytes)>, Error> {
     match found {
         Found::Missing => Ok(None),
-        Found::Sketch(kind @ (Kind::Bloom | Kind::ValkeyBloom), value) => Ok(Some((Chain::read(kind, value), value))),
+        Found::Sketch(kind @ (Kind::Bloom | Kind::ValkeyBloom), value) => {
+            Ok(Some((Chain::read(kind, value), value)))
+        }
         _ => Err(Error::WrongType),
     }
 }
@@ -26,9 +28,16 @@ fn flag(call: &mut Call<'_, '_>, is_set: bool) {
 }
 
 /// Stores a new filter.
-fn created(chain: &Chain, draft: Draft<'_>, options: &Options, items: &[&[u8]]) -> Outcome<'static> {
+fn created(
+    chain: &Chain,
+    draft: Draft<'_>,
+    options: &Options,
+    items: &[&[u8]],
+) -> Outcome<'static> {
     let mut change = chain.kind().keep(draft)?;
-    change.iter_mut().for_each(|change| change.insert_instead = options.for_replicas(items));
+    change
+        .iter_mut()
+        .for_each(|change| change.insert_instead = options.for_replicas(items));
     Ok(change)
 }
 
@@ -50,7 +59,12 @@ fn text_of(refusal: Refusal) -> &'static str {
 }
 
 /// Adds items. The reply to several is an array, which ends with the first item that a full filter refuses.
-fn add_all(call: &mut Call<'_, '_>, mut options: Options, items: &[&[u8]], is_array: bool) -> Outcome<'static> {
+fn add_all(
+    call: &mut Call<'_, '_>,
+    mut options: Options,
+    items: &[&[u8]],
+    is_array: bool,
+) -> Outcome<'static> {
     let found = filter(call.found)?;
     let (mut chain, mut draft) = match found {
         Some((chain, value)) => (chain, Draft::of(value)),
@@ -89,9 +103,15 @@ pub fn madd<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     add_all(call, Options::new(call), call.args, true)
 }
 
+/// If the filter exists, replicas get only the items, since the families accept different options.
 pub fn insert<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let (options, items) = Options::of_insert(call)?;
-    add_all(call, options, items, true)
+    let mut change = add_all(call, options, items, true)?;
+    if let Some(change) = change.as_mut().filter(|change| !change.edit.replaces) {
+        let words = std::iter::once(b"ITEMS".to_vec()).chain(items.iter().map(|item| item.to_vec()));
+        change.insert_instead = Some(words.collect());
+    }
+    Ok(change)
 }
 
 /// Redis takes a key of another type for an empty filter.
@@ -101,7 +121,10 @@ pub fn exists<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         found => found?,
     };
     for item in call.args {
-        flag(call, found.is_some_and(|(chain, value)| chain.has(value, item)));
+        flag(
+            call,
+            found.is_some_and(|(chain, value)| chain.has(value, item)),
+        );
     }
     Ok(None)
 }
@@ -123,9 +146,15 @@ enum Fact {
 }
 
 /// The keyword, the name and the value of each field of BF.INFO. The size is that of the family's module.
-fn facts(chain: &Chain, value: &dyn Bytes, is_valkey: bool) -> Vec<(&'static str, &'static str, Fact)> {
+fn facts(
+    chain: &Chain,
+    value: &dyn Bytes,
+    is_valkey: bool,
+) -> Vec<(&'static str, &'static str, Fact)> {
     let links: Vec<_> = chain.links(value).collect();
-    let capacity = links.iter().fold(0u64, |sum, link| sum.saturating_add(link.capacity));
+    let capacity = links
+        .iter()
+        .fold(0u64, |sum, link| sum.saturating_add(link.capacity));
     let (of_chain, of_link) = chain.valkey.map_or((32, 64), |_| (64, 200));
     let size = of_chain + links.iter().map(|link| of_link + link.bytes).sum::<u64>();
     let number = |number| Fact::Number(Some(number));
@@ -134,14 +163,22 @@ fn facts(chain: &Chain, value: &dyn Bytes, is_valkey: bool) -> Vec<(&'static str
         ("SIZE", "Size", number(size)),
         ("FILTERS", "Number of filters", number(chain.count)),
         ("ITEMS", "Number of items inserted", number(chain.items)),
-        ("EXPANSION", "Expansion rate", Fact::Number(chain.scales().then_some(chain.expansion))),
+        (
+            "EXPANSION",
+            "Expansion rate",
+            Fact::Number(chain.scales().then_some(chain.expansion)),
+        ),
     ];
     if is_valkey && let (Some(first), Some(last)) = (links.first(), links.last()) {
         let of_redis = (first.error * if chain.scales() { 2.0 } else { 1.0 }, 0.5);
-        let (error, tightening) = chain.valkey.map_or(of_redis, |valkey| (valkey.error, valkey.tightening));
+        let (error, tightening) = chain
+            .valkey
+            .map_or(of_redis, |valkey| (valkey.error, valkey.tightening));
         facts.insert(4, ("ERROR", "Error rate", Fact::Ratio(error)));
         if chain.scales() {
-            let reached = capacity.saturating_add(chain.capacity_after(*last).0).min(i64::MAX as u64);
+            let reached = capacity
+                .saturating_add(chain.capacity_after(*last).0)
+                .min(i64::MAX as u64);
             facts.push(("TIGHTENING", "Tightening ratio", Fact::Ratio(tightening)));
             facts.push(("MAXSCALEDCAPACITY", "Max scaled capacity", number(reached)));
         }
@@ -183,7 +220,12 @@ pub fn info<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 fn general(number: f64) -> String {
     let text = format!("{number:.5e}");
     let (digits, exponent) = text.split_once("e-").unwrap_or((&text, "0"));
-    let trim = |digits: &str| digits.trim_end_matches('0').trim_end_matches('.').to_owned();
+    let trim = |digits: &str| {
+        digits
+            .trim_end_matches('0')
+            .trim_end_matches('.')
+            .to_owned()
+    };
     match exponent.parse::<usize>() {
         Ok(exponent @ ..=4) => trim(&format!("{number:.*}", exponent + 5)),
         _ => format!("{}e-{exponent:0>2}", trim(digits)),
@@ -192,11 +234,21 @@ fn general(number: f64) -> String {
 
 pub fn debug<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let (chain, value) = filter(call.found)?.ok_or(NOT_FOUND)?;
-    let width = if chain.valkey.is_some() || chain.options & WIDE_HASHES != 0 { 64 } else { 32 };
+    let width = if chain.valkey.is_some() || chain.options & WIDE_HASHES != 0 {
+        64
+    } else {
+        32
+    };
     call.out.array(1 + chain.count as usize);
     call.out.bulk(format!("size:{}", chain.items));
     for link in chain.links(value) {
-        let (bytes, bits, hashes, capacity, items) = (link.bytes, link.bits, link.hashes, link.capacity, link.items);
+        let (bytes, bits, hashes, capacity, items) = (
+            link.bytes,
+            link.bits,
+            link.hashes,
+            link.capacity,
+            link.items,
+        );
         let ratio = general(link.error);
         call.out.bulk(format!("bytes:{bytes} bits:{bits} hashes:{hashes} hashwidth:{width} capacity:{capacity} size:{items} ratio:{ratio}"));
     }
@@ -206,7 +258,9 @@ pub fn debug<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 /// The filter for SCANDUMP and LOADCHUNK, which only Redis's family has.
 fn dumped(found: Found<'_>) -> Result<Option<&dyn Bytes>, Error> {
     match found {
-        Found::Sketch(Kind::ValkeyBloom, _) => Err("ERR this filter has Valkey's format, which has no chunks; use DUMP and RESTORE".into()),
+        Found::Sketch(Kind::ValkeyBloom, _) => Err(
+            "ERR this filter has Valkey's format, which has no chunks; use DUMP and RESTORE".into(),
+        ),
         found => found.of(Kind::Bloom),
     }
 }
@@ -214,7 +268,9 @@ fn dumped(found: Found<'_>) -> Result<Option<&dyn Bytes>, Error> {
 pub fn scandump<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let value = dumped(call.found)?.ok_or(NOT_FOUND)?;
     let position = integer(call.args[0], "Second argument must be numeric")?;
-    let (next, data) = files::chunks(value).scan(value, position).unwrap_or_default();
+    let (next, data) = files::chunks(value)
+        .scan(value, position)
+        .unwrap_or_default();
     call.out.array(2);
     call.out.unsigned(next);
     call.out.bulk_owned(data);
@@ -222,7 +278,10 @@ pub fn scandump<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 }
 
 pub fn loadchunk<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
-    let (position, data) = (integer(call.args[0], "ERR Second argument must be numeric")?, call.args[1]);
+    let (position, data) = (
+        integer(call.args[0], "ERR Second argument must be numeric")?,
+        call.args[1],
+    );
     call.out.ok();
     let value = match dumped(call.found)? {
         Some(value) => value,

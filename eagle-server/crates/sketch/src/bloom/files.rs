@@ -19,7 +19,9 @@ const BITMAP_HEADER_BYTES: usize = 45;
 
 impl Chain {
     fn is_valid(&self) -> bool {
-        (1..=LINKS_MAX).contains(&self.count) && self.options <= OPTIONS_MAX && self.expansion <= u32::MAX.into()
+        (1..=LINKS_MAX).contains(&self.count)
+            && self.options <= OPTIONS_MAX
+            && self.expansion <= u64::from(u32::MAX)
     }
 }
 
@@ -40,10 +42,22 @@ impl Link {
 
 pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
     let chain = Chain::read(Kind::Bloom, value);
-    let mut fields = [chain.items, chain.count, chain.options, chain.expansion].map(Number).to_vec();
+    let mut fields = [chain.items, chain.count, chain.options, chain.expansion]
+        .map(Number)
+        .to_vec();
     for link in chain.links(value) {
-        fields.extend([Number(link.capacity), Double(link.error), Number(link.hashes), Double(link.bits_per_item)]);
-        fields.extend([Number(link.bits), Number(link.power), Table(Vec::new(), link.bitmap()), Number(link.items)]);
+        fields.extend([
+            Number(link.capacity),
+            Double(link.error),
+            Number(link.hashes),
+            Double(link.bits_per_item),
+        ]);
+        fields.extend([
+            Number(link.bits),
+            Number(link.power),
+            Table(Vec::new(), link.bitmap()),
+            Number(link.items),
+        ]);
     }
     fields
 }
@@ -61,7 +75,12 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
     input.store(&chain.draft().into_edit())?;
     let mut at = chain.header_bytes();
     for _ in 0..count {
-        let (capacity, error, hashes, bits_per_item) = (input.number()?, input.double()?, input.number()?, input.double()?);
+        let (capacity, error, hashes, bits_per_item) = (
+            input.number()?,
+            input.double()?,
+            input.number()?,
+            input.double()?,
+        );
         let ([bits, power], bitmap, items) = (input.numbers()?, input.string()?, input.number()?);
         let link = Link {
             at,
@@ -84,11 +103,19 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
 pub(crate) fn valkey_fields(value: &dyn Bytes) -> Vec<Field> {
     let chain = Chain::read(Kind::ValkeyBloom, value);
     let valkey = chain.valkey.expect("the chain was read as Valkey's");
-    let mut fields = vec![Number(chain.count), Number(chain.expansion), Double(valkey.error), Double(valkey.tightening)];
+    let mut fields = vec![
+        Number(chain.count),
+        Number(chain.expansion),
+        Double(valkey.error),
+        Double(valkey.tightening),
+    ];
     fields.push(Number(chain.options & RANDOM_SEED));
     for (link, count) in chain.links(value).zip(1..) {
         let mut header = Vec::new();
-        put(&mut header, &[(BITMAP_VERSION, 1), (link.bytes, 8), (link.hashes, 4)]);
+        put(
+            &mut header,
+            &[(BITMAP_VERSION, 1), (link.bytes, 8), (link.hashes, 4)],
+        );
         put(&mut header, &valkey.seed.map(|word| (word, 8)));
         fields.push(Number(link.capacity));
         fields.extend((count == chain.count).then_some(Number(link.items)));
@@ -98,9 +125,21 @@ pub(crate) fn valkey_fields(value: &dyn Bytes) -> Vec<Field> {
 }
 
 pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
-    let ([count, expansion], error, tightening, options) = (input.numbers()?, input.double()?, input.double()?, input.number()?);
+    let ([count, expansion], error, tightening, options) = (
+        input.numbers()?,
+        input.double()?,
+        input.double()?,
+        input.number()?,
+    );
     let seed = [0; 4];
-    let (mut valkey, items) = (Valkey { error, tightening, seed }, 0);
+    let (mut valkey, items) = (
+        Valkey {
+            error,
+            tightening,
+            seed,
+        },
+        0,
+    );
     let mut chain = Chain {
         items,
         count,
@@ -108,16 +147,26 @@ pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
         expansion,
         valkey: Some(valkey),
     };
-    input.require(chain.is_valid() && options <= RANDOM_SEED && is_fraction(error) && is_fraction(tightening))?;
+    input.require(
+        chain.is_valid() && options <= RANDOM_SEED && is_fraction(error) && is_fraction(tightening),
+    )?;
     let mut at = chain.header_bytes();
     for number in 0..count {
         let capacity = input.number()?;
-        let items = if number + 1 == count { input.number()? } else { capacity };
+        let items = if number + 1 == count {
+            input.number()?
+        } else {
+            capacity
+        };
         let string = input.string()?;
         let (mut header, bitmap) = string.split_at(BITMAP_HEADER_BYTES.min(string.len()));
         let [version, bytes, hashes] = [1, 8, 4].map(|len| take(&mut header, len));
         let seed = words(&header.to_vec(), 0);
-        input.require(version == BITMAP_VERSION && bytes == bitmap.len() as u64 && (number == 0 || seed == valkey.seed))?;
+        input.require(
+            version == BITMAP_VERSION
+                && bytes == bitmap.len() as u64
+                && (number == 0 || seed == valkey.seed),
+        )?;
         let link = Link {
             at,
             capacity,
@@ -142,11 +191,28 @@ pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
 
 pub(crate) fn chunks(value: &dyn Bytes) -> Chunks {
     let (chain, mut header) = (Chain::read(Kind::Bloom, value), Vec::new());
-    put(&mut header, &[(chain.items, 8), (chain.count, 4), (chain.options, 4), (chain.expansion, 4)]);
+    put(
+        &mut header,
+        &[
+            (chain.items, 8),
+            (chain.count, 4),
+            (chain.options, 4),
+            (chain.expansion, 4),
+        ],
+    );
     for link in chain.links(value) {
-        let words = [link.bytes, link.bits, link.items, link.error.to_bits(), link.bits_per_item.to_bits()];
+        let words = [
+            link.bytes,
+            link.bits,
+            link.items,
+            link.error.to_bits(),
+            link.bits_per_item.to_bits(),
+        ];
         put(&mut header, &words.map(|word| (word, 8)));
-        put(&mut header, &[(link.hashes, 4), (link.capacity, 8), (link.power, 1)]);
+        put(
+            &mut header,
+            &[(link.hashes, 4), (link.capacity, 8), (link.power, 1)],
+        );
     }
     let tables = chain.links(value).map(|link| link.bitmap()).collect();
     Chunks { header, tables }
@@ -168,7 +234,16 @@ pub(super) fn from_header(mut header: &[u8]) -> Option<Draft<'static>> {
     }
     let mut draft = chain.draft();
     for _ in 0..count {
-        let [bytes, bits, items, error, bits_per_item, hashes, capacity, power] = [8, 8, 8, 8, 8, 4, 8, 1].map(|len| take(&mut header, len));
+        let [
+            bytes,
+            bits,
+            items,
+            error,
+            bits_per_item,
+            hashes,
+            capacity,
+            power,
+        ] = [8, 8, 8, 8, 8, 4, 8, 1].map(|len| take(&mut header, len));
         let link = Link {
             at: draft.bytes(),
             capacity,

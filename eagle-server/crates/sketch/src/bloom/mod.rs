@@ -110,7 +110,15 @@ impl Link {
     fn words(&self) -> [u64; 7] {
         let (error, bits_per_item) = (self.error.to_bits(), self.bits_per_item.to_bits());
         let hashes = self.hashes | self.power << 32;
-        [self.capacity, error, bits_per_item, self.items, self.bits, self.bytes, hashes]
+        [
+            self.capacity,
+            error,
+            bits_per_item,
+            self.items,
+            self.bits,
+            self.bytes,
+            hashes,
+        ]
     }
 
     fn bitmap(&self) -> Range<u64> {
@@ -146,7 +154,8 @@ impl Link {
     }
 
     fn has(&self, value: &dyn Bytes, hashes: Hashes) -> bool {
-        self.places(hashes).all(|(at, mask)| value.word(at) & mask != 0)
+        self.places(hashes)
+            .all(|(at, mask)| value.word(at) & mask != 0)
     }
 }
 
@@ -180,7 +189,10 @@ impl Chain {
         let header = [self.items, self.count | self.options << 32, self.expansion];
         let mut draft = Draft::fresh(self.header_bytes(), &header);
         if let Some(valkey) = self.valkey {
-            draft.set_words(HEADER_BYTES, &[valkey.error.to_bits(), valkey.tightening.to_bits()]);
+            draft.set_words(
+                HEADER_BYTES,
+                &[valkey.error.to_bits(), valkey.tightening.to_bits()],
+            );
             draft.set_words(HEADER_BYTES + 16, &valkey.seed);
         }
         draft
@@ -209,7 +221,9 @@ impl Chain {
 
     pub(crate) fn frame(&self, value: &dyn Bytes) -> Vec<Range<u64>> {
         let links = self.links(value).map(|link| link.at..link.bitmap().start);
-        std::iter::once(0..self.header_bytes()).chain(links).collect()
+        std::iter::once(0..self.header_bytes())
+            .chain(links)
+            .collect()
     }
 
     pub(crate) fn words_of(&self, value: &dyn Bytes, item: &[u8], visit: &mut dyn FnMut(u64)) {
@@ -263,7 +277,9 @@ impl Chain {
         if self.valkey.is_some() {
             let bytes = capacity as f64 * error.ln() / (-8.0 * LN_2 * LN_2);
             link.bytes = (bytes.ceil() as u64).min(BYTES_MAX);
-            link.hashes = ((8 * link.bytes) as f64 / capacity as f64 * LN_2).round().max(1.0) as u64;
+            link.hashes = ((8 * link.bytes) as f64 / capacity as f64 * LN_2)
+                .round()
+                .max(1.0) as u64;
         } else {
             link.bits_per_item = -error.ln() / LN_2_SQUARED;
             let wanted = capacity as f64 * link.bits_per_item;
@@ -290,7 +306,10 @@ impl Chain {
             Some(valkey) => valkey.error * valkey.tightening.powf(count as f64),
             None => last.error * 0.5,
         };
-        let capacity = last.capacity.checked_mul(self.expansion).filter(|_| count < LINKS_MAX);
+        let capacity = last
+            .capacity
+            .checked_mul(self.expansion)
+            .filter(|_| count < LINKS_MAX);
         self.link(last.end(), capacity.ok_or(Refusal::TooLarge)?, error)
     }
 

@@ -3,7 +3,7 @@
 use super::{Chain, EXACT_BITS, NON_SCALING, RANDOM_SEED, Refusal, Valkey, WIDE_HASHES};
 use crate::call::{after, double, fraction, integer, integer_in, is, is_fraction, within};
 use crate::draft::{Draft, words};
-use crate::{Call, Error};
+use crate::{Call, Error, Found, Kind};
 
 const CAPACITY_MAX: u64 = 1 << 30;
 const EXPANSION_MAX: u64 = 32768;
@@ -64,14 +64,22 @@ impl Options {
             return Err("ERR error rate must be in the range (0.000000, 1.000000)".into());
         }
         let capacity = integer(args[1], "ERR bad capacity")?;
-        options.capacity = within(capacity, 1..=CAPACITY_MAX, "ERR capacity must be in the range [1, 1073741824]")?;
+        options.capacity = within(
+            capacity,
+            1..=CAPACITY_MAX,
+            "ERR capacity must be in the range [1, 1073741824]",
+        )?;
         options.scales = after(args, "NONSCALING").is_none();
         if let Some(rest) = after(args, "EXPANSION") {
             let expansion = integer(rest.first().ok_or("ERR no expansion")?, "ERR bad expansion")?;
             if expansion != 0 && !options.scales {
                 return Err("Nonscaling filters cannot expand".into());
             }
-            options.expansion = within(expansion, 0..=EXPANSION_MAX, "ERR expansion must be in the range [0, 32768]")?;
+            options.expansion = within(
+                expansion,
+                0..=EXPANSION_MAX,
+                "ERR expansion must be in the range [0, 32768]",
+            )?;
         }
         Ok(options)
     }
@@ -81,6 +89,7 @@ impl Options {
         let (mut options, mut rest) = (Options::new(call), call.args);
         let mut keywords = rest.iter().take_while(|word| !is(word, "ITEMS"));
         options.is_valkey |= keywords.any(|word| is(word, "SEED") || is(word, "TIGHTENING"));
+        options.is_valkey |= call.server.is_following() && matches!(call.found, Found::Sketch(Kind::ValkeyBloom, _));
         if !options.is_valkey && rest.len() < 2 {
             return Err(Error::Arity);
         }
@@ -94,7 +103,11 @@ impl Options {
                 _ => options.set(keyword, rest.split_off_first().ok_or(Error::Arity)?)?,
             }
         }
-        if options.is_valkey { Ok((options, rest)) } else { Err(Error::Arity) }
+        if options.is_valkey {
+            Ok((options, rest))
+        } else {
+            Err(Error::Arity)
+        }
     }
 
     /// The keyword that a word stands for. Redis looks only at the first letters.
@@ -110,10 +123,17 @@ impl Options {
             ("SEED", 0),
             ("VALIDATESCALETO", 0),
         ];
-        let found = KEYWORDS.iter().find(|(keyword, letters)| match self.is_valkey {
-            true => is(word, keyword),
-            false => *letters > 0 && word.get(..*letters).is_some_and(|first| is(first, &keyword[..*letters])),
-        });
+        let found = KEYWORDS
+            .iter()
+            .find(|(keyword, letters)| match self.is_valkey {
+                true => is(word, keyword),
+                false => {
+                    *letters > 0
+                        && word
+                            .get(..*letters)
+                            .is_some_and(|first| is(first, &keyword[..*letters]))
+                }
+            });
         match found {
             Some((keyword, _)) => Ok(keyword),
             None if self.is_valkey => Err("ERR unknown argument received".into()),
@@ -132,13 +152,25 @@ impl Options {
     }
 
     fn set_valkey(&mut self, keyword: &[u8], value: &[u8]) -> Result<(), Error> {
-        let capacity = || within(integer(value, "ERR bad capacity")?, 1..=u64::MAX, VALKEY_CAPACITY_RANGE);
-        let ratio = |unreadable, outside| double(value, unreadable).and_then(|_| fraction(value, outside));
+        let capacity = || {
+            within(
+                integer(value, "ERR bad capacity")?,
+                1..=u64::MAX,
+                VALKEY_CAPACITY_RANGE,
+            )
+        };
+        let ratio =
+            |unreadable, outside| double(value, unreadable).and_then(|_| fraction(value, outside));
         match keyword.to_ascii_uppercase().as_slice() {
             b"CAPACITY" => self.capacity = capacity()?,
             b"VALIDATESCALETO" => self.scales_to = Some(capacity()?),
             b"ERROR" => self.error = ratio("ERR bad error rate", VALKEY_ERROR_RANGE)?,
-            b"TIGHTENING" => self.tightening = ratio("ERR bad tightening ratio", "ERR (0 < tightening ratio range < 1)")?,
+            b"TIGHTENING" => {
+                self.tightening = ratio(
+                    "ERR bad tightening ratio",
+                    "ERR (0 < tightening ratio range < 1)",
+                )?
+            }
             b"SEED" => self.seed = Some(value.try_into().map_err(|_| "ERR invalid seed")?),
             _ => self.expansion = integer_in(value, 1..=u32::MAX.into(), "ERR bad expansion")?,
         }
@@ -168,12 +200,23 @@ impl Options {
         let link = link.ok_or("ERR Insufficient memory to create filter")?;
         let mut draft = chain.draft();
         chain.append(&mut draft, &link);
-        match self.scales_to.map(|wanted| (wanted.saturating_sub(link.capacity), chain.capacity_after(link))) {
-            Some(_) if !self.scales => Err("ERR cannot use NONSCALING and VALIDATESCALETO options together".into()),
-            Some((wanted, (reached, refusal))) if reached < wanted => Err(Error::Text(match refusal {
-                Refusal::NoErrorLeft => "ERR provided VALIDATESCALETO causes false positive to degrade to 0",
-                _ => "ERR provided VALIDATESCALETO causes bloom object to exceed memory limit",
-            })),
+        match self.scales_to.map(|wanted| {
+            (
+                wanted.saturating_sub(link.capacity),
+                chain.capacity_after(link),
+            )
+        }) {
+            Some(_) if !self.scales => {
+                Err("ERR cannot use NONSCALING and VALIDATESCALETO options together".into())
+            }
+            Some((wanted, (reached, refusal))) if reached < wanted => {
+                Err(Error::Text(match refusal {
+                    Refusal::NoErrorLeft => {
+                        "ERR provided VALIDATESCALETO causes false positive to degrade to 0"
+                    }
+                    _ => "ERR provided VALIDATESCALETO causes bloom object to exceed memory limit",
+                }))
+            }
             _ => Ok((chain, draft)),
         }
     }
@@ -186,9 +229,12 @@ impl Options {
             false => "NONSCALING".to_owned(),
         };
         let (capacity, error, tightening) = (self.capacity, self.error, self.tightening);
-        let text = format!("CAPACITY {capacity} ERROR {error:e} TIGHTENING {tightening:e} {scaling} SEED");
+        let text =
+            format!("CAPACITY {capacity} ERROR {error:e} TIGHTENING {tightening:e} {scaling} SEED");
         let words = text.split(' ').map(str::as_bytes).chain([&seed[..]]);
-        let words = words.chain(items.first().map(|_| &b"ITEMS"[..])).chain(items.iter().copied());
+        let words = words
+            .chain(items.first().map(|_| &b"ITEMS"[..]))
+            .chain(items.iter().copied());
         Some(words.map(<[u8]>::to_vec).collect())
     }
 }

@@ -37,7 +37,9 @@ impl CountMin {
 
     /// An empty sketch with this header, if that is valid.
     fn draft(&self) -> Option<Draft<'static>> {
-        let is_valid = (1..=BYTES_MAX).contains(&self.width) && (1..=DEPTH_MAX).contains(&self.depth) && self.end() <= BYTES_MAX;
+        let is_valid = (1..=BYTES_MAX).contains(&self.width)
+            && (1..=DEPTH_MAX).contains(&self.depth)
+            && self.end() <= BYTES_MAX;
         is_valid.then(|| Draft::fresh(self.end(), &[self.width, self.depth, self.total]))
     }
 
@@ -62,12 +64,21 @@ impl CountMin {
 
 pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
     let of = CountMin::read(value);
-    vec![Number(of.width), Number(of.depth), Number(of.total), Table(Vec::new(), HEADER_BYTES..of.end())]
+    vec![
+        Number(of.width),
+        Number(of.depth),
+        Number(of.total),
+        Table(Vec::new(), HEADER_BYTES..of.end()),
+    ]
 }
 
 pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
     let ([width, depth, total], counters) = (input.numbers()?, input.string()?);
-    let sketch = CountMin { width, depth, total };
+    let sketch = CountMin {
+        width,
+        depth,
+        total,
+    };
     let draft = sketch.draft().ok_or_else(|| input.corrupt())?;
     input.require(HEADER_BYTES + counters.len() as u64 == sketch.end())?;
     input.store(&draft.into_edit())?;

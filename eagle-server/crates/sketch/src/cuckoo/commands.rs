@@ -24,13 +24,22 @@ const DEFAULTS: Cuckoo = Cuckoo {
     expansion: 1,
 };
 
-fn create(call: &Call<'_, '_>, mut filter: Cuckoo, capacity: u64) -> Result<(Cuckoo, Draft<'static>), Error> {
+fn create(
+    call: &Call<'_, '_>,
+    mut filter: Cuckoo,
+    capacity: u64,
+) -> Result<(Cuckoo, Draft<'static>), Error> {
     filter.buckets = (capacity / filter.bucket_size).next_power_of_two();
     if filter.expansion > 0 {
         filter.expansion = filter.expansion.next_power_of_two();
     }
-    let draft = filter.draft().filter(|draft| call.has_room_for(draft.bytes()));
-    Ok((filter, draft.ok_or("ERR Insufficient memory to create filter")?))
+    let draft = filter
+        .draft()
+        .filter(|draft| call.has_room_for(draft.bytes()));
+    Ok((
+        filter,
+        draft.ok_or("ERR Insufficient memory to create filter")?,
+    ))
 }
 
 pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
@@ -39,17 +48,33 @@ pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         return Err(Error::Arity);
     }
     let capacity = integer(args[0], "Bad capacity")?;
-    let option = |keyword, field: &mut u64, range: RangeInclusive<u64>, [unreadable, outside]: [&'static str; 2]| {
+    let option = |keyword,
+                  field: &mut u64,
+                  range: RangeInclusive<u64>,
+                  [unreadable, outside]: [&'static str; 2]| {
         if let Some(rest) = after(args, keyword) {
-            *field = within(integer(rest.first().ok_or(unreadable)?, unreadable)?, range, outside)?;
+            *field = within(
+                integer(rest.first().ok_or(unreadable)?, unreadable)?,
+                range,
+                outside,
+            )?;
         }
         Ok::<(), Error>(())
     };
-    let errors = ["Couldn't parse MAXITERATIONS", "MAXITERATIONS: value must be in the range [1, 65535]"];
+    let errors = [
+        "Couldn't parse MAXITERATIONS",
+        "MAXITERATIONS: value must be in the range [1, 65535]",
+    ];
     option("MAXITERATIONS", &mut filter.iterations, 1..=65535, errors)?;
-    let errors = ["Couldn't parse BUCKETSIZE", "BUCKETSIZE: value must be in the range [1, 255]"];
+    let errors = [
+        "Couldn't parse BUCKETSIZE",
+        "BUCKETSIZE: value must be in the range [1, 255]",
+    ];
     option("BUCKETSIZE", &mut filter.bucket_size, 1..=255, errors)?;
-    let errors = ["Couldn't parse EXPANSION", "EXPANSION: value must be in the range [0, 32768]"];
+    let errors = [
+        "Couldn't parse EXPANSION",
+        "EXPANSION: value must be in the range [0, 32768]",
+    ];
     option("EXPANSION", &mut filter.expansion, 0..=32768, errors)?;
     let outside = "Capacity must be in the range [2 * BUCKETSIZE, 1073741824]";
     let capacity = within(capacity, 2 * filter.bucket_size..=CAPACITY_MAX, outside)?;
@@ -74,7 +99,12 @@ fn open<'c>(call: &Call<'c, '_>, capacity: Option<u64>) -> Result<(Cuckoo, Draft
 }
 
 /// Returns whether the item was added; `None` if the filter is full.
-fn add_item(filter: &mut Cuckoo, draft: &mut Draft<'_>, item: &[u8], only_new: bool) -> Option<bool> {
+fn add_item(
+    filter: &mut Cuckoo,
+    draft: &mut Draft<'_>,
+    item: &[u8],
+    only_new: bool,
+) -> Option<bool> {
     let item = Item::of(item);
     if only_new && filter.copies(draft, item).next().is_some() {
         return Some(false);
@@ -101,7 +131,12 @@ pub fn addnx<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 fn add_many(call: &mut Call<'_, '_>, only_new: bool) -> Outcome<'static> {
     let (mut rest, mut capacity, mut creates) = (call.args, CAPACITY, true);
     loop {
-        match rest.split_off_first().ok_or(Error::Arity)?.first().map(u8::to_ascii_uppercase) {
+        match rest
+            .split_off_first()
+            .ok_or(Error::Arity)?
+            .first()
+            .map(u8::to_ascii_uppercase)
+        {
             Some(b'C') => {
                 let number = integer(rest.split_off_first().ok_or(Error::Arity)?, "Bad capacity")?;
                 let outside = "Capacity must be in the range [cf-bucket-size * 2, 1073741824]";
@@ -136,7 +171,10 @@ pub fn insertnx<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 /// Counts up to `limit` copies of an item. Redis takes a key of another type for an empty filter.
 fn copies(call: &Call<'_, '_>, item: &[u8], limit: usize) -> usize {
     match call.found.of(KIND) {
-        Ok(Some(value)) => Cuckoo::read(value).copies(value, Item::of(item)).take(limit).count(),
+        Ok(Some(value)) => Cuckoo::read(value)
+            .copies(value, Item::of(item))
+            .take(limit)
+            .count(),
         _ => 0,
     }
 }
@@ -154,19 +192,26 @@ pub fn mexists<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 }
 
 pub fn count<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
-    call.out.integer(copies(call, call.args[0], usize::MAX) as i64);
+    call.out
+        .integer(copies(call, call.args[0], usize::MAX) as i64);
     Ok(None)
 }
 
 pub fn del<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let value = call.found.of(KIND).ok().flatten().ok_or("Not found")?;
     let mut draft = Draft::of(value);
-    call.out.bool(Cuckoo::read(value).remove(&mut draft, Item::of(call.args[0])));
+    call.out
+        .bool(Cuckoo::read(value).remove(&mut draft, Item::of(call.args[0])));
     KIND.keep(draft)
 }
 
 pub fn compact<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
-    let value = call.found.of(KIND).ok().flatten().ok_or("Cuckoo filter was not found")?;
+    let value = call
+        .found
+        .of(KIND)
+        .ok()
+        .flatten()
+        .ok_or("Cuckoo filter was not found")?;
     let mut draft = Draft::of(value);
     Cuckoo::read(value).compact(&mut draft, true);
     call.out.ok();
@@ -177,7 +222,10 @@ pub fn compact<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 pub fn info<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let filter = Cuckoo::read(call.found.must(KIND, NOT_FOUND)?);
     call.fields(&[
-        ("Size", 40 + 16 * filter.count + filter.end().map_or(0, |end| end - HEADER_BYTES)),
+        (
+            "Size",
+            40 + 16 * filter.count + filter.end().map_or(0, |end| end - HEADER_BYTES),
+        ),
         ("Number of buckets", filter.buckets),
         ("Number of filters", filter.count),
         ("Number of items inserted", filter.items),
@@ -203,7 +251,9 @@ pub fn scandump<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let position = integer_in(call.args[0], 0..=u64::MAX, "Invalid position")?;
     let value = call.found.must(KIND, NOT_FOUND)?;
     let has_items = Cuckoo::read(value).items > 0;
-    let chunk = has_items.then(|| files::chunks(value).scan(value, position as i64)).flatten();
+    let chunk = has_items
+        .then(|| files::chunks(value).scan(value, position as i64))
+        .flatten();
     let (next, data) = chunk.unzip();
     call.out.array(2);
     call.out.unsigned(next.unwrap_or(0));
@@ -226,10 +276,17 @@ pub fn loadchunk<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         }
         (None, _) => Err(NOT_FOUND.into()),
         (Some(value), _) => {
-            let offset = u64::try_from(position).ok().and_then(|end| end.checked_sub(data.len() as u64 + 1));
+            let offset = u64::try_from(position)
+                .ok()
+                .and_then(|end| end.checked_sub(data.len() as u64 + 1));
             let rest = offset.and_then(|offset| files::chunks(value).rest_from(offset));
-            let rest = rest.filter(|rest| (1..=rest.end - rest.start).contains(&(data.len() as u64)));
-            KIND.change(Edit::run(value.bytes(), rest.ok_or("Couldn't load chunk!")?.start, data))
+            let rest =
+                rest.filter(|rest| (1..=rest.end - rest.start).contains(&(data.len() as u64)));
+            KIND.change(Edit::run(
+                value.bytes(),
+                rest.ok_or("Couldn't load chunk!")?.start,
+                data,
+            ))
         }
     }
 }

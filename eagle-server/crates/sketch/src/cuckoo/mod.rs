@@ -72,7 +72,8 @@ impl Table {
 impl Cuckoo {
     fn read(value: &dyn Bytes) -> Cuckoo {
         let [items, deletions, buckets, small] = words(value, 0);
-        let [count, bucket_size, iterations, expansion] = [0, 16, 32, 48].map(|shift| small >> shift & 0xffff);
+        let [count, bucket_size, iterations, expansion] =
+            [0, 16, 32, 48].map(|shift| small >> shift & 0xffff);
         Cuckoo {
             items,
             deletions,
@@ -85,7 +86,8 @@ impl Cuckoo {
     }
 
     fn words(&self) -> [u64; 4] {
-        let small = self.count | self.bucket_size << 16 | self.iterations << 32 | self.expansion << 48;
+        let small =
+            self.count | self.bucket_size << 16 | self.iterations << 32 | self.expansion << 48;
         [self.items, self.deletions, self.buckets, small]
     }
 
@@ -94,10 +96,17 @@ impl Cuckoo {
         let (bucket_size, expansion) = (self.bucket_size, self.expansion);
         let table = move |at: u64, buckets: u64| {
             let fits = (1..=BYTES_MAX - at).contains(&buckets.checked_mul(bucket_size)?);
-            fits.then_some(Table { at, buckets, bucket_size })
+            fits.then_some(Table {
+                at,
+                buckets,
+                bucket_size,
+            })
         };
         let first = table(HEADER_BYTES, self.buckets);
-        std::iter::successors(first, move |last| table(last.end(), last.buckets * expansion)).take(self.count as usize)
+        std::iter::successors(first, move |last| {
+            table(last.end(), last.buckets * expansion)
+        })
+        .take(self.count as usize)
     }
 
     /// The end of the last table, if the header is valid.
@@ -107,7 +116,9 @@ impl Cuckoo {
             && (1..=255).contains(&self.bucket_size)
             && (1..=0xffff).contains(&self.iterations)
             && self.expansion <= 0xffff;
-        is_valid.then(|| self.tables().nth(self.count as usize - 1))?.map(Table::end)
+        is_valid
+            .then(|| self.tables().nth(self.count as usize - 1))?
+            .map(Table::end)
     }
 
     /// An empty filter with this header, if that is valid.
@@ -116,12 +127,15 @@ impl Cuckoo {
     }
 
     fn copies(&self, value: &dyn Bytes, item: Item) -> impl Iterator<Item = u64> {
-        self.tables().flat_map(move |table| table.find(value, item, item.fingerprint))
+        self.tables()
+            .flat_map(move |table| table.find(value, item, item.fingerprint))
     }
 
     /// The first position with `byte` in the item's buckets, in the newest table that has one.
     fn newest(&self, value: &dyn Bytes, item: Item, byte: u8) -> Option<u64> {
-        self.tables().filter_map(|table| table.find(value, item, byte).next()).last()
+        self.tables()
+            .filter_map(|table| table.find(value, item, byte).next())
+            .last()
     }
 
     /// Adds an item. Returns whether there was room.
@@ -162,7 +176,9 @@ impl Cuckoo {
                 return true;
             }
         }
-        undo.into_iter().rev().for_each(|(at, byte)| draft.set_u8(at, byte));
+        undo.into_iter()
+            .rev()
+            .for_each(|(at, byte)| draft.set_u8(at, byte));
         false
     }
 
@@ -203,10 +219,15 @@ fn drain(draft: &mut Draft<'_>, table: Table, older: &[Table]) -> bool {
     let (mut is_empty, end) = (true, table.end().min(draft.bytes()));
     for word_at in (table.at & !7..end).step_by(8) {
         let bytes = draft.word(word_at).to_le_bytes().into_iter().zip(word_at..);
-        for (fingerprint, at) in bytes.filter(|(byte, at)| *byte != 0 && (table.at..end).contains(at)) {
+        for (fingerprint, at) in
+            bytes.filter(|(byte, at)| *byte != 0 && (table.at..end).contains(at))
+        {
             let hash = (at - table.at) / table.bucket_size;
             let item = Item { fingerprint, hash };
-            match older.iter().find_map(|older| older.find(draft, item, 0).next()) {
+            match older
+                .iter()
+                .find_map(|older| older.find(draft, item, 0).next())
+            {
                 Some(free) => {
                     draft.set_u8(free, fingerprint);
                     draft.set_u8(at, 0);

@@ -15,12 +15,17 @@ impl Centroid {
 
 /// The weighted mean of two ascending numbers. Rounding does not take it outside them.
 fn between(low: f64, low_weight: f64, high: f64, high_weight: f64) -> f64 {
-    ((low * low_weight + high * high_weight) / (low_weight + high_weight)).min(high).max(low)
+    ((low * low_weight + high * high_weight) / (low_weight + high_weight))
+        .min(high)
+        .max(low)
 }
 
 impl Digest {
     fn ends(&self) -> Option<(Centroid, Centroid)> {
-        self.centroids.first().copied().zip(self.centroids.last().copied())
+        self.centroids
+            .first()
+            .copied()
+            .zip(self.centroids.last().copied())
     }
 
     /// The value below which this fraction of the observations lies.
@@ -28,7 +33,11 @@ impl Digest {
         let Some((first, last)) = self.ends() else {
             return f64::NAN;
         };
-        let (total, min, max) = (self.header.weight() as f64, self.header.min, self.header.max);
+        let (total, min, max) = (
+            self.header.weight() as f64,
+            self.header.min,
+            self.header.max,
+        );
         let rank = fraction * total;
         if self.centroids.len() == 1 {
             return first.mean;
@@ -42,10 +51,11 @@ impl Digest {
             return max - (total - rank - 1.0) / (last.half() - 1.0) * (max - last.mean);
         }
         let mut before = first.half();
-        for [left, right] in self.centroids.array_windows() {
+        for [left, right] in self.centroids.array_windows::<2>() {
             let after = before + (left.half() + right.half());
             if after > rank {
-                let (from_left, to_right) = (rank - before - left.exact(), after - rank - right.exact());
+                let (from_left, to_right) =
+                    (rank - before - left.exact(), after - rank - right.exact());
                 return match (from_left < 0.0, to_right <= 0.0) {
                     (true, _) => left.mean,
                     (_, true) => right.mean,
@@ -62,10 +72,16 @@ impl Digest {
         let Some((first, last)) = self.ends() else {
             return f64::NAN;
         };
-        let (total, min, max) = (self.header.weight() as f64, self.header.min, self.header.max);
+        let (total, min, max) = (
+            self.header.weight() as f64,
+            self.header.min,
+            self.header.max,
+        );
         let tail = |centroid: Centroid, end: f64| match value == end {
             true => 0.5 / total,
-            false => (1.0 + (value - end) / (centroid.mean - end) * (centroid.half() - 1.0)) / total,
+            false => {
+                (1.0 + (value - end) / (centroid.mean - end) * (centroid.half() - 1.0)) / total
+            }
         };
         if value < min || value > max {
             return f64::from(value > max);
@@ -77,13 +93,19 @@ impl Digest {
             return 1.0 - tail(last, max);
         }
         let mut before = 0.0;
-        for (index, [left, right]) in self.centroids.array_windows().enumerate() {
+        for (index, [left, right]) in self.centroids.array_windows::<2>().enumerate() {
             if left.mean == value {
-                let equal = self.centroids[index..].iter().take_while(|centroid| centroid.mean == value);
+                let equal = self.centroids[index..]
+                    .iter()
+                    .take_while(|centroid| centroid.mean == value);
                 return (before + equal.map(|centroid| centroid.half()).sum::<f64>()) / total;
             } else if value < right.mean {
                 let spread = left.half() + right.half() - left.exact() - right.exact();
-                let part = if spread == 0.0 { 0.0 } else { spread * (value - left.mean) / (right.mean - left.mean) };
+                let part = if spread == 0.0 {
+                    0.0
+                } else {
+                    spread * (value - left.mean) / (right.mean - left.mean)
+                };
                 return (before + left.half() + left.exact() + part) / total;
             }
             before += left.weight as f64;

@@ -18,8 +18,18 @@ pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
     let mut fields = [of.compression as f64, of.min, of.max].map(Double).to_vec();
     fields.extend([of.capacity(), of.count(), 0, of.compressions].map(Number));
     fields.extend([of.weight() as f64, if of.unmerged > 0 { -0.0 } else { 0.0 }].map(Double));
-    fields.extend(digest.centroids.iter().map(|centroid| Double(centroid.mean)));
-    fields.extend(digest.centroids.iter().map(|centroid| Double(centroid.weight as f64)));
+    fields.extend(
+        digest
+            .centroids
+            .iter()
+            .map(|centroid| Double(centroid.mean)),
+    );
+    fields.extend(
+        digest
+            .centroids
+            .iter()
+            .map(|centroid| Double(centroid.weight as f64)),
+    );
     fields
 }
 
@@ -30,7 +40,11 @@ fn whole<I: Input>(input: &mut I, max: u64) -> Result<u64, I::Fault> {
 }
 
 pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
-    let (compression, min, max) = (whole(input, COMPRESSION_MAX)?, input.double()?, input.double()?);
+    let (compression, min, max) = (
+        whole(input, COMPRESSION_MAX)?,
+        input.double()?,
+        input.double()?,
+    );
     // Redis leaves a single observation unmerged, and writes none of it but the least value.
     let [_, merged, unmerged, compressions] = input.numbers()?;
     let (weight, unmerged_weight) = (whole(input, WEIGHT_MAX)?, input.double()?);
@@ -41,7 +55,9 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
         ..Header::new(compression)
     };
     let is_single = (merged, unmerged, weight) == (0, 1, 0) && unmerged_weight == 1.0;
-    input.require(compression > 0 && min.is_finite() && max.is_finite() && merged <= header.capacity())?;
+    input.require(
+        compression > 0 && min.is_finite() && max.is_finite() && merged <= header.capacity(),
+    )?;
     input.require(is_single || unmerged == 0 && unmerged_weight == 0.0)?;
     let mut centroids = Vec::new();
     for _ in 0..merged {
@@ -53,7 +69,10 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
         centroid.weight = whole(input, WEIGHT_MAX)?;
     }
     if is_single {
-        centroids.push(Centroid { mean: min, weight: 1 });
+        centroids.push(Centroid {
+            mean: min,
+            weight: 1,
+        });
         (header.unmerged, header.unmerged_weight) = (1, 1);
     } else if unmerged_weight.is_sign_negative() {
         (header.unmerged, header.unmerged_weight) = (merged, weight);

@@ -68,7 +68,15 @@ impl Header {
     }
 
     fn read(value: &dyn Bytes) -> Header {
-        let [compression, min, max, counts, merged_weight, unmerged_weight, compressions] = words(value, 0);
+        let [
+            compression,
+            min,
+            max,
+            counts,
+            merged_weight,
+            unmerged_weight,
+            compressions,
+        ] = words(value, 0);
         Header {
             compression: compression.min(COMPRESSION_MAX),
             min: f64::from_bits(min),
@@ -95,11 +103,21 @@ impl Header {
 
     /// Counts a new centroid.
     fn note(&mut self, centroid: Centroid) -> Result<(), Overflow> {
-        if self.count() >= self.capacity() || self.weight().saturating_add(centroid.weight) > WEIGHT_MAX {
+        if self.count() >= self.capacity()
+            || self.weight().saturating_add(centroid.weight) > WEIGHT_MAX
+        {
             return Err(Overflow);
         }
-        self.min = if centroid.mean < self.min { centroid.mean } else { self.min };
-        self.max = if centroid.mean > self.max { centroid.mean } else { self.max };
+        self.min = if centroid.mean < self.min {
+            centroid.mean
+        } else {
+            self.min
+        };
+        self.max = if centroid.mean > self.max {
+            centroid.mean
+        } else {
+            self.max
+        };
         self.unmerged += 1;
         self.unmerged_weight += centroid.weight;
         Ok(())
@@ -107,13 +125,39 @@ impl Header {
 
     /// Stores this header, and the last centroids. The room for centroids is a power of two, so it rarely changes.
     fn edit(&self, last: &[Centroid]) -> Edit<'static> {
-        let room = self.count().next_power_of_two().min(self.capacity()).max(self.count());
+        let room = self
+            .count()
+            .next_power_of_two()
+            .min(self.capacity())
+            .max(self.count());
         let (first, mut bytes) = (self.count() - last.len() as u64, Vec::new());
-        last.iter().for_each(|centroid| put(&mut bytes, &[(centroid.mean.to_bits(), 8), (centroid.weight, 8)]));
-        let mut edit = Edit::run(HEADER_BYTES + CENTROID_BYTES * room, HEADER_BYTES + CENTROID_BYTES * first, bytes);
-        let (min, max, counts) = (self.min.to_bits(), self.max.to_bits(), self.merged | self.unmerged << 32);
-        let header = [self.compression, min, max, counts, self.merged_weight, self.unmerged_weight, self.compressions];
-        edit.runs.push((0, header.map(u64::to_le_bytes).concat().into()));
+        last.iter().for_each(|centroid| {
+            put(
+                &mut bytes,
+                &[(centroid.mean.to_bits(), 8), (centroid.weight, 8)],
+            )
+        });
+        let mut edit = Edit::run(
+            HEADER_BYTES + CENTROID_BYTES * room,
+            HEADER_BYTES + CENTROID_BYTES * first,
+            bytes,
+        );
+        let (min, max, counts) = (
+            self.min.to_bits(),
+            self.max.to_bits(),
+            self.merged | self.unmerged << 32,
+        );
+        let header = [
+            self.compression,
+            min,
+            max,
+            counts,
+            self.merged_weight,
+            self.unmerged_weight,
+            self.compressions,
+        ];
+        edit.runs
+            .push((0, header.map(u64::to_le_bytes).concat().into()));
         edit.replaces = first == 0;
         edit
     }
@@ -134,7 +178,14 @@ impl Digest {
             mean: f64::from_le_bytes(*mean),
             weight: u64::from_le_bytes(*weight),
         };
-        let centroids = bytes.as_chunks().0.as_chunks().0.iter().map(centroid).collect();
+        let centroids = bytes
+            .as_chunks::<8>()
+            .0
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .map(centroid)
+            .collect();
         Digest { header, centroids }
     }
 
@@ -160,7 +211,11 @@ impl Digest {
 
     /// The order is total, so the result of a merge does not depend on the order before it.
     fn sort(&mut self) {
-        self.centroids.sort_by(|one, other| one.mean.total_cmp(&other.mean).then(one.weight.cmp(&other.weight)));
+        self.centroids.sort_by(|one, other| {
+            one.mean
+                .total_cmp(&other.mean)
+                .then(one.weight.cmp(&other.weight))
+        });
     }
 
     /// Merges neighbours while their weight stays below a bound that is proportional to q (1 - q) at the quantile q.
@@ -170,14 +225,19 @@ impl Digest {
         }
         self.sort();
         let total = self.header.weight() as f64;
-        let (scale, mut before) = (self.header.compression as f64 / (2.0 * PI * total * total.ln()), 0.0);
+        let (scale, mut before) = (
+            self.header.compression as f64 / (2.0 * PI * total * total.ln()),
+            0.0f64,
+        );
         self.centroids.dedup_by(|next, last| {
             let weight = last.weight as f64 + next.weight as f64;
-            let fits = [before, before + weight].iter().all(|rank| weight * scale <= rank / total * (1.0 - rank / total));
+            let fits = [before, before + weight]
+                .iter()
+                .all(|rank| weight * scale <= rank / total * (1.0 - rank / total));
             let mean = last.mean + (next.mean - last.mean) * next.weight as f64 / weight;
             let merges = fits && mean.is_finite();
             match merges {
-                true => (last.mean, last.weight) = (mean, last.weight.saturating_add(next.weight)),
+                true => (last.mean, last.weight) = (mean, last.weight.saturating_add(next.weight).min(WEIGHT_MAX)),
                 false => before += last.weight as f64,
             }
             merges

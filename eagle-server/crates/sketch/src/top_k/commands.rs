@@ -10,8 +10,7 @@ use crate::{Bytes, Call, Error, Found, Kind, Outcome};
 const KIND: Kind = Kind::TopK;
 const MISSING: &str = "TopK: key does not exist";
 const BAD_DECAY: &str = "TopK: invalid decay value. must be '<= 1' & '> 0'";
-const BAD_INCREMENT: &str =
-    "TopK: increment must be an integer greater or equal to 0                            and smaller or equal to 100,000";
+const BAD_INCREMENT: &str = "TopK: increment must be an integer greater or equal to 0                            and smaller or equal to 100,000";
 const INCREMENT_MAX: u64 = 100_000;
 
 pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
@@ -36,13 +35,18 @@ pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     if sketch.decay <= 0.0 || sketch.decay > 1.0 {
         return Err(BAD_DECAY.into());
     }
-    let draft = sketch.draft().filter(|draft| call.has_room_for(draft.bytes()));
+    let draft = sketch
+        .draft()
+        .filter(|draft| call.has_room_for(draft.bytes()));
     call.out.ok();
     KIND.keep(draft.ok_or("ERR Insufficient memory to create topk data structure")?)
 }
 
 /// Counts items. As in Redis, an invalid increment ends the work, and the items before it count. Each later item gets the error too.
-fn add_all<'i>(call: &mut Call<'_, '_>, items: impl ExactSizeIterator<Item = (&'i [u8], Option<u64>)>) -> Outcome<'static> {
+fn add_all<'i>(
+    call: &mut Call<'_, '_>,
+    items: impl ExactSizeIterator<Item = (&'i [u8], Option<u64>)>,
+) -> Outcome<'static> {
     let value = call.found.must(KIND, MISSING)?;
     let (sketch, mut draft, mut has_failed) = (TopK::read(value), Draft::of(value), false);
     call.out.array(items.len());
@@ -53,7 +57,9 @@ fn add_all<'i>(call: &mut Call<'_, '_>, items: impl ExactSizeIterator<Item = (&'
             continue;
         };
         let expelled = sketch.add(&mut draft, item, increment as u32);
-        call.out.bulk_or_null(expelled.map_err(|_| "ERR the items of a top-K sketch would exceed 1 GiB")?);
+        call.out.bulk_or_null(
+            expelled.map_err(|_| "ERR the items of a top-K sketch would exceed 1 GiB")?,
+        );
     }
     KIND.keep(draft)
 }
@@ -67,14 +73,19 @@ pub fn incrby<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         return Err(Error::Arity);
     };
     let increment = |word| integer_in(word, 0..=INCREMENT_MAX, BAD_INCREMENT).ok();
-    add_all(call, pairs.iter().map(|[item, word]| (*item, increment(word))))
+    add_all(
+        call,
+        pairs.iter().map(|[item, word]| (*item, increment(word))),
+    )
 }
 
 pub fn query<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let value = call.found.must(KIND, MISSING)?;
     let sketch = TopK::read(value);
     call.out.array(call.args.len());
-    call.args.iter().for_each(|item| call.out.bool(sketch.find(value, item).is_some()));
+    call.args
+        .iter()
+        .for_each(|item| call.out.bool(sketch.find(value, item).is_some()));
     Ok(None)
 }
 
@@ -101,9 +112,13 @@ pub fn list<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     };
     let value = call.found.must(KIND, MISSING)?;
     let sketch = TopK::read(value);
-    let mut entries: Vec<_> = sketch.entries(value).filter(|entry| entry.count > 0).collect();
+    let mut entries: Vec<_> = sketch
+        .entries(value)
+        .filter(|entry| entry.count > 0)
+        .collect();
     entries.sort_by_key(|entry| Reverse(entry.count));
-    call.out.array(entries.len() * (1 + usize::from(has_counts)));
+    call.out
+        .array(entries.len() * (1 + usize::from(has_counts)));
     for entry in entries {
         call.out.bulk(sketch.name(value, entry));
         if has_counts {

@@ -13,24 +13,55 @@ const FILE_ENTRY_BYTES: usize = 24;
 pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
     let (of, mut heap, mut address) = (TopK::read(value), Vec::new(), value.word(RANDOM_AT));
     for entry in of.entries(value) {
-        let (fingerprint, len, count) = (entry.fingerprint.into(), entry.len.into(), entry.count.into());
-        put(&mut heap, &[(fingerprint, 4), (len, 4), (std::mem::take(&mut address), 8), (count, 8)]);
+        let (fingerprint, len, count) = (
+            entry.fingerprint.into(),
+            entry.len.into(),
+            entry.count.into(),
+        );
+        put(
+            &mut heap,
+            &[
+                (fingerprint, 4),
+                (len, 4),
+                (std::mem::take(&mut address), 8),
+                (count, 8),
+            ],
+        );
     }
-    let mut fields = vec![Number(of.k), Number(of.width), Number(of.depth), Double(of.decay)];
+    let mut fields = vec![
+        Number(of.k),
+        Number(of.width),
+        Number(of.depth),
+        Double(of.decay),
+    ];
     fields.extend([Table(Vec::new(), HEADER_BYTES..of.heap_at()), Text(heap)]);
-    fields.extend(of.entries(value).map(|entry| Text([of.name(value, entry), vec![0]].concat())));
+    fields.extend(
+        of.entries(value)
+            .map(|entry| Text([of.name(value, entry), vec![0]].concat())),
+    );
     fields
 }
 
 pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
     let ([k, width, depth], decay) = (input.numbers()?, input.double()?);
-    let sketch = TopK { k, width, depth, decay };
+    let sketch = TopK {
+        k,
+        width,
+        depth,
+        decay,
+    };
     let mut draft = sketch.draft().ok_or_else(|| input.corrupt())?;
     let (cells, heap) = (input.string()?, input.string()?);
-    input.require(HEADER_BYTES + cells.len() as u64 == sketch.heap_at() && heap.len() == k as usize * FILE_ENTRY_BYTES)?;
+    input.require(
+        HEADER_BYTES + cells.len() as u64 == sketch.heap_at()
+            && heap.len() == k as usize * FILE_ENTRY_BYTES,
+    )?;
     let (mut entries, mut names) = (Vec::new(), Vec::new());
     for mut bytes in heap.chunks(FILE_ENTRY_BYTES) {
-        let ([fingerprint, _, address, count], mut name) = ([4, 4, 8, 4].map(|len| take(&mut bytes, len)), input.string()?);
+        let ([fingerprint, _, address, count], mut name) = (
+            [4, 4, 8, 4].map(|len| take(&mut bytes, len)),
+            input.string()?,
+        );
         let has_end = name.pop() == Some(0);
         input.require(has_end && (names.len() + name.len()) as u64 <= 2 * NAMES_BYTES_MAX)?;
         if entries.is_empty() {
@@ -39,7 +70,11 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
         let entry = Entry {
             fingerprint: fingerprint as u32,
             count: count as u32,
-            name_at: if name.is_empty() { 0 } else { names.len() as u32 },
+            name_at: if name.is_empty() {
+                0
+            } else {
+                names.len() as u32
+            },
             len: name.len() as u32,
         };
         put(&mut entries, &entry.words().map(|word| (word, 8)));

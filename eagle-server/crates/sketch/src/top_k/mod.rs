@@ -46,7 +46,10 @@ impl Entry {
     }
 
     fn words(self) -> [u64; 2] {
-        [pair(self.fingerprint, self.count), pair(self.name_at, self.len)]
+        [
+            pair(self.fingerprint, self.count),
+            pair(self.name_at, self.len),
+        ]
     }
 }
 
@@ -103,7 +106,12 @@ impl TopK {
             && (1..=DEPTH_MAX).contains(&self.depth)
             && (self.decay > 0.0 && self.decay <= 1.0)
             && self.names_at() + 2 * NAMES_BYTES_MAX <= BYTES_MAX;
-        is_valid.then(|| Draft::fresh(self.names_at(), &[self.k, self.width, self.depth, self.decay.to_bits()]))
+        is_valid.then(|| {
+            Draft::fresh(
+                self.names_at(),
+                &[self.k, self.width, self.depth, self.decay.to_bits()],
+            )
+        })
     }
 
     pub(crate) fn heap_at(&self) -> u64 {
@@ -120,7 +128,8 @@ impl TopK {
     }
 
     fn entry(&self, value: &dyn Bytes, index: u64) -> Entry {
-        let [(fingerprint, count), (name_at, len)] = words(value, self.heap_at() + ENTRY_BYTES * index).map(halves);
+        let [(fingerprint, count), (name_at, len)] =
+            words(value, self.heap_at() + ENTRY_BYTES * index).map(halves);
         Entry {
             fingerprint,
             count,
@@ -145,19 +154,28 @@ impl TopK {
     /// The index of an item in the heap.
     fn find(&self, value: &dyn Bytes, item: &[u8]) -> Option<u64> {
         let (fingerprint, heap_at) = (fingerprint(item), self.heap_at());
-        let mut alike = (0..self.k).rev().filter(|index| value.u32(heap_at + ENTRY_BYTES * index) == fingerprint);
+        let mut alike = (0..self.k)
+            .rev()
+            .filter(|index| value.u32(heap_at + ENTRY_BYTES * index) == fingerprint);
         alike.find(|index| self.name(value, self.entry(value, *index)) == item)
     }
 
     /// The highest count in the cells that have the item's fingerprint.
     fn count(&self, value: &dyn Bytes, item: &[u8]) -> u32 {
-        let (own, cells) = (fingerprint(item), self.cells(item).map(|at| halves(value.word(at))));
-        cells.filter(|(held, _)| *held == own).map(|(_, count)| count).max().unwrap_or(0)
+        let (own, cells) = (
+            fingerprint(item),
+            self.cells(item).map(|at| halves(value.word(at))),
+        );
+        cells
+            .filter(|(held, _)| *held == own)
+            .map(|(_, count)| count)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Counts an item in its cells. Returns its highest count there.
     fn add_to_cells(&self, draft: &mut Draft<'_>, item: &[u8], increment: u32) -> u32 {
-        let (own, mut random, mut highest) = (fingerprint(item), draft.word(RANDOM_AT), 0);
+        let (own, mut random, mut highest) = (fingerprint(item), draft.word(RANDOM_AT), 0u32);
         for at in self.cells(item) {
             let (mut held, mut count) = halves(draft.word(at));
             if count == 0 || held == own {
@@ -176,15 +194,27 @@ impl TopK {
                 }
             }
             draft.set(at, pair(held, count));
-            highest = if held == own { highest.max(count) } else { highest };
+            highest = if held == own {
+                highest.max(count)
+            } else {
+                highest
+            };
         }
         draft.set(RANDOM_AT, random);
         highest
     }
 
     /// Counts an item. Returns the item that has left the heap for it.
-    fn add(&self, draft: &mut Draft<'_>, item: &[u8], increment: u32) -> Result<Option<Vec<u8>>, TooLarge> {
-        let (count, least) = (self.add_to_cells(draft, item, increment), self.entry(draft, 0));
+    fn add(
+        &self,
+        draft: &mut Draft<'_>,
+        item: &[u8],
+        increment: u32,
+    ) -> Result<Option<Vec<u8>>, TooLarge> {
+        let (count, least) = (
+            self.add_to_cells(draft, item, increment),
+            self.entry(draft, 0),
+        );
         if count < least.count {
             return Ok(None);
         }
@@ -208,9 +238,13 @@ impl TopK {
     fn sink(&self, draft: &mut Draft<'_>, start: u64, entry: Entry) {
         let mut index = start;
         loop {
-            let children = (2 * index + 1..self.k.min(2 * index + 3)).map(|child| (child, self.entry(draft, child)));
+            let children = (2 * index + 1..self.k.min(2 * index + 3))
+                .map(|child| (child, self.entry(draft, child)));
             match children.min_by_key(|(_, child)| child.count) {
-                Some((below, child)) if child.count < entry.count || child.count == entry.count && index == start => {
+                Some((below, child))
+                    if child.count < entry.count
+                        || child.count == entry.count && index == start =>
+                {
                     self.set_entry(draft, index, child);
                     index = below;
                 }
@@ -227,12 +261,24 @@ impl TopK {
         let (names_at, needed) = (self.names_at(), padded(name.len() as u64));
         let mut used = draft.word(USED_AT).min(2 * NAMES_BYTES_MAX);
         if names_at + used + needed > draft.bytes() {
-            let kept: Vec<_> = self.entries(draft).zip(0..).skip(1).filter(|(entry, _)| entry.len > 0).collect();
-            let total = needed + kept.iter().map(|(entry, _)| padded(entry.len.into())).sum::<u64>();
+            let kept: Vec<_> = self
+                .entries(draft)
+                .zip(0..)
+                .skip(1)
+                .filter(|(entry, _)| entry.len > 0)
+                .collect();
+            let total = needed
+                + kept
+                    .iter()
+                    .map(|(entry, _)| padded(entry.len.into()))
+                    .sum::<u64>();
             if total > NAMES_BYTES_MAX {
                 return Err(TooLarge);
             }
-            let names: Vec<_> = kept.iter().map(|(entry, _)| self.name(draft, *entry)).collect();
+            let names: Vec<_> = kept
+                .iter()
+                .map(|(entry, _)| self.name(draft, *entry))
+                .collect();
             draft.resize(draft.bytes().max(names_at + 2 * total));
             used = 0;
             for ((entry, index), name) in kept.into_iter().zip(names) {

@@ -110,7 +110,9 @@ pub(crate) fn register() {
 /// The commands that a replica which reads `format` does not get as they are, under all their names.
 fn rules_for(format: Format) -> Rules {
     let rule = |(name, command): (&'static [u8], &Command)| {
-        let of = TYPES.iter().find(|of| of.has_command(command.name))?;
+        // Of two types with the same commands, the one that the replica has decides.
+        let types = TYPES.iter().filter(|of| of.has_command(command.name));
+        let of = types.min_by_key(|of| of.missing_in(format).is_some())?;
         match of.rule(command.name, format) {
             Rule::Pass => None,
             rule => Some((name, rule)),

@@ -1,0 +1,224 @@
+//! Runs a command of `eagle_sketch` on the value of a key, and stores its change.
+
+use crate::command::request::args::Args;
+use crate::command::request::context::{Again, Context, Flow, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::types::modules::is_valkey;
+use crate::command::request::types::pieces::GONE;
+use crate::node::Node;
+use eagle_base::config::{Config, EventClasses};
+use eagle_core::store::types::sketch::{SketchEdit, SketchRef};
+use eagle_core::store::{StoreError, ValueType, View};
+use eagle_core::text::double::DoubleForm;
+use eagle_core::text::integer::parse_u64;
+use eagle_sketch::{Bytes, Call, Change, Command, Edit, Error, Found, Kind, Server};
+use smallvec::SmallVec;
+
+pub(super) const KINDS: [Kind; 6] = [
+    Kind::Bloom,
+    Kind::ValkeyBloom,
+    Kind::Cuckoo,
+    Kind::CountMin,
+    Kind::TopK,
+    Kind::TDigest,
+];
+
+pub(super) const fn id_of(kind: Kind) -> ValueType {
+    match kind {
+        Kind::Bloom => ValueType::BLOOM,
+        Kind::ValkeyBloom => ValueType::VALKEY_BLOOM,
+        Kind::Cuckoo => ValueType::CUCKOO,
+        Kind::CountMin => ValueType::COUNT_MIN,
+        Kind::TopK => ValueType::TOP_K,
+        Kind::TDigest => ValueType::T_DIGEST,
+    }
+}
+
+/// A value in the pool.
+pub(super) struct Stored<'a>(SketchRef<'a>);
+
+type Lookup<'a> = Result<Option<Stored<'a>>, StoreError>;
+
+impl<'a> Stored<'a> {
+    fn look_up(view: &View<'a>, db: u8, key: &[u8]) -> Lookup<'a> {
+        Ok(view.sketch(db, key)?.map(Stored))
+    }
+
+    /// The value of a key that is known to have one.
+    pub(super) fn at(view: &View<'a>, db: u8, key: &[u8]) -> Result<Stored<'a>, StoreError> {
+        Stored::look_up(view, db, key)?.ok_or(GONE)
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        let kind = KINDS
+            .into_iter()
+            .find(|kind| id_of(*kind) == self.0.value_type());
+        kind.expect("each sketch of the core has a kind")
+    }
+}
+
+impl Bytes for Stored<'_> {
+    fn bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+
+    fn word(&self, at: u64) -> u64 {
+        self.0.word(at)
+    }
+
+    fn copy_to(&self, at: u64, out: &mut [u8]) {
+        self.0.copy_to(at, out);
+    }
+}
+
+fn found<'v>(lookup: &'v Lookup<'_>) -> Found<'v> {
+    match lookup {
+        Ok(Some(stored)) => Found::Sketch(stored.kind(), stored),
+        Ok(None) => Found::Missing,
+        Err(_) => Found::Other,
+    }
+}
+
+pub(super) fn store(
+    view: &mut View<'_>,
+    db: u8,
+    key: &[u8],
+    kind: Kind,
+    edit: &Edit<'_>,
+) -> Result<(), StoreError> {
+    let runs: SmallVec<[_; 2]> = edit
+        .runs
+        .iter()
+        .map(|(at, bytes)| (*at, &**bytes))
+        .collect();
+    let edit = SketchEdit {
+        replaces: edit.replaces,
+        len: edit.len,
+        runs: &runs,
+        words: &edit.words,
+    };
+    view.edit_sketch(db, key, id_of(kind), &edit)
+}
+
+struct Host<'h> {
+    node: &'h Node,
+    config: &'h Config,
+    is_following: bool,
+}
+
+impl Server for Host<'_> {
+    fn is_valkey(&self) -> bool {
+        is_valkey(self.config)
+    }
+
+    fn is_following(&self) -> bool {
+        self.is_following
+    }
+
+    fn doubles(&self) -> DoubleForm {
+        self.config.manners().double_form
+    }
+
+    fn pool_bytes(&self) -> u64 {
+        self.node.keyspace.usage().capacity
+    }
+
+    fn seed(&self) -> [u8; 32] {
+        rand::random()
+    }
+}
+
+fn call<'a>(
+    cx: &mut Context<'_>,
+    command: Command,
+    args: &'a [&'a [u8]],
+    found: Found<'_>,
+    sources: &[Found<'_>],
+) -> Result<Option<Change<'a>>, CommandError> {
+    let host = Host {
+        node: cx.node,
+        config: &cx.config,
+        is_following: cx.session.is_primary,
+    };
+    let outcome = command(&mut Call {
+        args,
+        found,
+        sources,
+        out: cx.out,
+        server: &host,
+    });
+    outcome.map_err(|error| match error {
+        Error::Arity => errors::wrong_arity(&cx.entry.full_name),
+        Error::WrongType => StoreError::WrongType.into(),
+        Error::Text(text) => CommandError::new(text),
+    })
+}
+
+/// A read without a lock runs again with one if a writer has come between.
+pub(super) fn read(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) -> Outcome {
+    let lookup = Stored::look_up(&cx.view, cx.db(), args.word()?);
+    cx.note_lookup(!matches!(lookup, Ok(None)));
+    let outcome = call(cx, command, args.rest(), found(&lookup), &[]);
+    if matches!(&lookup, Ok(Some(stored)) if !cx.view.is_sketch_unchanged(&stored.0)) {
+        cx.again = Some(Again::WithKeys);
+    }
+    outcome.map(|_| Flow::Done)
+}
+
+pub(super) fn write(cx: &mut Context<'_>, args: Args<'_>, command: Command) -> Outcome {
+    change(cx, args, command, &[])
+}
+
+/// The arguments are the target, the number of sources, and the sources.
+pub(super) fn merge(cx: &mut Context<'_>, args: Args<'_>, command: Command) -> Outcome {
+    let (words, db) = (args.rest(), cx.db());
+    let keys = parse_u64(words[1]).and_then(|count| words[2..].get(..usize::try_from(count).ok()?));
+    let lookups: Vec<_> = keys
+        .unwrap_or_default()
+        .iter()
+        .map(|key| Stored::look_up(&cx.view, db, key))
+        .collect();
+    change(
+        cx,
+        args,
+        command,
+        &lookups.iter().map(found).collect::<Vec<_>>(),
+    )
+}
+
+fn change(
+    cx: &mut Context<'_>,
+    mut args: Args<'_>,
+    command: Command,
+    sources: &[Found<'_>],
+) -> Outcome {
+    let (db, key) = (cx.db(), args.word()?);
+    let lookup = Stored::look_up(&cx.view, db, key);
+    let Some(change) = call(cx, command, args.rest(), found(&lookup), sources)? else {
+        return Ok(Flow::Done);
+    };
+    store(&mut cx.view, db, key, change.kind, &change.edit)?;
+    if let Some(rest) = &change.insert_instead {
+        let words: Vec<&[u8]> = [b"BF.INSERT", key]
+            .into_iter()
+            .chain(rest.iter().map(Vec::as_slice))
+            .collect();
+        cx.effects.instead(db, &words);
+    }
+    notify(cx, key, &change);
+    Ok(Flow::Done)
+}
+
+/// Valkey's module has two events for Bloom filters. Redis's has none, so each other event has the name of its command.
+fn notify(cx: &mut Context<'_>, key: &[u8], change: &Change<'_>) {
+    let name = cx.entry.command.name;
+    if !matches!(change.kind, Kind::Bloom | Kind::ValkeyBloom) || !is_valkey(&cx.config) {
+        return cx.notify(EventClasses::MODULE, name, key);
+    }
+    if change.edit.replaces {
+        cx.notify(EventClasses::GENERIC, "bloom.reserve", key);
+    }
+    if name != "bf.reserve" {
+        cx.notify(EventClasses::GENERIC, "bloom.add", key);
+    }
+}
