@@ -3,7 +3,9 @@
 use crate::{Client, Reply};
 
 /// The keys that [`fill`] creates, after their prefix.
-pub const KEYS: [&str; 7] = ["small", "bloom", "seeded", "cuckoo", "counts", "top", "digest"];
+pub const KEYS: [&str; 7] = [
+    "small", "bloom", "seeded", "cuckoo", "counts", "top", "digest",
+];
 
 /// Sends a request whose words are separated by spaces. It must succeed.
 #[track_caller]
@@ -15,7 +17,10 @@ pub fn must(client: &mut Client, line: &str) -> Reply {
 
 /// Numbers, separated by spaces.
 pub fn numbers(range: std::ops::Range<usize>) -> String {
-    range.map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
+    range
+        .map(|number| number.to_string())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Creates a packed filter, and a value of each type that is written in several pieces.
@@ -55,6 +60,9 @@ pub fn change(client: &mut Client, prefix: &str, round: usize) {
 /// The digest of each value.
 pub fn digests(client: &mut Client, prefix: &str) -> Reply {
     let keys = KEYS.map(|key| format!("{prefix}{key}")).join(" ");
-    assert_eq!(must(client, &format!("EXISTS {keys}")).int(), KEYS.len() as i64);
+    assert_eq!(
+        must(client, &format!("EXISTS {keys}")).int(),
+        KEYS.len() as i64
+    );
     must(client, &format!("DEBUG DIGEST-VALUE {keys}"))
 }

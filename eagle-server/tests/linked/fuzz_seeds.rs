@@ -115,10 +115,12 @@ fn add_json(seeds: &mut Seeds) {
 
 /// The recorded sessions with filters and sketches: a line for each request, without its key.
 fn add_sketches(seeds: &mut Seeds) {
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches")).expect("the cases are there");
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches"))
+        .expect("the cases are there");
     let mut session = String::new();
     for line in cases.lines() {
-        let (_, mut request, _): (u8, Vec<String>, String) = serde_json::from_str(line).expect("a case");
+        let (_, mut request, _): (u8, Vec<String>, String) =
+            serde_json::from_str(line).expect("a case");
         if request[0] == "FLUSHALL" {
             seeds.add("sketch_requests", std::mem::take(&mut session).into_bytes());
         } else if request[0].contains('.') && request.len() > 1 {

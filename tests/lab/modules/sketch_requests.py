@@ -2,8 +2,9 @@
 
 They avoid the differences that eagle-server/docs/filters.md lists:
 
-- Top-K sketches have a decay of 1, with which chance plays no part. An invalid increment is the last one.
+- Top-K sketches have a decay of 1, with which chance plays no part. They get no invalid increment, and no empty item.
 - No t-digest is changed, or asked for its INFO, after a read.
+- No t-digest with a single observation is read. CF.SCANDUMP gets no position inside a table.
 - Sizes stay within EagleDB's limits.
 """
 
@@ -60,7 +61,7 @@ class Generator:
             one: Request = [pick(["CF.ADD", "CF.ADDNX", "CF.DEL", "CF.DEL"]), "k", *self.items(1)]
             writes.append(pick([one] * 8 + [["CF.INSERT", "k", *many], ["CF.INSERTNX", "k", *many]] * 3 + [["CF.COMPACT", "k"]]))
         reads: list[Request] = [["CF.EXISTS", "k", *self.items(1)], ["CF.MEXISTS", "k", *self.items(12)], ["CF.COUNT", "k", *self.items(1)]]
-        return writes, [*reads, ["CF.INFO", "k"], ["CF.DEBUG", "k"], *(["CF.SCANDUMP", "k", at] for at in (0, 1, pick([9, 17, 33])))]
+        return writes, [*reads, ["CF.INFO", "k"], ["CF.DEBUG", "k"], *(["CF.SCANDUMP", "k", at] for at in (0, 1, 5000))]
 
     def cms(self) -> tuple[list[Request], list[Request]]:
         pick = self.chance.choice
@@ -104,10 +105,10 @@ class Generator:
 
     def spoil(self, request: Request) -> Request:
         """The request, or now and then one with a word changed, added or left out."""
-        if self.chance.random() > 0.08 or request[0] in ("TOPK.RESERVE", "TOPK.INCRBY"):
+        if self.chance.random() > 0.08 or request[0] in ("TOPK.RESERVE", "TOPK.INCRBY", "CF.SCANDUMP"):
             return request
         at = self.chance.randrange(1, len(request))
-        odd = self.chance.choice(ODD)
+        odd = self.chance.choice(ODD[1:] if request[0] == "TOPK.ADD" else ODD)
         return [*request[:at], *self.chance.choice([[odd], [], [odd, request[at]]]), *request[at + 1:]]
 
     def session(self, kind: str) -> tuple[list[Request], list[Request]]:

@@ -17,7 +17,10 @@ fn values_of_all_types_move_and_then_change_as_before() {
     pair.move_from(0);
     change(&mut client, "{bar}", 1);
     change(&mut pair.client(1), "{b}", 1);
-    assert_eq!(digests(&mut pair.client(1), "{b}"), digests(&mut client, "{bar}"));
+    assert_eq!(
+        digests(&mut pair.client(1), "{b}"),
+        digests(&mut client, "{bar}")
+    );
 }
 
 /// The target is stopped, so the filter is partly sent when it gets items and a second bitmap. A twin that stays gets the same items.
@@ -29,10 +32,18 @@ fn a_large_filter_moves_in_pieces_while_it_grows() {
     // The first chunk describes a bitmap of 16 MB that is full after 1,000 items.
     let mut header = Vec::new();
     let link = [16 << 20, 128 << 20, 0, 0.01f64.to_bits(), 9.6f64.to_bits()].map(|word| (word, 8));
-    for (number, len) in [&[(0, 8), (1, 4), (5, 4), (2, 4)], &link[..], &[(7, 4), (1000, 8), (0, 1)]].concat() {
+    for (number, len) in [
+        &[(0, 8), (1, 4), (5, 4), (2, 4)],
+        &link[..],
+        &[(7, 4), (1000, 8), (0, 1)],
+    ]
+    .concat()
+    {
         header.extend_from_slice(&u64::to_le_bytes(number)[..len]);
     }
-    client.call(&[b"BF.LOADCHUNK", &b"bar"[..], b"1", &header]).ok();
+    client
+        .call(&[b"BF.LOADCHUNK", &b"bar"[..], b"1", &header])
+        .ok();
     must(&mut client, &format!("BF.MADD bar {}", numbers(0..900)));
     must(&mut client, "PEXPIREAT bar 32503680000000");
     pair.begin_and_hold();
@@ -45,14 +56,20 @@ fn a_large_filter_moves_in_pieces_while_it_grows() {
         unsent >= 64 << 10
     });
     for key in ["{b}large", "bar"] {
-        must(&mut client, &format!("BF.MADD {key} {}", numbers(900..1100)));
+        must(
+            &mut client,
+            &format!("BF.MADD {key} {}", numbers(900..1100)),
+        );
     }
     pair.0.nodes[1].signal(Signal::CONT);
     pair.release();
     assert_eq!(pair.outcome(0), Ok(()));
     assert_eq!(pair.at(1, "BF.INFO {b}large FILTERS").items()[0].int(), 2);
     for command in ["DEBUG DIGEST-VALUE", "PEXPIRETIME"] {
-        assert_eq!(pair.at(1, &format!("{command} {{b}}large")), pair.at(0, &format!("{command} bar")));
+        assert_eq!(
+            pair.at(1, &format!("{command} {{b}}large")),
+            pair.at(0, &format!("{command} bar"))
+        );
     }
 }
 
@@ -78,15 +95,30 @@ fn a_namespace_prefixes_all_keys_of_a_merge() {
         let mut client = node.client();
         must(&mut client, "CLIENT NAMESPACE shop");
         if number == 0 {
-            for line in ["CMS.INITBYDIM a 8 2", "CMS.INITBYDIM b 8 2", "CMS.INCRBY b x 1", "TDIGEST.CREATE c"] {
+            for line in [
+                "CMS.INITBYDIM a 8 2",
+                "CMS.INITBYDIM b 8 2",
+                "CMS.INCRBY b x 1",
+                "TDIGEST.CREATE c",
+            ] {
                 must(&mut client, line);
             }
         }
-        for line in ["CMS.MERGE a 2 a b WEIGHTS 1 5", &format!("TDIGEST.ADD c {number}"), "TDIGEST.MERGE d 1 c"] {
+        for line in [
+            "CMS.MERGE a 2 a b WEIGHTS 1 5",
+            &format!("TDIGEST.ADD c {number}"),
+            "TDIGEST.MERGE d 1 c",
+        ] {
             must(&mut client, line);
         }
-        assert_eq!(must(&mut client, "CMS.QUERY a x").items()[0].int(), 5 * (number as i64 + 1));
-        assert_eq!(must(&mut client, "TDIGEST.MAX d").text(), number.to_string());
+        assert_eq!(
+            must(&mut client, "CMS.QUERY a x").items()[0].int(),
+            5 * (number as i64 + 1)
+        );
+        assert_eq!(
+            must(&mut client, "TDIGEST.MAX d").text(),
+            number.to_string()
+        );
     }
     assert_eq!(must(&mut outside, "CMS.QUERY a x").items()[0].int(), 0);
 }

@@ -19,16 +19,22 @@ fn assert_replies(client: &mut Client, cases: &[(&str, &str)]) {
 fn replies_are_those_of_redisbloom() {
     let server = Launch::eagledb().option("dialect", "redis-8.0").start();
     let mut client = server.client();
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches")).expect("the cases are there");
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches"))
+        .expect("the cases are there");
     assert!(cases.lines().count() > 1000);
     let bytes = |text: &String| text.chars().map(|byte| byte as u8).collect::<Vec<_>>();
     for line in cases.lines() {
-        let (protocol, request, reply): (u8, Vec<String>, String) = serde_json::from_str(line).expect("a case");
+        let (protocol, request, reply): (u8, Vec<String>, String) =
+            serde_json::from_str(line).expect("a case");
         if request == ["FLUSHALL"] {
             must(&mut client, &format!("HELLO {protocol}"));
         }
         let found = client.call(&request.iter().map(bytes).collect::<Vec<_>>());
-        assert_eq!(found, Reply::read(&mut &bytes(&reply)[..]).expect("a reply"), "{line}");
+        assert_eq!(
+            found,
+            Reply::read(&mut &bytes(&reply)[..]).expect("a reply"),
+            "{line}"
+        );
     }
 }
 
@@ -44,7 +50,11 @@ fn the_examples_of_the_manual_say_what_it_says() {
 fn valkeys_dialect_creates_filters_of_its_own_family() {
     let server = Launch::eagledb().option("dialect", "valkey-9.1").start();
     let mut client = server.client();
-    assert!(must(&mut client, "INFO modules").text().contains("module:name=bf,ver=10000,"));
+    assert!(
+        must(&mut client, "INFO modules")
+            .text()
+            .contains("module:name=bf,ver=10000,")
+    );
     must(&mut client, "HELLO 3");
     assert_replies(
         &mut client,
@@ -53,15 +63,30 @@ fn valkeys_dialect_creates_filters_of_its_own_family() {
             ("TYPE k", "+bloomfltr"),
             ("BF.EXISTS k a", ":1"),
             ("BF.INFO k ERROR", ",0.01"),
-            ("BF.INFO k", "[+Capacity, :100, +Size, :384, +Number of filters, :1, +Number of items inserted, :2, +Error rate"),
+            (
+                "BF.INFO k",
+                "[+Capacity, :100, +Size, :384, +Number of filters, :1, +Number of items inserted, :2, +Error rate",
+            ),
             ("BF.INSERT empty CAPACITY 1000", "[]"),
             ("BF.INSERT new NOCREATE ITEMS a", "-ERR not found"),
             ("BF.INSERT new SEED short", "-ERR invalid seed"),
-            ("BF.INSERT new NONSCALING VALIDATESCALETO 9", "-ERR cannot use NONSCALING"),
-            ("BF.INSERT new VALIDATESCALETO 999999999999999", "-ERR provided VALIDATESCALETO causes bloom object"),
-            ("BF.INSERT new VALIDATESCALETO 999999 EXPANSION 1", "-ERR provided VALIDATESCALETO causes false positive"),
+            (
+                "BF.INSERT new NONSCALING VALIDATESCALETO 9",
+                "-ERR cannot use NONSCALING",
+            ),
+            (
+                "BF.INSERT new VALIDATESCALETO 999999999999999",
+                "-ERR provided VALIDATESCALETO causes bloom object",
+            ),
+            (
+                "BF.INSERT new VALIDATESCALETO 999999 EXPANSION 1",
+                "-ERR provided VALIDATESCALETO causes false positive",
+            ),
             ("BF.RESERVE new 0.0001 1 NONSCALING", "+OK"),
-            ("BF.INSERT new ITEMS a b c", "[:1, -ERR non scaling filter is full]"),
+            (
+                "BF.INSERT new ITEMS a b c",
+                "[:1, -ERR non scaling filter is full]",
+            ),
             ("BF.SCANDUMP k 0", "-ERR this filter has Valkey"),
             ("SET text a", "+OK"),
             ("BF.EXISTS text a", "-WRONGTYPE"),
@@ -73,24 +98,39 @@ fn valkeys_dialect_creates_filters_of_its_own_family() {
 fn zeros_take_no_room_and_sizes_have_limits() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    assert!(must(&mut client, "INFO modules").text().contains("module:name=bf,ver=80800,"));
+    assert!(
+        must(&mut client, "INFO modules")
+            .text()
+            .contains("module:name=bf,ver=80800,")
+    );
     let mut usage = |line: &str| {
         must(&mut client, line);
         must(&mut client, "MEMORY USAGE k").int()
     };
     // Redis reports 264 bytes for this filter. The second bitmap has 1,378,472 bytes.
     assert!((224..=264).contains(&usage("BF.ADD k a")));
-    assert!(usage("EVAL redis.call('DEL','k')redis.call('BF.RESERVE','k',0.01,1000000) 1 k") < 18_000);
+    assert!(
+        usage("EVAL redis.call('DEL','k')redis.call('BF.RESERVE','k',0.01,1000000) 1 k") < 18_000
+    );
     let full = usage(&format!("BF.MADD k {}", numbers(0..500)));
     assert!((1_378_472..1_380_000).contains(&full), "{full}");
     assert_replies(
         &mut client,
         &[
-            ("BF.RESERVE new 1e-300 1000000000", "-ERR Insufficient memory"),
+            (
+                "BF.RESERVE new 1e-300 1000000000",
+                "-ERR Insufficient memory",
+            ),
             ("CMS.INITBYDIM new 1 65537", "-CMS: invalid init arguments"),
-            ("CMS.INITBYDIM new 4611686018427 1", "-CMS: invalid init arguments"),
+            (
+                "CMS.INITBYDIM new 4611686018427 1",
+                "-CMS: invalid init arguments",
+            ),
             ("TOPK.RESERVE new 1048577", "-ERR Insufficient memory"),
-            ("TDIGEST.CREATE new COMPRESSION 1048577", "-ERR T-Digest: allocation failed"),
+            (
+                "TDIGEST.CREATE new COMPRESSION 1048577",
+                "-ERR T-Digest: allocation failed",
+            ),
             ("BF.PIECE new MBbloom-- 8 0 x", "-ERR only a slot migration"),
             ("EXISTS new", ":0"),
         ],
@@ -105,12 +145,24 @@ fn sketches_work_in_transactions_and_scripts_and_under_rights() {
     assert_replies(
         &mut client,
         &[
-            ("EVAL return(redis.call('BF.ADD',KEYS[1],'a')) 1 bloom", ":1"),
-            ("EVAL_RO return(redis.call('BF.MEXISTS',KEYS[1],'a','b')) 1 bloom", "[:1, :0]"),
-            ("EVAL return(redis.call('CMS.MERGE','counts',2,'counts','counts')) 0", "+OK"),
+            (
+                "EVAL return(redis.call('BF.ADD',KEYS[1],'a')) 1 bloom",
+                ":1",
+            ),
+            (
+                "EVAL_RO return(redis.call('BF.MEXISTS',KEYS[1],'a','b')) 1 bloom",
+                "[:1, :0]",
+            ),
+            (
+                "EVAL return(redis.call('CMS.MERGE','counts',2,'counts','counts')) 0",
+                "+OK",
+            ),
             ("CMS.INCRBY counts 0 1 2 x", "-CMS: Cannot parse number"),
             ("CMS.QUERY counts 0", "[:2]"),
-            ("TOPK.INCRBY top a 900 b -1 c 1", "[\"290\", -TopK: increment"),
+            (
+                "TOPK.INCRBY top a 900 b -1 c 1",
+                "[\"290\", -TopK: increment",
+            ),
             ("WATCH bloom", "+OK"),
         ],
     );
@@ -126,7 +178,10 @@ fn sketches_work_in_transactions_and_scripts_and_under_rights() {
             ("TDIGEST.MERGE sum 2 digest digest", "+QUEUED"),
             ("TDIGEST.MAX sum", "+QUEUED"),
             ("EXEC", r#"[:1, :1, +OK, "4999"]"#),
-            ("ACL SETUSER app on nopass ~bloom ~counts +@bloom -@write +@cms", "+OK"),
+            (
+                "ACL SETUSER app on nopass ~bloom ~counts +@bloom -@write +@cms",
+                "+OK",
+            ),
             ("AUTH app any", "+OK"),
             ("BF.EXISTS bloom c", ":1"),
             ("BF.ADD bloom d", "-NOPERM"),
@@ -143,7 +198,10 @@ fn a_change_raises_an_event_and_invalidates_caches() {
         let server = Launch::eagledb().option("dialect", dialect).start();
         let [mut writer, mut listener, mut cache] = [(); 3].map(|()| server.client());
         fill(&mut writer, "");
-        for line in ["CONFIG SET notify-keyspace-events Edg", "PSUBSCRIBE __keyevent*"] {
+        for line in [
+            "CONFIG SET notify-keyspace-events Edg",
+            "PSUBSCRIBE __keyevent*",
+        ] {
             must(&mut listener, line);
         }
         must(&mut cache, "HELLO 3");
@@ -155,14 +213,24 @@ fn a_change_raises_an_event_and_invalidates_caches() {
             ("CF.EXISTS cuckoo 1", "CF.DEL cuckoo 1", "cf.del"),
             ("CMS.QUERY counts a", "CMS.INCRBY counts a 1", "cms.incrby"),
             ("TOPK.LIST top", "TOPK.INCRBY top a 500", "topk.incrby"),
-            ("TDIGEST.MIN digest", "TDIGEST.RESET digest", "tdigest.reset"),
+            (
+                "TDIGEST.MIN digest",
+                "TDIGEST.RESET digest",
+                "tdigest.reset",
+            ),
         ] {
             must(&mut cache, read);
             must(&mut writer, write);
             let key = write.split(' ').nth(1).expect("a key");
-            assert_eq!(listener.message()[2..], [format!("__keyevent@0__:{event}"), key.to_owned()]);
+            assert_eq!(
+                listener.message()[2..],
+                [format!("__keyevent@0__:{event}"), key.to_owned()]
+            );
             let told = cache.receive().expect("an invalidation");
-            assert_eq!(format!("{told:?}"), format!(r#">["invalidate", ["{key}"]]"#));
+            assert_eq!(
+                format!("{told:?}"),
+                format!(r#">["invalidate", ["{key}"]]"#)
+            );
         }
     }
 }
@@ -172,24 +240,40 @@ fn a_change_raises_an_event_and_invalidates_caches() {
 fn readers_on_other_threads_see_whole_changes() {
     let server = Launch::eagledb().on_all_threads().start();
     let mut writer = server.client();
-    for line in ["CMS.INITBYDIM counts 5000 4", "CF.RESERVE cuckoo 512", "CF.ADD cuckoo kept"] {
+    for line in [
+        "CMS.INITBYDIM counts 5000 4",
+        "CF.RESERVE cuckoo 512",
+        "CF.ADD cuckoo kept",
+    ] {
         must(&mut writer, line);
     }
     std::thread::scope(|threads| {
         let mut reader = server.client();
         let reading = threads.spawn(move || {
-            let probes = [vec!["CMS.QUERY", "counts", "a", "b"], vec!["CF.EXISTS", "cuckoo", "kept"]];
+            let probes = [
+                vec!["CMS.QUERY", "counts", "a", "b"],
+                vec!["CF.EXISTS", "cuckoo", "kept"],
+            ];
             for _ in 0..60 {
-                let replies = reader.pipeline(&probes.iter().cycle().take(60).cloned().collect::<Vec<_>>());
+                let replies =
+                    reader.pipeline(&probes.iter().cycle().take(60).cloned().collect::<Vec<_>>());
                 for pair in replies.chunks(2) {
-                    assert_eq!((&pair[0].items()[0], pair[1].int()), (&pair[0].items()[1], 1));
+                    assert_eq!(
+                        (&pair[0].items()[0], pair[1].int()),
+                        (&pair[0].items()[1], 1)
+                    );
                 }
             }
         });
         let items = numbers(0..700);
         while !reading.is_finished() {
             must(&mut writer, &format!("CF.INSERT cuckoo ITEMS {items}"));
-            let change = |item| [vec!["CF.DEL", "cuckoo", item], vec!["CMS.INCRBY", "counts", "a", "1", "b", "1"]];
+            let change = |item| {
+                [
+                    vec!["CF.DEL", "cuckoo", item],
+                    vec!["CMS.INCRBY", "counts", "a", "1", "b", "1"],
+                ]
+            };
             writer.pipeline(&items.split(' ').flat_map(change).collect::<Vec<_>>());
         }
     });

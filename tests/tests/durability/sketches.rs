@@ -39,7 +39,10 @@ fn acknowledged_changes_survive_kill_9_and_none_is_half_done() {
         let counts: Vec<i64> = counts.items().iter().map(Reply::int).collect();
         assert!(counts[0] > acknowledged);
         assert_eq!(counts, [counts[0]; 200]);
-        assert_eq!(must(&mut client, "CMS.INFO flying").items()[5].int(), 200 * counts[0]);
+        assert_eq!(
+            must(&mut client, "CMS.INFO flying").items()[5].int(),
+            200 * counts[0]
+        );
         acknowledged = counts[0];
     }
 }
@@ -53,24 +56,42 @@ fn files_and_backups_have_the_values() {
     let (other, mut client) = (Launch::eagledb().start(), server.client());
     fill(&mut client, "");
     fill(&mut other.client(), "redis:");
-    let due = [digests(&mut client, ""), digests(&mut other.client(), "redis:")];
+    let due = [
+        digests(&mut client, ""),
+        digests(&mut other.client(), "redis:"),
+    ];
     let folder = tempfile::tempdir().expect("a folder");
     let backup = folder.path().join("backup").display().to_string();
     admin::run(&["backup", "--port", &other.port().to_string(), &backup]).success();
     let mut keys = client.call(&["KEYS", "*"]).items().len();
     for key in must(&mut other.client(), "KEYS *").items() {
         let payload = must(&mut other.client(), &format!("DUMP {}", key.text()));
-        let words = [b"RESTORE", key.bytes().expect("a key"), b"0", payload.bytes().expect("a payload")];
+        let words = [
+            b"RESTORE",
+            key.bytes().expect("a key"),
+            b"0",
+            payload.bytes().expect("a payload"),
+        ];
         client.call(&words).ok();
         keys += 1;
     }
     assert_eq!(keys, 14);
-    for way in ["DEBUG LOADAOF", "BGREWRITEAOF", "DEBUG LOADAOF", "DEBUG RELOAD"] {
+    for way in [
+        "DEBUG LOADAOF",
+        "BGREWRITEAOF",
+        "DEBUG LOADAOF",
+        "DEBUG RELOAD",
+    ] {
         must(&mut client, way);
         wait_until("the rewrite", LONG, || {
-            client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
+            client.info("aof_rewrite_in_progress") == "0"
+                && client.info("aof_rewrite_scheduled") == "0"
         });
-        assert_eq!([digests(&mut client, ""), digests(&mut client, "redis:")], due, "{way}");
+        assert_eq!(
+            [digests(&mut client, ""), digests(&mut client, "redis:")],
+            due,
+            "{way}"
+        );
     }
     must(&mut other.client(), "FLUSHALL");
     admin::run(&["restore", "--port", &other.port().to_string(), &backup]).success();
@@ -81,15 +102,29 @@ fn files_and_backups_have_the_values() {
 #[test]
 fn a_replica_of_either_dialect_has_equal_values() {
     for dialects in [["redis-8.0", "valkey-9.1"], ["valkey-9.1", "redis-8.0"]] {
-        let [primary, replica] = dialects.map(|dialect| start(Launch::eagledb().option("dialect", dialect)));
+        let [primary, replica] =
+            dialects.map(|dialect| start(Launch::eagledb().option("dialect", dialect)));
         let (mut client, items) = (primary.client(), numbers(0..500));
-        let crowd = [format!("TOPK.INCRBY crowded {items}"), format!("TDIGEST.ADD coarse {items}")];
-        for line in ["TOPK.RESERVE crowded 4", "TDIGEST.CREATE coarse", &crowd[0], &crowd[1]] {
+        let crowd = [
+            format!("TOPK.INCRBY crowded {items}"),
+            format!("TDIGEST.ADD coarse {items}"),
+        ];
+        for line in [
+            "TOPK.RESERVE crowded 4",
+            "TDIGEST.CREATE coarse",
+            &crowd[0],
+            &crowd[1],
+        ] {
             must(&mut client, line);
         }
         fill(&mut client, "");
         follow(&replica, &primary);
-        for line in ["TDIGEST.QUANTILE coarse 0.5", "BF.ADD fresh a", &crowd[0], &crowd[1]] {
+        for line in [
+            "TDIGEST.QUANTILE coarse 0.5",
+            "BF.ADD fresh a",
+            &crowd[0],
+            &crowd[1],
+        ] {
             must(&mut client, line);
         }
         change(&mut client, "", 1);
@@ -111,7 +146,8 @@ fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
     must(&mut client, "TOPK.RESERVE top 3");
     wait_until("the report", LONG, || {
         let report = must(&mut client, "INFO replication").text();
-        report.contains("copy=incomplete,keys_left_out=1,writes_left_out=1,lacks=Bloom") && report.contains("top-K")
+        report.contains("copy=incomplete,keys_left_out=1,writes_left_out=1,lacks=Bloom")
+            && report.contains("top-K")
     });
     assert_eq!(must(&mut client, "WAIT 1 10").int(), 0);
 }
@@ -124,11 +160,16 @@ fn values_on_the_disk_are_read_and_changed() {
         return skip("the pool is not on a disk");
     }
     let items = numbers(0..300);
-    must(&mut client, &format!("BF.INSERT k CAPACITY 500000 ITEMS {items}"));
+    must(
+        &mut client,
+        &format!("BF.INSERT k CAPACITY 500000 ITEMS {items}"),
+    );
     for key in 0..30 {
         must(&mut client, &format!("COPY k {key}"));
     }
-    wait_until("most pages to be cold", LONG, || number(&mut client, "pool_cold_bytes") > 8 << 20);
+    wait_until("most pages to be cold", LONG, || {
+        number(&mut client, "pool_cold_bytes") > 8 << 20
+    });
     for key in 0..30 {
         assert_eq!(must(&mut client, &format!("BF.ADD {key} new")).int(), 1);
         let found = must(&mut client, &format!("BF.MEXISTS {key} new {items}"));
@@ -141,13 +182,27 @@ fn filters_are_evicted_or_refused_at_maxmemory() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     let limit = number(&mut client, "used_memory") + (2 << 20);
-    must(&mut client, &format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));
+    must(
+        &mut client,
+        &format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"),
+    );
     for key in 0..100 {
-        must(&mut client, &format!("BF.INSERT {key} CAPACITY 40000 ITEMS a b c d"));
+        must(
+            &mut client,
+            &format!("BF.INSERT {key} CAPACITY 40000 ITEMS a b c d"),
+        );
     }
     assert!(number(&mut client, "evicted_keys") > 30);
     must(&mut client, "CF.ADD k a");
-    must(&mut client, "CONFIG SET maxmemory-policy noeviction maxmemory 1");
-    assert!(client.call(&["CF.ADD", "k", "b"]).expect_error().starts_with("OOM"));
+    must(
+        &mut client,
+        "CONFIG SET maxmemory-policy noeviction maxmemory 1",
+    );
+    assert!(
+        client
+            .call(&["CF.ADD", "k", "b"])
+            .expect_error()
+            .starts_with("OOM")
+    );
     assert_eq!(must(&mut client, "CF.DEL k a").int(), 1);
 }

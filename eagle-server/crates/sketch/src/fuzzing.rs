@@ -3,7 +3,10 @@
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::double::DoubleForm;
 
-use crate::{Bytes, Call, Command, Edit, Field, Found, Input, Kind, Server, bloom, count_min, cuckoo, t_digest, top_k};
+use crate::{
+    Bytes, Call, Command, Edit, Field, Found, Input, Kind, Server, bloom, count_min, cuckoo,
+    t_digest, top_k,
+};
 
 /// Values in the heap have no chunks, so their zeros take room.
 const HEAP_BYTES_MAX: u64 = 1 << 20;
@@ -79,9 +82,16 @@ impl Server for Key {
 
 impl Key {
     /// Runs a command, and returns its reply.
-    pub(crate) fn call(&mut self, command: Command, args: &[&[u8]]) -> Result<Vec<u8>, crate::Error> {
+    pub(crate) fn call(
+        &mut self,
+        command: Command,
+        args: &[&[u8]],
+    ) -> Result<Vec<u8>, crate::Error> {
         let mut out = Writer::new(Protocol::Resp2);
-        let found = self.value.as_ref().map_or(Found::Missing, |(kind, value)| Found::Sketch(*kind, value));
+        let found = self
+            .value
+            .as_ref()
+            .map_or(Found::Missing, |(kind, value)| Found::Sketch(*kind, value));
         let change = command(&mut Call {
             args,
             found,
@@ -90,7 +100,9 @@ impl Key {
             server: self,
         })?;
         if let Some(change) = change.filter(|change| change.edit.len <= HEAP_BYTES_MAX) {
-            change.edit.apply(&mut self.value.get_or_insert((change.kind, Vec::new())).1);
+            change
+                .edit
+                .apply(&mut self.value.get_or_insert((change.kind, Vec::new())).1);
         }
         Ok(out.as_bytes().to_vec())
     }
@@ -112,7 +124,10 @@ impl Key {
         let mut loading = Loading(fields.into_iter(), Vec::new());
         kind.load(&mut loading).ok()?;
         let value = Some((kind, loading.1));
-        Some(Key { value, is_valkey: false })
+        Some(Key {
+            value,
+            is_valkey: false,
+        })
     }
 
     /// Asserts that the value is saved and loaded unchanged.
@@ -185,7 +200,10 @@ pub fn requests(input: &[u8]) {
     };
     for line in input.split(|byte| *byte == b'\n').take(32) {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-        match COMMANDS.iter().find(|(name, least, _)| name.as_bytes() == words[0] && words.len() > *least) {
+        match COMMANDS
+            .iter()
+            .find(|(name, least, _)| name.as_bytes() == words[0] && words.len() > *least)
+        {
             Some((_, _, command)) => _ = key.call(*command, &words[1..]),
             None => {
                 let mut rest = line;

@@ -8,9 +8,15 @@ use crate::{Field, Kind};
 impl Key {
     fn ask(&mut self, line: &str) -> String {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let (_, _, command) = COMMANDS.iter().find(|(name, ..)| name.as_bytes() == words[0]).expect("a command");
+        let (_, _, command) = COMMANDS
+            .iter()
+            .find(|(name, ..)| name.as_bytes() == words[0])
+            .expect("a command");
         match self.call(*command, &words[1..]) {
-            Ok(reply) => String::from_utf8_lossy(&reply).replace("\r\n", " ").trim_end().to_owned(),
+            Ok(reply) => String::from_utf8_lossy(&reply)
+                .replace("\r\n", " ")
+                .trim_end()
+                .to_owned(),
             Err(error) => format!("{error:?}"),
         }
     }
@@ -24,11 +30,26 @@ impl Key {
 
 /// For each type: requests that build a value, and requests that use it.
 const SESSIONS: [(&str, &str); 6] = [
-    ("BF.RESERVE 0.01 2\nBF.MADD a b c", "BF.MADD d e f g h i j\nBF.MEXISTS a z\nBF.INFO\nBF.DEBUG\nBF.SCANDUMP 0\nBF.SCANDUMP 1"),
-    ("BF.INSERT CAPACITY 2 TIGHTENING 0.3 ITEMS a b c", "BF.MADD d e f g h i j\nBF.MEXISTS a z\nBF.INFO\nBF.DEBUG"),
-    ("CF.RESERVE 4 EXPANSION 2\nCF.INSERT ITEMS a b c d e f", "CF.INSERT ITEMS g h i j k l m n\nCF.DEL a\nCF.COMPACT\nCF.COUNT b\nCF.INFO"),
-    ("CMS.INITBYDIM 3 3\nCMS.INCRBY a 5", "CMS.INCRBY a 1 b 2\nCMS.MERGE 1 k WEIGHTS 3\nCMS.QUERY a"),
-    ("TOPK.RESERVE 3 2 2 0.9\nTOPK.ADD a b a", "TOPK.INCRBY c 9 a-longer-name 20 e 30\nTOPK.COUNT a\nTOPK.LIST WITHCOUNT"),
+    (
+        "BF.RESERVE 0.01 2\nBF.MADD a b c",
+        "BF.MADD d e f g h i j\nBF.MEXISTS a z\nBF.INFO\nBF.DEBUG\nBF.SCANDUMP 0\nBF.SCANDUMP 1",
+    ),
+    (
+        "BF.INSERT CAPACITY 2 TIGHTENING 0.3 ITEMS a b c",
+        "BF.MADD d e f g h i j\nBF.MEXISTS a z\nBF.INFO\nBF.DEBUG",
+    ),
+    (
+        "CF.RESERVE 4 EXPANSION 2\nCF.INSERT ITEMS a b c d e f",
+        "CF.INSERT ITEMS g h i j k l m n\nCF.DEL a\nCF.COMPACT\nCF.COUNT b\nCF.INFO",
+    ),
+    (
+        "CMS.INITBYDIM 3 3\nCMS.INCRBY a 5",
+        "CMS.INCRBY a 1 b 2\nCMS.MERGE 1 k WEIGHTS 3\nCMS.QUERY a",
+    ),
+    (
+        "TOPK.RESERVE 3 2 2 0.9\nTOPK.ADD a b a",
+        "TOPK.INCRBY c 9 a-longer-name 20 e 30\nTOPK.COUNT a\nTOPK.LIST WITHCOUNT",
+    ),
     (
         "TDIGEST.CREATE COMPRESSION 1\nTDIGEST.ADD 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7",
         "TDIGEST.QUANTILE 0 0.3 1\nTDIGEST.ADD 1e308 -1e308 1 1 1 2 2 2 3 3 3 4\nTDIGEST.MERGE 1 k\nTDIGEST.CDF 2\nTDIGEST.REVRANK 3\n\
@@ -37,7 +58,12 @@ const SESSIONS: [(&str, &str); 6] = [
 ];
 
 fn bits() -> impl Strategy<Value = u64> {
-    prop_oneof![(0..64u32).prop_map(|bit| 1 << bit), 0..8u64, any::<u64>(), Just(u64::MAX)]
+    prop_oneof![
+        (0..64u32).prop_map(|bit| 1 << bit),
+        0..8u64,
+        any::<u64>(),
+        Just(u64::MAX)
+    ]
 }
 
 proptest! {
@@ -92,34 +118,69 @@ fn valkeys_family_has_the_sizes_and_places_of_its_library() {
     const SEED: &str = "0123456789abcdefghijklmnopqrstuv";
     for (capacity, error, hashes, bitmap) in [
         (10, 0.01, 7, "a052800910004a0805420410"),
-        (20, 0.001, 10, "a0028008102000a80100000c0440200010004001040004000012000100000a0800420010"),
+        (
+            20,
+            0.001,
+            10,
+            "a0028008102000a80100000c0440200010004001040004000012000100000a0800420010",
+        ),
         (5, 0.04, 6, "59004ccb32"),
     ] {
-        let mut key = Key::after(&format!("BF.INSERT CAPACITY {capacity} ERROR {error} SEED {SEED}"));
-        key.call(crate::bloom::commands::madd, &[b"a", b"", b"a longer item of some bytes"]).unwrap();
+        let mut key = Key::after(&format!(
+            "BF.INSERT CAPACITY {capacity} ERROR {error} SEED {SEED}"
+        ));
+        key.call(
+            crate::bloom::commands::madd,
+            &[b"a", b"", b"a longer item of some bytes"],
+        )
+        .unwrap();
         let Some(Field::Text(found)) = key.fields().pop() else {
             panic!("the bitmap is the last field");
         };
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
-        let header = format!("01{:02x}00000000000000{hashes:02x}000000{}", bitmap.len() / 2, hex(SEED.as_bytes()));
+        let hex = |bytes: &[u8]| {
+            bytes
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect::<Vec<_>>()
+                .concat()
+        };
+        let header = format!(
+            "01{:02x}00000000000000{hashes:02x}000000{}",
+            bitmap.len() / 2,
+            hex(SEED.as_bytes())
+        );
         assert_eq!(hex(&found), header + bitmap);
     }
 }
 
 fn words(prefix: &str, numbers: std::ops::Range<usize>) -> String {
-    numbers.map(|number| format!(" {prefix}{number}")).collect::<Vec<_>>().concat()
+    numbers
+        .map(|number| format!(" {prefix}{number}"))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 #[test]
 fn a_filter_that_has_grown_has_all_its_items_and_few_others() {
     for (create, add, probe) in [
         ("BF.RESERVE 0.01 50", "BF.MADD", "BF.MEXISTS"),
-        ("BF.INSERT CAPACITY 50 TIGHTENING 0.5", "BF.MADD", "BF.MEXISTS"),
+        (
+            "BF.INSERT CAPACITY 50 TIGHTENING 0.5",
+            "BF.MADD",
+            "BF.MEXISTS",
+        ),
         ("CF.RESERVE 512", "CF.INSERT ITEMS", "CF.MEXISTS"),
     ] {
         let mut key = Key::after(&format!("{create}\n{add}{}", words("in", 0..1000)));
-        assert!(!key.ask(&format!("{probe}{}", words("in", 0..1000))).contains(":0"), "{create}");
-        let wrong = key.ask(&format!("{probe}{}", words("out", 0..1000))).matches(":1").count();
+        assert!(
+            !key.ask(&format!("{probe}{}", words("in", 0..1000)))
+                .contains(":0"),
+            "{create}"
+        );
+        let wrong = key
+            .ask(&format!("{probe}{}", words("out", 0..1000)))
+            .matches(":1")
+            .count();
         assert!(wrong < 50, "{create}: {wrong}");
     }
 }
@@ -127,14 +188,20 @@ fn a_filter_that_has_grown_has_all_its_items_and_few_others() {
 /// This is how a replica goes on after a snapshot.
 #[test]
 fn a_loaded_sketch_changes_as_the_saved_one_does() {
-    for (kind, create, add) in [(Kind::TopK, "TOPK.RESERVE 5 4 2 0.9", "TOPK.ADD"), (Kind::TDigest, "TDIGEST.CREATE COMPRESSION 5", "TDIGEST.ADD")] {
+    for (kind, create, add) in [
+        (Kind::TopK, "TOPK.RESERVE 5 4 2 0.9", "TOPK.ADD"),
+        (Kind::TDigest, "TDIGEST.CREATE COMPRESSION 5", "TDIGEST.ADD"),
+    ] {
         let mut key = Key::after(create);
         for round in 0..20 {
             let mut loaded = Key::load(kind, key.fields()).unwrap();
             let line = format!("{add}{}", words(&"1".repeat(round % 11), 0..27));
             assert_eq!(loaded.ask(&line), key.ask(&line));
             assert_eq!(loaded.fields(), key.fields());
-            assert_eq!(loaded.ask("TDIGEST.QUANTILE 0.3"), key.ask("TDIGEST.QUANTILE 0.3"));
+            assert_eq!(
+                loaded.ask("TDIGEST.QUANTILE 0.3"),
+                key.ask("TDIGEST.QUANTILE 0.3")
+            );
         }
     }
 }
@@ -143,7 +210,10 @@ fn a_loaded_sketch_changes_as_the_saved_one_does() {
 fn top_k_finds_frequent_items_among_noise_and_reuses_the_room_of_names() {
     let mut key = Key::after("TOPK.RESERVE 8 50 4 0.9");
     for round in 0..200 {
-        key.ask(&format!("TOPK.ADD{} a a a b b c", words("noise", 20 * round..20 * round + 20)));
+        key.ask(&format!(
+            "TOPK.ADD{} a a a b b c",
+            words("noise", 20 * round..20 * round + 20)
+        ));
     }
     assert!(key.ask("TOPK.LIST").starts_with("*8 $1 a $1 b $1 c "));
     assert!(key.value.unwrap().1.len() < 48 + 8 * 200 + 8 * (16 + 2 * 16) + 8);
@@ -152,11 +222,18 @@ fn top_k_finds_frequent_items_among_noise_and_reuses_the_room_of_names() {
 #[test]
 fn a_t_digest_estimates_quantiles_closely() {
     let mut key = Key::after("TDIGEST.CREATE");
-    let values: Vec<String> = (0..10_000).map(|number| (number * 7919 % 10_000).to_string()).collect();
-    values.chunks(100).for_each(|some| drop(key.ask(&format!("TDIGEST.ADD {}", some.join(" ")))));
+    let values: Vec<String> = (0..10_000)
+        .map(|number| (number * 7919 % 10_000).to_string())
+        .collect();
+    values
+        .chunks(100)
+        .for_each(|some| drop(key.ask(&format!("TDIGEST.ADD {}", some.join(" ")))));
     for (quantile, error) in [(0.001, 2.0), (0.5, 50.0), (0.99, 10.0)] {
         let reply = key.ask(&format!("TDIGEST.QUANTILE {quantile}"));
         let found: f64 = reply.rsplit(' ').next().unwrap().parse().unwrap();
-        assert!((found - 10_000.0 * quantile).abs() <= error, "{quantile}: {found}");
+        assert!(
+            (found - 10_000.0 * quantile).abs() <= error,
+            "{quantile}: {found}"
+        );
     }
 }

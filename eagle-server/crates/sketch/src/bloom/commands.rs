@@ -108,7 +108,8 @@ pub fn insert<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let (options, items) = Options::of_insert(call)?;
     let mut change = add_all(call, options, items, true)?;
     if let Some(change) = change.as_mut().filter(|change| !change.edit.replaces) {
-        let words = std::iter::once(b"ITEMS".to_vec()).chain(items.iter().map(|item| item.to_vec()));
+        let words =
+            std::iter::once(b"ITEMS".to_vec()).chain(items.iter().map(|item| item.to_vec()));
         change.insert_instead = Some(words.collect());
     }
     Ok(change)

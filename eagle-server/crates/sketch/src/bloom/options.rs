@@ -89,7 +89,8 @@ impl Options {
         let (mut options, mut rest) = (Options::new(call), call.args);
         let mut keywords = rest.iter().take_while(|word| !is(word, "ITEMS"));
         options.is_valkey |= keywords.any(|word| is(word, "SEED") || is(word, "TIGHTENING"));
-        options.is_valkey |= call.server.is_following() && matches!(call.found, Found::Sketch(Kind::ValkeyBloom, _));
+        options.is_valkey |=
+            call.server.is_following() && matches!(call.found, Found::Sketch(Kind::ValkeyBloom, _));
         if !options.is_valkey && rest.len() < 2 {
             return Err(Error::Arity);
         }

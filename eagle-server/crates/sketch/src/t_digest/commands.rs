@@ -113,7 +113,9 @@ pub fn merge<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         .or(highest);
     let mut digest = Digest::new(compression.unwrap_or(COMPRESSION));
     for source in kept.into_iter().chain(sources) {
-        digest.compress();
+        if digest.header.count() > 1 {
+            digest.compress();
+        }
         Digest::merged(source)
             .centroids
             .into_iter()

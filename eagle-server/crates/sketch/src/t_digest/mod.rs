@@ -237,7 +237,12 @@ impl Digest {
             let mean = last.mean + (next.mean - last.mean) * next.weight as f64 / weight;
             let merges = fits && mean.is_finite();
             match merges {
-                true => (last.mean, last.weight) = (mean, last.weight.saturating_add(next.weight).min(WEIGHT_MAX)),
+                true => {
+                    (last.mean, last.weight) = (
+                        mean,
+                        last.weight.saturating_add(next.weight).min(WEIGHT_MAX),
+                    )
+                }
                 false => before += last.weight as f64,
             }
             merges

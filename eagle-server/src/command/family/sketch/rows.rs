@@ -1,7 +1,7 @@
 //! The rows of the commands.
 
 use super::moving::piece;
-use super::run::{merge, read, write};
+use super::run::{keys_of_merge, merge, read, write};
 use crate::command::request::spec::{
     Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
@@ -321,7 +321,8 @@ pub(super) const COUNT_MIN: Family = Family {
                 "Store the weighted sum of count-min sketches",
                 "destination numkeys source [source ...] [WEIGHTS weight [weight ...]]",
             ],
-        ),
+        )
+        .find_keys(keys_of_merge),
         &row(
             "cms.info",
             2,
@@ -434,7 +435,8 @@ pub(super) const T_DIGEST: Family = Family {
                 "Add t-digests to another one",
                 "destination numkeys source [source ...] [COMPRESSION compression] [OVERRIDE]",
             ],
-        ),
+        )
+        .find_keys(keys_of_merge),
         &row(
             "tdigest.min",
             2,

@@ -3,6 +3,8 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::keys::{KeyRef, KeyRefs};
+use crate::command::request::spec::KeyFlags;
 use crate::command::request::types::modules::is_valkey;
 use crate::command::request::types::pieces::GONE;
 use crate::node::Node;
@@ -169,15 +171,31 @@ pub(super) fn write(cx: &mut Context<'_>, args: Args<'_>, command: Command) -> O
     change(cx, args, command, &[])
 }
 
-/// The arguments are the target, the number of sources, and the sources.
-pub(super) fn merge(cx: &mut Context<'_>, args: Args<'_>, command: Command) -> Outcome {
-    let (words, db) = (args.rest(), cx.db());
-    let keys = parse_u64(words[1]).and_then(|count| words[2..].get(..usize::try_from(count).ok()?));
-    let lookups: Vec<_> = keys
+/// The sources of a merge, whose arguments begin with the target and their number. None if that number is invalid.
+fn sources<'w>(args: &'w [&'w [u8]]) -> &'w [&'w [u8]] {
+    let count = args
+        .get(1)
+        .and_then(|word| usize::try_from(parse_u64(word)?).ok());
+    count
+        .and_then(|count| args[2..].get(..count))
         .unwrap_or_default()
-        .iter()
-        .map(|key| Stored::look_up(&cx.view, db, key))
-        .collect();
+}
+
+/// The target is a key even if the number of sources is invalid, since a merge looks at it first.
+pub(super) fn keys_of_merge(argv: &[&[u8]]) -> KeyRefs {
+    let key = |position, flags: &[KeyFlags]| KeyRef {
+        position,
+        flags: KeyFlags::all(flags),
+    };
+    let target = (argv.len() > 1).then(|| key(1, &[KeyFlags::RW, KeyFlags::UPDATE]));
+    let sources = (3..3 + sources(&argv[1..]).len())
+        .map(|index| key(index, &[KeyFlags::RO, KeyFlags::ACCESS]));
+    target.into_iter().chain(sources).collect()
+}
+
+pub(super) fn merge(cx: &mut Context<'_>, args: Args<'_>, command: Command) -> Outcome {
+    let look_up = |key: &&[u8]| Stored::look_up(&cx.view, cx.db(), key);
+    let lookups: Vec<_> = sources(args.rest()).iter().map(look_up).collect();
     change(
         cx,
         args,
