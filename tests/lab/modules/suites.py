@@ -17,7 +17,8 @@ from harness import server
 HERE = pathlib.Path(__file__).resolve().parent
 INSTALLED = HERE.parent / ".modules"
 REDIS_PY, FAKEREDIS = "redis==8.2.1", "fakeredis==2.42.0"
-TOOLS = ["pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout", "redis-entraid==1.2.2", "valkey", "jsonpath-ng", "pyprobables"]
+TOOLS = ["pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout", "redis-entraid==1.2.2", "valkey", "ujson", "jsonpath-ng",
+         "pyprobables"]
 
 # For each type: the files of redis-py, and those of fakeredis.
 TYPES = {
@@ -72,7 +73,8 @@ def main() -> int:
                 title = f"{name}: {package} {arguments[-1]}"
                 print(f"== {title}", flush=True)
                 command = [python, "-m", "pytest", "-p", "suites_plugin", "-q", "-rsfE", "--tb=short", "--disable-warnings"]
-                if not files or subprocess.run([*command, *arguments, *files], cwd=folder(package), env=environment, check=False).returncode:
+                command += [*arguments, *files]
+                if not files or subprocess.run(command, cwd=folder(package), env=environment, check=False).returncode:
                     failed.append(title)
     print(f"failed: {'; '.join(failed)}" if failed else "all suites pass")
     return 1 if failed else 0

@@ -76,10 +76,7 @@ impl<'a> Editor<'a> {
             .iter()
             .try_fold(document.value(0), |parent, key| match key {
                 Key::Name(name) => document.member(parent, name),
-                Key::Index(at) if parent.kind() == Kind::Array => document
-                    .children(parent, *at)
-                    .next()
-                    .map(|(_, child)| child),
+                Key::Index(at) if parent.kind() == Kind::Array => document.element(parent, *at),
                 Key::Index(_) => None,
             })
     }
@@ -175,10 +172,7 @@ impl Call<'_> {
             self.check_miss(&found, path.is_legacy)?;
         }
         match path.is_legacy && !found.matches.iter().any(|found| found.value.kind() == kind) {
-            true if self.name == "json.arrappend" => {
-                Err(self.none_of(kind, &String::from_utf8_lossy(path.text), &found.matches))
-            }
-            true => Err(self.none_of(kind, &path.shown(), &found.matches)),
+            true => Err(self.none_of(kind, &found.matches)),
             false => Ok(found.matches),
         }
     }
