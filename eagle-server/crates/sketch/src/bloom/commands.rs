@@ -251,7 +251,9 @@ pub fn debug<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
             link.items,
         );
         let ratio = general(link.error);
-        call.out.bulk(format!("bytes:{bytes} bits:{bits} hashes:{hashes} hashwidth:{width} capacity:{capacity} size:{items} ratio:{ratio}"));
+        call.out.bulk(format!(
+            "bytes:{bytes} bits:{bits} hashes:{hashes} hashwidth:{width} capacity:{capacity} size:{items} ratio:{ratio}"
+        ));
     }
     Ok(None)
 }

@@ -10,7 +10,8 @@ use crate::{Bytes, Call, Error, Found, Kind, Outcome};
 const KIND: Kind = Kind::TopK;
 const MISSING: &str = "TopK: key does not exist";
 const BAD_DECAY: &str = "TopK: invalid decay value. must be '<= 1' & '> 0'";
-const BAD_INCREMENT: &str = "TopK: increment must be an integer greater or equal to 0                            and smaller or equal to 100,000";
+const BAD_INCREMENT: &str = "TopK: increment must be an integer greater or equal to 0                            \
+    and smaller or equal to 100,000";
 const INCREMENT_MAX: u64 = 100_000;
 
 pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
