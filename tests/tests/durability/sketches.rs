@@ -140,7 +140,7 @@ fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
     must(&mut client, "BF.ADD k a");
     let ends = ["--from", &primary.address(), "--to", &redis.address()];
     let said = admin::run(&[&["move", "--yes"], &ends[..]].concat()).failure();
-    assert!(said.contains("Bloom filters"), "{said}");
+    assert!(said.contains("BF.ADD"), "{said}");
     follow(&redis, &primary);
     wait_online(&primary);
     must(&mut client, "TOPK.RESERVE top 3");
