@@ -1,6 +1,6 @@
 //! Filters and sketches: arrays of bytes that are changed in place. The store does not look into them.
 //!
-//! A short array is packed. A longer one has the header words, directory and chunks of a [large string](super::string::large), so
+//! A short array is packed. A longer one has the header words, directory and chunks of a large string, so
 //! zeros take no room.
 //!
 //! Invariants:
