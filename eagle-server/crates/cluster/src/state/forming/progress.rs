@@ -45,7 +45,7 @@ pub struct Lookup {
 #[derive(Default)]
 pub(in crate::state) struct Forming {
     /// Whether `cluster-form` is set.
-    is_on: bool,
+    pub(super) is_on: bool,
     /// The wanted shards and replicas.
     pub(super) shape: (u16, u16),
     pub(super) zone: u64,
