@@ -76,7 +76,7 @@ impl Server for Key {
     }
 
     fn seed(&self) -> [u8; 32] {
-        [7; 32]
+        std::array::from_fn(|at| at as u8)
     }
 }
 
