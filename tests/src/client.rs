@@ -194,6 +194,13 @@ impl Client {
         rest
     }
 
+    /// Resets the connection. After an ordinary close, the kernel would go on sending requests that have not arrived.
+    pub fn abort(self) {
+        let socket = &self.output.get_ref().socket;
+        rustix::net::sockopt::set_socket_linger(socket, Some(Duration::ZERO))
+            .expect("an open socket");
+    }
+
     /// Closes the connection, and waits until the kernel has told the server's side. On a busy machine, the server
     /// might otherwise see another connection's next request first.
     pub fn close(self) {

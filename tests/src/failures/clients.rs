@@ -113,7 +113,10 @@ impl<'a> Visitor<'a> {
         };
         client.try_call(command).map_or_else(
             |_| {
-                self.connections[node] = None;
+                // Otherwise a push that a partition has held up may arrive while the lists are compared.
+                if let Some(client) = self.connections[node].take() {
+                    client.abort();
+                }
                 Answer::Silent
             },
             Answer::Told,
