@@ -51,7 +51,9 @@ def start_cluster(contender: Contender, port: int, nodes: list[Server]) -> None:
 
 def run_load(benchmark: str, port: int, sequence: list[str], clients: int, sequences: int) -> float:
     """The seconds that the load takes."""
-    command = [benchmark, "-p", str(port), "-c", str(clients), "-n", str(sequences), "-r", "1000000", "-q", "--", *sequence]
+    # The benchmark counts each command of a sequence. A sequence may begin with the number of its first command's repetitions.
+    commands = sequences * ((int(sequence[0]) if sequence[0].isdigit() else 1) + sequence.count(";"))
+    command = [benchmark, "-p", str(port), "-c", str(clients), "-n", str(commands), "-r", "1000000", "-q", "--", *sequence]
     began = time.monotonic()
     subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
     return time.monotonic() - began
@@ -65,16 +67,16 @@ def measure(contender: Contender, benchmark: str, options: argparse.Namespace) -
         replica = next(node for node in others if node.info("replication").get("master_port") == str(primary.port))
         ending = [";", "WAIT", "1", "0"] if contender.waits else []
         figures = {}
-        for pipeline, writes in [(16, 3_200_000), (1, 200_000)]:
+        for pipeline, writes in [(16, 800_000), (1, 60_000)]:
             batches = writes // options.scale // pipeline
             seconds = run_load(benchmark, primary.port, [str(pipeline), "SET", KEY, VALUE, *ending], 50, batches)
             seconds += wait(lambda: is_even(primary, replica))
             figures[f"SET, pipeline {pipeline}, 1000/s"] = batches * pipeline / seconds / 1000
-        batches = 200_000 // options.scale
+        batches = 80_000 // options.scale
         seconds = run_load(benchmark, primary.port, ["16", "GET", KEY], 50, batches)
         figures["GET, pipeline 16, 1000/s"] = batches * 16 / seconds / 1000
         for name, sequence in [("SET", ["SET", KEY, VALUE, *ending]), ("GET", ["GET", KEY])]:
-            requests = 20_000 // options.scale
+            requests = 6000 // options.scale
             seconds = run_load(benchmark, primary.port, sequence, 1, requests)
             figures[f"{name} of one client, us"] = seconds / requests * 1e6
         killed = time.monotonic()
