@@ -63,6 +63,9 @@ const OPEN: &[(&str, Part, &str)] = &[
     ("stream/defrag.rs", Part::Entry, "self.writer.free(block)"),
     // No scenario has this word in a line that nothing else flushes.
     ("stream/remember.rs", Part::Flush, "writer.store_apart(all.at + LEN_AT, all.producer_count() + 1)?;"),
+    // No crash in the scenarios of filters depends on these two flushes yet.
+    ("sketch/edit.rs", Part::Flush, "writer.fill_zero(directory, bytes);"),
+    ("sketch/edit.rs", Part::Flush, "writer.store(header, len)?;"),
 ];
 
 /// Steps that change what a crash leaves, but not what is made of it: file, part, text of the line, why.
