@@ -163,6 +163,10 @@ impl ClusterState {
         let shard = NodeId::random(&mut self.rng);
         self.me_mut().shard_id = Some(shard);
         self.lossless.successor = None;
+        // From now on, a claim of the successor is that of another shard.
+        for node in self.nodes.values_mut() {
+            node.succeeds.take_if(|former| *former == self.myself);
+        }
         self.leave_term();
         self.slots_changed();
         self.save(true);
