@@ -6,8 +6,10 @@
 #![forbid(unsafe_code)]
 
 mod keys;
+mod reply;
 
 pub use keys::{Keys, Record, Slots, Value};
+pub use reply::Reply;
 
 use std::time::Instant;
 
