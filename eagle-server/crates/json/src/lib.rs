@@ -13,6 +13,7 @@ mod number;
 mod parse;
 mod path;
 mod print;
+pub mod read;
 mod requests;
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,12 @@
 
 #![forbid(unsafe_code)]
 
+pub mod document;
 mod keys;
+pub mod query;
 mod reply;
+pub mod schema;
+pub mod text;
 
 pub use keys::{Keys, Record, Slots, Value};
 pub use reply::Reply;

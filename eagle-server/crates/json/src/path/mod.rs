@@ -89,3 +89,36 @@ impl<'p> Path<'p> {
             && (self.is_legacy && !rest.is_empty() || matches!(rest, [] | [b'.' | b'[', ..]))
     }
 }
+
+/// The same steps, without references to the text of their path.
+pub(crate) fn owned(steps: Vec<Step<'_>>) -> Vec<Step<'static>> {
+    let name = |name: Cow<'_, [u8]>| Cow::Owned(name.into_owned());
+    let step = |step| match step {
+        Step::Name(one) => Step::Name(name(one)),
+        Step::Names(names) => Step::Names(names.into_iter().map(name).collect()),
+        Step::Index(index) => Step::Index(index),
+        Step::Indexes(indexes) => Step::Indexes(indexes),
+        Step::Slice { start, end, step } => Step::Slice { start, end, step },
+        Step::All => Step::All,
+        Step::Descend => Step::Descend,
+        Step::Filter(filter) => Step::Filter(owned_filter(filter)),
+    };
+    steps.into_iter().map(step).collect()
+}
+
+fn owned_filter(filter: Filter<'_>) -> Filter<'static> {
+    let term = |term| match term {
+        Term::Literal(value) => Term::Literal(value),
+        Term::Current(steps) => Term::Current(owned(steps)),
+        Term::Root(steps) => Term::Root(owned(steps)),
+    };
+    let test = |test| match test {
+        Test::Group(filter) => Test::Group(owned_filter(filter)),
+        Test::Exists(one) => Test::Exists(term(one)),
+        Test::Compare(left, operator, right) => Test::Compare(term(left), operator, term(right)),
+    };
+    filter
+        .into_iter()
+        .map(|tests| tests.into_iter().map(test).collect())
+        .collect()
+}

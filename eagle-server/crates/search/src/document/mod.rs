@@ -1,0 +1,99 @@
+//! Documents: the values that an index takes from a key.
+
+use smallvec::SmallVec;
+
+/// The indexed form of a key.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Document {
+    pub key: Vec<u8>,
+    pub slot: u16,
+    pub expiry: Option<u64>,
+    pub field_expiry: Option<u64>,
+    pub score: f32,
+    /// A hash of the values that the schema reads. Expiries are no part of it.
+    pub digest: u64,
+    /// The sum of the frequencies of all words, without stems.
+    pub length: u32,
+    /// One for each field of the schema.
+    pub fields: Vec<FieldValue>,
+    /// The text of all terms, tags and sort values.
+    pub bytes: Vec<u8>,
+}
+
+impl Document {
+    #[inline]
+    pub fn text(&self, span: Span) -> &[u8] {
+        &self.bytes[span.start as usize..span.end as usize]
+    }
+}
+
+/// A range of [`Document::bytes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    pub start: u32,
+    pub end: u32,
+}
+
+/// One field of a document.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FieldValue {
+    pub values: Values,
+    /// Present for a field that is SORTABLE or NUMERIC, and has a value.
+    pub sort: Option<SortValue>,
+}
+
+/// The values to index. Any of the lists may be empty.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Values {
+    /// The key lacks the field: `ismissing` finds it.
+    Missing,
+    /// The value is null, or the field is NOINDEX.
+    Nothing,
+    /// In the order of their positions.
+    Terms(Vec<Token>),
+    /// Sorted by their text, each once.
+    Tags(SmallVec<[Span; 2]>),
+    /// None is NaN or a negative zero.
+    Numbers(SmallVec<[f64; 2]>),
+    Points(SmallVec<[Point; 1]>),
+    /// One vector after the other, in the field's element type.
+    Vectors(Vec<u8>),
+}
+
+/// The first byte of a term that is the stem of another word. No word has this byte.
+pub const STEM_MARK: u8 = 1;
+
+/// An occurrence of a term. A word that differs from its stem is followed by that stem, at the same position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Token {
+    pub term: Span,
+    /// Positions begin at 1, and go on from one text field to the next.
+    pub position: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum SortValue {
+    Number(f64),
+    Text(Span),
+}
+
+/// A place on the earth, in degrees.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Point {
+    pub longitude: f64,
+    pub latitude: f64,
+}
+
+impl Point {
+    /// The radius that Redis takes for the earth.
+    pub const EARTH_METERS: f64 = 6_372_797.560_856;
+
+    /// The distance along a great circle.
+    pub fn meters_to(self, other: Point) -> f64 {
+        let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
+        let scale = self.latitude.to_radians().cos() * other.latitude.to_radians().cos();
+        let sum = haversine(other.latitude - self.latitude)
+            + scale * haversine(other.longitude - self.longitude);
+        2.0 * Point::EARTH_METERS * sum.sqrt().min(1.0).asin()
+    }
+}

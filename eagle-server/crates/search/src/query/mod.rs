@@ -1,0 +1,23 @@
+//! The query language.
+
+mod tree;
+
+pub use tree::{Knn, Node, NumberRange, Pattern, Policy, Proximity, Query, VectorRange};
+
+use crate::text::Language;
+
+/// The arguments of a command that change the meaning of its query.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// 1 to 4. Zero stands for 1.
+    pub dialect: u8,
+    /// The names and values of PARAMS.
+    pub params: &'a [(&'a [u8], &'a [u8])],
+    pub verbatim: bool,
+    pub no_stop_words: bool,
+    pub language: Option<Language>,
+    pub slop: Option<u32>,
+    pub in_order: bool,
+    /// The names of INFIELDS. Without any, all text fields are searched.
+    pub in_fields: &'a [&'a [u8]],
+}
