@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod document;
+pub mod expression;
 mod keys;
 pub mod query;
 mod reply;
