@@ -3,7 +3,7 @@
 use crate::document::Document;
 use crate::path::{self, Selector, Step};
 use crate::print::Printer;
-use crate::value::{self, EXACT, Kind, SHORT, TRUE};
+use crate::value::{self, EXACT, FLOATS, Kind, PARTS, SHORT, TRUE};
 use crate::{Error, Family, Pieces, Rules};
 use std::sync::Arc;
 
@@ -133,6 +133,25 @@ impl<'a> Node<'a> {
         let document = self.document;
         let children = document.children(self.value, 0);
         children.map(move |(name, value)| (name, Node { document, value }))
+    }
+
+    /// Visits tags and bytes that differ for different values, for a hash. Equal values may be packed in different ways.
+    pub fn packed(self, visit: &mut impl FnMut(u8, &[u8])) {
+        let Node { document, value } = self;
+        if !value.is_container() || value.tag == FLOATS {
+            return visit(value.tag, value.body);
+        }
+        visit(value.tag, &(value.count() as u64).to_le_bytes());
+        if value.tag == PARTS {
+            let parts = value.parts().map(|(_, number)| document.value(number));
+            return parts.for_each(|value| Node { document, value }.packed(visit));
+        }
+        for (name, child) in self.children() {
+            if value.kind() == Kind::Object {
+                visit(value.tag, name);
+            }
+            child.packed(visit);
+        }
     }
 
     /// The value as JSON text.

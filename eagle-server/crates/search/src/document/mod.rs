@@ -1,5 +1,12 @@
 //! Documents: the values that an index takes from a key.
 
+mod extract;
+mod source;
+
+pub use extract::digest;
+
+use crate::Error;
+use crate::text::parse_number;
 use smallvec::SmallVec;
 
 /// The indexed form of a key.
@@ -87,6 +94,26 @@ pub struct Point {
 impl Point {
     /// The radius that Redis takes for the earth.
     pub const EARTH_METERS: f64 = 6_372_797.560_856;
+
+    /// Reads `longitude,latitude`. A blank may stand for the comma.
+    pub fn parse(text: &[u8]) -> Result<Point, Error> {
+        const LATITUDE_MAX: f64 = 85.051_128_78;
+        let parts = text
+            .trim_ascii()
+            .splitn(2, |byte| matches!(byte, b',' | b' '));
+        let mut numbers = parts.map_while(|part| parse_number(part.trim_ascii()));
+        let (longitude, latitude) = numbers
+            .next()
+            .zip(numbers.next())
+            .ok_or("SEARCH_PARSE_ARGS Invalid geo string")?;
+        match longitude.abs() <= 180.0 && latitude.abs() <= LATITUDE_MAX {
+            true => Ok(Point {
+                longitude,
+                latitude,
+            }),
+            false => Err(format!("SEARCH_GEO_COORDINATES_INVALID Invalid geo coordinates: {longitude:.6}, {latitude:.6}").into()),
+        }
+    }
 
     /// The distance along a great circle.
     pub fn meters_to(self, other: Point) -> f64 {

@@ -1,5 +1,10 @@
 //! The query language.
 
+mod evaluate;
+mod explain;
+mod lexer;
+mod parse;
+mod pattern;
 mod tree;
 
 pub use tree::{Knn, Node, NumberRange, Pattern, Policy, Proximity, Query, VectorRange};
@@ -20,4 +25,12 @@ pub struct Options<'a> {
     pub in_order: bool,
     /// The names of INFIELDS. Without any, all text fields are searched.
     pub in_fields: &'a [&'a [u8]],
+}
+
+/// The length of a unit of distance.
+pub fn meters_per(unit: &[u8]) -> Option<f64> {
+    let units = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
+    units
+        .into_iter()
+        .find_map(|(name, meters)| unit.eq_ignore_ascii_case(name.as_bytes()).then_some(meters))
 }

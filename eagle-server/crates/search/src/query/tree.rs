@@ -1,6 +1,6 @@
 //! The tree of a query, resolved against a schema.
 
-use crate::document::Point;
+use crate::document::{Point, STEM_MARK};
 use crate::schema::{FieldId, TextFields};
 
 /// A parsed query.
@@ -11,6 +11,16 @@ pub struct Query {
     pub knn: Option<Knn>,
     /// The names of the distances that the query yields.
     pub distances: Vec<Vec<u8>>,
+}
+
+impl Query {
+    /// Keeps only the documents that also match `node`.
+    pub fn restrict(&mut self, node: Node) {
+        match &mut self.root {
+            Node::And(nodes) => nodes.push(node),
+            root => *root = Node::And(vec![std::mem::replace(root, Node::All), node]),
+        }
+    }
 }
 
 /// A set of documents.
@@ -52,6 +62,29 @@ pub enum Node {
     Optional(Box<Node>),
     /// Multiplies the score of the child.
     Weight(f64, Box<Node>),
+}
+
+impl Node {
+    pub fn children(&self) -> &[Node] {
+        match self {
+            Node::And(nodes) | Node::Near(nodes, _) | Node::Or(nodes) => nodes,
+            Node::Not(node) | Node::Optional(node) | Node::Weight(_, node) => {
+                std::slice::from_ref(node)
+            }
+            _ => &[],
+        }
+    }
+
+    /// Whether the children of a union are one word of the query, followed by its stems.
+    pub(crate) fn are_forms_of_a_word(nodes: &[Node]) -> bool {
+        match nodes.get(1) {
+            Some(Node::Text {
+                pattern: Pattern::Exact(term),
+                ..
+            }) => term.first() == Some(&STEM_MARK),
+            _ => false,
+        }
+    }
 }
 
 /// A set of terms or tags. In text fields, only `Exact` matches stems and the empty term.

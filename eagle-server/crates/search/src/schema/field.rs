@@ -36,6 +36,18 @@ pub enum FieldKind {
     Vector(VectorField),
 }
 
+impl FieldKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            FieldKind::Text(_) => "TEXT",
+            FieldKind::Tag(_) => "TAG",
+            FieldKind::Numeric => "NUMERIC",
+            FieldKind::Geo => "GEO",
+            FieldKind::Vector(_) => "VECTOR",
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TextField {
     /// The position among the text fields. It is below 128.
@@ -45,6 +57,11 @@ pub struct TextField {
 }
 
 impl TextField {
+    /// The set with only this field.
+    pub fn bit(self) -> TextFields {
+        1 << self.number
+    }
+
     /// The amount that one occurrence in this field adds to the frequency of a term.
     pub fn frequency(self, is_stem: bool) -> u32 {
         let weight = self.weight as f32 * if is_stem { 0.2 } else { 1.0 };
@@ -79,6 +96,15 @@ pub enum Algorithm {
     Hnsw(Hnsw),
 }
 
+impl Algorithm {
+    pub fn name(self) -> &'static str {
+        match self {
+            Algorithm::Flat => "FLAT",
+            Algorithm::Hnsw(_) => "HNSW",
+        }
+    }
+}
+
 /// The settings of a graph.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Hnsw {
@@ -100,6 +126,27 @@ pub enum Element {
 }
 
 impl Element {
+    /// In the order of their numbers in the files of Redis.
+    pub(crate) const ALL: [Element; 6] = [
+        Element::Float32,
+        Element::Float64,
+        Element::Bfloat16,
+        Element::Float16,
+        Element::Int8,
+        Element::Uint8,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Element::Float32 => "FLOAT32",
+            Element::Float64 => "FLOAT64",
+            Element::Bfloat16 => "BFLOAT16",
+            Element::Float16 => "FLOAT16",
+            Element::Int8 => "INT8",
+            Element::Uint8 => "UINT8",
+        }
+    }
+
     pub fn bytes(self) -> usize {
         match self {
             Element::Float64 => 8,
@@ -119,4 +166,17 @@ pub enum Metric {
     InnerProduct,
     /// One minus the cosine.
     Cosine,
+}
+
+impl Metric {
+    /// In the order of their numbers in the files of Redis.
+    pub(crate) const ALL: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Metric::L2 => "L2",
+            Metric::InnerProduct => "IP",
+            Metric::Cosine => "COSINE",
+        }
+    }
 }

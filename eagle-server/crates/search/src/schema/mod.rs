@@ -1,12 +1,19 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
+mod arguments;
 mod field;
+mod parse;
+mod stored;
+mod synonyms;
+mod vector;
 
 pub use field::{
     Algorithm, Element, Field, FieldId, FieldKind, Hnsw, Metric, TagField, TextField, TextFields,
     VectorField,
 };
+pub use synonyms::Synonyms;
 
+use crate::expression::Expression;
 use crate::text::{Language, StopWords};
 
 /// The type of the keys that an index covers.
@@ -14,6 +21,15 @@ use crate::text::{Language, StopWords};
 pub enum KeyType {
     Hash,
     Json,
+}
+
+impl KeyType {
+    pub fn name(self) -> &'static str {
+        match self {
+            KeyType::Hash => "HASH",
+            KeyType::Json => "JSON",
+        }
+    }
 }
 
 /// A field of a hash, or a path in a JSON document.
@@ -24,14 +40,32 @@ pub struct Source {
     pub path: Option<eagle_json::read::Path>,
 }
 
+/// The condition on the keys of an index.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Filter {
+    pub text: Vec<u8>,
+    pub(crate) expression: Expression,
+    /// One for each property of the expression.
+    pub(crate) properties: Vec<Property>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Property {
+    Key,
+    Field(FieldId),
+    Other(Source),
+}
+
 /// The definition of an index.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schema {
     pub name: Vec<u8>,
     pub aliases: Vec<Vec<u8>>,
+    pub synonyms: Synonyms,
     pub on: KeyType,
     /// Never empty. The empty prefix covers all keys.
     pub prefixes: Vec<Vec<u8>>,
+    pub filter: Option<Filter>,
     pub fields: Vec<Field>,
     pub language: Language,
     pub language_field: Option<Source>,
@@ -66,11 +100,19 @@ impl Schema {
         self.fields.iter().position(|field| field.name == name)
     }
 
-    /// Whether both make the same documents: they differ at most in name and aliases.
+    pub fn text_fields(&self) -> impl Iterator<Item = (&Field, TextField)> {
+        self.fields.iter().filter_map(|field| match field.kind {
+            FieldKind::Text(text) => Some((field, text)),
+            _ => None,
+        })
+    }
+
+    /// Whether both make the same documents: they differ at most in name, aliases and synonyms.
     pub fn indexes_like(&self, other: &Schema) -> bool {
         let renamed = Schema {
             name: self.name.clone(),
             aliases: self.aliases.clone(),
+            synonyms: self.synonyms.clone(),
             ..other.clone()
         };
         *self == renamed

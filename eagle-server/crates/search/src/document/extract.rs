@@ -1,0 +1,323 @@
+//! Making a document from the values of a key.
+
+use super::source::{Found, Sources};
+use super::{Document, FieldValue, Point, SortValue, Span, Token, Values};
+use crate::schema::{Field, FieldKind, Schema, TagField, TextField, VectorField};
+use crate::text::{Language, Stems, next_word, parse_number, push_lowercase, shown};
+use crate::{Error, Record};
+use eagle_json::read::{Node, Typed};
+use smallvec::SmallVec;
+
+/// Shorter words are indexed without their stems.
+const STEM_BYTES_MIN: usize = 4;
+/// The distance between the last word of one value of a field, and the first word of the next value.
+const VALUE_DISTANCE: u32 = 100;
+/// The last position at which a value may begin. The words of one key cannot take it beyond 32 bits.
+const POSITION_MAX: u32 = 1 << 30;
+
+/// The digest that the document of this key would have. It is zero if the index does not cover the key.
+pub fn digest(schema: &Schema, record: &Record<'_>) -> u64 {
+    Sources::read(schema, record)
+        .ok()
+        .flatten()
+        .map_or(0, |sources| sources.digest)
+}
+
+impl Document {
+    /// `None`: the key has another type or prefix, or fails the filter. An error: a value does not fit its field.
+    pub fn extract(schema: &Schema, record: &Record<'_>) -> Result<Option<Document>, Error> {
+        let Some(sources) = Sources::read(schema, record)? else {
+            return Ok(None);
+        };
+        let language = match sources.language.first() {
+            Typed::String(name) => Language::parse(name),
+            _ => None,
+        };
+        let mut builder = Builder {
+            schema,
+            language: language.unwrap_or(schema.language),
+            bytes: Vec::with_capacity(sources.text_bytes + sources.text_bytes / 4),
+            position: 0,
+            length: 0,
+        };
+        let mut fields = Vec::with_capacity(schema.fields.len());
+        for (field, found) in schema.fields.iter().zip(&sources.fields) {
+            fields.push(builder.field(field, found)?);
+        }
+        let score = sources.score.number().map(|score| score as f32);
+        Ok(Some(Document {
+            key: record.key.to_vec(),
+            slot: record.slot,
+            expiry: record.expiry,
+            field_expiry: record.field_expiry,
+            score: score
+                .filter(|score| score.is_finite())
+                .unwrap_or(schema.score as f32),
+            digest: sources.digest,
+            length: builder.length,
+            fields,
+            bytes: builder.bytes,
+        }))
+    }
+}
+
+struct Builder<'a> {
+    schema: &'a Schema,
+    language: Language,
+    bytes: Vec<u8>,
+    /// Of the last word.
+    position: u32,
+    length: u32,
+}
+
+impl Builder<'_> {
+    fn field(&mut self, field: &Field, found: &Found<'_>) -> Result<FieldValue, Error> {
+        let is_used = field.is_indexed || field.is_sortable;
+        let mut sort = None;
+        let values = match (found, field.kind) {
+            (Found::Missing, _) => Values::Missing,
+            (Found::Json(nodes), _) if nodes.len() == 1 && found.first() == Typed::Null => {
+                Values::Nothing
+            }
+            _ if !is_used => Values::Nothing,
+            (_, FieldKind::Vector(vector)) => Values::Vectors(vectors(&vector, found)?),
+            (_, FieldKind::Numeric) => {
+                let numbers = numbers(found)?;
+                sort = numbers.first().copied().map(SortValue::Number);
+                if field.is_indexed {
+                    Values::Numbers(numbers)
+                } else {
+                    Values::Nothing
+                }
+            }
+            (_, kind) => {
+                let strings = strings(found, kind)?;
+                if let Some(first) = strings.first().filter(|_| field.is_sortable) {
+                    sort = Some(SortValue::Text(self.push(first, field.is_unnormalized)));
+                }
+                match kind {
+                    _ if !field.is_indexed => Values::Nothing,
+                    FieldKind::Text(text) => {
+                        Values::Terms(self.terms(text, field.indexes_empty, &strings)?)
+                    }
+                    FieldKind::Tag(tag) => {
+                        Values::Tags(self.tags(tag, field.indexes_empty, &strings))
+                    }
+                    _ => Values::Points(
+                        strings
+                            .into_iter()
+                            .map(Point::parse)
+                            .collect::<Result<_, _>>()?,
+                    ),
+                }
+            }
+        };
+        Ok(FieldValue { values, sort })
+    }
+
+    fn span_from(&self, start: usize) -> Span {
+        Span {
+            start: start as u32,
+            end: self.bytes.len() as u32,
+        }
+    }
+
+    fn token_from(&self, start: usize) -> Token {
+        Token {
+            term: self.span_from(start),
+            position: self.position,
+        }
+    }
+
+    fn push(&mut self, text: &[u8], keeps_case: bool) -> Span {
+        let start = self.bytes.len();
+        match keeps_case {
+            true => self.bytes.extend_from_slice(text),
+            false => push_lowercase(text, &mut self.bytes),
+        }
+        self.span_from(start)
+    }
+
+    fn terms(
+        &mut self,
+        field: TextField,
+        indexes_empty: bool,
+        texts: &[&[u8]],
+    ) -> Result<Vec<Token>, Error> {
+        let mut tokens = Vec::with_capacity(texts.iter().map(|text| text.len() / 5 + 1).sum());
+        for (at, text) in texts.iter().enumerate() {
+            if at > 0 {
+                self.position += VALUE_DISTANCE - 1;
+            }
+            let before = self.position;
+            if before > POSITION_MAX {
+                return Err(
+                    "SEARCH_LIMIT_OVER The text fields of the key have too many values".into(),
+                );
+            }
+            if text.is_empty() && indexes_empty {
+                self.position += 1;
+                tokens.push(self.token_from(self.bytes.len()));
+            }
+            match field.no_stem {
+                true => self.split(text, None, &mut tokens),
+                false => Stems::with(|stems| self.split(text, Some(stems), &mut tokens)),
+            }
+            let length = (self.position - before).saturating_mul(field.frequency(false));
+            self.length = self.length.saturating_add(length);
+        }
+        Ok(tokens)
+    }
+
+    fn split(&mut self, text: &[u8], mut stems: Option<&mut Stems>, tokens: &mut Vec<Token>) {
+        let (mut at, mut start) = (0, self.bytes.len());
+        while let Some(range) = next_word(text, at, &mut self.bytes) {
+            at = range.end;
+            if self.schema.stop_words.contains(&self.bytes[start..]) {
+                self.bytes.truncate(start);
+                continue;
+            }
+            self.position += 1;
+            tokens.push(self.token_from(start));
+            let end = self.bytes.len();
+            if let Some(stems) = &mut stems
+                && end - start >= STEM_BYTES_MIN
+            {
+                stems.append(self.language, &mut self.bytes, start);
+                if self.bytes.len() > end {
+                    tokens.push(self.token_from(end));
+                }
+            }
+            start = self.bytes.len();
+        }
+    }
+
+    fn tags(
+        &mut self,
+        field: TagField,
+        indexes_empty: bool,
+        texts: &[&[u8]],
+    ) -> SmallVec<[Span; 2]> {
+        let mut tags = SmallVec::new();
+        for tag in texts
+            .iter()
+            .flat_map(|text| text.split(|byte| Some(*byte) == field.separator))
+        {
+            let tag = if field.separator.is_some() {
+                tag.trim_ascii()
+            } else {
+                tag
+            };
+            if indexes_empty || !tag.is_empty() {
+                tags.push(self.push(tag, field.is_case_sensitive));
+            }
+        }
+        let text = |span: &Span| &self.bytes[span.start as usize..span.end as usize];
+        tags.sort_unstable_by_key(text);
+        tags.dedup_by_key(|span| text(span));
+        tags
+    }
+}
+
+fn wrong_type(value: Typed<'_>) -> Error {
+    let reason = match value {
+        Typed::String(_) => "String type can represent only TEXT, TAG or GEO field",
+        Typed::Integer(_) | Typed::Float(_) => "Numeric type can represent only NUMERIC field",
+        Typed::Boolean(_) => "Boolean type can represent only TAG field",
+        Typed::Array => "Nested arrays can represent only VECTOR field",
+        Typed::Object | Typed::Null => "Object type is not supported",
+    };
+    format!("SEARCH_JSON_TYPE_INVALID Invalid JSON type: {reason}").into()
+}
+
+fn strings<'a>(found: &Found<'a>, kind: FieldKind) -> Result<SmallVec<[&'a [u8]; 8]>, Error> {
+    let mut strings = SmallVec::new();
+    found.each(|value| {
+        strings.push(match (value, kind) {
+            (Typed::String(text), _) => text,
+            (Typed::Boolean(true), FieldKind::Tag(_)) => b"true",
+            (Typed::Boolean(false), FieldKind::Tag(_)) => b"false",
+            _ => return Err(wrong_type(value)),
+        });
+        Ok(())
+    })?;
+    Ok(strings)
+}
+
+fn numbers(found: &Found<'_>) -> Result<SmallVec<[f64; 2]>, Error> {
+    let mut numbers = SmallVec::new();
+    found.each(|value| {
+        numbers.push(match (value, found) {
+            (Typed::Integer(number), _) => number as f64,
+            (Typed::Float(number), _) => number + 0.0,
+            (_, Found::Hash(text)) => parse_number(text).ok_or_else(|| {
+                format!(
+                    "SEARCH_NUMERIC_VALUE_INVALID Invalid numeric value: '{}'",
+                    shown(text)
+                )
+            })?,
+            _ => return Err(wrong_type(value)),
+        });
+        Ok(())
+    })?;
+    Ok(numbers)
+}
+
+fn vectors(field: &VectorField, found: &Found<'_>) -> Result<Vec<u8>, Error> {
+    let expected = field.bytes();
+    let mut out = Vec::with_capacity(expected);
+    let is_nested = |node: Node<'_>| {
+        node.typed() == Typed::Array
+            && node
+                .children()
+                .next()
+                .is_some_and(|(_, first)| first.typed() == Typed::Array)
+    };
+    match found {
+        Found::Missing => {}
+        Found::Hash(blob) if blob.len() == expected => out.extend_from_slice(blob),
+        Found::Hash(blob) => {
+            let size = blob.len();
+            return Err(format!(
+                "SEARCH_VECTOR_BLOB_SIZE_MISMATCH Could not add vector with blob size {size} (expected size {expected})"
+            )
+            .into());
+        }
+        Found::Json(nodes) => match nodes[..] {
+            [one] if is_nested(one) => one
+                .children()
+                .try_for_each(|(_, node)| push_vector(field, node, &mut out))?,
+            _ => nodes
+                .iter()
+                .try_for_each(|node| push_vector(field, *node, &mut out))?,
+        },
+    }
+    match field.element.are_finite(&out) {
+        true => Ok(out),
+        false => {
+            Err("SEARCH_VALUE_BAD Invalid vector: an element is infinite or not a number".into())
+        }
+    }
+}
+
+fn push_vector(field: &VectorField, array: Node<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+    match array.typed() {
+        Typed::Null => return Ok(()),
+        Typed::Array => {}
+        other => return Err(wrong_type(other)),
+    }
+    let (mut count, expected) = (0, field.dimension);
+    for (_, node) in array.children() {
+        if count < expected && field.element.push(node, out).is_none() {
+            return Err(format!("SEARCH_VALUE_BAD Invalid vector element at index {count}").into());
+        }
+        count += 1;
+    }
+    match count == expected {
+        true => Ok(()),
+        false => Err(format!(
+            "SEARCH_VECTOR_LEN_BAD Invalid vector length. Expected {expected}, got {count}"
+        )
+        .into()),
+    }
+}

@@ -1,0 +1,392 @@
+//! The arguments of FT.CREATE and FT.ALTER.
+
+use super::arguments::{Arguments, bad};
+use super::{
+    Algorithm, Element, Field, FieldKind, Filter, Hnsw, KeyType, Metric, Property, Schema, Source,
+    Synonyms, TagField, TextField, TextFields, VectorField,
+};
+use crate::Error;
+use crate::expression::Expression;
+use crate::text::{Language, StopWords, parse_number, shown};
+use eagle_json::read::Path;
+
+const FIELDS_MAX: usize = 1024;
+const DIMENSION_MAX: usize = 32_768;
+const M_MAX: usize = 512;
+const EF_CONSTRUCTION_MAX: usize = 4096;
+const EF_RUNTIME_MAX: usize = 1_000_000;
+const DEFINITION_BYTES_MAX: usize = 1 << 20;
+
+fn unsupported(feature: &str) -> Error {
+    format!("SEARCH_OPTION_BAD {feature} is not supported").into()
+}
+
+fn check_size(words: &[impl AsRef<[u8]>]) -> Result<(), Error> {
+    let bytes: usize = words.iter().map(|word| 4 + word.as_ref().len()).sum();
+    match bytes > DEFINITION_BYTES_MAX {
+        true => Err(format!(
+            "SEARCH_LIMIT_OVER An index definition is limited to {DEFINITION_BYTES_MAX} bytes"
+        )
+        .into()),
+        false => Ok(()),
+    }
+}
+
+impl Schema {
+    /// Reads the arguments after `FT.CREATE`. The first is the name.
+    pub fn parse(args: &[&[u8]]) -> Result<Schema, Error> {
+        check_size(args)?;
+        let mut args = Arguments(args);
+        let mut schema = Schema::named(args.text("the index name")?);
+        let (mut language_field, mut score_field, mut payload_field) = (None, None, None);
+        loop {
+            let word = args.next().ok_or("SEARCH_PARSE_ARGS No schema found")?;
+            match &word.to_ascii_uppercase()[..] {
+                b"SCHEMA" => break,
+                b"ON" if args.take("HASH") => schema.on = KeyType::Hash,
+                b"ON" if args.take("JSON") => schema.on = KeyType::Json,
+                b"ON" => return Err("SEARCH_ADD_ARGS Invalid rule type".into()),
+                b"PREFIX" => {
+                    schema.prefixes = args
+                        .list("PREFIX")?
+                        .iter()
+                        .map(|prefix| prefix.to_vec())
+                        .collect()
+                }
+                b"FILTER" => {
+                    let text = args.text("FILTER")?;
+                    schema.filter = Some(Filter {
+                        text: text.to_vec(),
+                        expression: Expression::parse(text)?,
+                        properties: Vec::new(),
+                    });
+                }
+                b"LANGUAGE" => {
+                    let name = args.text("LANGUAGE")?;
+                    let refusal = || {
+                        format!(
+                            "SEARCH_ADD_ARGS Invalid language: `{}` is not supported",
+                            shown(name)
+                        )
+                    };
+                    schema.language = Language::parse(name).ok_or_else(refusal)?;
+                }
+                b"SCORE" => {
+                    let score = parse_number(args.text("SCORE")?);
+                    schema.score = score
+                        .filter(|score| (0.0..=1.0).contains(score))
+                        .ok_or("SEARCH_ADD_ARGS Invalid score")?;
+                }
+                b"LANGUAGE_FIELD" => language_field = Some(args.text("LANGUAGE_FIELD")?),
+                b"SCORE_FIELD" => score_field = Some(args.text("SCORE_FIELD")?),
+                b"PAYLOAD_FIELD" => payload_field = Some(args.text("PAYLOAD_FIELD")?),
+                b"STOPWORDS" => schema.stop_words = StopWords::new(args.list("STOPWORDS")?),
+                b"NOOFFSETS" => (schema.no_offsets, schema.no_highlights) = (true, true),
+                b"NOHL" => schema.no_highlights = true,
+                b"NOFIELDS" => schema.no_fields = true,
+                b"NOFREQS" => schema.no_frequencies = true,
+                b"MAXTEXTFIELDS" => schema.max_text_fields = true,
+                b"SKIPINITIALSCAN" => schema.skips_scan = true,
+                b"INDEXALL" if args.take("ENABLE") => schema.indexes_all = true,
+                b"INDEXALL" if args.take("DISABLE") => schema.indexes_all = false,
+                b"INDEXALL" => {
+                    return Err(
+                        "SEARCH_ADD_ARGS Invalid argument for `INDEXALL`, use ENABLE/DISABLE"
+                            .into(),
+                    );
+                }
+                // They have no effect in Redis either.
+                b"ASYNC" | b"NOSCOREIDX" => {}
+                b"TEMPORARY" => return Err(unsupported("TEMPORARY")),
+                _ => {
+                    return Err(format!(
+                        "SEARCH_ARG_UNRECOGNIZED Unknown argument `{}`",
+                        shown(word)
+                    )
+                    .into());
+                }
+            }
+        }
+        if schema.max_text_fields && schema.no_fields {
+            return Err("SEARCH_QUERY_BAD MAXTEXTFIELDS cannot be used with NOFIELDS".into());
+        }
+        if schema.prefixes.is_empty() {
+            schema.prefixes.push(Vec::new());
+        }
+        let source = |text: Option<&[u8]>| text.map(|text| schema.source(text, text)).transpose();
+        (
+            schema.language_field,
+            schema.score_field,
+            schema.payload_field,
+        ) = (
+            source(language_field)?,
+            source(score_field)?,
+            source(payload_field)?,
+        );
+        schema.with_fields(args)
+    }
+
+    /// Reads the arguments after `FT.ALTER` and the name: `[SKIPINITIALSCAN] SCHEMA ADD field ...`.
+    pub fn alter(&self, args: &[&[u8]]) -> Result<Schema, Error> {
+        check_size(args)?;
+        let mut args = Arguments(args);
+        args.take("SKIPINITIALSCAN");
+        if !args.take("SCHEMA") {
+            return Err("ALTER must be followed by SCHEMA".into());
+        }
+        if !args.take("ADD") {
+            return Err("Unknown action passed to ALTER SCHEMA".into());
+        }
+        self.clone().with_fields(args)
+    }
+
+    fn named(name: &[u8]) -> Schema {
+        Schema {
+            name: name.to_vec(),
+            aliases: Vec::new(),
+            synonyms: Synonyms::default(),
+            on: KeyType::Hash,
+            prefixes: Vec::new(),
+            filter: None,
+            fields: Vec::new(),
+            language: Language::default(),
+            language_field: None,
+            score: 1.0,
+            score_field: None,
+            payload_field: None,
+            stop_words: StopWords::default(),
+            no_offsets: false,
+            no_highlights: false,
+            no_fields: false,
+            no_frequencies: false,
+            max_text_fields: false,
+            indexes_all: false,
+            skips_scan: false,
+        }
+    }
+
+    fn source(&self, text: &[u8], attribute: &[u8]) -> Result<Source, Error> {
+        let invalid = |_| {
+            let [path, attribute, index] = [text, attribute, &self.name].map(shown);
+            format!(
+                "SEARCH_PATH_BAD Invalid JSONPath '{path}' in attribute '{attribute}' in index '{index}'"
+            )
+        };
+        let path = (self.on == KeyType::Json).then(|| Path::parse(text));
+        Ok(Source {
+            text: text.to_vec(),
+            path: path.transpose().map_err(invalid)?,
+        })
+    }
+
+    fn with_fields(mut self, mut args: Arguments<'_>) -> Result<Schema, Error> {
+        if args.0.is_empty() {
+            return Err("SEARCH_PARSE_ARGS Fields arguments are missing".into());
+        }
+        while let Some(source) = args.next() {
+            if self.fields.len() == FIELDS_MAX {
+                return Err(
+                    format!("SEARCH_LIMIT_OVER Schema is limited to {FIELDS_MAX} fields").into(),
+                );
+            }
+            self.fields.push(self.parse_field(source, &mut args)?);
+        }
+        if let Some(mut filter) = self.filter.take() {
+            let property = |name: &Vec<u8>| match self.field(name) {
+                Some(field) => Ok(Property::Field(field)),
+                None if name == b"__key" => Ok(Property::Key),
+                None => self.source(name, name).map(Property::Other),
+            };
+            filter.properties = filter
+                .expression
+                .properties()
+                .iter()
+                .map(property)
+                .collect::<Result<_, _>>()?;
+            self.filter = Some(filter);
+        }
+        // The stored form must pass this parser again.
+        check_size(&self.words())?;
+        Ok(self)
+    }
+
+    fn parse_field(&self, source: &[u8], args: &mut Arguments<'_>) -> Result<Field, Error> {
+        if source == b"AS" {
+            return Err("SEARCH_PARSE_ARGS AS must follow the name of a field".into());
+        }
+        let name = match args.take("AS") {
+            true => args
+                .next()
+                .ok_or("SEARCH_PARSE_ARGS AS requires an argument")?,
+            false => source,
+        };
+        if self.field(name).is_some() {
+            return Err(format!(
+                "SEARCH_QUERY_BAD Duplicate field in schema - {}",
+                shown(name)
+            )
+            .into());
+        }
+        let mut field = Field {
+            name: name.to_vec(),
+            source: self.source(source, name)?,
+            kind: self.parse_kind(name, args)?,
+            is_sortable: false,
+            is_unnormalized: false,
+            is_indexed: true,
+            indexes_missing: false,
+            indexes_empty: false,
+            has_suffix_trie: false,
+        };
+        while parse_option(&mut field, args)? {}
+        field.is_unnormalized |= field.is_sortable
+            && match field.kind {
+                _ if self.on == KeyType::Json => true,
+                FieldKind::Tag(tag) => tag.is_case_sensitive,
+                kind => kind == FieldKind::Numeric,
+            };
+        if field.indexes_missing && !field.is_indexed {
+            let name = shown(name);
+            return Err(format!(
+                "SEARCH_PARSE_ARGS Field cannot be defined with both `NOINDEX` and `INDEXMISSING` `{name}`"
+            )
+            .into());
+        }
+        Ok(field)
+    }
+
+    fn parse_kind(&self, name: &[u8], args: &mut Arguments<'_>) -> Result<FieldKind, Error> {
+        let Some(word) = args.next() else {
+            return Err(format!(
+                "SEARCH_PARSE_ARGS Field `{}` does not have a type",
+                shown(name)
+            )
+            .into());
+        };
+        Ok(match &word.to_ascii_uppercase()[..] {
+            b"TEXT" => {
+                let number = self.text_fields().count() as u8;
+                if u32::from(number) == TextFields::BITS {
+                    return Err(format!(
+                        "SEARCH_LIMIT_OVER Schema is limited to {number} TEXT fields"
+                    )
+                    .into());
+                }
+                FieldKind::Text(TextField {
+                    number,
+                    weight: 1.0,
+                    no_stem: false,
+                })
+            }
+            b"TAG" => FieldKind::Tag(TagField {
+                separator: (self.on == KeyType::Hash).then_some(b','),
+                is_case_sensitive: false,
+            }),
+            b"NUMERIC" => FieldKind::Numeric,
+            b"GEO" => FieldKind::Geo,
+            b"VECTOR" => FieldKind::Vector(parse_vector(args)?),
+            b"GEOSHAPE" => return Err(unsupported("GEOSHAPE")),
+            _ => {
+                return Err(format!(
+                    "SEARCH_PARSE_ARGS Invalid field type for field `{}`",
+                    shown(name)
+                )
+                .into());
+            }
+        })
+    }
+}
+
+/// Takes one option of a field, if there is another.
+fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Error> {
+    use FieldKind::{Tag, Text, Vector};
+    // After SORTABLE or NOINDEX, Redis takes a word like `weight` for the name of the next field.
+    let is_early = !field.is_sortable && field.is_indexed;
+    match &mut field.kind {
+        _ if args.take_option("INDEXMISSING") => field.indexes_missing = true,
+        Vector(_) => return Ok(false),
+        Text(text) if is_early && args.take_option("WEIGHT") => {
+            text.weight = args.number("weight")?
+        }
+        Text(text) if args.take_option("NOSTEM") => text.no_stem = true,
+        Text(_) if is_early && args.take_option("PHONETIC") => return Err(unsupported("PHONETIC")),
+        Tag(tag) if is_early && args.take_option("SEPARATOR") => {
+            match args
+                .next()
+                .ok_or("SEARCH_PARSE_ARGS SEPARATOR requires an argument")?
+            {
+                [separator] => tag.separator = Some(*separator),
+                other => {
+                    let other = shown(other);
+                    return Err(format!(
+                        "SEARCH_PARSE_ARGS Tag separator must be a single character. Got `{other}`"
+                    )
+                    .into());
+                }
+            }
+        }
+        Tag(tag) if args.take_option("CASESENSITIVE") => tag.is_case_sensitive = true,
+        Text(_) | Tag(_) if args.take_option("WITHSUFFIXTRIE") => field.has_suffix_trie = true,
+        Text(_) | Tag(_) if args.take_option("INDEXEMPTY") => field.indexes_empty = true,
+        _ if args.take_option("SORTABLE") => {
+            field.is_sortable = true;
+            field.is_unnormalized |= args.take_option("UNF");
+        }
+        _ if args.take_option("NOINDEX") => field.is_indexed = false,
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
+    const OPTION: &str = "vector similarity algorithm";
+    let mut algorithm = match &args.text(OPTION)?.to_ascii_uppercase()[..] {
+        b"FLAT" => Algorithm::Flat,
+        b"HNSW" => Algorithm::Hnsw(Hnsw {
+            m: 16,
+            ef_construction: 200,
+            ef_runtime: 10,
+            epsilon: 0.01,
+        }),
+        b"SVS-VAMANA" => return Err(unsupported("SVS-VAMANA")),
+        _ => return Err(bad(OPTION, "Unknown argument")),
+    };
+    let name = algorithm.name();
+    let mut args = Arguments(args.list("vector similarity number of parameters")?);
+    let (mut element, mut dimension, mut metric) = (None, None, None);
+    while let Some(word) = args.next() {
+        let keyword = shown(word).to_ascii_uppercase();
+        let option = &format!("vector similarity {name} index `{keyword}`");
+        match (&keyword[..], &mut algorithm) {
+            ("TYPE", _) => element = Some(args.choice(option, &Element::ALL, Element::name)?),
+            ("DIM", _) => dimension = Some(args.count(option, 1..=DIMENSION_MAX)?),
+            ("DISTANCE_METRIC", _) => {
+                metric = Some(args.choice(option, &Metric::ALL, Metric::name)?)
+            }
+            // They only tune the allocations of Redis.
+            ("INITIAL_CAP", _) | ("BLOCK_SIZE", Algorithm::Flat) => {
+                _ = args.count(option, 0..=usize::MAX)?
+            }
+            ("M", Algorithm::Hnsw(hnsw)) => hnsw.m = args.count(option, 2..=M_MAX)?,
+            ("EF_CONSTRUCTION", Algorithm::Hnsw(hnsw)) => {
+                hnsw.ef_construction = args.count(option, 1..=EF_CONSTRUCTION_MAX)?
+            }
+            ("EF_RUNTIME", Algorithm::Hnsw(hnsw)) => {
+                hnsw.ef_runtime = args.count(option, 1..=EF_RUNTIME_MAX)?
+            }
+            ("EPSILON", Algorithm::Hnsw(hnsw)) => hnsw.epsilon = args.number(option)?,
+            _ => return Err(bad(&format!("algorithm {name}"), &shown(word))),
+        }
+    }
+    let missing = |option| {
+        format!(
+            "SEARCH_PARSE_ARGS Missing mandatory parameter: cannot create {name} index without specifying {option} argument"
+        )
+    };
+    Ok(VectorField {
+        algorithm,
+        element: element.ok_or_else(|| missing("TYPE"))?,
+        dimension: dimension.ok_or_else(|| missing("DIM"))?,
+        metric: metric.ok_or_else(|| missing("DISTANCE_METRIC"))?,
+    })
+}

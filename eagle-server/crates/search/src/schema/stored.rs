@@ -1,0 +1,162 @@
+//! A schema as the arguments of FT.CREATE, and its stored form.
+//!
+//! The stored form is a version byte and three lists: those arguments, the aliases, and pairs of a synonym group and a term.
+//! A list is a count and its strings, and a string is a length and its bytes. Both numbers have 32 bits, little-endian.
+
+use super::{Algorithm, Field, FieldKind, Schema};
+use crate::Error;
+
+const VERSION: u8 = 1;
+
+/// Arguments that are being collected.
+#[derive(Default)]
+pub(crate) struct Words(pub Vec<Vec<u8>>);
+
+impl Words {
+    pub fn word(&mut self, word: impl AsRef<[u8]>) {
+        self.0.push(word.as_ref().to_vec());
+    }
+
+    pub fn flag(&mut self, name: &str, is_set: bool) {
+        self.0.extend(is_set.then(|| name.into()));
+    }
+
+    pub fn pair(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        self.word(name);
+        self.word(value);
+    }
+
+    pub fn number(&mut self, name: &str, value: impl ToString) {
+        self.pair(name, value.to_string());
+    }
+
+    pub fn optional(&mut self, name: &str, value: Option<impl AsRef<[u8]>>) {
+        if let Some(value) = value {
+            self.pair(name, value);
+        }
+    }
+
+    pub fn list(&mut self, name: &str, values: &[impl AsRef<[u8]>]) {
+        self.number(name, values.len());
+        values.iter().for_each(|value| self.word(value));
+    }
+
+    fn field(&mut self, field: &Field) {
+        self.word(&field.source.text);
+        self.pair("AS", &field.name);
+        self.word(field.kind.name());
+        match field.kind {
+            FieldKind::Text(text) => {
+                self.number("WEIGHT", text.weight);
+                self.flag("NOSTEM", text.no_stem);
+            }
+            FieldKind::Tag(tag) => {
+                self.optional("SEPARATOR", tag.separator.map(|byte| [byte]));
+                self.flag("CASESENSITIVE", tag.is_case_sensitive);
+            }
+            FieldKind::Vector(vector) => {
+                let mut options = Words::default();
+                options.pair("TYPE", vector.element.name());
+                options.number("DIM", vector.dimension);
+                options.pair("DISTANCE_METRIC", vector.metric.name());
+                if let Algorithm::Hnsw(hnsw) = vector.algorithm {
+                    options.number("M", hnsw.m);
+                    options.number("EF_CONSTRUCTION", hnsw.ef_construction);
+                    options.number("EF_RUNTIME", hnsw.ef_runtime);
+                    options.number("EPSILON", hnsw.epsilon);
+                }
+                self.list(vector.algorithm.name(), &options.0);
+            }
+            FieldKind::Numeric | FieldKind::Geo => {}
+        }
+        self.flag("WITHSUFFIXTRIE", field.has_suffix_trie);
+        self.flag("INDEXEMPTY", field.indexes_empty);
+        self.flag("INDEXMISSING", field.indexes_missing);
+        self.flag("SORTABLE", field.is_sortable);
+        self.flag("UNF", field.is_unnormalized);
+        self.flag("NOINDEX", !field.is_indexed);
+    }
+}
+
+impl Schema {
+    /// The arguments after `FT.CREATE` that make this schema, without its aliases and synonyms.
+    pub fn words(&self) -> Vec<Vec<u8>> {
+        let mut words = Words::default();
+        words.word(&self.name);
+        words.pair("ON", self.on.name());
+        words.list("PREFIX", &self.prefixes);
+        words.optional("FILTER", self.filter.as_ref().map(|filter| &filter.text));
+        words.pair("LANGUAGE", self.language.name());
+        words.number("SCORE", self.score);
+        for (name, source) in [
+            ("LANGUAGE_FIELD", &self.language_field),
+            ("SCORE_FIELD", &self.score_field),
+            ("PAYLOAD_FIELD", &self.payload_field),
+        ] {
+            words.optional(name, source.as_ref().map(|source| &source.text));
+        }
+        self.options().for_each(|option| words.word(option));
+        words.flag("SKIPINITIALSCAN", self.skips_scan);
+        words.optional("INDEXALL", self.indexes_all.then_some("ENABLE"));
+        if let Some(stop_words) = self.stop_words.custom() {
+            words.list("STOPWORDS", stop_words);
+        }
+        words.word("SCHEMA");
+        self.fields.iter().for_each(|field| words.field(field));
+        words.0
+    }
+
+    /// The options that FT.INFO lists, in its order.
+    pub(crate) fn options(&self) -> impl Iterator<Item = &'static str> {
+        let options = [
+            ("NOFREQS", self.no_frequencies),
+            ("NOFIELDS", self.no_fields),
+            ("NOOFFSETS", self.no_offsets),
+            ("NOHL", self.no_highlights),
+            ("MAXTEXTFIELDS", self.max_text_fields),
+        ];
+        options
+            .into_iter()
+            .filter_map(|(name, is_set)| is_set.then_some(name))
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let pairs = self
+            .synonyms
+            .groups()
+            .flat_map(|(group, terms)| terms.iter().flat_map(|term| [group.clone(), term.clone()]));
+        let mut out = vec![VERSION];
+        for list in [&self.words(), &self.aliases, &pairs.collect()] {
+            out.extend((list.len() as u32).to_le_bytes());
+            for word in list {
+                out.extend((word.len() as u32).to_le_bytes());
+                out.extend(word);
+            }
+        }
+        out
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Schema, Error> {
+        let Some((&VERSION, mut rest)) = bytes.split_first() else {
+            return Err("The index definition has an unknown version".into());
+        };
+        let lists = [(); 3].map(|()| take_list(&mut rest));
+        let ([Some(words), Some(aliases), Some(synonyms)], []) = (lists, rest) else {
+            return Err("The index definition is damaged".into());
+        };
+        let mut schema = Schema::parse(&words)?;
+        schema.aliases = aliases.into_iter().map(<[u8]>::to_vec).collect();
+        for pair in synonyms.chunks(2) {
+            schema.synonyms.add(pair[0], &pair[1..])?;
+        }
+        Ok(schema)
+    }
+}
+
+fn take_list<'a>(rest: &mut &'a [u8]) -> Option<Vec<&'a [u8]>> {
+    let number =
+        |rest: &mut &[u8]| Some(u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?) as usize);
+    (0..number(rest)?)
+        .map(|_| number(rest).and_then(|len| rest.split_off(..len)))
+        .collect()
+}

@@ -1,0 +1,117 @@
+//! Languages and their stems.
+
+use crate::document::STEM_MARK;
+use rust_stemmers::{Algorithm, Stemmer};
+use std::cell::RefCell;
+
+const LANGUAGES: [(&str, Algorithm); 18] = [
+    ("english", Algorithm::English),
+    ("arabic", Algorithm::Arabic),
+    ("danish", Algorithm::Danish),
+    ("dutch", Algorithm::Dutch),
+    ("finnish", Algorithm::Finnish),
+    ("french", Algorithm::French),
+    ("german", Algorithm::German),
+    ("greek", Algorithm::Greek),
+    ("hungarian", Algorithm::Hungarian),
+    ("italian", Algorithm::Italian),
+    ("norwegian", Algorithm::Norwegian),
+    ("portuguese", Algorithm::Portuguese),
+    ("romanian", Algorithm::Romanian),
+    ("russian", Algorithm::Russian),
+    ("spanish", Algorithm::Spanish),
+    ("swedish", Algorithm::Swedish),
+    ("tamil", Algorithm::Tamil),
+    ("turkish", Algorithm::Turkish),
+];
+
+/// Longer words are their own stems. The time of a stemmer can grow with the square of the length.
+const WORD_BYTES_MAX: usize = 128;
+
+/// The language of a text. The default is English.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Language(u8);
+
+impl Language {
+    pub fn parse(name: &[u8]) -> Option<Language> {
+        let at = LANGUAGES
+            .iter()
+            .position(|(own, _)| name.eq_ignore_ascii_case(own.as_bytes()))?;
+        Some(Language(at as u8))
+    }
+
+    pub fn name(self) -> &'static str {
+        LANGUAGES[usize::from(self.0)].0
+    }
+
+    /// The stem of a word in lower case, if it differs from the word.
+    pub fn stem(self, word: &[u8]) -> Option<Vec<u8>> {
+        let word = str::from_utf8(word)
+            .ok()
+            .filter(|word| word.len() <= WORD_BYTES_MAX)?;
+        let stem = Stemmer::create(LANGUAGES[usize::from(self.0)].1).stem(word);
+        (stem != word && !stem.is_empty()).then(|| stem.into_owned().into_bytes())
+    }
+}
+
+/// A thread's cache of stems. Stemming a word costs many times more than the rest of its indexing.
+pub(crate) struct Stems(Box<[Cached]>);
+
+const CACHED_WORDS: usize = 1 << 15;
+const KEY_BYTES: usize = 24;
+const ENDING_BYTES: usize = 6;
+
+/// A stem: the first `kept` bytes of its word, and an ending. A word that is its own stem has neither.
+#[derive(Clone, Copy, Default)]
+struct Cached {
+    /// The language and the word, filled with zeros.
+    key: [u8; KEY_BYTES],
+    kept: u8,
+    ending_len: u8,
+    ending: [u8; ENDING_BYTES],
+}
+
+impl Stems {
+    pub fn with<T>(work: impl FnOnce(&mut Stems) -> T) -> T {
+        thread_local! {
+            static STEMS: RefCell<Stems> = RefCell::new(Stems(vec![Cached::default(); CACHED_WORDS].into()));
+        }
+        STEMS.with_borrow_mut(work)
+    }
+
+    /// Appends the marked stem of the word `bytes[start..]`, if it differs from the word.
+    #[inline]
+    pub fn append(&mut self, language: Language, bytes: &mut Vec<u8>, start: usize) {
+        let word = &bytes[start..];
+        let mut key = [0; KEY_BYTES];
+        key[0] = language.0;
+        let fits = word.len() < KEY_BYTES;
+        if fits {
+            key[1..=word.len()].copy_from_slice(word);
+        }
+        let cached = &mut self.0[xxhash_rust::xxh3::xxh3_64(word) as usize % CACHED_WORDS];
+        if fits && cached.key == key {
+            if cached.kept + cached.ending_len > 0 {
+                bytes.push(STEM_MARK);
+                bytes.extend_from_within(start..start + usize::from(cached.kept));
+                bytes.extend_from_slice(&cached.ending[..cached.ending_len.into()]);
+            }
+            return;
+        }
+        let stem = language.stem(word).unwrap_or_default();
+        let kept = word
+            .iter()
+            .zip(&stem)
+            .take_while(|(one, other)| one == other)
+            .count();
+        let ending = &stem[kept..];
+        if fits && ending.len() <= ENDING_BYTES {
+            (cached.key, cached.kept, cached.ending_len) = (key, kept as u8, ending.len() as u8);
+            cached.ending[..ending.len()].copy_from_slice(ending);
+        }
+        if !stem.is_empty() {
+            bytes.push(STEM_MARK);
+            bytes.extend_from_slice(&stem);
+        }
+    }
+}
