@@ -6,7 +6,10 @@
 #![forbid(unsafe_code)]
 
 pub mod document;
+mod examples;
 pub mod expression;
+pub mod foreign;
+pub mod fuzzing;
 mod keys;
 pub mod query;
 mod reply;

@@ -5,6 +5,8 @@ mod explain;
 mod lexer;
 mod parse;
 mod pattern;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use tree::{Knn, Node, NumberRange, Pattern, Policy, Proximity, Query, VectorRange};

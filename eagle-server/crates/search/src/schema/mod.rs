@@ -5,12 +5,15 @@ mod field;
 mod parse;
 mod stored;
 mod synonyms;
+#[cfg(test)]
+mod tests;
 mod vector;
 
 pub use field::{
     Algorithm, Element, Field, FieldId, FieldKind, Hnsw, Metric, TagField, TextField, TextFields,
     VectorField,
 };
+pub(crate) use stored::Words;
 pub use synonyms::Synonyms;
 
 use crate::expression::Expression;

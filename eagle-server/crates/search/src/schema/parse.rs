@@ -16,9 +16,17 @@ const M_MAX: usize = 512;
 const EF_CONSTRUCTION_MAX: usize = 4096;
 const EF_RUNTIME_MAX: usize = 1_000_000;
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
+const VALKEY_PUNCTUATION: &str = r#",.<>{}[]"':;!@#$%^&*()-+=~/\|?"#;
 
 fn unsupported(feature: &str) -> Error {
     format!("SEARCH_OPTION_BAD {feature} is not supported").into()
+}
+
+fn take_default(args: &mut Arguments<'_>, option: &str, default: &str) -> Result<(), Error> {
+    match args.take(default) {
+        true => Ok(()),
+        false => Err(unsupported(&format!("{option} other than the default"))),
+    }
 }
 
 fn check_size(words: &[impl AsRef<[u8]>]) -> Result<(), Error> {
@@ -39,6 +47,7 @@ impl Schema {
         let mut args = Arguments(args);
         let mut schema = Schema::named(args.text("the index name")?);
         let (mut language_field, mut score_field, mut payload_field) = (None, None, None);
+        let mut no_stem = false;
         loop {
             let word = args.next().ok_or("SEARCH_PARSE_ARGS No schema found")?;
             match &word.to_ascii_uppercase()[..] {
@@ -97,6 +106,12 @@ impl Schema {
                 }
                 // They have no effect in Redis either.
                 b"ASYNC" | b"NOSCOREIDX" => {}
+                // These five are Valkey's.
+                b"NOSTEM" => no_stem = true,
+                b"NOSTOPWORDS" => schema.stop_words = StopWords::new(&[]),
+                b"WITHOFFSETS" => (schema.no_offsets, schema.no_highlights) = (false, false),
+                b"MINSTEMSIZE" => take_default(&mut args, "MINSTEMSIZE", "4")?,
+                b"PUNCTUATION" => take_default(&mut args, "PUNCTUATION", VALKEY_PUNCTUATION)?,
                 b"TEMPORARY" => return Err(unsupported("TEMPORARY")),
                 _ => {
                     return Err(format!(
@@ -123,7 +138,7 @@ impl Schema {
             source(score_field)?,
             source(payload_field)?,
         );
-        schema.with_fields(args)
+        schema.with_fields(args, no_stem)
     }
 
     /// Reads the arguments after `FT.ALTER` and the name: `[SKIPINITIALSCAN] SCHEMA ADD field ...`.
@@ -137,7 +152,7 @@ impl Schema {
         if !args.take("ADD") {
             return Err("Unknown action passed to ALTER SCHEMA".into());
         }
-        self.clone().with_fields(args)
+        self.clone().with_fields(args, false)
     }
 
     fn named(name: &[u8]) -> Schema {
@@ -179,7 +194,7 @@ impl Schema {
         })
     }
 
-    fn with_fields(mut self, mut args: Arguments<'_>) -> Result<Schema, Error> {
+    fn with_fields(mut self, mut args: Arguments<'_>, no_stem: bool) -> Result<Schema, Error> {
         if args.0.is_empty() {
             return Err("SEARCH_PARSE_ARGS Fields arguments are missing".into());
         }
@@ -189,7 +204,11 @@ impl Schema {
                     format!("SEARCH_LIMIT_OVER Schema is limited to {FIELDS_MAX} fields").into(),
                 );
             }
-            self.fields.push(self.parse_field(source, &mut args)?);
+            let mut field = self.parse_field(source, &mut args)?;
+            if let FieldKind::Text(text) = &mut field.kind {
+                text.no_stem |= no_stem;
+            }
+            self.fields.push(field);
         }
         if let Some(mut filter) = self.filter.take() {
             let property = |name: &Vec<u8>| match self.field(name) {
@@ -326,6 +345,7 @@ fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Err
             }
         }
         Tag(tag) if args.take_option("CASESENSITIVE") => tag.is_case_sensitive = true,
+        Text(_) if args.take_option("NOSUFFIXTRIE") => field.has_suffix_trie = false,
         Text(_) | Tag(_) if args.take_option("WITHSUFFIXTRIE") => field.has_suffix_trie = true,
         Text(_) | Tag(_) if args.take_option("INDEXEMPTY") => field.indexes_empty = true,
         _ if args.take_option("SORTABLE") => {

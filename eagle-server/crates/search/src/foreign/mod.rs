@@ -1,0 +1,35 @@
+//! The index definitions of Redis and Valkey. Each becomes the arguments of FT.CREATE, so [`Schema::parse`] decides which are taken.
+
+mod protobuf;
+mod redis;
+#[cfg(test)]
+mod tests;
+mod valkey;
+
+pub use redis::{Item, redis_indexes};
+pub use valkey::{Update, ValkeyRecord, internal_update};
+
+use crate::Error;
+use crate::schema::{Schema, Words};
+use crate::text::shown;
+
+const DAMAGED: &str = "the definition is damaged";
+
+fn parse(words: &Words) -> Result<Schema, Error> {
+    Schema::parse(&words.0.iter().map(Vec::as_slice).collect::<Vec<_>>())
+}
+
+/// Puts the name of an index before the reason, in place of the error's code.
+fn refusal(name: &[u8], error: &str) -> Error {
+    let reason = match error.split_once(' ') {
+        Some((code, reason)) if code.starts_with("SEARCH_") => reason,
+        _ => error,
+    };
+    format!("index '{}': {reason}", shown(name)).into()
+}
+
+/// The entry of a table that a file names by its number.
+fn numbered<T: Copy>(table: &[T], number: u64, kind: &str) -> Result<T, Error> {
+    let entry = table.get(number as usize).copied();
+    entry.ok_or_else(|| format!("{kind} {number} is not supported").into())
+}

@@ -1,0 +1,259 @@
+//! The record `ft_index0` in the files of Redis.
+//!
+//! ```text
+//! record   count, indexes
+//! index    name, flags, count, fields, rule, (stop words), (synonyms), timeout, count, aliases
+//! field    name, optional path, type, options, sort position, the type's settings
+//! rule     key type, count, prefixes, optional filter and fields of language, score and payload, score, language, INDEXALL
+//! ```
+
+use super::{DAMAGED, numbered, parse, refusal};
+use crate::Error;
+use crate::schema::{Element, Metric, Schema, Words};
+use std::ops::RangeInclusive;
+
+/// From RediSearch 2.0 on.
+const VERSIONS: RangeInclusive<u16> = 17..=27;
+const SINCE_PATH: u16 = 18;
+const SINCE_BLOB_SIZE: u16 = 20;
+const SINCE_MULTI_VALUE: u16 = 21;
+const SINCE_INDEX_ALL: u16 = 24;
+/// This version also drops the sizes of allocations.
+const SINCE_EPSILON: u16 = 25;
+const SINCE_RERANK: u16 = 27;
+
+const HAS_STOP_WORDS: u64 = 0x8;
+const HAS_SYNONYMS: u64 = 0x100;
+/// Options that clear a flag of the index.
+const CLEARING: [(u64, &str); 4] = [
+    (0x1, "NOOFFSETS"),
+    (0x2, "NOFIELDS"),
+    (0x10, "NOFREQS"),
+    (0x40, "NOHL"),
+];
+const HAS_FIELD_SETS: u64 = 0x2;
+const IS_WIDE: u64 = 0x80;
+const IS_TEMPORARY: u64 = 0x200;
+/// In the order of FT.CREATE.
+const FIELD_OPTIONS: [(u64, &str); 8] = [
+    (0x2, "NOSTEM"),
+    (0x8, "PHONETIC"),
+    (0x40, "WITHSUFFIXTRIE"),
+    (0x100, "INDEXEMPTY"),
+    (0x200, "INDEXMISSING"),
+    (0x1, "SORTABLE"),
+    (0x21, "UNF"),
+    (0x4, "NOINDEX"),
+];
+const LANGUAGES: &str = "english arabic basque catalan chinese danish dutch finnish french german greek hindi hungarian \
+    italian indonesian irish lithuanian nepali norwegian portuguese romanian russian spanish swedish tamil turkish \
+    armenian serbian yiddish tagalog malay";
+
+/// A value in the record of a module.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Item {
+    Number(u64),
+    Double(f64),
+    String(Vec<u8>),
+}
+
+/// The indexes in a record, with their aliases and synonyms. All belong to database 0.
+pub fn redis_indexes(version: u16, items: &[Item]) -> Result<Vec<Schema>, Error> {
+    if !VERSIONS.contains(&version) {
+        return Err(format!("version {version} of ft_index0 is not supported").into());
+    }
+    let mut reader = Reader { version, items };
+    let schemas = reader.list(|reader| {
+        let name = reader.text()?;
+        reader.index(name).map_err(|error| refusal(name, &error))
+    })?;
+    if reader.items.is_empty() {
+        Ok(schemas)
+    } else {
+        Err(DAMAGED.into())
+    }
+}
+
+struct Reader<'a> {
+    version: u16,
+    items: &'a [Item],
+}
+
+impl<'a> Reader<'a> {
+    fn number(&mut self) -> Result<u64, Error> {
+        match self.items.split_off_first() {
+            Some(Item::Number(number)) => Ok(*number),
+            _ => Err(DAMAGED.into()),
+        }
+    }
+
+    fn skip_number_if(&mut self, is_present: bool) -> Result<(), Error> {
+        if is_present {
+            self.number().map(drop)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn double(&mut self) -> Result<f64, Error> {
+        match self.items.split_off_first() {
+            Some(Item::Double(number)) => Ok(*number),
+            _ => Err(DAMAGED.into()),
+        }
+    }
+
+    /// A string without its closing zero.
+    fn text(&mut self) -> Result<&'a [u8], Error> {
+        match self.items.split_off_first() {
+            Some(Item::String(text)) => Ok(text.strip_suffix(b"\0").unwrap_or(text)),
+            _ => Err(DAMAGED.into()),
+        }
+    }
+
+    fn optional_text(&mut self) -> Result<Option<&'a [u8]>, Error> {
+        (self.number()? != 0).then(|| self.text()).transpose()
+    }
+
+    fn list<T>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        (0..self.number()?).map(|_| read(self)).collect()
+    }
+
+    fn index(&mut self, name: &[u8]) -> Result<Schema, Error> {
+        let (mut words, mut fields, flags) = (Words::default(), Words::default(), self.number()?);
+        words.word(name);
+        // SKIPINITIALSCAN is not taken over: Redis too indexes all keys that it loads.
+        CLEARING
+            .iter()
+            .for_each(|(flag, option)| words.flag(option, flags & flag == 0));
+        words.flag(
+            "MAXTEXTFIELDS",
+            flags & IS_WIDE != 0 && flags & HAS_FIELD_SETS != 0,
+        );
+        words.flag("TEMPORARY", flags & IS_TEMPORARY != 0);
+        self.list(|reader| reader.field(&mut fields))?;
+        self.rule(&mut words)?;
+        if flags & HAS_STOP_WORDS != 0 {
+            words.list("STOPWORDS", &self.list(Self::text)?);
+        }
+        words.word("SCHEMA");
+        words.0.extend(fields.0);
+        let mut schema = parse(&words)?;
+        if flags & HAS_SYNONYMS != 0 {
+            self.list(|reader| {
+                let term = reader.text()?;
+                reader.list(|reader| schema.synonyms.add(reader.text()?, &[term]))
+            })?;
+        }
+        let _timeout = self.number()?;
+        schema.aliases = self.list(|reader| Ok(reader.text()?.to_vec()))?;
+        Ok(schema)
+    }
+
+    fn rule(&mut self, words: &mut Words) -> Result<(), Error> {
+        words.pair("ON", self.text()?);
+        words.list("PREFIX", &self.list(Self::text)?);
+        for option in ["FILTER", "LANGUAGE_FIELD", "SCORE_FIELD", "PAYLOAD_FIELD"] {
+            words.optional(option, self.optional_text()?);
+        }
+        words.number("SCORE", self.double()?);
+        words.pair(
+            "LANGUAGE",
+            numbered(
+                &Vec::from_iter(LANGUAGES.split(' ')),
+                self.number()?,
+                "language",
+            )?,
+        );
+        if self.version >= SINCE_INDEX_ALL && self.number()? != 0 {
+            words.pair("INDEXALL", "ENABLE");
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, words: &mut Words) -> Result<(), Error> {
+        let name = self.text()?;
+        let path = if self.version >= SINCE_PATH {
+            self.optional_text()?
+        } else {
+            None
+        };
+        words.word(path.unwrap_or(name));
+        words.pair("AS", name);
+        let (kind, options, _sort_position) = (self.number()?, self.number()?, self.number()?);
+        match kind {
+            0x1 => {
+                let (_id, weight) = (self.number()?, self.double()?);
+                words.word("TEXT");
+                words.number("WEIGHT", weight);
+            }
+            0x2 => words.word("NUMERIC"),
+            0x4 => words.word("GEO"),
+            0x8 => {
+                words.word("TAG");
+                words.flag("CASESENSITIVE", self.number()? & 1 != 0);
+                words.optional(
+                    "SEPARATOR",
+                    Some(self.text()?).filter(|text| !text.is_empty()),
+                );
+            }
+            0x10 => self.vector(words)?,
+            0x20 => return Err("GEOSHAPE is not supported".into()),
+            _ => return Err(format!("field type {kind} is not supported").into()),
+        }
+        FIELD_OPTIONS
+            .iter()
+            .for_each(|(bits, option)| words.flag(option, options & bits == *bits));
+        Ok(())
+    }
+
+    fn vector(&mut self, words: &mut Words) -> Result<(), Error> {
+        /// A buffer before an index of another algorithm.
+        const TIERED: u64 = 2;
+        let has_sizes = self.version < SINCE_EPSILON;
+        self.skip_number_if(self.version >= SINCE_BLOB_SIZE)?;
+        let mut algorithm = self.number()?;
+        if algorithm == TIERED {
+            (algorithm, _) = (self.number()?, self.number()?);
+        }
+        let mut options = Words::default();
+        options.pair(
+            "TYPE",
+            numbered(&Element::ALL, self.number()?, "vector type")?.name(),
+        );
+        options.number("DIM", self.number()?);
+        options.pair(
+            "DISTANCE_METRIC",
+            numbered(&Metric::ALL, self.number()?, "metric")?.name(),
+        );
+        self.skip_number_if(self.version >= SINCE_MULTI_VALUE)?;
+        self.skip_number_if(has_sizes)?;
+        let algorithm = numbered(
+            &["FLAT", "HNSW", "TIERED", "SVS-VAMANA"],
+            algorithm,
+            "algorithm",
+        )?;
+        match algorithm {
+            "FLAT" => self.skip_number_if(has_sizes)?,
+            "HNSW" => {
+                for option in ["M", "EF_CONSTRUCTION", "EF_RUNTIME"] {
+                    options.number(option, self.number()?);
+                }
+                // Zero stands for the default.
+                if !has_sizes
+                    && let epsilon = self.double()?
+                    && epsilon != 0.0
+                {
+                    options.number("EPSILON", epsilon);
+                }
+                self.skip_number_if(self.version >= SINCE_RERANK)?;
+            }
+            _ => return Err(format!("{algorithm} is not supported").into()),
+        }
+        words.word("VECTOR");
+        words.list(algorithm, &options.0);
+        Ok(())
+    }
+}
