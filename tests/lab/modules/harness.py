@@ -68,11 +68,15 @@ def wait_until(what: str, holds: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
 class Server:
     def __init__(self, command: Sequence[str]) -> None:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
+        self.port = free_port()
         self.dir = tempfile.mkdtemp(prefix="modules-")
         self.command = [*command, "--port", str(self.port), "--bind", "127.0.0.1", "--dir", self.dir, "--save", ""]
         self.command += ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", "--logfile", "log"]

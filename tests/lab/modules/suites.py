@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Runs the tests that redis-py and fakeredis have for the types of modules, in RESP2 and RESP3.
+"""Runs the tests that redis-py, fakeredis, redis-om and RedisVL have for the commands of modules.
 
     tests/lab/modules/suites.py target/release/eagledb [TYPE...]
 
-pip fetches both source packages into tests/lab/.modules. `skips.txt` lists the tests that are skipped, each with its reason.
+pip fetches their source packages into tests/lab/.modules. `skips.txt` lists the tests that are skipped, each with its reason.
 """
 
 import argparse
@@ -12,6 +12,7 @@ import pathlib
 import subprocess
 import sys
 
+import search_suites
 from harness import server
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -33,15 +34,18 @@ TYPES = {
 def install() -> pathlib.Path:
     """Installs what is missing; returns the Python that has it."""
     python, done = INSTALLED / "venv/bin/python", INSTALLED / "installed"
-    wanted = [REDIS_PY, FAKEREDIS, *TOOLS]
+    packages = [REDIS_PY, FAKEREDIS, search_suites.REDIS_OM, search_suites.REDISVL]
+    wanted = [*packages, *TOOLS, *search_suites.TOOLS]
     if not done.exists() or done.read_text().split() != wanted:
         pip = [python, "-m", "pip", "--quiet", "--disable-pip-version-check"]
         subprocess.run([sys.executable, "-m", "venv", INSTALLED / "venv"], check=True)
-        subprocess.run([*pip, "install", *wanted], check=True)
-        sources = ["--no-deps", "--no-binary", "redis,fakeredis", "--dest", INSTALLED]
-        subprocess.run([*pip, "download", *sources, REDIS_PY, FAKEREDIS], check=True)
-        for package in (REDIS_PY, FAKEREDIS):
+        subprocess.run([*pip, "install", "--no-compile", *wanted], check=True)
+        sources = ["--no-deps", "--no-binary", "redis,fakeredis,redis-om,redisvl", "--dest", INSTALLED]
+        subprocess.run([*pip, "download", *sources, *packages], check=True)
+        for package in packages:
             subprocess.run(["tar", "-xf", f"{folder(package)}.tar.gz", "-C", INSTALLED], check=True)
+        # The tests of redis-om import a file of theirs from a folder that its package lacks.
+        subprocess.run(["ln", "-sfn", "tests_sync", folder(search_suites.REDIS_OM) / "tests"], check=True)
         done.write_text(" ".join(wanted))
     return python
 
@@ -50,32 +54,42 @@ def folder(package: str) -> pathlib.Path:
     return INSTALLED / package.replace("==", "-")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("eagledb")
-    parser.add_argument("types", nargs="*", metavar="TYPE", help=f"of {', '.join(TYPES)}; by default all")
-    options = parser.parse_args()
-    if unknown := set(options.types) - set(TYPES):
-        parser.error(f"unknown types: {', '.join(unknown)}")
-    python, failed = install(), []
-    with server([os.path.abspath(options.eagledb), "--dialect", "redis-8.0"]) as eagledb:
+def suite(title: str, package: str, patterns: list[str], arguments: list[str], variables: dict[str, str]) -> bool:
+    """Runs pytest on files of a package. Returns whether they pass."""
+    print(f"== {title}", flush=True)
+    files = [path for pattern in patterns for path in sorted(folder(package).glob(pattern))]
+    command = [install(), "-m", "pytest", "-p", "suites_plugin", "-q", "-rsfE", "--tb=short", "--disable-warnings", *arguments, *files]
+    environment = {**os.environ, "PYTHONPATH": str(HERE), **variables}
+    return bool(files) and subprocess.run(command, cwd=folder(package), env=environment, check=False).returncode == 0
+
+
+def passes(name: str, command: list[str]) -> bool:
+    if name in search_suites.PARTS:
+        return search_suites.passes(name, command, install(), REDIS_PY, suite)
+    of_redis_py, of_fakeredis = TYPES[name]
+    with server(command) as eagledb:
         eagledb.start()
-        url = f"redis://127.0.0.1:{eagledb.port}"
-        environment = {**os.environ, "PYTHONPATH": str(HERE), "EAGLEDB_PORT": str(eagledb.port)}
-        for name in options.types or TYPES:
-            of_redis_py, of_fakeredis = TYPES[name]
-            urls = [f"--redis-url={url}", f"--redis-mod-url={url}"]
-            runs = [(REDIS_PY, of_redis_py, [*urls, f"--protocol={protocol}"]) for protocol in (2, 3)]
+        urls = [f"--{option}=redis://127.0.0.1:{eagledb.port}" for option in ("redis-url", "redis-mod-url")]
+        runs = [(REDIS_PY, of_redis_py, [*urls, f"--protocol={protocol}"]) for protocol in (2, 3)]
+        if of_fakeredis:
             # The tests of fakeredis choose both protocol versions themselves.
             runs.append((FAKEREDIS, of_fakeredis, ["-m", "real"]))
-            for package, patterns, arguments in runs:
-                files = [path for pattern in patterns for path in sorted(folder(package).glob(pattern))]
-                title = f"{name}: {package} {arguments[-1]}"
-                print(f"== {title}", flush=True)
-                command = [python, "-m", "pytest", "-p", "suites_plugin", "-q", "-rsfE", "--tb=short", "--disable-warnings"]
-                command += [*arguments, *files]
-                if not files or subprocess.run(command, cwd=folder(package), env=environment, check=False).returncode:
-                    failed.append(title)
+        variables = {"EAGLEDB_PORT": str(eagledb.port)}
+        results = [suite(f"{name}: {package} {words[-1]}", package, files, words, variables) for package, files, words in runs]
+        return all(results)
+
+
+def main() -> int:
+    names = [*TYPES, *search_suites.PARTS]
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("eagledb")
+    parser.add_argument("types", nargs="*", metavar="TYPE", help=f"of {', '.join(names)}; by default all")
+    options = parser.parse_args()
+    if unknown := set(options.types) - set(names):
+        parser.error(f"unknown types: {', '.join(unknown)}")
+    install()
+    command = [os.path.abspath(options.eagledb), "--dialect", "redis-8.0"]
+    failed = [name for name in options.types or names if not passes(name, command)]
     print(f"failed: {'; '.join(failed)}" if failed else "all suites pass")
     return 1 if failed else 0
 

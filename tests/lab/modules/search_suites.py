@@ -1,0 +1,59 @@
+"""The part of `suites.py` for search: the suites of redis-py, redis-om and RedisVL, and an application."""
+
+import contextlib
+import pathlib
+import subprocess
+from collections.abc import Callable, Iterator
+
+from harness import free_port, server
+
+HERE = pathlib.Path(__file__).resolve().parent
+REDIS_OM, REDISVL = "redis_om==1.2.0", "redisvl==0.30.0"
+TOOLS = ["sql-redis==0.7.1", "email-validator", "filelock", "pydantic-settings", "fastmcp<4", "onnxruntime", "tokenizers", "huggingface-hub"]
+PARTS = ["search", "redis-om", "redisvl", "application"]
+
+# Runs pytest, given a title, a package, patterns of files, arguments and variables. Returns whether it passed.
+Suite = Callable[[str, str, list[str], list[str], dict[str, str]], bool]
+
+
+@contextlib.contextmanager
+def cluster(command: list[str]) -> Iterator[list[int]]:
+    """The ports of three primaries that forward commands."""
+    with contextlib.ExitStack() as stack:
+        ports = []
+        for _ in range(3):
+            node = stack.enter_context(server([*command, "--cluster-enabled", "yes", "--cluster-routing", "proxy"]))
+            node.command += ["--cluster-port", str(free_port())]
+            node.start()
+            ports.append(node.port)
+        addresses = [f"127.0.0.1:{port}" for port in ports]
+        subprocess.run([command[0], "cluster", "create", "--yes", *addresses], check=True, stdout=subprocess.DEVNULL)
+        yield ports
+
+
+def application(python: pathlib.Path, urls: list[str]) -> bool:
+    print("== application: one node, and three", flush=True)
+    one, three = (subprocess.run([python, HERE / "search_application.py", url], stdout=subprocess.PIPE, text=True, check=False) for url in urls)
+    print(one.stdout, "three nodes:", "the same" if one.stdout == three.stdout else three.stdout, flush=True)
+    return one.returncode == three.returncode == 0 and one.stdout == three.stdout
+
+
+def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, suite: Suite) -> bool:
+    """Runs one of `PARTS` on new servers."""
+    with server(command) as single, cluster(command) as ports:
+        single.start()
+        url, cluster_url = (f"redis://127.0.0.1:{port}" for port in (single.port, ports[0]))
+        if part == "application":
+            return application(python, [url, cluster_url])
+        variables = {"REDIS_URL": url, "REDIS_OM_URL": f"{url}?decode_responses=True", "REDIS_CLUSTER_URL": cluster_url}
+        variables |= {"EAGLEDB_PORT": str(single.port), "EAGLEDB_CLUSTER_PORTS": " ".join(map(str, ports)), "HF_HUB_OFFLINE": "1"}
+        common = ["-p", "search_plugin", "-o", "log_cli=false", "--timeout=120"]
+        if part == "redis-om":
+            return suite(part, REDIS_OM, ["tests_sync"], common, variables)
+        if part == "redisvl":
+            subprocess.run([python, HERE / "embeddings.py"], check=True)
+            return suite(part, REDISVL, ["tests/integration"], [*common, "--run-cluster-tests"], variables)
+        files = ["tests/test_search.py", "tests/test_asyncio/test_search.py"]
+        common += [f"--redis-url={url}", f"--redis-mod-url={url}"]
+        results = [suite(f"{part} in RESP{protocol}", redis_py, files, [*common, f"--protocol={protocol}"], variables) for protocol in (2, 3)]
+        return all(results)
