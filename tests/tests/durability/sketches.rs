@@ -134,6 +134,48 @@ fn a_replica_of_either_dialect_has_equal_values() {
 }
 
 #[test]
+fn a_replica_with_other_directives_creates_the_same_filters() {
+    const SETTINGS: &str = "CONFIG SET bf-error-rate 0.003 bf-initial-size 7 bf-expansion-factor 0 cf-bucket-size 9 cf-initial-size 72 \
+        cf-max-iterations 3 cf-expansion-factor 4 bf.bloom-capacity 5 bf.bloom-use-random-seed no bf.bloom-memory-usage-limit 600";
+    for is_set_at_primary in [true, false] {
+        let [primary, replica] = [(); 2].map(|()| start(Launch::eagledb()));
+        follow(&replica, &primary);
+        assert_same(&primary, &replica);
+        let configured = if is_set_at_primary {
+            &primary
+        } else {
+            &replica
+        };
+        must(&mut configured.client(), SETTINGS);
+        let (mut client, items) = (primary.client(), numbers(0..150));
+        for line in [
+            &format!("BF.MADD a {items}"),
+            "BF.INSERT b NONSCALING ITEMS x",
+            "BF.RESERVE c 0.1 10",
+            "BF.RESERVE d 0.1 10 NONSCALING",
+            "BF.INSERT e TIGHTENING 0.4",
+            &format!("BF.MADD e {items}"),
+            "CF.ADD f x",
+            &format!("CF.INSERTNX g CAPACITY 18 ITEMS {items}"),
+            "CF.RESERVE h 100",
+        ] {
+            must(&mut client, line);
+        }
+        assert_same(&primary, &replica);
+        let found = [("BF.INFO a", 1), ("BF.INFO e", 1), ("CF.INFO f", 3)]
+            .map(|(line, at)| must(&mut client, line).items()[at].int());
+        assert_eq!(
+            found,
+            if is_set_at_primary {
+                [7, 15, 8]
+            } else {
+                [300, 300, 512]
+            }
+        );
+    }
+}
+
+#[test]
 fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
     let (primary, redis) = (start(Launch::eagledb()), Launch::redis().start());
     let mut client = primary.client();

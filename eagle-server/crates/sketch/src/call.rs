@@ -6,7 +6,7 @@ use eagle_core::text::integer::parse_i64;
 use std::ops::RangeInclusive;
 
 use crate::draft::Draft;
-use crate::{BYTES_MAX, Bytes, Edit, Kind};
+use crate::{BYTES_MAX, Bytes, Defaults, Edit, Kind};
 
 /// What a key holds.
 #[derive(Clone, Copy)]
@@ -26,6 +26,7 @@ pub trait Server {
     fn doubles(&self) -> DoubleForm;
     /// The size of the pool. No client may create a larger value, although its zeros would take no room.
     fn pool_bytes(&self) -> u64;
+    fn defaults(&self) -> Defaults;
     /// Random bytes.
     fn seed(&self) -> [u8; 32];
 }
@@ -45,8 +46,33 @@ pub struct Call<'c, 'a> {
 pub struct Change<'a> {
     pub kind: Kind,
     pub edit: Edit<'a>,
-    /// The arguments of a BF.INSERT, after the key, that replicas run instead of the command.
-    pub insert_instead: Option<Vec<Vec<u8>>>,
+    /// Whether the command has added an item to a Bloom filter.
+    pub adds_items: bool,
+    pub replicated: Replicated,
+}
+
+/// The form of a command for replicas and append-only files, whose [`Defaults`] may differ. Another command is given by its name and its
+/// arguments after the key.
+pub enum Replicated {
+    Unchanged,
+    As(&'static str, Vec<Vec<u8>>),
+    /// The command is unchanged, and this one runs before it.
+    After(&'static str, Vec<Vec<u8>>),
+}
+
+impl Replicated {
+    /// Makes this the form of the command, if that has changed its key.
+    pub(crate) fn of(self, outcome: Outcome<'_>) -> Outcome<'_> {
+        Ok(outcome?.map(|change| Change {
+            replicated: self,
+            ..change
+        }))
+    }
+}
+
+/// The words of a text as arguments.
+pub(crate) fn arguments(text: &str) -> Vec<Vec<u8>> {
+    text.split_whitespace().map(Vec::from).collect()
 }
 
 /// Why a command is refused. It then changes nothing, and the caller removes any part of its reply.
@@ -117,7 +143,8 @@ impl Kind {
         Ok(Some(Change {
             kind: self,
             edit,
-            insert_instead: None,
+            adds_items: false,
+            replicated: Replicated::Unchanged,
         }))
     }
 

@@ -16,6 +16,11 @@ pub trait Bytes {
     /// The little-endian word that contains the byte at a position.
     fn word(&self, at: u64) -> u64;
 
+    /// Replaces each position by its word. The loads follow each other so closely that their cache misses overlap.
+    fn gather(&self, positions: &mut [u64]) {
+        positions.iter_mut().for_each(|at| *at = self.word(*at));
+    }
+
     /// Fills `out` with the bytes from a position on. Reads without a lock must not call this.
     fn copy_to(&self, at: u64, out: &mut [u8]) {
         let mut word = [0; 8];
@@ -223,9 +228,21 @@ impl Bytes for Draft<'_> {
             None => self.old.map_or(0, |old| old.word(at)),
         }
     }
+
+    fn gather(&self, positions: &mut [u64]) {
+        let is_unchanged = |at: &u64| self.place(at & !7).is_none();
+        match self.old {
+            Some(old) if self.edit.words.is_empty() || positions.iter().all(is_unchanged) => {
+                old.gather(positions)
+            }
+            _ => positions.iter_mut().for_each(|at| *at = self.word(*at)),
+        }
+    }
 }
 
 /// The `N` words from a position on.
 pub(crate) fn words<const N: usize>(value: &dyn Bytes, at: u64) -> [u64; N] {
-    std::array::from_fn(|number| value.word(at.wrapping_add(8 * number as u64)))
+    let mut words = std::array::from_fn(|number| at.wrapping_add(8 * number as u64));
+    value.gather(&mut words);
+    words
 }

@@ -4,8 +4,8 @@ use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::double::DoubleForm;
 
 use crate::{
-    Bytes, Call, Command, Edit, Field, Found, Input, Kind, Server, bloom, count_min, cuckoo,
-    t_digest, top_k,
+    Bytes, Call, Command, Defaults, Edit, Field, Found, Input, Kind, Server, bloom, count_min,
+    cuckoo, t_digest, top_k,
 };
 
 /// Values in the heap have no chunks, so their zeros take room.
@@ -21,6 +21,7 @@ pub(crate) const COMMANDS: &[(&str, usize, Command)] = &[
     ("BF.DEBUG", 0, bloom::commands::debug),
     ("BF.SCANDUMP", 1, bloom::commands::scandump),
     ("BF.LOADCHUNK", 2, bloom::commands::loadchunk),
+    ("BF.LOAD", 1, bloom::commands::load),
     ("CF.RESERVE", 1, cuckoo::commands::reserve),
     ("CF.INSERT", 2, cuckoo::commands::insert),
     ("CF.ADD", 1, cuckoo::commands::add),
@@ -73,6 +74,10 @@ impl Server for Key {
 
     fn pool_bytes(&self) -> u64 {
         HEAP_BYTES_MAX
+    }
+
+    fn defaults(&self) -> Defaults {
+        Defaults::STANDARD
     }
 
     fn seed(&self) -> [u8; 32] {

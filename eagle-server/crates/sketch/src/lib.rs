@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod call;
+mod defaults;
 mod draft;
 mod fields;
 mod hash;
@@ -21,7 +22,8 @@ pub mod fuzzing;
 pub mod t_digest;
 pub mod top_k;
 
-pub use call::{Call, Change, Command, Error, Found, Outcome, Server};
+pub use call::{Call, Change, Command, Error, Found, Outcome, Replicated, Server};
+pub use defaults::{BloomDefaults, CuckooDefaults, Defaults};
 pub use draft::{Bytes, Edit};
 pub use fields::{Field, Input};
 

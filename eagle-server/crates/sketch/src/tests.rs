@@ -153,6 +153,32 @@ fn valkeys_family_has_the_sizes_and_places_of_its_library() {
     }
 }
 
+/// The crates bloomfilter 3.0 and bincode 1.3 have made the data, from the fields that Valkey's module gives them.
+#[test]
+fn bf_load_makes_the_filter_that_its_items_make() {
+    const DATA: &str = "01030000007b14ae47e17a843f333333333333d33f010200000000000000300000000000000001030000000000000008000000303132333435363738\
+        396162636465666768696a6b6c6d6e6f70717273747576133459020000000000000002000000000000003700000000000000010a0000000000000009\
+        000000303132333435363738396162636465666768696a6b6c6d6e6f707172737475764c64c004320d06940407030000000000000006000000000000\
+        00";
+    let byte = |at| u8::from_str_radix(&DATA[at..at + 2], 16).unwrap();
+    let data: Vec<u8> = (0..DATA.len()).step_by(2).map(byte).collect();
+    let (mut key, load) = (Key::default(), crate::bloom::commands::load);
+    for at in 0..data.len() {
+        assert!(key.call(load, &[&data[..at]]).is_err(), "{at} bytes");
+        let (mut damaged, mut other) = (data.clone(), Key::default());
+        damaged[at] ^= 0xff;
+        _ = other.call(load, &[&damaged]);
+        other.ask("BF.MADD a b c d");
+        other.assert_reloads();
+    }
+    key.call(load, &[&data]).unwrap();
+    let made = Key::after(
+        "BF.INSERT CAPACITY 2 ERROR 0.01 TIGHTENING 0.3 EXPANSION 3 SEED 0123456789abcdefghijklmnopqrstuv ITEMS 0 1 2 3 4",
+    );
+    assert_eq!(key.value, made.value);
+    assert!(key.ask("BF.LOAD x").contains("BUSYKEY"));
+}
+
 fn words(prefix: &str, numbers: std::ops::Range<usize>) -> String {
     numbers
         .map(|number| format!(" {prefix}{number}"))

@@ -2,11 +2,11 @@
 
 use eagle_core::resp::Protocol;
 
-use super::options::Options;
+use super::options::{Options, insertion};
 use super::{Chain, Refusal, WIDE_HASHES, files};
 use crate::call::{EXISTS, NOT_FOUND, integer, is};
 use crate::draft::Draft;
-use crate::{Bytes, Call, Edit, Error, Found, Kind, Outcome};
+use crate::{Bytes, Call, Change, Edit, Error, Found, Kind, Outcome, Replicated, Server};
 
 const BAD_DATA: &str = "ERR received bad data";
 
@@ -27,20 +27,6 @@ fn flag(call: &mut Call<'_, '_>, is_set: bool) {
     }
 }
 
-/// Stores a new filter.
-fn created(
-    chain: &Chain,
-    draft: Draft<'_>,
-    options: &Options,
-    items: &[&[u8]],
-) -> Outcome<'static> {
-    let mut change = chain.kind().keep(draft)?;
-    change
-        .iter_mut()
-        .for_each(|change| change.insert_instead = options.for_replicas(items));
-    Ok(change)
-}
-
 pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let mut options = Options::of_reserve(call)?;
     if filter(call.found)?.is_some() {
@@ -48,71 +34,109 @@ pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     }
     let (chain, draft) = options.create(call)?;
     call.out.ok();
-    created(&chain, draft, &options, &[])
+    options.for_replicas(&[]).of(chain.kind().keep(draft))
 }
 
-fn text_of(refusal: Refusal) -> &'static str {
-    match refusal {
-        Refusal::Full => "ERR non scaling filter is full",
-        Refusal::TooLarge | Refusal::NoErrorLeft => "ERR problem inserting into filter",
+/// Adds items, and replies an array. That ends with the first item that a full filter refuses, or that one of Valkey's family refuses for
+/// any reason. Returns the items before that one.
+fn add_each<'i>(
+    call: &mut Call<'_, '_>,
+    chain: &mut Chain,
+    draft: &mut Draft<'_>,
+    items: &'i [&'i [u8]],
+) -> &'i [&'i [u8]] {
+    let (mut results, mut taken) = (Vec::with_capacity(items.len()), 0);
+    for item in items {
+        let result = chain.add(draft, item, call.server);
+        results.push(result);
+        if result.is_err_and(|refusal| refusal == Refusal::Full || chain.valkey.is_some()) {
+            break;
+        }
+        taken += 1;
     }
+    call.out.array(results.len());
+    for result in results {
+        match result {
+            Ok(is_new) => flag(call, is_new),
+            Err(refusal) => call.out.error(refusal.text(chain)),
+        }
+    }
+    &items[..taken]
 }
 
-/// Adds items. The reply to several is an array, which ends with the first item that a full filter refuses.
+/// Adds items to a filter, which is created if it is missing. Only BF.INSERT has `options`.
 fn add_all(
     call: &mut Call<'_, '_>,
-    mut options: Options,
+    mut options: Option<Options>,
     items: &[&[u8]],
     is_array: bool,
 ) -> Outcome<'static> {
     let found = filter(call.found)?;
     let (mut chain, mut draft) = match found {
         Some((chain, value)) => (chain, Draft::of(value)),
-        None if options.creates => options.create(call)?,
-        None => return Err(NOT_FOUND.into()),
+        None => match options.get_or_insert_with(|| Options::new(call)) {
+            options if options.creates => options.create(call)?,
+            _ => return Err(NOT_FOUND.into()),
+        },
     };
-    if is_array {
-        let mut results = Vec::with_capacity(items.len());
-        for item in items {
-            results.push(chain.add(&mut draft, item));
-            if results.last() == Some(&Err(Refusal::Full)) {
-                break;
-            }
-        }
-        call.out.array(results.len());
-        for result in results {
-            match result {
-                Ok(is_new) => flag(call, is_new),
-                Err(refusal) => call.out.error(text_of(refusal)),
-            }
-        }
+    let taken = if is_array {
+        add_each(call, &mut chain, &mut draft, items)
     } else {
-        flag(call, chain.add(&mut draft, items[0]).map_err(text_of)?);
+        let result = chain.add(&mut draft, items[0], call.server);
+        flag(call, result.map_err(|refusal| refusal.text(&chain))?);
+        items
+    };
+    if !draft.is_changed() {
+        return Ok(None);
     }
-    match found {
-        Some(_) => chain.kind().keep(draft),
-        None => created(&chain, draft, &options, items),
-    }
+    let replicated = match options {
+        Some(options) if found.is_none() => options.for_replicas(taken),
+        None if taken.len() == items.len() => Replicated::Unchanged,
+        // The families accept different options, and a replica has no limit that would refuse the other items.
+        _ => insertion(Vec::new(), taken),
+    };
+    Ok(Some(Change {
+        kind: chain.kind(),
+        edit: draft.into_edit(),
+        adds_items: !taken.is_empty(),
+        replicated,
+    }))
 }
 
 pub fn add<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
-    add_all(call, Options::new(call), call.args, false)
+    add_all(call, None, call.args, false)
 }
 
 pub fn madd<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
-    add_all(call, Options::new(call), call.args, true)
+    add_all(call, None, call.args, true)
 }
 
-/// If the filter exists, replicas get only the items, since the families accept different options.
 pub fn insert<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let (options, items) = Options::of_insert(call)?;
-    let mut change = add_all(call, options, items, true)?;
-    if let Some(change) = change.as_mut().filter(|change| !change.edit.replaces) {
-        let words =
-            std::iter::once(b"ITEMS".to_vec()).chain(items.iter().map(|item| item.to_vec()));
-        change.insert_instead = Some(words.collect());
+    add_all(call, Some(options), items, true)
+}
+
+/// Creates a filter from the form that Valkey writes to append-only files.
+pub fn load<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
+    if filter(call.found)?.is_some() {
+        return Err("BUSYKEY Target key name already exists.".into());
     }
-    Ok(change)
+    let decoded = match call.args[0] {
+        [] => None,
+        [files::LOAD_VERSION, data @ ..] => files::from_load_data(data),
+        _ => return Err("ERR bloom object decoding failed. Unsupported version".into()),
+    };
+    let (chain, edit) = decoded.ok_or("ERR bloom object decoding failed")?;
+    let bytes = edit
+        .runs
+        .iter()
+        .map(|(_, bitmap)| bitmap.len() as u64)
+        .sum();
+    if !chain.may_have(chain.count, bytes, call.server) {
+        return Err(Refusal::TooLarge.text(&chain).into());
+    }
+    call.out.ok();
+    Kind::ValkeyBloom.change(edit)
 }
 
 /// Redis takes a key of another type for an empty filter.
@@ -150,14 +174,13 @@ enum Fact {
 fn facts(
     chain: &Chain,
     value: &dyn Bytes,
-    is_valkey: bool,
+    server: &dyn Server,
 ) -> Vec<(&'static str, &'static str, Fact)> {
     let links: Vec<_> = chain.links(value).collect();
     let capacity = links
         .iter()
         .fold(0u64, |sum, link| sum.saturating_add(link.capacity));
-    let (of_chain, of_link) = chain.valkey.map_or((32, 64), |_| (64, 200));
-    let size = of_chain + links.iter().map(|link| of_link + link.bytes).sum::<u64>();
+    let size = chain.module_bytes(chain.count, chain.bitmap_bytes(value));
     let number = |number| Fact::Number(Some(number));
     let mut facts = vec![
         ("CAPACITY", "Capacity", number(capacity)),
@@ -170,7 +193,9 @@ fn facts(
             Fact::Number(chain.scales().then_some(chain.expansion)),
         ),
     ];
-    if is_valkey && let (Some(first), Some(last)) = (links.first(), links.last()) {
+    if server.is_valkey()
+        && let Some(first) = links.first()
+    {
         let of_redis = (first.error * if chain.scales() { 2.0 } else { 1.0 }, 0.5);
         let (error, tightening) = chain
             .valkey
@@ -178,7 +203,7 @@ fn facts(
         facts.insert(4, ("ERROR", "Error rate", Fact::Ratio(error)));
         if chain.scales() {
             let reached = capacity
-                .saturating_add(chain.capacity_after(*last).0)
+                .saturating_add(chain.capacity_left(value, server).0)
                 .min(i64::MAX as u64);
             facts.push(("TIGHTENING", "Tightening ratio", Fact::Ratio(tightening)));
             facts.push(("MAXSCALEDCAPACITY", "Max scaled capacity", number(reached)));
@@ -193,7 +218,7 @@ pub fn info<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     }
     let (chain, value) = filter(call.found)?.ok_or(NOT_FOUND)?;
     let (is_valkey, keyword) = (call.server.is_valkey(), call.args.first());
-    let mut facts = facts(&chain, value, is_valkey);
+    let mut facts = facts(&chain, value, call.server);
     facts.retain(|fact| keyword.is_none_or(|keyword| is(keyword, fact.0)));
     let has_names = keyword.is_none() || !is_valkey && call.out.protocol() == Protocol::Resp3;
     match (is_valkey, has_names) {

@@ -17,6 +17,9 @@ const CHUNK_LINK_BYTES: usize = 53;
 const BITMAP_VERSION: u64 = 1;
 const BITMAP_HEADER_BYTES: usize = 45;
 
+/// The first byte of the data of BF.LOAD.
+pub(super) const LOAD_VERSION: u8 = 1;
+
 impl Chain {
     fn is_valid(&self) -> bool {
         (1..=LINKS_MAX).contains(&self.count)
@@ -124,69 +127,131 @@ pub(crate) fn valkey_fields(value: &dyn Bytes) -> Vec<Field> {
     fields
 }
 
-pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
-    let ([count, expansion], error, tightening, options) = (
-        input.numbers()?,
-        input.double()?,
-        input.double()?,
-        input.number()?,
-    );
-    let seed = [0; 4];
-    let (mut valkey, items) = (
-        Valkey {
+/// A filter of Valkey's family whose bitmaps are being read.
+struct ValkeyReading {
+    chain: Chain,
+    /// The number of bitmaps so far, and their end in the value.
+    read: u64,
+    end: u64,
+}
+
+impl ValkeyReading {
+    fn new(
+        count: u64,
+        expansion: u64,
+        [error, tightening]: [f64; 2],
+        options: u64,
+    ) -> Option<ValkeyReading> {
+        let valkey = Some(Valkey {
             error,
             tightening,
-            seed,
-        },
-        0,
-    );
-    let mut chain = Chain {
-        items,
-        count,
-        options,
-        expansion,
-        valkey: Some(valkey),
-    };
-    input.require(
-        chain.is_valid() && options <= RANDOM_SEED && is_fraction(error) && is_fraction(tightening),
-    )?;
-    let mut at = chain.header_bytes();
-    for number in 0..count {
-        let capacity = input.number()?;
-        let items = if number + 1 == count {
-            input.number()?
-        } else {
-            capacity
+            seed: [0; 4],
+        });
+        let chain = Chain {
+            items: 0,
+            count,
+            options,
+            expansion,
+            valkey,
         };
-        let string = input.string()?;
-        let (mut header, bitmap) = string.split_at(BITMAP_HEADER_BYTES.min(string.len()));
+        let is_valid = chain.is_valid()
+            && options <= RANDOM_SEED
+            && is_fraction(error)
+            && is_fraction(tightening);
+        is_valid.then_some(ValkeyReading {
+            chain,
+            read: 0,
+            end: chain.header_bytes(),
+        })
+    }
+
+    fn is_at_last(&self) -> bool {
+        self.read + 1 == self.chain.count
+    }
+
+    /// Checks the next bitmap, and returns it without its header. Only the last one has a count of items; the others are full.
+    fn next<'s>(
+        &mut self,
+        capacity: u64,
+        items: Option<u64>,
+        string: &'s [u8],
+    ) -> Option<(Link, &'s [u8])> {
+        let (mut header, bitmap) = string.split_at_checked(BITMAP_HEADER_BYTES)?;
         let [version, bytes, hashes] = [1, 8, 4].map(|len| take(&mut header, len));
-        let seed = words(&header.to_vec(), 0);
-        input.require(
-            version == BITMAP_VERSION
-                && bytes == bitmap.len() as u64
-                && (number == 0 || seed == valkey.seed),
-        )?;
+        let (seed, valkey) = (words(&header.to_vec(), 0), self.chain.valkey.as_mut()?);
+        if version != BITMAP_VERSION
+            || bytes != bitmap.len() as u64
+            || self.read > 0 && seed != valkey.seed
+        {
+            return None;
+        }
         let link = Link {
-            at,
+            at: self.end,
             capacity,
-            error: error * tightening.powf(number as f64),
-            items,
+            error: valkey.error_of(self.read),
+            items: items.unwrap_or(capacity),
             bits: 8 * bytes,
             bytes,
             hashes,
             ..Link::default()
         };
-        input.require(link.is_valid())?;
-        link.store(input, bitmap)?;
-        (at, valkey.seed, chain.items) = (link.end(), seed, chain.items.wrapping_add(items));
+        (valkey.seed, self.read, self.end) = (seed, self.read + 1, link.end());
+        self.chain.items = self.chain.items.wrapping_add(link.items);
+        link.is_valid().then_some((link, bitmap))
     }
-    chain.valkey = Some(valkey);
+}
+
+pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
+    let [count, expansion] = input.numbers()?;
+    let reading = ValkeyReading::new(
+        count,
+        expansion,
+        [input.double()?, input.double()?],
+        input.number()?,
+    );
+    let mut reading = reading.ok_or_else(|| input.corrupt())?;
+    for _ in 0..count {
+        let capacity = input.number()?;
+        let items = reading.is_at_last().then(|| input.number()).transpose()?;
+        let string = input.string()?;
+        let (link, bitmap) = reading
+            .next(capacity, items, &string)
+            .ok_or_else(|| input.corrupt())?;
+        link.store(input, bitmap)?;
+    }
     input.store(&Edit {
         replaces: false,
-        len: at,
-        ..chain.draft().into_edit()
+        len: reading.end,
+        ..reading.chain.draft().into_edit()
     })
+}
+
+/// The filter in the data of BF.LOAD, after the version. Its edit has one run for each bitmap.
+pub(super) fn from_load_data(mut data: &[u8]) -> Option<(Chain, Edit<'_>)> {
+    let [expansion, error, tightening, options, count] =
+        [4, 8, 8, 1, 8].map(|len| take(&mut data, len));
+    let mut reading = ValkeyReading::new(
+        count,
+        expansion,
+        [error, tightening].map(f64::from_bits),
+        options,
+    )?;
+    let mut edit = Edit {
+        replaces: true,
+        ..Edit::default()
+    };
+    for _ in 0..count {
+        let len = usize::try_from(take(&mut data, 8)).ok()?;
+        let (string, mut counts) = (data.split_off(..len)?, data.split_off(..16)?);
+        let [items, capacity] = [8, 8].map(|len| take(&mut counts, len));
+        let (link, bitmap) =
+            reading.next(capacity, reading.is_at_last().then_some(items), string)?;
+        edit.runs.push((link.bitmap().start, bitmap.into()));
+        edit.words.extend((link.at..).step_by(8).zip(link.words()));
+    }
+    edit.len = reading.end;
+    edit.words.extend(reading.chain.draft().into_edit().words);
+    Some((reading.chain, edit))
 }
 
 pub(crate) fn chunks(value: &dyn Bytes) -> Chunks {

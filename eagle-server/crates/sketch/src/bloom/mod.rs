@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use crate::draft::{Draft, words};
 use crate::hash::{M_64, murmur_32, murmur_64};
-use crate::{BYTES_MAX, Bytes, Kind};
+use crate::{BYTES_MAX, Bytes, Kind, Server};
 
 const ITEMS_AT: u64 = 0;
 const COUNT_AT: u64 = 8;
@@ -26,6 +26,11 @@ const LINK_ITEMS_AT: u64 = 24;
 const LINKS_MAX: u64 = 4096;
 /// The smallest positive error rate needs 1,075 hashes.
 const HASHES_MAX: u64 = 2048;
+
+/// The most words of a bitmap that are loaded together.
+const GATHERED_MAX: usize = 12;
+/// A full bitmap has half of its bits set, so this many words rule out three of four absent items.
+const GATHERED_FIRST: usize = 2;
 
 /// The options of Redis's filters. Without the first, the number of bits is a power of two.
 const EXACT_BITS: u64 = 1;
@@ -53,6 +58,18 @@ struct Valkey {
     error: f64,
     tightening: f64,
     seed: [u64; 4],
+}
+
+impl Valkey {
+    /// The error rate of the bitmap that follows `count` others; 0 if it is too small to be used.
+    fn error_of(&self, count: u64) -> f64 {
+        let error = self.error * self.tightening.powi(count as i32);
+        if error > f64::MIN_POSITIVE {
+            error
+        } else {
+            0.0
+        }
+    }
 }
 
 /// One bitmap of a chain.
@@ -153,9 +170,23 @@ impl Link {
         bits.map(move |bit| (bitmap + bit / 64 * 8, 1 << (bit % 64)))
     }
 
-    fn has(&self, value: &dyn Bytes, hashes: Hashes) -> bool {
-        self.places(hashes)
-            .all(|(at, mask)| value.word(at) & mask != 0)
+    /// Whether all bits of an item are set. The first `gathered` words are loaded together, and then the others.
+    fn has(&self, value: &dyn Bytes, hashes: Hashes, mut gathered: usize) -> bool {
+        let mut places = self.places(hashes);
+        let (mut words, mut masks) = ([0; GATHERED_MAX], [0; GATHERED_MAX]);
+        loop {
+            let mut count = 0;
+            for place in places.by_ref().take(gathered) {
+                (words[count], masks[count]) = place;
+                count += 1;
+            }
+            value.gather(&mut words[..count]);
+            let missing = (0..count).fold(0, |missing, at| missing | masks[at] & !words[at]);
+            if missing != 0 || count < gathered {
+                return missing == 0;
+            }
+            gathered = GATHERED_MAX;
+        }
     }
 }
 
@@ -165,6 +196,17 @@ enum Refusal {
     Full,
     TooLarge,
     NoErrorLeft,
+}
+
+impl Refusal {
+    fn text(self, chain: &Chain) -> &'static str {
+        match (self, chain.valkey) {
+            (Refusal::Full, _) => "ERR non scaling filter is full",
+            (_, None) => "ERR problem inserting into filter",
+            (Refusal::TooLarge, _) => "ERR operation exceeds bloom object memory limit",
+            (Refusal::NoErrorLeft, _) => "ERR false positive degrades to 0 on scale out",
+        }
+    }
 }
 
 impl Chain {
@@ -260,7 +302,8 @@ impl Chain {
 
     fn has(&self, value: &dyn Bytes, item: &[u8]) -> bool {
         let hashes = self.hashes(item);
-        self.links(value).any(|link| link.has(value, hashes))
+        self.links(value)
+            .any(|link| link.has(value, hashes, GATHERED_FIRST))
     }
 
     /// An empty bitmap at a position.
@@ -297,31 +340,61 @@ impl Chain {
         link.is_valid().then_some(link).ok_or(Refusal::TooLarge)
     }
 
-    /// The bitmap that follows `last`, which is the last of `count`.
-    fn next_link(&self, last: &Link, count: u64) -> Result<Link, Refusal> {
+    /// The size in the family's module, with `count` bitmaps of `bytes` in all.
+    fn module_bytes(&self, count: u64, bytes: u64) -> u64 {
+        match (self.valkey, count) {
+            (None, _) => 32 + 64 * count + bytes,
+            (Some(_), 1) => 264 + bytes,
+            (Some(_), _) => 56 + 8 * count.next_power_of_two().max(4) + 200 * count + bytes,
+        }
+    }
+
+    /// Whether a command may give the filter `count` bitmaps of `bytes` in all.
+    fn may_have(&self, count: u64, bytes: u64, server: &dyn Server) -> bool {
+        self.valkey.is_none()
+            || server.is_following()
+            || self.module_bytes(count, bytes) <= server.defaults().valkey_bytes_max
+    }
+
+    fn bitmap_bytes(&self, value: &dyn Bytes) -> u64 {
+        self.links(value).map(|link| link.bytes).sum()
+    }
+
+    /// The bitmap that follows `last`, which is the last of `count` bitmaps of `bytes` in all.
+    fn next_link(
+        &self,
+        last: &Link,
+        count: u64,
+        bytes: u64,
+        server: &dyn Server,
+    ) -> Result<Link, Refusal> {
         if !self.scales() {
             return Err(Refusal::Full);
         }
         let error = match self.valkey {
-            Some(valkey) => valkey.error * valkey.tightening.powf(count as f64),
+            Some(valkey) => valkey.error_of(count),
             None => last.error * 0.5,
         };
         let capacity = last
             .capacity
             .checked_mul(self.expansion)
             .filter(|_| count < LINKS_MAX);
-        self.link(last.end(), capacity.ok_or(Refusal::TooLarge)?, error)
+        let next = self.link(last.end(), capacity.ok_or(Refusal::TooLarge)?, error)?;
+        let is_allowed = self.may_have(count + 1, bytes + next.bytes, server);
+        is_allowed.then_some(next).ok_or(Refusal::TooLarge)
     }
 
-    /// The capacity that bitmaps after `last` can add, and why no more can follow.
-    fn capacity_after(&self, mut last: Link) -> (u64, Refusal) {
-        let (mut capacity, mut count) = (0u64, self.count);
+    /// The capacity that more bitmaps can add, and why no others can follow those.
+    fn capacity_left(&self, value: &dyn Bytes, server: &dyn Server) -> (u64, Refusal) {
+        let (mut capacity, mut count, mut bytes) = (0u64, self.count, self.bitmap_bytes(value));
+        let mut last = self.links(value).last().unwrap_or_default();
         loop {
-            last = match self.next_link(&last, count) {
+            last = match self.next_link(&last, count, bytes, server) {
                 Ok(next) => next,
                 Err(refusal) => return (capacity, refusal),
             };
-            (capacity, count) = (capacity.saturating_add(last.capacity), count + 1);
+            capacity = capacity.saturating_add(last.capacity);
+            (count, bytes) = (count + 1, bytes + last.bytes);
         }
     }
 
@@ -333,16 +406,27 @@ impl Chain {
     }
 
     /// Adds an item. Returns whether it is new.
-    fn add(&mut self, draft: &mut Draft<'_>, item: &[u8]) -> Result<bool, Refusal> {
+    fn add(
+        &mut self,
+        draft: &mut Draft<'_>,
+        item: &[u8],
+        server: &dyn Server,
+    ) -> Result<bool, Refusal> {
         let (hashes, mut last) = (self.hashes(item), Link::default());
         for link in self.links(draft) {
-            if link.has(draft, hashes) {
+            // A bitmap with room will take the item, so all its words are needed.
+            let gathered = if link.items < link.capacity {
+                GATHERED_MAX
+            } else {
+                GATHERED_FIRST
+            };
+            if link.has(draft, hashes, gathered) {
                 return Ok(false);
             }
             last = link;
         }
         if last.items >= last.capacity {
-            last = self.next_link(&last, self.count)?;
+            last = self.next_link(&last, self.count, self.bitmap_bytes(draft), server)?;
             self.append(draft, &last);
         }
         for (at, mask) in last.places(hashes) {

@@ -1,9 +1,11 @@
 //! The options of BF.RESERVE and BF.INSERT, and the filter that they create.
 
 use super::{Chain, EXACT_BITS, NON_SCALING, RANDOM_SEED, Refusal, Valkey, WIDE_HASHES};
-use crate::call::{after, double, fraction, integer, integer_in, is, is_fraction, within};
+use crate::call::{
+    after, arguments, double, fraction, integer, integer_in, is, is_fraction, within,
+};
 use crate::draft::{Draft, words};
-use crate::{Call, Error, Found, Kind};
+use crate::{Call, Defaults, Error, Found, Kind, Replicated};
 
 const CAPACITY_MAX: u64 = 1 << 30;
 const EXPANSION_MAX: u64 = 32768;
@@ -12,6 +14,9 @@ const ERROR_MAX: f64 = 0.25;
 
 const VALKEY_ERROR_RANGE: &str = "ERR (0 < error rate range < 1)";
 const VALKEY_CAPACITY_RANGE: &str = "ERR (capacity should be larger than 0)";
+
+/// The seed of Valkey's filters while `bf.bloom-use-random-seed` is off.
+const FIXED_SEED: [u8; 32] = *b"\x59\x0f\xf5\x22\xea\x78\x11\xda\xa7\x14\xd8\x09\x3b\x3e\x7b\xd9\x1d\x89\x8a\x73\x3e\x98\x88\x87\x30\x7f\x97\xcd\x28\x07\x33\x83";
 
 #[derive(Clone, Copy)]
 pub(super) struct Options {
@@ -30,15 +35,25 @@ pub(super) struct Options {
 impl Options {
     /// A Valkey primary sends the seed of each new filter. So a command from a primary that has no seed is Redis's.
     pub(super) fn new(call: &Call<'_, '_>) -> Options {
+        Options::of_family(call, call.server.is_valkey() && !call.server.is_following())
+    }
+
+    fn of_family(call: &Call<'_, '_>, is_valkey: bool) -> Options {
+        let all = call.server.defaults();
+        let defaults = if is_valkey {
+            all.valkey_bloom
+        } else {
+            all.bloom
+        };
         Options {
-            is_valkey: call.server.is_valkey() && !call.server.is_following(),
-            capacity: 100,
-            error: 0.01,
-            expansion: 2,
+            is_valkey,
+            capacity: defaults.capacity,
+            error: defaults.error,
+            expansion: defaults.expansion,
             scales: true,
             creates: true,
-            tightening: 0.5,
-            seed: None,
+            tightening: all.valkey_tightening,
+            seed: (is_valkey && !all.valkey_has_random_seed).then_some(FIXED_SEED),
             scales_to: None,
         }
     }
@@ -55,7 +70,7 @@ impl Options {
                 [] => {}
                 [word] if is(word, "NONSCALING") => options.scales = false,
                 [word, value] if is(word, "EXPANSION") => options.set_valkey(word, value)?,
-                _ => return Err("ERR unknown argument received".into()),
+                _ => return Err("ERROR".into()),
             }
             return Ok(options);
         }
@@ -80,17 +95,23 @@ impl Options {
                 0..=EXPANSION_MAX,
                 "ERR expansion must be in the range [0, 32768]",
             )?;
+        } else if !options.scales {
+            // The factor is stored, though never used. Replicas must store the same one, and NONSCALING cannot pass it on.
+            options.expansion = Defaults::STANDARD.bloom.expansion;
         }
         Ok(options)
     }
 
     /// Returns the options and the items.
     pub(super) fn of_insert<'a>(call: &Call<'_, 'a>) -> Result<(Options, &'a [&'a [u8]]), Error> {
-        let (mut options, mut rest) = (Options::new(call), call.args);
+        let mut rest = call.args;
         let mut keywords = rest.iter().take_while(|word| !is(word, "ITEMS"));
-        options.is_valkey |= keywords.any(|word| is(word, "SEED") || is(word, "TIGHTENING"));
-        options.is_valkey |=
-            call.server.is_following() && matches!(call.found, Found::Sketch(Kind::ValkeyBloom, _));
+        let is_valkey = keywords.any(|word| is(word, "SEED") || is(word, "TIGHTENING"))
+            || match call.server.is_following() {
+                true => matches!(call.found, Found::Sketch(Kind::ValkeyBloom, _)),
+                false => call.server.is_valkey(),
+            };
+        let mut options = Options::of_family(call, is_valkey);
         if !options.is_valkey && rest.len() < 2 {
             return Err(Error::Arity);
         }
@@ -153,12 +174,9 @@ impl Options {
     }
 
     fn set_valkey(&mut self, keyword: &[u8], value: &[u8]) -> Result<(), Error> {
-        let capacity = || {
-            within(
-                integer(value, "ERR bad capacity")?,
-                1..=u64::MAX,
-                VALKEY_CAPACITY_RANGE,
-            )
+        let capacity = || match integer_in(value, 0..=u64::MAX, "ERR bad capacity")? {
+            0 => Err(Error::Text(VALKEY_CAPACITY_RANGE)),
+            capacity => Ok(capacity),
         };
         let ratio =
             |unreadable, outside| double(value, unreadable).and_then(|_| fraction(value, outside));
@@ -173,7 +191,10 @@ impl Options {
                 )?
             }
             b"SEED" => self.seed = Some(value.try_into().map_err(|_| "ERR invalid seed")?),
-            _ => self.expansion = integer_in(value, 1..=u32::MAX.into(), "ERR bad expansion")?,
+            _ => {
+                self.expansion = integer_in(value, 1..=u32::MAX.into(), "ERR bad expansion")?;
+                self.scales = true;
+            }
         }
         Ok(())
     }
@@ -184,7 +205,7 @@ impl Options {
         let (mut chain, mut error) = (Chain::default(), self.error);
         if self.is_valkey {
             let seed = self.seed.get_or_insert_with(|| call.server.seed()).to_vec();
-            chain.options = RANDOM_SEED;
+            chain.options = if seed == FIXED_SEED { 0 } else { RANDOM_SEED };
             chain.expansion = if self.scales { self.expansion } else { 0 };
             chain.valkey = Some(Valkey {
                 error,
@@ -197,6 +218,9 @@ impl Options {
             error = error.min(ERROR_MAX) * if self.scales { 0.5 } else { 1.0 };
         }
         let link = chain.link(chain.header_bytes(), self.capacity, error).ok();
+        if self.is_valkey && !link.is_some_and(|link| chain.may_have(1, link.bytes, call.server)) {
+            return Err(Refusal::TooLarge.text(&chain).into());
+        }
         let link = link.filter(|link| call.has_room_for(link.end()));
         let link = link.ok_or("ERR Insufficient memory to create filter")?;
         let mut draft = chain.draft();
@@ -204,7 +228,7 @@ impl Options {
         match self.scales_to.map(|wanted| {
             (
                 wanted.saturating_sub(link.capacity),
-                chain.capacity_after(link),
+                chain.capacity_left(&draft, call.server),
             )
         }) {
             Some(_) if !self.scales => {
@@ -222,20 +246,38 @@ impl Options {
         }
     }
 
-    /// The arguments of a BF.INSERT that creates the same filter on a replica, if the filter has a seed.
-    pub(super) fn for_replicas(&self, items: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
-        let seed = self.seed?;
-        let scaling = match self.scales {
-            true => format!("EXPANSION {}", self.expansion),
-            false => "NONSCALING".to_owned(),
+    /// A command that creates the same filter on any server, and adds the items.
+    pub(super) fn for_replicas(&self, items: &[&[u8]]) -> Replicated {
+        let Options {
+            capacity,
+            error,
+            expansion,
+            tightening,
+            ..
+        } = *self;
+        let scaling = match self.scales || expansion == 0 && !self.is_valkey {
+            true => format!("EXPANSION {expansion}"),
+            false if self.is_valkey || items.is_empty() => "NONSCALING".to_owned(),
+            false => format!("EXPANSION {expansion} NONSCALING"),
         };
-        let (capacity, error, tightening) = (self.capacity, self.error, self.tightening);
-        let text =
-            format!("CAPACITY {capacity} ERROR {error:e} TIGHTENING {tightening:e} {scaling} SEED");
-        let words = text.split(' ').map(str::as_bytes).chain([&seed[..]]);
-        let words = words
-            .chain(items.first().map(|_| &b"ITEMS"[..]))
-            .chain(items.iter().copied());
-        Some(words.map(<[u8]>::to_vec).collect())
+        if !self.is_valkey && items.is_empty() {
+            return Replicated::As(
+                "BF.RESERVE",
+                arguments(&format!("{error:e} {capacity} {scaling}")),
+            );
+        }
+        let mut options = arguments(&format!("CAPACITY {capacity} ERROR {error:e} {scaling}"));
+        if let Some(seed) = self.seed {
+            options.extend(arguments(&format!("TIGHTENING {tightening:e} SEED")));
+            options.push(seed.to_vec());
+        }
+        insertion(options, items)
     }
+}
+
+/// BF.INSERT with these options and items.
+pub(super) fn insertion(mut options: Vec<Vec<u8>>, items: &[&[u8]]) -> Replicated {
+    options.extend(items.first().map(|_| b"ITEMS".to_vec()));
+    options.extend(items.iter().map(|item| item.to_vec()));
+    Replicated::As("BF.INSERT", options)
 }

@@ -4,25 +4,30 @@ use eagle_core::resp::Protocol;
 use std::ops::RangeInclusive;
 
 use super::{Cuckoo, HEADER_BYTES, Item, files};
-use crate::call::{EXISTS, NOT_FOUND, after, integer, integer_in, within};
+use crate::call::{EXISTS, NOT_FOUND, after, arguments, integer, integer_in, within};
 use crate::draft::Draft;
-use crate::{Bytes, Call, Edit, Error, Kind, Outcome};
+use crate::{Bytes, Call, CuckooDefaults, Edit, Error, Kind, Outcome, Replicated};
 
 const KIND: Kind = Kind::Cuckoo;
-const CAPACITY: u64 = 1024;
 const CAPACITY_MAX: u64 = 1 << 30;
-/// A filter with this many tables takes no more items from clients.
-const TABLES_MAX: u64 = 32;
 
-const DEFAULTS: Cuckoo = Cuckoo {
-    items: 0,
-    deletions: 0,
-    buckets: 0,
-    count: 1,
-    bucket_size: 2,
-    iterations: 20,
-    expansion: 1,
-};
+fn empty(defaults: &CuckooDefaults) -> Cuckoo {
+    Cuckoo {
+        count: 1,
+        bucket_size: defaults.bucket_size,
+        iterations: defaults.iterations,
+        expansion: defaults.expansion,
+        ..Cuckoo::default()
+    }
+}
+
+/// The arguments with which CF.RESERVE creates the same filter on any server.
+fn reserve_arguments(filter: &Cuckoo, capacity: u64) -> Vec<Vec<u8>> {
+    let (size, iterations, expansion) = (filter.bucket_size, filter.iterations, filter.expansion);
+    arguments(&format!(
+        "{capacity} BUCKETSIZE {size} MAXITERATIONS {iterations} EXPANSION {expansion}"
+    ))
+}
 
 fn create(
     call: &Call<'_, '_>,
@@ -43,7 +48,7 @@ fn create(
 }
 
 pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
-    let (args, mut filter) = (call.args, DEFAULTS);
+    let (args, mut filter) = (call.args, empty(&call.server.defaults().cuckoo));
     if args.len().is_multiple_of(2) {
         return Err(Error::Arity);
     }
@@ -82,20 +87,28 @@ pub fn reserve<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         return Err(EXISTS.into());
     }
     call.out.ok();
-    KIND.keep(create(call, filter, capacity)?.1)
+    let replicated = Replicated::As("CF.RESERVE", reserve_arguments(&filter, capacity));
+    replicated.of(KIND.keep(create(call, filter, capacity)?.1))
 }
 
 /// The filter that takes new items. A missing one is created if there is a capacity.
-fn open<'c>(call: &Call<'c, '_>, capacity: Option<u64>) -> Result<(Cuckoo, Draft<'c>), Error> {
+fn open<'c>(
+    call: &Call<'c, '_>,
+    defaults: &CuckooDefaults,
+    capacity: Option<u64>,
+) -> Result<(Cuckoo, Draft<'c>, Replicated), Error> {
     let Some(value) = call.found.of(KIND)? else {
-        return create(call, DEFAULTS, capacity.ok_or(NOT_FOUND)?);
+        let capacity = capacity.ok_or(NOT_FOUND)?.max(2 * defaults.bucket_size);
+        let (filter, draft) = create(call, empty(defaults), capacity)?;
+        let replicated = Replicated::After("CF.RESERVE", reserve_arguments(&filter, capacity));
+        return Ok((filter, draft, replicated));
     };
     let filter = Cuckoo::read(value);
     // A primary may have a higher limit.
-    if filter.count >= TABLES_MAX && !call.server.is_following() {
+    if filter.count >= defaults.tables_max && !call.server.is_following() {
         return Err("Maximum expansions reached".into());
     }
-    Ok((filter, Draft::of(value)))
+    Ok((filter, Draft::of(value), Replicated::Unchanged))
 }
 
 /// Returns whether the item was added; `None` if the filter is full.
@@ -113,10 +126,11 @@ fn add_item(
 }
 
 fn add_one(call: &mut Call<'_, '_>, only_new: bool) -> Outcome<'static> {
-    let (mut filter, mut draft) = open(call, Some(CAPACITY))?;
+    let defaults = call.server.defaults().cuckoo;
+    let (mut filter, mut draft, replicated) = open(call, &defaults, Some(defaults.capacity))?;
     let is_added = add_item(&mut filter, &mut draft, call.args[0], only_new);
     call.out.bool(is_added.ok_or("Filter is full")?);
-    KIND.keep(draft)
+    replicated.of(KIND.keep(draft))
 }
 
 pub fn add<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
@@ -129,7 +143,14 @@ pub fn addnx<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
 
 /// Redis looks only at the first letter of a keyword.
 fn add_many(call: &mut Call<'_, '_>, only_new: bool) -> Outcome<'static> {
-    let (mut rest, mut capacity, mut creates) = (call.args, CAPACITY, true);
+    let defaults = call.server.defaults().cuckoo;
+    // A primary may have smaller buckets.
+    let capacity_min = if call.server.is_following() {
+        1
+    } else {
+        2 * defaults.bucket_size
+    };
+    let (mut rest, mut capacity, mut creates) = (call.args, defaults.capacity, true);
     loop {
         match rest
             .split_off_first()
@@ -140,7 +161,7 @@ fn add_many(call: &mut Call<'_, '_>, only_new: bool) -> Outcome<'static> {
             Some(b'C') => {
                 let number = integer(rest.split_off_first().ok_or(Error::Arity)?, "Bad capacity")?;
                 let outside = "Capacity must be in the range [cf-bucket-size * 2, 1073741824]";
-                capacity = within(number, 2 * DEFAULTS.bucket_size..=CAPACITY_MAX, outside)?;
+                capacity = within(number, capacity_min..=CAPACITY_MAX, outside)?;
             }
             Some(b'N') => creates = false,
             Some(b'I') if rest.is_empty() => return Err(Error::Arity),
@@ -148,7 +169,7 @@ fn add_many(call: &mut Call<'_, '_>, only_new: bool) -> Outcome<'static> {
             _ => return Err("Unknown argument received".into()),
         }
     }
-    let (mut filter, mut draft) = open(call, creates.then_some(capacity))?;
+    let (mut filter, mut draft, replicated) = open(call, &defaults, creates.then_some(capacity))?;
     call.out.array(rest.len());
     for item in rest {
         let is_added = add_item(&mut filter, &mut draft, item, only_new);
@@ -157,7 +178,7 @@ fn add_many(call: &mut Call<'_, '_>, only_new: bool) -> Outcome<'static> {
             false => call.out.bool(is_added.is_some()),
         }
     }
-    KIND.keep(draft)
+    replicated.of(KIND.keep(draft))
 }
 
 pub fn insert<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {

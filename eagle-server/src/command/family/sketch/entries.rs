@@ -109,7 +109,9 @@ fn lack(kind: Kind, format: Format) -> Option<Lack> {
 
 fn rule(kind: Kind, name: &str, _: Format) -> Rule {
     match (kind, name) {
-        (Kind::ValkeyBloom, "bf.loadchunk") => Rule::LeaveOut(Some(BLOOM_FILTERS)),
+        (Kind::ValkeyBloom, "bf.loadchunk") | (Kind::Bloom, "bf.load") => {
+            Rule::LeaveOut(Some(BLOOM_FILTERS))
+        }
         (Kind::Bloom, "bf.insert") => Rule::Replace(without_seed),
         _ if name.ends_with(".piece") => Rule::LeaveOut(Some(name_of(kind))),
         _ => Rule::Pass,

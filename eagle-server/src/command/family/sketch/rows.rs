@@ -145,6 +145,16 @@ pub(super) const BLOOM: Family = Family {
             |cx, args| write(cx, args, bloom::commands::loadchunk),
             ["Store a chunk of a Bloom filter", "key iterator data"],
         ),
+        &row(
+            "bf.load",
+            3,
+            GROWS,
+            |cx, args| write(cx, args, bloom::commands::load),
+            [
+                "Create a Bloom filter from the form in Valkey's append-only files",
+                "key data",
+            ],
+        ),
         &piece_row("bf.piece"),
     ],
 };

@@ -13,7 +13,10 @@ use eagle_core::store::types::sketch::{SketchEdit, SketchRef};
 use eagle_core::store::{StoreError, ValueType, View};
 use eagle_core::text::double::DoubleForm;
 use eagle_core::text::integer::parse_u64;
-use eagle_sketch::{Bytes, Call, Change, Command, Edit, Error, Found, Kind, Server};
+use eagle_sketch::{
+    BloomDefaults, Bytes, Call, Change, Command, CuckooDefaults, Defaults, Edit, Error, Found,
+    Kind, Replicated, Server,
+};
 use smallvec::SmallVec;
 
 pub(super) const KINDS: [Kind; 6] = [
@@ -64,6 +67,7 @@ impl Bytes for Stored<'_> {
         self.0.bytes()
     }
 
+    #[inline]
     fn word(&self, at: u64) -> u64 {
         self.0.word(at)
     }
@@ -123,6 +127,33 @@ impl Server for Host<'_> {
 
     fn pool_bytes(&self) -> u64 {
         self.node.keyspace.usage().capacity
+    }
+
+    fn defaults(&self) -> Defaults {
+        let added = self.node.config.added().load();
+        let set = &added.filters;
+        Defaults {
+            bloom: BloomDefaults {
+                capacity: set.bf_initial_size,
+                error: set.bf_error_rate,
+                expansion: set.bf_expansion_factor,
+            },
+            valkey_bloom: BloomDefaults {
+                capacity: set.bf_bloom_capacity,
+                error: set.bf_bloom_fp_rate,
+                expansion: set.bf_bloom_expansion,
+            },
+            valkey_tightening: set.bf_bloom_tightening_ratio,
+            valkey_has_random_seed: set.bf_bloom_use_random_seed,
+            valkey_bytes_max: set.bf_bloom_memory_usage_limit,
+            cuckoo: CuckooDefaults {
+                capacity: set.cf_initial_size,
+                bucket_size: set.cf_bucket_size,
+                iterations: set.cf_max_iterations,
+                expansion: set.cf_expansion_factor,
+                tables_max: set.cf_max_expansions,
+            },
+        }
     }
 
     fn seed(&self) -> [u8; 32] {
@@ -216,12 +247,16 @@ fn change(
         return Ok(Flow::Done);
     };
     store(&mut cx.view, db, key, change.kind, &change.edit)?;
-    if let Some(rest) = &change.insert_instead {
-        let words: Vec<&[u8]> = [b"BF.INSERT", key]
+    if let Replicated::As(name, rest) | Replicated::After(name, rest) = &change.replicated {
+        let words: Vec<&[u8]> = [name.as_bytes(), key]
             .into_iter()
             .chain(rest.iter().map(Vec::as_slice))
             .collect();
         cx.effects.instead(db, &words);
+    }
+    if let Replicated::After(..) = change.replicated {
+        let name = cx.entry.command.name.as_bytes();
+        cx.effects.also(db, &[&[name, key], args.rest()].concat());
     }
     notify(cx, key, &change);
     Ok(Flow::Done)
@@ -233,10 +268,10 @@ fn notify(cx: &mut Context<'_>, key: &[u8], change: &Change<'_>) {
     if !matches!(change.kind, Kind::Bloom | Kind::ValkeyBloom) || !is_valkey(&cx.config) {
         return cx.notify(EventClasses::MODULE, name, key);
     }
+    if change.adds_items || !change.edit.replaces {
+        cx.notify(EventClasses::GENERIC, "bloom.add", key);
+    }
     if change.edit.replaces {
         cx.notify(EventClasses::GENERIC, "bloom.reserve", key);
-    }
-    if name != "bf.reserve" {
-        cx.notify(EventClasses::GENERIC, "bloom.add", key);
     }
 }
