@@ -54,6 +54,12 @@ def send(server: Server, pipelines: list[tuple[int, bytes]], seconds: float | No
         return (server.cpu_seconds() - before) / sent * 1e6
 
 
+def data_bytes(server: Server) -> int:
+    """The used memory without the buffers of clients. A server may still have the buffer of one that has just left."""
+    memory = server.info("memory")
+    return int(memory["used_memory"]) - int(memory["mem_clients_normal"])
+
+
 def show(name: str, figures: list[float], digits: int, target: float) -> None:
     ratio = min(figures[1:], default=figures[0]) / figures[0]
     verdict = f"{ratio:8.2f}{'  MISSED' if ratio < target else ''}" if figures[1:] else ""
@@ -74,9 +80,9 @@ def measure(servers: list[Server], seconds: float, scale: int) -> None:
     for name, requests in loads.items():
         figures, pipelines = [], batches(requests)
         for server in servers:
-            before = server.used_bytes()
+            before = data_bytes(server)
             send(server, pipelines)
-            figures.append((server.used_bytes() - before) / len(requests))
+            figures.append((data_bytes(server) - before) / len(requests))
         show(name, figures, 0, 1)
     users = chance.sample(users, len(users) // 5)
     places = [f"$[{chance.randrange(count)}].age" for _ in range(2000)]

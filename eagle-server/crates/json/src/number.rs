@@ -5,7 +5,7 @@ use crate::value::{
 };
 
 impl Value<'_> {
-    fn single(self) -> f32 {
+    pub fn single(self) -> f32 {
         f32::from_le_bytes(*self.body.first_chunk().expect("four bytes"))
     }
 
@@ -63,11 +63,33 @@ pub(crate) fn parse(text: &[u8]) -> f64 {
     number.unwrap_or(f64::NAN)
 }
 
+/// The double nearest to `digits / 10^scale`, if it is also a 32-bit float, as in most embeddings. `None` means that [`parse`] must decide.
+pub(crate) fn exact_single(digits: u64, scale: usize) -> Option<f32> {
+    const POWERS: [(u128, f64); 23] = {
+        let (mut powers, mut at) = ([(0, 0.0); 23], 0);
+        while at < powers.len() {
+            let power = 10u128.pow(at as u32);
+            powers[at] = (power, 1.0 / power as f64);
+            at += 1;
+        }
+        powers
+    };
+    let (power, inverse) = *POWERS.get(scale)?;
+    let guess = (i64::try_from(digits).ok()? as f64 * inverse) as f32;
+    // The guess is `(2^23 + fraction) / 2^shift`. Below a power of two the doubles are closer together, so those are left out.
+    let fraction = Some(guess.to_bits() & 0x7f_ffff).filter(|fraction| *fraction != 0)?;
+    let shift = 150u32.checked_sub(guess.to_bits() >> 23)?;
+    // In units of `1 / (10^scale * 2^shift)`, half the gap between two doubles is `10^scale / 2^30`. No term exceeds 2^105.
+    let distance = (u128::from(digits) << shift).abs_diff(u128::from(1 << 23 | fraction) * power);
+    (distance << 30 < power).then_some(guess)
+}
+
 /// The value of the shortest text of a 32-bit float.
 pub(crate) fn shortest(single: f32) -> f64 {
     parse(zmij::Buffer::new().format(single).as_bytes())
 }
 
+#[inline]
 pub(crate) fn print_float(out: &mut Vec<u8>, number: f64) {
     let mut buffer = zmij::Buffer::new();
     let text = buffer.format_finite(number).as_bytes();
@@ -187,5 +209,26 @@ impl Width {
             }
         };
         rounded.is_finite().then_some(rounded)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// The texts lie on both sides of the border between a 32-bit float and the next double.
+        #[test]
+        fn the_short_way_to_a_single_agrees_with_parsing(bits in 0x3800_0001u32..0x4b00_0000) {
+            let single = f32::from_bits(bits | 1);
+            let scale = (17.0 - single.log10().floor()) as usize;
+            let text = format!("{:.scale$}", f64::from(single)).replace('.', "");
+            let middle: u64 = text.parse().unwrap();
+            for digits in middle - 120..middle + 120 {
+                let is_single = parse(format!("{digits}e-{scale}").as_bytes()) == f64::from(single);
+                prop_assert_eq!(exact_single(digits, scale), is_single.then_some(single));
+            }
+        }
     }
 }

@@ -93,8 +93,12 @@ impl Parser<'_> {
     /// Takes the next byte that is not white space.
     #[inline]
     fn token(&mut self) -> Option<u8> {
-        std::iter::from_fn(|| self.next())
-            .find(|byte| !matches!(byte, b' ' | b'\n' | b'\t' | b'\r'))
+        loop {
+            match self.next()? {
+                b' ' | b'\n' | b'\t' | b'\r' => {}
+                byte => return Some(byte),
+            }
+        }
     }
 
     fn accept(&mut self, one_of: &[u8]) -> bool {
@@ -247,6 +251,7 @@ impl Parser<'_> {
     }
 
     /// Takes one digit or more, and appends them to `number`, which saturates. Returns how many there were.
+    #[inline(always)]
     fn digits(&mut self, number: &mut u64) -> Step<usize> {
         let start = self.at;
         while *number < 10u64.pow(11)
@@ -314,7 +319,11 @@ impl Parser<'_> {
             value::write_varint(out, digits << 1 | u64::from(is_negative));
             return Ok(());
         }
-        let (number, at) = (number::parse(text), out.len());
+        let number = match number::exact_single(digits, scale).filter(|_| !has_exponent) {
+            Some(size) => f64::from(if is_negative { -size } else { size }),
+            None => number::parse(text),
+        };
+        let at = out.len();
         if !number.is_finite() {
             return Err("number out of range");
         }
@@ -406,10 +415,18 @@ fn without_repeats(count: usize, items: &[u8]) -> Option<Vec<u8>> {
     let mut items = Items::of(items);
     if count <= FEW {
         let mut names: [&[u8]; FEW] = [&[]; FEW];
-        items.clone().step_by(2).enumerate().find(|(at, name)| {
-            names[*at] = name.body;
-            names[..*at].contains(&name.body)
-        })?;
+        let (mut rest, mut at) = (items.clone(), 0);
+        // The end of the members means that no name is repeated.
+        loop {
+            let name = rest.member()?.0.body;
+            if names[..at]
+                .iter()
+                .any(|seen| seen.last() == name.last() && *seen == name)
+            {
+                break;
+            }
+            (names[at], at) = (name, at + 1);
+        }
     }
     let (mut places, mut members) = (HashMap::with_capacity(count), Vec::with_capacity(count));
     while let Some(member) = items.member() {

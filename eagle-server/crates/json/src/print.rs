@@ -1,9 +1,10 @@
 //! Printing values as JSON text: at once, or piece by piece.
 
 use crate::document::{Document, Pieces};
+use crate::number::print_float;
 use crate::parse::plain_len;
 use crate::value::{
-    ARRAY, ESCAPED, FAR, FLOATS, Items, Kind, OBJECT, PARTS, TRUE, Value, WIDE, Wide, word,
+    ARRAY, ESCAPED, EXACT, FAR, FLOATS, Items, Kind, OBJECT, PARTS, TRUE, Value, WIDE, Wide, word,
 };
 use crate::{Error, Family};
 
@@ -82,6 +83,16 @@ impl<'a> Printer<'a> {
             print_scalar(&mut self.out, value, self.family);
             return Ok(());
         }
+        let Layout {
+            indent,
+            newline,
+            space,
+        } = self.layout;
+        if matches!(value.tag, ARRAY | OBJECT | FLOATS)
+            && indent.len() + newline.len() + space.len() == 0
+        {
+            return self.compact(value);
+        }
         let (is_object, mut count) = (value.kind() == Kind::Object, 0);
         self.out.push(if is_object { b'{' } else { b'[' });
         for (name, child) in self.document.children(value, 0) {
@@ -97,6 +108,27 @@ impl<'a> Printer<'a> {
         }
         self.out.push(if is_object { b'}' } else { b']' });
         Ok(())
+    }
+
+    /// Prints a flat container without white space, which most replies consist of.
+    fn compact(&mut self, container: Value<'a>) -> Result<(), Error> {
+        let (open, mut after, close) = match container.tag {
+            OBJECT => (b'{', [b':', b','], b'}'),
+            _ => (b'[', [b',', b','], b']'),
+        };
+        self.out.push(open);
+        for item in container.items() {
+            match item.tag {
+                EXACT => print_float(&mut self.out, item.single().into()),
+                FAR | ARRAY.. => self.value(self.document.near(item), 0)?,
+                _ => print_scalar(&mut self.out, item, self.family),
+            }
+            self.out.push(after[0]);
+            after.swap(0, 1);
+        }
+        self.out.pop_if(|last| *last == b',');
+        self.out.push(close);
+        self.line(0)
     }
 
     /// Prints values as an array.
@@ -120,7 +152,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn print_scalar(out: &mut Vec<u8>, value: Value<'_>, family: Family) {
     match value.kind() {
         Kind::String if value.tag == ESCAPED => print_string(out, value.body, family),
