@@ -6,11 +6,15 @@
 //!
 //! The account outlives the connection, as a partial synchronisation continues the old data. If the primary has no
 //! account of a replica that continues, as after a restart or a failover, it searches its keyspace for such keys.
+//!
+//! `repl-modules` may have named fewer modules before that restart, or at the former primary. So such a replica is *in doubt*
+//! while the directive names any: it does not count, and gets a snapshot if the search finds a key of a module.
 
 use eagle_rdb::module_type::changes_at_replicas;
 use eagle_rdb::{Lack, LeftOut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// How many replicas are remembered.
@@ -26,6 +30,8 @@ pub(crate) struct Omissions {
     lacks: Vec<Lack>,
     /// The search of the keyspace has not ended.
     pub is_searching: bool,
+    /// The replica may lack the keys of modules that it is now assumed to have.
+    is_in_doubt: bool,
     /// The replica lacks data, but a new snapshot would make it complete.
     pub needs_snapshot: bool,
 }
@@ -87,9 +93,10 @@ impl Account {
         self.omissions.lock().clone()
     }
 
-    /// Whether nothing is known to be left out.
+    /// Whether nothing is known or suspected to be left out.
     pub fn is_whole(&self) -> bool {
-        self.omissions.lock().is_empty()
+        let own = self.omissions.lock();
+        own.is_empty() && !own.is_in_doubt
     }
 
     /// Records what the replica's snapshot lacks.
@@ -109,9 +116,13 @@ impl Account {
     }
 
     /// The replica continues with the data that it had. `earlier` is the account of its last connection, if that covers
-    /// these data. Returns whether the keyspace must be searched, which [`Account::end_search`] ends.
-    pub fn resume(&self, earlier: Option<&Account>) -> bool {
+    /// these data. Without one, `is_doubtful` says whether the replica is in doubt. Returns whether the keyspace must be
+    /// searched, which [`Account::end_search`] ends.
+    pub fn resume(&self, earlier: Option<&Account>, is_doubtful: bool) -> bool {
         let earlier = earlier.map(Account::omissions);
+        let is_in_doubt = earlier
+            .as_ref()
+            .map_or(is_doubtful, |earlier| earlier.is_in_doubt);
         let is_known_whole = earlier
             .as_ref()
             .is_some_and(|earlier| earlier.is_empty() && !earlier.is_searching);
@@ -121,15 +132,18 @@ impl Account {
             own.writes += earlier.writes;
             own.add_lacks(&earlier.lacks);
             own.is_searching = !is_known_whole;
+            own.is_in_doubt = is_in_doubt;
         });
         !is_known_whole
     }
 
     /// Records the keys of the primary that the replica cannot hold. `was_whole`: nothing was known to be left out when
     /// the search began. Returns whether the replica must be disconnected, to get a snapshot.
-    pub fn end_search(&self, found: &Omissions, was_whole: bool) -> bool {
-        let needs_snapshot = !was_whole && found.is_empty();
+    pub fn end_search(&self, found: &Omissions, has_module_keys: bool, was_whole: bool) -> bool {
+        let may_lack = !was_whole || has_module_keys && self.omissions.lock().is_in_doubt;
+        let needs_snapshot = may_lack && found.is_empty();
         self.change(|own| {
+            own.is_in_doubt &= needs_snapshot;
             own.keys = own.keys.max(found.keys);
             own.add_lacks(&found.lacks);
             own.needs_snapshot = needs_snapshot;
@@ -164,19 +178,35 @@ impl Account {
     }
 }
 
-/// The last account of each replica, the oldest first.
 #[derive(Default)]
-pub(crate) struct Accounts(Mutex<VecDeque<Arc<Account>>>);
+pub(crate) struct Accounts {
+    /// The last account of each replica, the oldest first.
+    last: Mutex<VecDeque<Arc<Account>>>,
+    /// The name that this node's last primary has as a replica, until it is one. The data came from there, so it is not in doubt.
+    origin: Mutex<Option<String>>,
+}
 
 impl Accounts {
+    pub fn note_primary(&self, address: SocketAddr) {
+        *self.origin.lock() = Some(format!("{}:{}", address.ip(), address.port()));
+    }
+
+    /// Whether the replica `name` was this node's primary until now.
+    pub fn take_origin(&self, name: &str) -> bool {
+        self.origin
+            .lock()
+            .take_if(|origin| origin == name)
+            .is_some()
+    }
+
     pub fn find(&self, name: &str) -> Option<Arc<Account>> {
-        let accounts = self.0.lock();
+        let accounts = self.last.lock();
         accounts.iter().find(|known| known.name == name).cloned()
     }
 
     /// Replaces the account of the replica `name`. A replica that supports all data has none.
     pub(super) fn replace(&self, name: &str, account: Option<&Arc<Account>>) {
-        let mut accounts = self.0.lock();
+        let mut accounts = self.last.lock();
         accounts.retain(|known| known.name != name);
         accounts.extend(account.cloned());
         if accounts.len() > ACCOUNTS_MAX {

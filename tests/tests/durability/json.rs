@@ -180,6 +180,27 @@ fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
 }
 
 #[test]
+fn a_restart_with_more_repl_modules_sends_a_snapshot_if_there_are_documents() {
+    for (write, snapshots) in [("SET text 1", 0), ("JSON.SET document $ 1", 1)] {
+        let (mut primary, redis) = (start(Launch::eagledb()), Launch::redis().start());
+        call(&mut primary.client(), write);
+        follow(&redis, &primary);
+        wait_online(&primary);
+        primary.kill9();
+        primary.set_option("repl-modules", "ReJSON");
+        // This Redis could not load the snapshot.
+        primary.set_option("repl-diskless-sync-delay", "300");
+        primary.start();
+        let mut client = primary.client();
+        wait_until("the replica to be judged", LONG, || {
+            number(&mut client, "sync_full") > 0 || call(&mut client, "WAIT 1 10").int() == 1
+        });
+        assert_eq!(number(&mut client, "sync_partial_ok"), 1, "{write}");
+        assert_eq!(number(&mut client, "sync_full"), snapshots, "{write}");
+    }
+}
+
+#[test]
 fn eagledb_move_carries_the_documents() {
     let [old, new] = [(); 2].map(|()| start(Launch::eagledb()));
     fill(&mut old.client());

@@ -1,12 +1,12 @@
 //! Replicas of another version: finding out what one lacks that continues with unknown data, and reconnecting those whose
 //! version the operator has corrected.
 
-use crate::command::request::table::TYPES;
 use crate::command::request::types;
 use crate::node::Node;
 use crate::repl::{Account, Omissions, Replica, limit_of};
 use eagle_base::config::Config;
 use eagle_core::store::{Access, KeyInfo, SLOTS, View};
+use eagle_rdb::module_type::{Coding, Module, modules};
 use eagle_rdb::{Format, Lack};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,13 +44,20 @@ pub(crate) fn resume(node: &Arc<Node>, replica: &Arc<Replica>, earlier: Option<&
     let Some(account) = replica.account.clone() else {
         return;
     };
-    if !account.resume(earlier) {
+    let was_primary = node.replicas.accounts.take_origin(&replica.name());
+    let gets_modules = modules().into_iter().any(Module::is_at_replicas);
+    if !account.resume(earlier, gets_modules && !was_primary) {
         return;
     }
-    let (node, searched, was_whole) = (node.clone(), replica.clone(), account.is_whole());
+    let (node, searched, was_whole) = (
+        node.clone(),
+        replica.clone(),
+        account.omissions().is_empty(),
+    );
     let work = move || {
-        if let Some(found) = search(&node, &searched, Format::limited(account.version))
-            && account.end_search(&found, was_whole)
+        if let Some((found, has_module_keys)) =
+            search(&node, &searched, Format::limited(account.version))
+            && account.end_search(&found, has_module_keys, was_whole)
         {
             tracing::info!(
                 "Disconnecting replica {}: a snapshot can now give it everything",
@@ -66,13 +73,10 @@ pub(crate) fn resume(node: &Arc<Node>, replica: &Arc<Replica>, earlier: Option<&
     }
 }
 
-/// The keys that a reader of `format` cannot hold. `None` if the replica has left meanwhile.
-fn search(node: &Node, replica: &Replica, format: Format) -> Option<Omissions> {
-    let mut found = Omissions::default();
-    if TYPES.iter().all(|of| (of.followers.lack)(format).is_none()) {
-        // This version has everything.
-        return Some(found);
-    }
+/// The keys that a reader of `format` cannot hold, and whether any key has the type of a module. `None` if the replica has
+/// left meanwhile.
+fn search(node: &Node, replica: &Replica, format: Format) -> Option<(Omissions, bool)> {
+    let (mut found, mut has_module_keys) = (Omissions::default(), false);
     let (keyspace, client) = (&node.keyspace, &replica.client);
     let databases = (0..node.config.load().databases()).map(|db| db as u8);
     for db in databases.filter(|db| keyspace.len(*db) > 0) {
@@ -91,6 +95,7 @@ fn search(node: &Node, replica: &Replica, format: Format) -> Option<Omissions> {
                     continue;
                 };
                 let visit = &mut |entry: &KeyInfo<'_>, _| {
+                    has_module_keys |= matches!(types::of(entry).coding, Coding::Module(_));
                     if let Some(lack) = lack_of(&view, db, entry, format) {
                         found.add_key(lack);
                     }
@@ -99,7 +104,7 @@ fn search(node: &Node, replica: &Replica, format: Format) -> Option<Omissions> {
             }
         }
     }
-    Some(found)
+    Some((found, has_module_keys))
 }
 
 fn lack_of(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, format: Format) -> Option<Lack> {

@@ -237,6 +237,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     };
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
+    node.replicas.accounts.note_primary(wire.ends()?.0);
     let applier = Applier::new(thread, &wire, selected)?;
     thread.lossless.set_linked(term);
     let ended = applier.follow(&mut wire, term.is_some());
