@@ -2,7 +2,7 @@
 
 use eagledb_tests::disk::Disk;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, tool, wait_until};
+use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, admin, tool, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
@@ -153,6 +153,17 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
     writer.receive().unwrap().ok();
     assert_eq!(reader.receive().unwrap().text(), "new");
     assert_eq!(blocked.receive().unwrap().items()[1].text(), "element");
+}
+
+#[test]
+fn cluster_status_knows_a_dead_witness() {
+    let mut nodes = shard_with_witness("yes");
+    let (port, witness) = (nodes[PRIMARY].port().to_string(), nodes[WITNESS].address());
+    nodes[WITNESS].kill9();
+    let said = admin::run(&["cluster", "status", "-p", &port]).text;
+    let row = said.lines().find(|line| line.starts_with(&witness));
+    assert!(row.is_some_and(|row| row.contains(" witness ")), "{said}");
+    assert!(said.contains("3 nodes with 1 witness"), "{said}");
 }
 
 #[test]

@@ -86,9 +86,11 @@ fn describe(overview: &Overview, age: Duration, shows_keys: bool) -> Value {
                 "memory": answer.memory,
                 "maxmemory": answer.maxmemory,
                 "per_s": answer.requests_per_s,
-                "witness": answer.is_witness,
+                "witness": overview.is_witness(node),
             }),
-            Err(silence) => json!({"denied": silence.is_denial}),
+            Err(silence) => {
+                json!({"denied": silence.is_denial, "witness": overview.is_witness(node)})
+            }
         };
         (node.line.id.to_string(), figures)
     });

@@ -102,8 +102,9 @@ fn served_slots(overview: &Overview) -> usize {
 fn totals(overview: &Overview) -> String {
     let totals = overview.totals();
     let witnesses = match overview
-        .answers()
-        .filter(|(_, answer)| answer.is_witness)
+        .nodes
+        .iter()
+        .filter(|node| overview.is_witness(node))
         .count()
     {
         0 => String::new(),
@@ -140,11 +141,11 @@ fn table(overview: &Overview) -> Vec<String> {
         "requests/s",
         "state",
     ])];
-    for Entry { line, name, answer } in &overview.nodes {
-        let (role, indent) = match answer {
-            Ok(answer) if answer.is_witness => ("witness", ""),
-            _ if line.flags.contains(NodeFlags::REPLICA) => ("replica", "  "),
-            _ => ("primary", ""),
+    for node @ Entry { line, name, answer } in &overview.nodes {
+        let (role, indent) = match line.flags.contains(NodeFlags::REPLICA) {
+            true => ("replica", "  "),
+            false if overview.is_witness(node) => ("witness", ""),
+            false => ("primary", ""),
         };
         let slots = match line.slots.len() {
             0 => String::new(),

@@ -22,7 +22,9 @@ pub struct Answer {
     /// 0 if there is no limit.
     pub maxmemory: u64,
     pub requests_per_s: u64,
-    pub is_witness: bool,
+    pub(crate) is_witness: bool,
+    /// The IDs of the witnesses that the node knows, separated by commas.
+    pub(crate) known_witnesses: String,
     /// `cluster_lossless_state`. It is empty if lossless failover is off.
     pub(crate) lossless_state: String,
     pub(crate) findings: Vec<Finding>,
@@ -67,6 +69,7 @@ impl Answer {
             maxmemory: info.number("maxmemory"),
             requests_per_s: info.number("instantaneous_ops_per_sec"),
             is_witness: cluster.text("cluster_witness") == "yes",
+            known_witnesses: cluster.text("cluster_known_witnesses").to_owned(),
             lossless_state: cluster.text("cluster_lossless_state").to_owned(),
             findings: Vec::new(),
             hot_keys: None,

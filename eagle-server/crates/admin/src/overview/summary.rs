@@ -67,6 +67,18 @@ impl Overview {
         totals
     }
 
+    /// For a node that has not answered, the other nodes tell.
+    pub fn is_witness(&self, node: &Entry) -> bool {
+        match &node.answer {
+            Ok(answer) => answer.is_witness,
+            Err(_) => {
+                let id = node.line.id.to_string();
+                self.answers()
+                    .any(|(_, answer)| answer.known_witnesses.contains(&id))
+            }
+        }
+    }
+
     /// Each finding with the nodes that report it, the worst first.
     pub fn findings(&self) -> Vec<(Finding, Vec<String>)> {
         let mut grouped: BTreeMap<&Finding, Vec<String>> = BTreeMap::new();
