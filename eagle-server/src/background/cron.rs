@@ -86,8 +86,9 @@ fn close_idle(node: &Node, now_ms: u64) {
     }
     for client in node.clients.all() {
         let idle_ms = now_ms.saturating_sub(client.last_active_ms());
-        let may_be_silent =
-            client.kind() != ClientKind::Normal || client.monitors.load(Ordering::Relaxed);
+        let may_be_silent = client.kind() != ClientKind::Normal
+            || client.monitors.load(Ordering::Relaxed)
+            || client.sends_slots.load(Ordering::Relaxed);
         if idle_ms > idle_max_ms && !may_be_silent && !client.blocked.load(Ordering::Relaxed) {
             tracing::debug!("Closing idle client: id={} addr={}", client.id, client.addr);
             client.kill();

@@ -79,6 +79,9 @@ pub struct ClientInfo {
     pub takes_redirects: AtomicBool,
     /// CLIENT IMPORT-SOURCE ON.
     pub imports: AtomicBool,
+    /// The connection carries a slot migration from this node, or to it.
+    pub(crate) sends_slots: AtomicBool,
+    pub(crate) brings_slots: AtomicBool,
     /// Bytes read from the client and written to it.
     pub bytes_in: Counter,
     pub bytes_out: Counter,
@@ -191,6 +194,8 @@ impl ClientInfo {
             readonly: AtomicBool::new(false),
             takes_redirects: AtomicBool::new(false),
             imports: AtomicBool::new(false),
+            sends_slots: AtomicBool::new(false),
+            brings_slots: AtomicBool::new(false),
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
             commands: Counter::default(),

@@ -137,6 +137,27 @@ fn three_shards_become_six_and_then_two_amid_kills() {
 }
 
 #[test]
+fn a_command_stops_soon_if_its_target_stays_down() {
+    let mut nodes = empty_nodes(2).nodes;
+    run(&format!("create {} --yes", nodes[0].address())).success();
+    call(&nodes[0], "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
+    let command = begin(&format!(
+        "add {} -p {} --yes",
+        nodes[1].address(),
+        nodes[0].port()
+    ));
+    moves::wait_state(&nodes[0], "waiting-to-pause");
+    for (node, flag) in nodes.iter().zip([" flags=E ", " flags=i "]) {
+        check_says(&call(node, "CLIENT LIST").text(), flag);
+    }
+    nodes[1].kill9();
+    let said = command.finish().failure();
+    check_says(&said, "This node is down");
+    assert!(!moves::are_over(&nodes[0]), "the source still retries");
+    assert!(!call(&nodes[0], "CLIENT LIST").text().contains(" flags=E "));
+}
+
+#[test]
 fn a_dead_machine_is_replaced_amid_kills() {
     // Only the replica of the dead primary may be elected: a failover by mistake, on a busy machine, may lose writes.
     let in_zone = |zone| {

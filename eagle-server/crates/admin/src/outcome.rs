@@ -20,6 +20,8 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
     Error,
+    /// A server has refused the connection.
+    Down,
     Declined,
     Interrupted,
 }
@@ -40,6 +42,19 @@ impl Failure {
         }
     }
 
+    /// The failure of a connection to a server.
+    pub(crate) fn of_connection(server: impl fmt::Display, error: &io::Error) -> Failure {
+        let is_down = error.kind() == io::ErrorKind::ConnectionRefused;
+        Failure {
+            cause: if is_down { Cause::Down } else { Cause::Error },
+            text: format!("{server}: {error}"),
+        }
+    }
+
+    pub(crate) fn is_down(&self) -> bool {
+        self.cause == Cause::Down
+    }
+
     pub fn is_interrupted(&self) -> bool {
         self.cause == Cause::Interrupted
     }
@@ -54,7 +69,7 @@ impl Failure {
     pub fn report(&self) -> ExitCode {
         let _ = writeln!(io::stderr(), "eagledb: {}", self.text);
         ExitCode::from(match self.cause {
-            Cause::Error => 1,
+            Cause::Error | Cause::Down => 1,
             Cause::Declined => 3,
             Cause::Interrupted => 130,
         })

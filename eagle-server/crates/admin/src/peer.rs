@@ -64,7 +64,7 @@ impl<'a> Peer<'a> {
         });
         outcome.or_else(|error| {
             waiting::go_on()?;
-            fail(format!("{}: {error}", self.address))
+            Err(Failure::of_connection(&self.address, &error))
         })
     }
 

@@ -13,6 +13,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Time between two checks while waiting.
 pub const POLL: Duration = Duration::from_millis(50);
 
+/// How long a node that should be running may refuse connections. A service manager restarts a crashed node sooner.
+const DOWN_MAX: Duration = Duration::from_secs(5);
+
 static IS_SIGNALLED: AtomicBool = AtomicBool::new(false);
 static HOLDS: AtomicUsize = AtomicUsize::new(0);
 
@@ -104,6 +107,29 @@ pub fn wait_for<T>(
         }
         pause()?;
     }
+}
+
+/// Like [`wait_for`], for a probe of nodes that should be running. It gives up early on a node that stays down.
+pub(crate) fn wait_for_running<T>(
+    what: &str,
+    limit: Duration,
+    mut probe: impl FnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let mut down_since = None;
+    wait_for(what, limit, || match probe() {
+        Err(reason) if reason.is_down() => {
+            match down_since.get_or_insert_with(Instant::now).elapsed() < DOWN_MAX {
+                true => Err(reason),
+                false => Ok(Err(
+                    reason.and("This node is down. Start it again, or remove or replace it.")
+                )),
+            }
+        }
+        outcome => {
+            down_since = None;
+            outcome.map(Ok)
+        }
+    })?
 }
 
 /// Runs `work`, and shows `line` meanwhile.

@@ -24,6 +24,8 @@ pub(in crate::command) fn flags(client: &ClientInfo) -> String {
         (client.no_evict.load(Relaxed), 'e'),
         (client.no_touch.load(Relaxed), 'T'),
         (client.imports.load(Relaxed), 'I'),
+        (client.brings_slots.load(Relaxed), 'i'),
+        (client.sends_slots.load(Relaxed), 'E'),
     ];
     let set = letters.into_iter().filter(|(is_set, _)| *is_set);
     let flags: String = set.map(|(_, letter)| letter).collect();

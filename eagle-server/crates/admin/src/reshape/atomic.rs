@@ -6,7 +6,7 @@ use super::plan::{Protocol, Transfer};
 use crate::layout::{AGREE_TIMEOUT, Layout};
 use crate::outcome::{Failure, Progress, counted, fail};
 use crate::peer::Peer;
-use crate::waiting::{self, wait_for};
+use crate::waiting::{self, wait_for_running};
 
 /// The two ends of a migration.
 struct Ends<'a> {
@@ -42,7 +42,7 @@ pub(super) fn run(
     let earlier = ends.migrations_of_driver()?;
     let command = protocol.start_command(transfer);
     // It is refused until the driver knows the other end as a primary. A lost reply may hide that it has started.
-    wait_for("the migration to start", AGREE_TIMEOUT, || {
+    wait_for_running("the migration to start", AGREE_TIMEOUT, || {
         match ends.state()? {
             State::Unmoved => {
                 let words: Vec<&str> = command.iter().map(String::as_str).collect();
@@ -74,7 +74,7 @@ impl<'a> Ends<'a> {
     fn wait_for_end(&mut self) -> Result<bool, Failure> {
         let (mut progress, mut keys_before) = (Progress::begin(), None);
         loop {
-            let phase = match wait_for("the migration", AGREE_TIMEOUT, || self.state())? {
+            let phase = match wait_for_running("the migration", AGREE_TIMEOUT, || self.state())? {
                 State::Unmoved => return Ok(false),
                 State::Moved => return Ok(true),
                 State::Running(phase) => phase,
@@ -91,11 +91,14 @@ impl<'a> Ends<'a> {
     /// Fails while a node does not answer, or the slots are neither here nor there.
     fn state(&mut self) -> Result<State, Failure> {
         let slots = &self.transfer.slots;
-        for peer in [&mut self.source, &mut self.target] {
-            let is_it = |one: &Migration| one.is_running() && one.transfer.slots.intersects(slots);
-            if let Some(running) = self.protocol.list(peer)?.into_iter().find(is_it) {
-                return Ok(State::Running(running.state));
-            }
+        // Ask both ends: a source whose target is down still calls the migration running, while it retries.
+        let lists = [
+            self.protocol.list(&mut self.source)?,
+            self.protocol.list(&mut self.target)?,
+        ];
+        let is_it = |one: &Migration| one.is_running() && one.transfer.slots.intersects(slots);
+        if let Some(running) = lists.into_iter().flatten().find(is_it) {
+            return Ok(State::Running(running.state));
         }
         let (source, target) = (Layout::of(&mut self.source)?, Layout::of(&mut self.target)?);
         let (source, target) = (&source.myself().line, &target.myself().line);

@@ -6,7 +6,7 @@ use crate::layout::{
 };
 use crate::outcome::{Failure, Progress, counted, fail};
 use crate::peer::{Peer, part, request};
-use crate::waiting::{self, wait_for};
+use crate::waiting::{self, wait_for_running};
 use eagle_cluster::{NodeId, SlotSet};
 use eagle_core::text::human_bytes::human_bytes;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ pub(super) fn assign(nodes: &Nodes<'_>, id: NodeId, slots: &SlotSet) -> Result<(
 /// Lets each pair of nodes meet directly, because gossip would take many seconds.
 pub(super) fn meet(nodes: &Nodes<'_>) -> Result<(), Failure> {
     let (mut peers, mut greet_at) = (nodes.peers(), Instant::now());
-    wait_for("all nodes to meet", AGREE_TIMEOUT, || {
+    wait_for_running("all nodes to meet", AGREE_TIMEOUT, || {
         let is_due = Instant::now() >= greet_at;
         let (mut greeted, mut gap) = (BTreeSet::new(), None);
         // New nodes come last, and greet first: they reach the cluster, which learns their addresses from that.
@@ -82,7 +82,7 @@ pub(super) fn replicate(nodes: &Nodes<'_>, pairs: &[(NodeId, NodeId)]) -> Result
     for (replica, primary) in pairs {
         let mut peer = nodes.peer(*replica);
         let what = format!("{} to become a replica", peer.address);
-        wait_for(&what, AGREE_TIMEOUT, || {
+        wait_for_running(&what, AGREE_TIMEOUT, || {
             match Layout::of(&mut peer)?.myself().line.primary {
                 Some(present) if present == *primary => return Ok(()),
                 // A replica deletes its data, so its present primary must have them.
@@ -158,14 +158,14 @@ pub(super) fn forget(nodes: &Nodes<'_>, ids: &[NodeId]) -> Result<(), Failure> {
     let (mut leaving, mut staying): (Vec<_>, Vec<_>) =
         (nodes.peers().into_iter()).partition(|(node, _)| ids.contains(&node.id));
     nodes.wait_for_handshakes()?;
-    wait_for("the nodes to be unused", AGREE_TIMEOUT, || {
+    wait_for_running("the nodes to be unused", AGREE_TIMEOUT, || {
         leaving
             .iter_mut()
             .try_for_each(|(_, peer)| check_unused(peer))?;
         check_served_without(nodes, ids)
     })?;
     // Gossip may bring a node to one that did not know it, until a whole round finds it nowhere.
-    wait_for("all nodes to forget them", AGREE_TIMEOUT, || {
+    wait_for_running("all nodes to forget them", AGREE_TIMEOUT, || {
         let mut outcome = Ok(());
         for (node, peer) in &mut staying {
             let view = Layout::of(peer)?;
@@ -187,7 +187,7 @@ pub(super) fn forget(nodes: &Nodes<'_>, ids: &[NodeId]) -> Result<(), Failure> {
         outcome
     })?;
     for (node, peer) in &mut leaving {
-        wait_for(
+        wait_for_running(
             &format!("{} to be reset", node.address),
             AGREE_TIMEOUT,
             || {

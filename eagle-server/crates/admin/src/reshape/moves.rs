@@ -6,7 +6,7 @@ use super::{atomic, key_by_key};
 use crate::layout::{AGREE_TIMEOUT, Layout};
 use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, field_of, items_of, text_of};
-use crate::waiting::wait_for;
+use crate::waiting::wait_for_running;
 use eagle_core::resp::Reply;
 
 pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Result<(), Failure> {
@@ -27,7 +27,7 @@ pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Res
 
 /// A primary that has just joined or started refuses clients for some seconds, so it must not get slots yet.
 fn wait_until_up(target: &mut Peer<'_>) -> Result<(), Failure> {
-    wait_for(
+    wait_for_running(
         &format!("{} to serve clients", target.address),
         AGREE_TIMEOUT,
         || {

@@ -5,7 +5,7 @@ use crate::access::Access;
 use crate::layout::{AGREE_TIMEOUT, Layout, Member};
 use crate::outcome::{Failure, fail};
 use crate::peer::Peer;
-use crate::waiting::wait_for;
+use crate::waiting::wait_for_running;
 use eagle_cluster::NodeId;
 use std::time::{Duration, Instant};
 
@@ -44,19 +44,21 @@ impl<'a> Nodes<'a> {
         let (mut teller, mut ignorant) = (self.peer(subject), self.peers());
         let mut tell_at = Instant::now() + TELL_AFTER;
         let what = format!("all nodes to know {what} of {}", teller.address);
-        wait_for(&what, AGREE_TIMEOUT, || {
+        wait_for_running(&what, AGREE_TIMEOUT, || {
             ignorant.retain_mut(|(_, peer)| {
                 !Layout::of(peer).is_ok_and(|view| view.find(subject).is_some_and(&is_known))
             });
-            let Some((first, _)) = ignorant.first() else {
+            let Some((first, peer)) = ignorant.first_mut() else {
                 return Ok(());
             };
+            let (first, answer) = (*first, peer.cluster_info());
             if Instant::now() >= tell_at {
                 tell_at = Instant::now() + TELL_AGAIN_AFTER;
                 for (node, _) in ignorant.iter().filter(|(node, _)| node.id != subject) {
                     greet(&mut teller, node)?;
                 }
             }
+            answer?;
             fail(format!("{} does not yet", first.address))
         })
     }
@@ -64,7 +66,7 @@ impl<'a> Nodes<'a> {
     /// Waits until no CLUSTER MEET is under way. A late one would bring back a forgotten node, or news that is outdated.
     pub fn wait_for_handshakes(&self) -> Result<(), Failure> {
         for (node, mut peer) in self.peers() {
-            wait_for("the nodes to end their handshakes", AGREE_TIMEOUT, || {
+            wait_for_running("the nodes to end their handshakes", AGREE_TIMEOUT, || {
                 let known = peer.cluster_info()?.number("cluster_known_nodes");
                 match Layout::of(&mut peer)?.members.len() as u64 == known {
                     true => Ok(()),

@@ -175,6 +175,7 @@ fn establish(cx: &mut Context<'_>, offer: &Offer) -> Outcome {
     }
     let session = &mut *cx.session;
     (session.is_primary, session.routing) = (true, Some(Routing::Redirect));
+    session.info.brings_slots.store(true, Relaxed);
     (session.lives_in, session.import) = (None, Some(Box::new(inbound)));
     // Replies are off from this request on, so its own goes as a message.
     session.reply = ReplyMode::Off;

@@ -86,6 +86,7 @@ impl<'a> Attempt<'a> {
             }
             other => other,
         })?;
+        link.list_as_export()?;
         let mut status = job.status();
         status.retries += u32::from(!status.message.is_empty());
         status.started_ms = unix_ms();

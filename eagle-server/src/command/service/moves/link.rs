@@ -2,13 +2,17 @@
 
 use super::Failure;
 use super::outgoing::Outgoing;
-use crate::node::Node;
+use crate::node::{Node, unix_ms};
+use crate::session::ClientInfo;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role};
 use eagle_core::resp::{Reply, ReplyLimits};
 use eagle_tls::BlockingStream;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
@@ -35,6 +39,16 @@ pub(super) struct Link<'a> {
     login_error: Option<String>,
     /// Writers may be waiting, so replies are awaited only briefly.
     is_in_haste: bool,
+    /// The entry in CLIENT LIST, if the connection carries the slots.
+    listed: Option<Arc<ClientInfo>>,
+}
+
+impl Drop for Link<'_> {
+    fn drop(&mut self) {
+        if let Some(client) = &self.listed {
+            self.node.clients.remove(client.id);
+        }
+    }
 }
 
 impl<'a> Link<'a> {
@@ -72,6 +86,7 @@ impl<'a> Link<'a> {
             received: Vec::new(),
             login_error: None,
             is_in_haste,
+            listed: None,
         };
         if !login.password.is_empty() {
             let user = Some(&login.username[..]).filter(|name| !name.is_empty());
@@ -83,6 +98,27 @@ impl<'a> Link<'a> {
             }
         }
         Ok(link)
+    }
+
+    /// Shows the connection in CLIENT LIST, with the flag `E`. CLIENT KILL then breaks it.
+    pub fn list_as_export(&mut self) -> Result<(), Failure> {
+        let (socket, clients) = (self.stream.socket(), &self.node.clients);
+        let ends = socket
+            .peer_addr()
+            .and_then(|peer| Ok((peer, socket.local_addr()?)));
+        let (peer, own) = ends.map_err(|error| lost(self.job, &error))?;
+        let client = ClientInfo::new(
+            clients.next_id(),
+            peer.to_string(),
+            own.to_string(),
+            Some(peer),
+            socket.as_raw_fd(),
+            unix_ms(),
+        );
+        client.sends_slots.store(true, Relaxed);
+        client.set_user(&self.node.acl.primary());
+        clients.insert(self.listed.insert(Arc::new(client)).clone(), usize::MAX);
+        Ok(())
     }
 
     /// Sends a request and waits for its reply. An error reply is a failure.
@@ -146,6 +182,13 @@ impl<'a> Link<'a> {
 
     /// The next reply or message of the other node, if one has arrived.
     pub fn receive(&mut self) -> Result<Option<Reply>, Failure> {
+        if self
+            .listed
+            .as_ref()
+            .is_some_and(|client| client.is_killed())
+        {
+            return Err(lost(self.job, &"CLIENT KILL has closed it"));
+        }
         let mut bytes = [0; 4096];
         loop {
             let parsed = Reply::parse(&self.received, &ReplyLimits::default());
