@@ -38,6 +38,14 @@ fn texts_become_words_and_stems() {
 }
 
 #[test]
+fn a_word_that_breaks_its_stemmer_is_indexed() {
+    assert_eq!(
+        shown(hash(&schema("i LANGUAGE greek SCHEMA a TEXT"), "a=ισαισα")),
+        "1:ισαισα"
+    );
+}
+
+#[test]
 fn tags_are_trimmed_and_distinct() {
     let schema = schema(
         "i SCHEMA a TAG a AS b TAG CASESENSITIVE INDEXEMPTY c TAG SORTABLE UNF NOINDEX d TAG",

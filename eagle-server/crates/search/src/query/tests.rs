@@ -126,6 +126,8 @@ fn precedence_depends_on_the_dialect() {
         ("-x y", "-(x y)", "(-x) y"),
         ("~x -y", "~(x (-y))", "(~x) (-y)"),
         ("@t:x y", "@t:(x y)", "(@t:x) y"),
+        ("x|y @g:{z}", "(x|y) @g:{z}", "x|(y @g:{z})"),
+        ("w|x|y @g:{z}", "(w|x|y) @g:{z}", "(w|x|y) @g:{z}"),
         ("@t:x|y", "@t:(x|y)", "(@t:x)|y"),
         ("@t:x yy*", "(@t:x) (yy*)", "@t:(x yy*)"),
         ("x y | z w", "(x y)|(z w)", "(x y)|(z w)"),

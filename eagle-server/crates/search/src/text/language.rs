@@ -49,7 +49,9 @@ impl Language {
         let word = str::from_utf8(word)
             .ok()
             .filter(|word| word.len() <= WORD_BYTES_MAX)?;
-        let stem = Stemmer::create(LANGUAGES[usize::from(self.0)].1).stem(word);
+        let stemmer = Stemmer::create(LANGUAGES[usize::from(self.0)].1);
+        // The Greek stemmer panics at a few words, such as "ισαισα". They have no stem.
+        let stem = std::panic::catch_unwind(|| stemmer.stem(word)).ok()?;
         (stem != word && !stem.is_empty()).then(|| stem.into_owned().into_bytes())
     }
 }

@@ -27,6 +27,8 @@ type Clause = Result<Option<Node>, Error>;
 enum Within {
     Group,
     Or,
+    /// The second or a later `|` in a union that names no field. In dialect 2, a field ends its operand.
+    TextOr,
     And,
     Not,
     Optional,
@@ -42,6 +44,8 @@ struct Parser<'a> {
     /// The fields that terms are searched in.
     fields: TextFields,
     is_in_field: bool,
+    /// The clauses so far that name a field.
+    field_clauses: usize,
     distances: Vec<Vec<u8>>,
     nesting: usize,
     clauses: usize,
@@ -57,6 +61,7 @@ impl Query {
             params: options.params.to_vec(),
             fields: TextFields::MAX,
             is_in_field: false,
+            field_clauses: 0,
             distances: Vec::new(),
             nesting: 0,
             clauses: 0,
@@ -236,7 +241,7 @@ impl<'a> Parser<'a> {
     /// Whether the current token continues the operand of an operator. This is the precedence of Redis's grammars, in which
     /// the strength of a blank depends on the token after it.
     fn continues(&self, within: Within) -> bool {
-        use Within::{And, Field, Group, Not, Optional, Or};
+        use Within::{And, Field, Group, Not, Optional, Or, TextOr};
         match (self.kind(), self.is_dialect_1()) {
             (Kind::End | Kind::Sign(b')'), _) => false,
             (Kind::Arrow, true) => true,
@@ -254,7 +259,8 @@ impl<'a> Parser<'a> {
                 | Kind::Sign(b'%'),
                 false,
             ) => within != And,
-            (_, false) => within == Or,
+            (Kind::Field, false) => within == Or,
+            (_, false) => within == Or || within == TextOr && !self.is_keyword("ismissing"),
         }
     }
 
@@ -265,6 +271,7 @@ impl<'a> Parser<'a> {
         }
         // The terms of `@field:(a b)` stay a phrase of their own, which matters for SLOP.
         let mut is_closed = self.kind() == Kind::Field;
+        let (field_clauses, mut is_text_union) = (self.field_clauses, false);
         let mut left = self.operand()?;
         while self.continues(within) {
             if self.take(Kind::Arrow) {
@@ -276,7 +283,14 @@ impl<'a> Parser<'a> {
             } else {
                 Within::And
             };
-            let right = self.expression(operator)?;
+            let is_or = operator == Within::Or && !self.is_dialect_1();
+            let extends_text = is_or && is_text_union && self.kind() != Kind::Field;
+            let right = self.expression(if extends_text {
+                Within::TextOr
+            } else {
+                operator
+            })?;
+            is_text_union = is_or && self.field_clauses == field_clauses;
             left = join(left, operator, right, is_closed);
             is_closed = false;
         }
@@ -299,11 +313,13 @@ impl<'a> Parser<'a> {
                 .expression(Within::Optional)?
                 .map(|node| Node::Optional(node.into())))
         } else if self.kind() == Kind::Field && (self.is_dialect_1() || !self.is_in_field) {
+            self.field_clauses += 1;
             self.field_clause()
         } else if !self.is_dialect_1()
             && self.is_keyword("ismissing")
             && self.lexer.peek() == Kind::Sign(b'(')
         {
+            self.field_clauses += 1;
             self.missing()
         } else {
             self.text_clause()
