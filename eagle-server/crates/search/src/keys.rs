@@ -34,6 +34,11 @@ pub trait Keys {
 pub struct Slots(Box<[u64; 256]>);
 
 impl Slots {
+    pub(crate) fn includes(&self, other: &Slots) -> bool {
+        let words = self.0.iter().zip(other.0.iter());
+        words.fold(0, |lacking, (own, other)| lacking | other & !own) == 0
+    }
+
     #[inline]
     pub fn contains(&self, slot: u16) -> bool {
         self.0[usize::from(slot / 64) % 256] >> (slot % 64) & 1 != 0

@@ -10,6 +10,8 @@ mod examples;
 pub mod expression;
 pub mod foreign;
 pub mod fuzzing;
+pub mod index;
+pub mod info;
 mod keys;
 pub mod query;
 mod reply;

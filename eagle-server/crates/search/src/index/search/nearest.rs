@@ -1,0 +1,244 @@
+//! The nearest vectors, and those within a radius.
+//!
+//! A graph only proposes documents. Their distances are measured on the exact vectors. Where a walk would be slower than comparing
+//! all candidates, or finds too few documents, all candidates are compared.
+
+use super::budget::Budget;
+use super::compile::vector_field;
+use super::ranges::Set;
+use super::run::{Run, View};
+use super::top::Best;
+use super::{Hit, Order, Wanted};
+use crate::Error;
+use crate::index::segment::vectors::{Probe, Vectors};
+use crate::query::{Knn, Node, Policy, Query, VectorRange};
+use crate::schema::{Algorithm, Hnsw};
+use eagle_vector::Space;
+use hashbrown::HashSet;
+
+/// The settings of the graph, if there is one.
+fn graph_settings(vectors: &Vectors) -> Option<Hnsw> {
+    match vectors.exact.field.algorithm {
+        Algorithm::Hnsw(settings) => vectors.graph.map(|_| settings),
+        Algorithm::Flat => None,
+    }
+}
+
+/// The documents that the graph finds within the radius, and some beyond. `None`: the candidates must be compared one by one.
+pub fn within_radius(
+    vectors: &Vectors,
+    range: &VectorRange,
+    candidates: usize,
+    budget: &Budget,
+) -> Result<Option<Set>, Error> {
+    let Some(settings) = graph_settings(vectors) else {
+        return Ok(None);
+    };
+    let field = &vectors.exact.field;
+    let probe = Probe::new(field, &range.vector);
+    let reach = range.radius + range.radius.abs() * range.epsilon.unwrap_or(settings.epsilon);
+    let mut ef = settings.ef_runtime.max(64);
+    while ef.saturating_mul(settings.m) < candidates {
+        let found = vectors.walk(
+            &probe,
+            ef,
+            |_| true,
+            || budget.spend(field.dimension + 64).is_err(),
+        );
+        budget.spend(0)?;
+        let Some(found) = found.filter(|found| found.len() == ef) else {
+            break;
+        };
+        // A walk misses few of the nodes that belong in the nearer half of its result.
+        if vectors.exact.distance(&probe, found[ef / 2].node) > reach {
+            return Set::collect(found.iter().map(|near| vectors.owner(near.node)), budget)
+                .map(Some);
+        }
+        ef *= 4;
+    }
+    Ok(None)
+}
+
+/// The search for the nearest documents in one segment.
+struct Nearest<'n, 'a> {
+    run: &'n Run<'a, 'n>,
+    view: &'n View<'a>,
+    knn: &'n Knn,
+    probe: &'n Probe<'n>,
+    vectors: Vectors<'a>,
+    /// The documents in the scope that pass the filter, if there is one.
+    passing: Option<Set>,
+}
+
+impl<'a> Nearest<'_, 'a> {
+    fn search(&self, best: &mut Best<'a>) -> Result<(), Error> {
+        let measure = |document| {
+            if let Some(distance) = self.vectors.distance(self.probe, document) {
+                let mut hit = self.view.hit(document);
+                hit.distances.push((self.knn.distance, distance));
+                best.offer(hit);
+            }
+            self.run.budget.spend(self.vectors.cost(document))
+        };
+        match (self.walk()?, &self.passing) {
+            (Some(proposed), _) => proposed.into_iter().try_for_each(measure),
+            (None, Some(set)) => set
+                .windows()
+                .flat_map(|(base, bits)| bits.documents(base))
+                .try_for_each(measure),
+            (None, None) => {
+                self.run.budget.spend(self.view.segment.count as usize)?;
+                self.view
+                    .marks
+                    .documents()
+                    .filter(|document| self.view.shows(&self.run.scope, *document))
+                    .try_for_each(measure)
+            }
+        }
+    }
+
+    /// At least `k` documents that the graph proposes.
+    fn walk(&self) -> Result<Option<HashSet<u32>>, Error> {
+        let Nearest {
+            run,
+            view,
+            knn,
+            vectors,
+            ..
+        } = self;
+        let Some(settings) =
+            graph_settings(vectors).filter(|_| knn.policy != Some(Policy::BruteForce))
+        else {
+            return Ok(None);
+        };
+        let documents = self
+            .passing
+            .as_ref()
+            .map_or(view.marks.living as usize, Set::count);
+        let share = documents as f64 / f64::from(view.segment.count);
+        let nodes = share * f64::from(vectors.exact.count());
+        // A walk expands about `ef / share` nodes. This many take as long as comparing all candidates.
+        let mut expansions = match knn.policy {
+            Some(Policy::Batches) => f64::from(vectors.exact.count()),
+            _ => 2.0 * nodes / settings.m as f64,
+        };
+        let shows_all = view.shows_all(&run.scope);
+        let accept = |node| match &self.passing {
+            Some(set) => set.contains(vectors.owner(node)),
+            None => shows_all || view.shows(&run.scope, vectors.owner(node)),
+        };
+        let mut ef = knn.ef_runtime.unwrap_or(settings.ef_runtime).max(knn.k);
+        while (ef as f64) < expansions * share {
+            let found = vectors.walk(self.probe, ef, accept, || {
+                expansions -= 0.5;
+                expansions < 0.0
+                    || run
+                        .budget
+                        .spend(vectors.exact.field.dimension + 64)
+                        .is_err()
+            });
+            run.budget.spend(0)?;
+            let Some(found) = found.filter(|found| found.len() == ef) else {
+                break;
+            };
+            // Codes may swap near neighbours, so more than `k` are measured.
+            let wanted = knn.k + knn.k / 4 + 2 + ef / 16;
+            let mut proposed = HashSet::with_capacity(wanted);
+            for near in found {
+                if proposed.len() < wanted && proposed.insert(vectors.owner(near.node)) {
+                    vectors.exact.prefetch(near.node);
+                }
+            }
+            if proposed.len() >= knn.k {
+                return Ok(Some(proposed));
+            }
+            // Documents have several vectors each.
+            ef *= 2;
+        }
+        Ok(None)
+    }
+}
+
+impl<'a> Run<'a, '_> {
+    /// The `k` nearest documents that pass the filter, nearest first. Their scores are those of the filter, or zero without one.
+    pub fn nearest(
+        &mut self,
+        query: &Query,
+        knn: &Knn,
+        wanted: &Wanted,
+    ) -> Result<Vec<Hit<'a>>, Error> {
+        if knn.k == 0 {
+            return Ok(Vec::new());
+        }
+        let field = vector_field(&self.context.schema, knn.field)?;
+        let (probe, has_filter) = (Probe::new(&field, &knn.vector), query.root != Node::All);
+        let mut best = Best::new(
+            Order::Distance {
+                distance: knn.distance,
+                descending: false,
+            },
+            knn.k,
+        );
+        self.budget.lend(|| {
+            let mut roots = if has_filter {
+                self.compile(query, None)?
+            } else {
+                Vec::new()
+            }
+            .into_iter();
+            self.views.iter().try_for_each(|view| {
+                let mut passing = None;
+                if let Some(root) = roots.next() {
+                    let set = passing.insert(Set::default());
+                    self.scan(view, root, None, &mut |matches| {
+                        set.window_mut(matches.base).clone_from(matches.bits);
+                        Ok(true)
+                    })?;
+                }
+                let vectors = Vectors::open(view.segment, knn.field, field);
+                Nearest {
+                    run: self,
+                    view,
+                    knn,
+                    probe: &probe,
+                    vectors,
+                    passing,
+                }
+                .search(&mut best)
+            })
+        })?;
+        let mut hits = best.finish();
+        if has_filter && (wanted.scorer.is_some() || query.distances.len() > 1) {
+            self.complete(query, wanted, &mut hits)?;
+        }
+        Ok(hits)
+    }
+
+    /// Gives the hits the scores and distances of the filter.
+    fn complete(
+        &mut self,
+        query: &Query,
+        wanted: &Wanted,
+        hits: &mut [Hit<'a>],
+    ) -> Result<(), Error> {
+        let roots = self.prepare(query, wanted)?;
+        let mut hits: Vec<&mut Hit> = hits.iter_mut().collect();
+        hits.sort_unstable_by_key(|hit| hit.order());
+        let mut rest = &mut hits[..];
+        for (view, root) in self.views.iter().zip(roots) {
+            let own;
+            (own, rest) =
+                rest.split_at_mut(rest.partition_point(|hit| hit.position == view.position));
+            let among = Set::collect(own.iter().map(|hit| hit.document), &self.budget)?;
+            self.scan(view, root, Some(&among), &mut |matches| {
+                for found in matches.documents().map(|document| matches.hit(document)) {
+                    let at = own.partition_point(|hit| hit.document < found.document);
+                    own[at].score = found.score;
+                    own[at].distances.extend(found.distances);
+                }
+                Ok(true)
+            })?;
+        }
+        Ok(())
+    }
+}
