@@ -7,14 +7,12 @@ import onnxruntime
 from huggingface_hub import hf_hub_download
 from tokenizers import Tokenizer
 
-MODEL, DIMENSION, TOKENS_MAX = "Xenova/all-MiniLM-L6-v2", 384, 256
+MODEL, DIMENSION = "Xenova/all-MiniLM-L6-v2", 384
 
 
 @functools.cache
 def model() -> tuple[Tokenizer, onnxruntime.InferenceSession]:
     tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-    tokenizer.no_padding()
-    tokenizer.enable_truncation(TOKENS_MAX)
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
     onnxruntime.disable_telemetry_events()
@@ -25,7 +23,8 @@ def model() -> tuple[Tokenizer, onnxruntime.InferenceSession]:
 def embed(text: str) -> list[float]:
     """The mean of the tokens' vectors, scaled to length 1."""
     tokenizer, session = model()
-    ids = numpy.array([tokenizer.encode(text).ids], dtype=numpy.int64)
+    tokens = tokenizer.encode(text)
+    ids = numpy.array([tokens.ids[: sum(tokens.attention_mask)]], dtype=numpy.int64)
     inputs = {"input_ids": ids, "attention_mask": numpy.ones_like(ids), "token_type_ids": numpy.zeros_like(ids)}
     mean = session.run(None, inputs)[0][0].mean(axis=0)
     return (mean / numpy.linalg.norm(mean)).tolist()

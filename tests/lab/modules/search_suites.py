@@ -9,7 +9,7 @@ from harness import free_port, server
 
 HERE = pathlib.Path(__file__).resolve().parent
 REDIS_OM, REDISVL = "redis_om==1.2.0", "redisvl==0.30.0"
-TOOLS = ["sql-redis==0.7.1", "email-validator", "filelock", "pydantic-settings", "fastmcp<4", "onnxruntime", "tokenizers", "huggingface-hub"]
+TOOLS = ["sql-redis==0.7.1", "email-validator", "filelock", "pydantic-settings", "fastmcp<4", "onnxruntime", "tokenizers<1", "huggingface-hub"]
 PARTS = ["search", "redis-om", "redisvl", "application"]
 
 # Runs pytest, given a title, a package, patterns of files, arguments and variables. Returns whether it passed.

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod command;
 pub mod document;
 mod examples;
 pub mod expression;

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use crate::Error;
+use crate::text::shown;
 use functions::Function;
 
 /// The bytes that one evaluation may read and make. This bounds its time and its memory.
@@ -206,9 +207,4 @@ fn has_order(left: &Value, right: &Value, order: Ordering) -> Result<bool, Error
         )
         .into()),
     }
-}
-
-/// A user's text as an error shows it: short, and on one line.
-pub(crate) fn shown(text: &[u8]) -> String {
-    String::from_utf8_lossy(&text[..text.len().min(128)]).replace(char::is_control, " ")
 }

@@ -5,7 +5,7 @@ use super::{Parser, error_at, invalid_number};
 use crate::Error;
 use crate::query::lexer::{Kind, Token};
 use crate::query::{Knn, Node, Policy, VectorRange};
-use crate::schema::{Algorithm, FieldId, FieldKind};
+use crate::schema::{Algorithm, FieldId, FieldKind, VectorField};
 use crate::text::shown;
 
 const DISTANCES_MAX: usize = 64;
@@ -16,6 +16,22 @@ fn bad_query(reason: &str) -> Error {
 
 fn bad_option(reason: &str) -> Error {
     format!("{reason} (Error parsing vector similarity parameters)").into()
+}
+
+impl VectorField {
+    /// Fails unless a query may compare the field with this vector.
+    pub(crate) fn check_query(&self, vector: &[u8]) -> Result<(), Error> {
+        let (size, expected) = (vector.len(), self.bytes());
+        if size != expected {
+            return Err(bad_query(&format!(
+                "query vector blob size ({size}) does not match index's expected size ({expected})."
+            )));
+        }
+        if !self.element.are_finite(vector) {
+            return Err(bad_query("an element is infinite or not a number"));
+        }
+        Ok(())
+    }
 }
 
 impl Parser<'_> {
@@ -44,15 +60,7 @@ impl Parser<'_> {
         };
         let parameter = self.expect(Kind::Parameter)?;
         let vector = self.parameter(parameter.text)?;
-        let (size, expected) = (vector.len(), field.bytes());
-        if size != expected {
-            return Err(bad_query(&format!(
-                "query vector blob size ({size}) does not match index's expected size ({expected})."
-            )));
-        }
-        if !field.element.are_finite(vector) {
-            return Err(bad_query("an element is infinite or not a number"));
-        }
+        field.check_query(vector)?;
         Ok((id, field.algorithm, vector.to_vec()))
     }
 

@@ -1,0 +1,234 @@
+//! Merging the shards' parts, and the steps that follow.
+
+use super::group::Groups;
+use super::plan::{Step, map_row};
+use super::profile::milliseconds;
+use super::row::{Budget, Order, Row};
+use super::{Command, Cursor, MISMATCH, Outcome, Partial, Request};
+use crate::expression::Value;
+use crate::{Deadline, Error, Reply};
+
+/// The rows between two steps.
+struct Table {
+    rows: Vec<Row>,
+    /// It also counts the rows that a limit has removed.
+    total: u64,
+}
+
+impl From<Vec<Row>> for Table {
+    fn from(rows: Vec<Row>) -> Table {
+        Table {
+            total: rows.len() as u64,
+            rows,
+        }
+    }
+}
+
+impl Table {
+    fn run(mut self, step: &Step, budget: &mut Budget) -> Result<Table, Error> {
+        match step {
+            Step::Map(_) => {
+                for mut row in std::mem::take(&mut self.rows) {
+                    budget.release(row.bytes());
+                    if map_row(std::slice::from_ref(step), &mut row, budget)? {
+                        budget.hold(row.bytes())?;
+                        self.rows.push(row);
+                    } else {
+                        self.total = self.total.saturating_sub(1);
+                    }
+                }
+            }
+            Step::Page(page) => {
+                page.order.keep(&mut self.rows, page.end(), budget);
+                self.rows
+                    .drain(..page.offset.min(self.rows.len()))
+                    .for_each(|row| budget.release(row.bytes()));
+                self.renumber();
+            }
+            Step::Group(grouping) => {
+                let mut groups = Groups::new(grouping);
+                for row in self.rows {
+                    budget.release(row.bytes());
+                    groups.add(&row, budget)?;
+                }
+                return groups.into_rows(budget).map(Table::from);
+            }
+        }
+        Ok(self)
+    }
+
+    /// Makes later steps keep the present order.
+    fn renumber(&mut self) {
+        self.rows
+            .iter_mut()
+            .zip(0..)
+            .for_each(|(row, order)| (row.part, row.order) = (0, order));
+    }
+}
+
+impl Request {
+    /// Makes the result from the parts of all shards. Their order breaks ties between rows.
+    pub fn finish(&self, parts: Vec<Partial>, deadline: Deadline) -> Result<Outcome, Error> {
+        let budget = &mut Budget::new(self.settings.memory_max, deadline);
+        let shards = self
+            .profile
+            .map(|profile| parts.iter().map(|part| profile.shard(self, part)).collect());
+        let mut all = self.join(parts, budget)?;
+        let reply = match &self.command {
+            Command::Explain { as_lines: false } => Reply::bulk(self.query.explain(&self.schema)),
+            Command::Explain { as_lines: true } => Reply::Array(
+                self.query
+                    .explain(&self.schema)
+                    .split('\n')
+                    .map(Reply::bulk)
+                    .collect(),
+            ),
+            Command::TagValues(_) => {
+                all.tags.sort();
+                all.tags.dedup();
+                Reply::Set(all.tags.into_iter().map(Reply::Bulk).collect())
+            }
+            Command::Search(highlights) => {
+                let Table { mut rows, total } = self.table(all, budget)?;
+                rows.iter_mut()
+                    .try_for_each(|row| highlights.apply(self, row, budget))?;
+                self.layout
+                    .reply(total, rows.into_iter(), self.settings.resp3)
+            }
+            Command::Aggregate(paging) => {
+                let Table { rows, total } = self.table(all, budget)?;
+                let most = self.settings.aggregate_results_max;
+                if rows.len() > most {
+                    return Err(format!(
+                        "SEARCH_LIMIT_OVER The result exceeds the maximum of {most} rows"
+                    )
+                    .into());
+                }
+                match paging {
+                    Some(paging) => {
+                        return Ok(Outcome::Cursor(Cursor::new(
+                            self.layout.clone(),
+                            *paging,
+                            total,
+                            rows,
+                        )));
+                    }
+                    None => self
+                        .layout
+                        .reply(total, rows.into_iter(), self.settings.resp3),
+                }
+            }
+            Command::Hybrid(_) => {
+                let Table { rows, total } = self.table(all, budget)?;
+                Reply::map([
+                    ("total_results", Reply::count(total)),
+                    (
+                        "results",
+                        Reply::Array(
+                            rows.into_iter()
+                                .map(|row| self.layout.content(row))
+                                .collect(),
+                        ),
+                    ),
+                    ("warnings", Reply::Array(Vec::new())),
+                    ("execution_time", milliseconds(self.started.elapsed())),
+                ])
+            }
+        };
+        Ok(Outcome::Reply(match self.profile.zip(shards) {
+            Some((profile, shards)) => profile.reply(self, reply, shards),
+            None => reply,
+        }))
+    }
+
+    fn join(&self, parts: Vec<Partial>, budget: &mut Budget) -> Result<Partial, Error> {
+        let mut all = Partial::default();
+        for (at, mut part) in parts.into_iter().enumerate() {
+            for row in part.rows.iter_mut().chain(&mut part.nearest) {
+                row.part = at;
+                if row.values.len() != self.plan.columns.len() {
+                    return Err(MISMATCH.into());
+                }
+                budget.hold(row.bytes())?;
+            }
+            all.total = all.total.saturating_add(part.total);
+            all.rows.extend(part.rows);
+            all.nearest.extend(part.nearest);
+            all.groups.extend(part.groups);
+            all.tags.extend(part.tags);
+        }
+        Ok(all)
+    }
+
+    /// The rows after the last step.
+    fn table(&self, all: Partial, budget: &mut Budget) -> Result<Table, Error> {
+        let mut table = self.merge(all, budget)?;
+        for step in &self.plan.steps[self.shard_steps().len()..] {
+            table = table.run(step, budget)?;
+        }
+        // The reply takes the place of the rows.
+        let growth = table
+            .rows
+            .iter()
+            .map(|row| self.layout.bytes(row).saturating_sub(row.bytes()));
+        budget.hold(growth.sum())?;
+        Ok(table)
+    }
+
+    /// The rows after the shards' steps.
+    fn merge(&self, all: Partial, budget: &mut Budget) -> Result<Table, Error> {
+        let Partial {
+            total,
+            mut rows,
+            mut nearest,
+            ..
+        } = all;
+        if let Command::Hybrid(hybrid) = &self.command {
+            Order::by_score(hybrid.text_score).keep(&mut rows, hybrid.window, budget);
+            Order::by_distance(hybrid.vector_score).keep(
+                &mut nearest,
+                hybrid.nearest_count(),
+                budget,
+            );
+            self.normalize(&mut rows);
+            return Ok(hybrid.fuse(rows, nearest).into());
+        }
+        if let Some((order, k)) = self.nearest() {
+            order.keep(&mut rows, k, budget);
+            self.normalize(&mut rows);
+            let mut table = Table::from(rows);
+            if matches!(self.command, Command::Aggregate(_)) {
+                table.renumber();
+            }
+            return Ok(table);
+        }
+        self.normalize(&mut rows);
+        match self.shard_steps().last() {
+            Some(page @ Step::Page(_)) => Table { rows, total }.run(page, budget),
+            Some(Step::Group(grouping)) => {
+                let mut groups = Groups::new(grouping);
+                for (key, states) in all.groups {
+                    groups.merge(key, states.into_iter(), budget)?;
+                }
+                groups.into_rows(budget).map(Table::from)
+            }
+            _ => {
+                Order::default().keep(&mut rows, usize::MAX, budget);
+                Ok(rows.into())
+            }
+        }
+    }
+
+    fn normalize(&self, rows: &mut [Row]) {
+        let Some(column) = self.normalized_score() else {
+            return;
+        };
+        let best = rows
+            .iter()
+            .map(|row| row.number(column))
+            .fold(f64::MIN_POSITIVE, f64::max);
+        for row in rows {
+            row.values[column] = Value::Number(row.number(column) / best);
+        }
+    }
+}

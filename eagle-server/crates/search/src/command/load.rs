@@ -1,0 +1,257 @@
+//! Reading the values of a row from its key.
+
+use eagle_json::read::{Node, Typed, print_array};
+
+use super::Request;
+use super::plan::Origin;
+use super::row::{Budget, Row};
+use crate::document::{self, Document, SortValue, Values};
+use crate::expression::{Selection, Value};
+use crate::query::Query;
+use crate::schema::{FieldKind, Source};
+use crate::{Error, Keys, Record};
+
+/// The state of a key, compared with its document in the index.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loaded {
+    Same,
+    /// It still matches. The row has its new values, but its former score.
+    Changed,
+    /// It is deleted, or matches no more.
+    Gone,
+}
+
+struct Stored<'a> {
+    column: usize,
+    source: &'a Source,
+    is_numeric: bool,
+}
+
+/// Fills some columns of rows.
+pub(super) struct Loader<'a> {
+    request: &'a Request,
+    /// Sorted by source.
+    stored: Vec<Stored<'a>>,
+    loads_all: bool,
+}
+
+impl<'a> Loader<'a> {
+    pub fn of_columns(request: &'a Request, columns: impl Iterator<Item = usize>) -> Loader<'a> {
+        let stored = columns.filter_map(|column| match &request.plan.columns[column] {
+            Origin::Stored { source, is_numeric } => Some(Stored {
+                column,
+                source,
+                is_numeric: *is_numeric,
+            }),
+            _ => None,
+        });
+        let mut stored: Vec<_> = stored.collect();
+        stored.sort_unstable_by_key(|stored| (&stored.source.text, stored.column));
+        stored.dedup_by_key(|stored| stored.column);
+        Loader {
+            request,
+            stored,
+            loads_all: false,
+        }
+    }
+
+    pub fn of_everything(request: &'a Request) -> Loader<'a> {
+        let plan = &request.plan;
+        Loader {
+            loads_all: plan.loads_all && !plan.is_grouped(),
+            ..Loader::of_columns(request, 0..plan.columns.len())
+        }
+    }
+
+    /// With nothing to load, the key is not read: the row then shows the state of the index.
+    pub fn load(
+        &self,
+        row: &mut Row,
+        query: &Query,
+        keys: &dyn Keys,
+        budget: &mut Budget,
+    ) -> Result<Loaded, Error> {
+        if self.stored.is_empty() && !self.loads_all {
+            return Ok(Loaded::Same);
+        }
+        let key = std::mem::take(&mut row.key);
+        let mut result = Ok(Loaded::Gone);
+        keys.read(&key, &mut |record, may_differ| {
+            let differs =
+                may_differ && document::digest(&self.request.schema, &record) != row.digest;
+            let loaded = if differs {
+                self.recheck(row, query, &record)
+            } else {
+                Loaded::Same
+            };
+            result = self.fill(row, &record, budget).map(|()| loaded);
+        })?;
+        row.key = key;
+        result
+    }
+
+    /// Tests a changed key against the query, and renews the values that the index gave to its row.
+    fn recheck(&self, row: &mut Row, query: &Query, record: &Record) -> Loaded {
+        let schema = &self.request.schema;
+        let document = Document::extract(schema, record).ok().flatten();
+        let Some(document) = document.filter(|document| query.matches(schema, document)) else {
+            return Loaded::Gone;
+        };
+        for (origin, value) in self.request.plan.columns.iter().zip(&mut row.values) {
+            match *origin {
+                Origin::Index(field) => {
+                    *value = match document.fields[field].sort {
+                        Some(SortValue::Number(number)) => Value::Number(number),
+                        Some(SortValue::Text(span)) => Value::text(document.text(span)),
+                        None => Value::Missing,
+                    }
+                }
+                Origin::Distance(at) if !value.is_missing() => {
+                    match self.distance(query, at, &document) {
+                        Some(distance) => *value = Value::Number(distance),
+                        None => return Loaded::Gone,
+                    }
+                }
+                _ => {}
+            }
+        }
+        Loaded::Changed
+    }
+
+    fn distance(&self, query: &Query, at: usize, document: &Document) -> Option<f64> {
+        let knn = query.knn.as_ref().filter(|knn| knn.distance == at);
+        let (field, target) = knn.map(|knn| (knn.field, &knn.vector)).or_else(|| {
+            super::leaves(&query.root).find_map(|leaf| match leaf {
+                crate::query::Node::VectorRange(range) if range.distance == Some(at) => {
+                    Some((range.field, &range.vector))
+                }
+                _ => None,
+            })
+        })?;
+        match (
+            self.request.schema.fields[field].kind,
+            &document.fields[field].values,
+        ) {
+            (FieldKind::Vector(kind), Values::Vectors(vectors)) => vectors
+                .chunks_exact(kind.bytes())
+                .map(|vector| kind.distance(vector, target))
+                .reduce(f64::min),
+            _ => None,
+        }
+    }
+
+    fn fill(&self, row: &mut Row, record: &Record, budget: &mut Budget) -> Result<(), Error> {
+        self.stored
+            .iter()
+            .for_each(|stored| row.values[stored.column] = Value::Missing);
+        match record.value {
+            crate::Value::Hash(fields) => self.fill_from_hash(row, fields, budget),
+            crate::Value::Json(pieces) => {
+                let (mut nodes, mut bytes) = (Vec::new(), 0);
+                for stored in &self.stored {
+                    let Some(path) = &stored.source.path else {
+                        continue;
+                    };
+                    nodes.clear();
+                    path.select(pieces, &mut nodes)?;
+                    let value = json_value(&nodes, self.shows_all(stored.source, &nodes))?;
+                    bytes += value.bytes();
+                    budget.allow(bytes)?;
+                    budget.work(pieces.bytes() as usize)?;
+                    row.values[stored.column] = value;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Dialect 3 returns the values of a path as an array, except for the only value of a SORTABLE field.
+    fn shows_all(&self, source: &Source, nodes: &[Node]) -> bool {
+        let Request {
+            schema,
+            layout,
+            shows_all_values,
+            ..
+        } = self.request;
+        let is_sort_value = || {
+            matches!(nodes, [node] if node.typed() != Typed::Array)
+                && schema
+                    .fields
+                    .iter()
+                    .any(|field| field.is_sortable && field.source == *source)
+        };
+        layout.is_expanded || *shows_all_values && !is_sort_value()
+    }
+
+    fn fill_from_hash(
+        &self,
+        row: &mut Row,
+        fields: &[(&[u8], &[u8])],
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let schema = &self.request.schema;
+        let hidden = [
+            &schema.score_field,
+            &schema.language_field,
+            &schema.payload_field,
+        ];
+        let mut bytes = 0;
+        for &(name, text) in fields {
+            let first = self
+                .stored
+                .partition_point(|stored| &stored.source.text[..] < name);
+            for stored in self.stored[first..]
+                .iter()
+                .take_while(|stored| stored.source.text == name)
+            {
+                bytes += text.len();
+                budget.allow(bytes)?;
+                let text = Value::text(text);
+                let number = stored.is_numeric.then(|| text.to_number()).flatten();
+                row.values[stored.column] = number.map_or(text, Value::Number);
+            }
+            if self.loads_all
+                && !hidden
+                    .into_iter()
+                    .flatten()
+                    .any(|source| source.text == name)
+            {
+                bytes += name.len() + text.len();
+                budget.allow(bytes)?;
+                row.fields.push((name.to_vec(), text.to_vec()));
+            }
+        }
+        budget.work(bytes + size_of_val(fields))
+    }
+}
+
+fn json_value(nodes: &[Node], shows_all: bool) -> Result<Value, Error> {
+    let Some(&node) = nodes.first() else {
+        return Ok(Value::Missing);
+    };
+    if !shows_all {
+        return single_value(node);
+    }
+    let first = match node.typed() {
+        Typed::Array => node
+            .children()
+            .next()
+            .map_or(Ok(Value::Null), |(_, child)| single_value(child))?,
+        _ => single_value(node)?,
+    };
+    Ok(Value::Selection(Box::new(Selection {
+        first,
+        all: print_array(nodes)?,
+    })))
+}
+
+fn single_value(node: Node) -> Result<Value, Error> {
+    Ok(match node.typed() {
+        Typed::Null => Value::Null,
+        Typed::Boolean(is_true) => is_true.into(),
+        Typed::Integer(number) => Value::Number(number as f64),
+        Typed::Float(number) => Value::Number(number),
+        Typed::String(text) => Value::text(text),
+        Typed::Array | Typed::Object => Value::Text(node.print()?),
+    })
+}

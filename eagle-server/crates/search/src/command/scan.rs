@@ -1,0 +1,98 @@
+//! The matches of a query as rows, with the values that the index has.
+
+use super::plan::Origin;
+use super::row::{Budget, Order, Row};
+use super::{Request, Shard};
+use crate::Error;
+use crate::expression::Value;
+use crate::index::{self, Hit, Sorted, Wanted};
+use crate::query::Query;
+
+#[derive(Clone, Copy)]
+pub(super) struct Scan<'a> {
+    pub request: &'a Request,
+    pub shard: &'a Shard<'a>,
+    pub query: &'a Query,
+    pub is_scored: bool,
+}
+
+impl<'a> Scan<'a> {
+    /// Visits all matches. The memory of a row is used again, unless `visit` takes it.
+    pub fn each(self, mut visit: impl FnMut(&mut Row) -> Result<(), Error>) -> Result<(), Error> {
+        let mut row = Row::default();
+        self.shard
+            .index
+            .search(self.query, self.shard.scope, &self.wanted(), &mut |hit| {
+                self.fill(&mut row, hit);
+                visit(&mut row).map(|()| true)
+            })
+    }
+
+    /// The number of matches and the first of them, if the index knows the order.
+    pub fn top(
+        self,
+        order: &Order,
+        count: usize,
+        budget: &mut Budget,
+    ) -> Result<Option<(u64, Vec<Row>)>, Error> {
+        let order = match order.keys[..] {
+            _ if count == 0 => index::Order::Score,
+            // Without a scorer, all matches are tied.
+            [] if !self.is_scored => index::Order::Score,
+            [key] => match (&self.request.plan.columns[key.column], key.is_descending) {
+                (Origin::Score, true) if !order.is_newest_first => index::Order::Score,
+                (&Origin::Index(field), descending) => index::Order::Field { field, descending },
+                (&Origin::Distance(distance), descending) => index::Order::Distance {
+                    distance,
+                    descending,
+                },
+                _ => return Ok(None),
+            },
+            _ => return Ok(None),
+        };
+        let top =
+            self.shard
+                .index
+                .top(self.query, self.shard.scope, &self.wanted(), order, count)?;
+        let rows = top.hits.iter().map(|hit| {
+            let mut row = Row::default();
+            self.fill(&mut row, hit);
+            budget.hold(row.bytes()).map(|()| row)
+        });
+        Ok(Some((top.total, rows.collect::<Result<_, _>>()?)))
+    }
+
+    fn wanted(self) -> Wanted<'a> {
+        Wanted {
+            scorer: self.is_scored.then_some(self.request.scorer),
+            frequencies: self.shard.frequencies,
+        }
+    }
+
+    fn fill(self, row: &mut Row, hit: &Hit) {
+        let key = hit.key();
+        key.clone_into(&mut row.key);
+        (row.digest, row.order) = (hit.digest(), hit.order());
+        row.fields.clear();
+        row.values.clear();
+        row.values
+            .extend(self.request.plan.columns.iter().map(|origin| {
+                match *origin {
+                    Origin::Key => Value::text(
+                        key.strip_prefix(&self.request.settings.key_prefix[..])
+                            .unwrap_or(key),
+                    ),
+                    Origin::Score if self.is_scored => Value::Number(hit.score()),
+                    Origin::Distance(at) if at < self.query.distances.len() => {
+                        hit.distance(at).map_or(Value::Missing, Value::Number)
+                    }
+                    Origin::Index(field) => match hit.sort_value(field) {
+                        Some(Sorted::Number(number)) => Value::Number(number),
+                        Some(Sorted::Text(text)) => Value::text(text),
+                        None => Value::Missing,
+                    },
+                    _ => Value::Missing,
+                }
+            }));
+    }
+}
