@@ -1,6 +1,6 @@
 """Embeds real texts with all-MiniLM-L6-v2, for the benchmarks of vectors.
 
-    pip install onnxruntime tokenizers huggingface_hub numpy
+    pip install onnxruntime 'tokenizers<1' huggingface_hub numpy
     python tests/bench/embeddings.py /tmp/embeddings < TEXTS
 
 TEXTS has one text a line, such as the summaries of a registry's packages. The script draws distinct texts of a few words. It writes
@@ -48,7 +48,7 @@ def main() -> None:
         sys.exit(f"The input has only {len(texts)} distinct texts of 3 to 8 words.")
     texts = random.Random(1).sample(texts, args.count)
     tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-    tokenizer.padding = None
+    tokenizer.no_padding()
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = args.threads
     session = onnxruntime.InferenceSession(hf_hub_download(MODEL, args.weights), options)
