@@ -14,6 +14,7 @@ pub(super) mod stream;
 pub(super) mod string;
 #[cfg(any(test, feature = "trial-type"))]
 pub mod trial;
+pub mod vector_set;
 pub(super) mod zset;
 
 use std::fmt;
@@ -36,6 +37,7 @@ pub(super) const TABLE: &[Type] = &[
     zset::entry::TYPE,
     stream::entry::TYPE,
     array::entry::TYPE,
+    vector_set::TYPE,
     json::TYPE,
     sketch::BLOOM,
     sketch::VALKEY_BLOOM,

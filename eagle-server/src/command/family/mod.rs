@@ -51,6 +51,7 @@ mod tracking;
 #[cfg(test)]
 mod trial;
 mod trim_slots;
+mod vector_set;
 mod wait;
 mod within;
 mod zset;
@@ -99,6 +100,7 @@ const TABLE: &[Part] = &[
     Commands(&server::FAMILY),
     Commands(&trim_slots::FAMILY),
     Type(&json::TYPE),
+    Type(&vector_set::TYPE),
     Type(&sketch::BLOOM),
     Twin(&sketch::VALKEY_BLOOM),
     Type(&sketch::CUCKOO),

@@ -5,7 +5,7 @@
 mod mutual;
 mod search;
 
-pub use mutual::{GraphMut, insert, remove};
+pub use mutual::{GraphMut, insert, link, remove};
 pub use search::search;
 pub(crate) use search::{measure, surroundings};
 

@@ -241,3 +241,26 @@ pub fn remove(graph: &mut impl GraphMut, space: &impl Space, node: u32) {
         graph.set_entry(heir);
     }
 }
+
+/// Links a node to known neighbours on a level that they all have, as far as there is room. It ends with at least one link.
+pub fn link(
+    graph: &mut impl GraphMut,
+    space: &impl Space,
+    node: u32,
+    level: usize,
+    neighbours: &[u32],
+) {
+    let mut level = Level {
+        graph,
+        space,
+        level,
+    };
+    for &other in neighbours {
+        if level.has_room(node) && !level.links(node).contains(&other) {
+            level.offer(node, other);
+        }
+    }
+    if let Some(&host) = neighbours.first().filter(|_| level.links(node).is_empty()) {
+        level.splice(node, host);
+    }
+}

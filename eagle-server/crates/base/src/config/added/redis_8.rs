@@ -33,6 +33,6 @@ topic! {
     lazyexpire_nested_arbitrary_keys: bool = true, "lazyexpire-nested-arbitrary-keys", YesNo, HIDDEN, INERT, LATER;
     /// The keys of a pipeline are always prefetched.
     lookahead: u32 = 16, "lookahead", int(1, INT_MAX), INERT, LATER;
-    /// There are no vector sets.
+    /// A long VSIM runs on another thread unless it says NOTHREAD.
     vset_force_single_threaded_execution: bool = false, "vset-force-single-threaded-execution", YesNo, INERT, LATER;
 }
