@@ -47,6 +47,7 @@ pub mod steps;
 pub mod timeout;
 pub mod tls;
 pub mod tool;
+pub mod vector_sets;
 pub mod wait;
 pub mod writer;
 

@@ -85,6 +85,7 @@ fn every_fuzz_target_has_seeds() {
         .for_each(|payload| seeds.add_dump(payload));
     add_frames(&mut seeds);
     add_tls_clients(&mut seeds);
+    add_vector_filters(&mut seeds);
     add_json(&mut seeds);
     add_sketches(&mut seeds);
     let folder = tempfile::tempdir().expect("a folder can be made");
@@ -94,6 +95,27 @@ fn every_fuzz_target_has_seeds() {
         let count = seeds.0.get(&*target).map_or(0, BTreeSet::len);
         println!("{target}: {count} seeds");
         assert!(count > SEEDS_MIN, "{target}: {count} seeds");
+    }
+}
+
+/// Each pair of the filters in the cases of vector sets, with the last attributes there.
+fn add_vector_filters(seeds: &mut Seeds) {
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/vector_sets"))
+        .expect("the cases are there");
+    let after = |word: &'static str| {
+        cases
+            .split(word)
+            .skip(1)
+            .filter_map(|rest| rest.split([';', '\n']).next())
+    };
+    let attributes = after(" SETATTR ").last().expect("a case has attributes");
+    for first in after(" FILTER ") {
+        for second in after(" FILTER ") {
+            seeds.add(
+                "vector_filter",
+                format!("{first} or {second}\0{attributes}").into_bytes(),
+            );
+        }
     }
 }
 

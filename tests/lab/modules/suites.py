@@ -24,6 +24,7 @@ TOOLS = ["pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout", "redis-ent
 # For each type: the files of redis-py, and those of fakeredis.
 TYPES = {
     "json": (["tests/test_json.py", "tests/test_asyncio/test_json.py"], ["test/test_stack/test_json*.py"]),
+    "vector-sets": (["tests/test_vsets.py", "tests/test_asyncio/test_vsets.py"], []),
     "sketches": (
         ["tests/test_bloom.py", "tests/test_asyncio/test_bloom.py"],
         [f"test/test_stack/test_{name}.py" for name in ("bloomfilter", "cuckoofilter", "cms", "topk", "tdigest")],

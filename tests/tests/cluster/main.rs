@@ -51,3 +51,4 @@ mod slot_moves;
 mod taken_address;
 mod tls_cluster;
 mod tutorial;
+mod vector_sets;

@@ -51,4 +51,5 @@ mod tls_files;
 mod tls_page;
 mod type_dialects;
 mod typed_files;
+mod vector_sets;
 mod waiting;

@@ -111,7 +111,7 @@ fn assert_refused_without_secret(records: &[u8], stream: &[u8], cause: &str) {
 
 #[test]
 fn a_replica_does_not_name_a_key_with_data_of_a_module() {
-    let record = b"\x07\x06s3cret\x81\xbd\xe7-\xa2\xbb\x1e\xb4\0\0";
+    let record = b"\x07\x06s3cret\x81\xbd\xe7-\xa2\xbb\x1e\xb4\x09\0";
     assert_refused_without_secret(record, b"", "'vectorset'");
 }
 

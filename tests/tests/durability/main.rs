@@ -55,5 +55,6 @@ mod shutdown_races;
 mod sketches;
 mod snapshots;
 mod tls_replication;
+mod vector_sets;
 mod wait_aof;
 mod write_errors;

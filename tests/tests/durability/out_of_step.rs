@@ -236,8 +236,9 @@ fn what_is_unknown_here_ends_the_link_by_name_and_nothing_after_it_is_applied() 
 
 #[test]
 fn a_snapshot_with_data_of_a_module_is_named_once() {
-    // A key of the type "vectorset".
-    const FILE: &[u8] = b"REDIS0012\x07\x01v\x81\xbd\xe7-\xa2\xbb\x1e\xb4\0\0\xff\0\0\0\0\0\0\0\0";
+    // A key of the type "vectorset", in an unknown version.
+    const FILE: &[u8] =
+        b"REDIS0012\x07\x01v\x81\xbd\xe7-\xa2\xbb\x1e\xb4\x09\0\xff\0\0\0\0\0\0\0\0";
     let (listener, server, mut replica) = followed();
     for _ in 0..2 {
         replica.send(format!("+FULLRESYNC {ID} 0\r\n${}\r\n", FILE.len()).as_bytes());

@@ -1,0 +1,158 @@
+//! Vector sets through crashes, files, replicas, paging and a full pool.
+
+use eagledb_tests::replicas::{LONG, assert_same, follow, number};
+use eagledb_tests::server::check_pool;
+use eagledb_tests::sketches::must;
+use eagledb_tests::vector_sets::{addition, assert_searchable, changes, fill, graph, run};
+use eagledb_tests::{Launch, Peer, skip, wait_until};
+
+/// A counter tells how many changes were made before the kill. A twin gets as many, and must end with the same graph.
+#[test]
+fn after_kill_9_the_graph_is_that_of_the_last_whole_change() {
+    let mut server = Launch::eagledb().start();
+    let pool = server.pool_path().expect("a pool");
+    fill(&mut server.client(), "k", 0..300);
+    must(&mut server.client(), "COPY k twin");
+    for names in [0..100, 100..200, 200..300] {
+        let mut client = server.client();
+        for (count, line) in changes("k", names.clone()).enumerate() {
+            for line in ["MULTI", &line, "INCR done", "EXEC"] {
+                let words = Vec::from_iter(line.split(' '));
+                match count {
+                    ..10 => assert_eq!(client.call(&words).error(), None),
+                    _ => client.send(&words).expect("sent"),
+                }
+            }
+            client.flush().expect("sent");
+        }
+        server.kill9();
+        check_pool(&pool);
+        server.start();
+        let mut client = server.client();
+        let done: usize = must(&mut client, "GETDEL done")
+            .text()
+            .parse()
+            .expect("a number");
+        assert!(done >= 10);
+        run(&mut client, changes("twin", names).take(done));
+        assert_eq!(graph(&mut client, "k"), graph(&mut client, "twin"));
+        assert_searchable(&mut client, "k");
+    }
+}
+
+#[test]
+fn files_have_the_graph() {
+    let server = Launch::eagledb()
+        .option("appendonly", "yes")
+        .option("aof-use-rdb-preamble", "no")
+        .start();
+    let mut client = server.client();
+    fill(&mut client, "k", 0..200);
+    run(&mut client, changes("k", 0..50));
+    let due = (graph(&mut client, "k"), must(&mut client, "DEBUG DIGEST"));
+    for way in [
+        "DEBUG LOADAOF",
+        "BGREWRITEAOF",
+        "DEBUG LOADAOF",
+        "DEBUG RELOAD",
+    ] {
+        must(&mut client, way);
+        wait_until("the rewrite", LONG, || {
+            client.info("aof_rewrite_in_progress") == "0"
+                && client.info("aof_rewrite_scheduled") == "0"
+        });
+        assert_eq!(
+            (graph(&mut client, "k"), must(&mut client, "DEBUG DIGEST")),
+            due,
+            "{way}"
+        );
+    }
+}
+
+#[test]
+fn a_replica_builds_the_same_graph() {
+    let primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let (replica, mut client) = (
+        Launch::eagledb().option("dialect", "valkey-9.1").start(),
+        primary.client(),
+    );
+    fill(&mut client, "k", 0..300);
+    run(&mut client, changes("k", 0..100));
+    follow(&replica, &primary);
+    run(&mut client, changes("k", 100..300));
+    assert_same(&primary, &replica);
+    assert_eq!(graph(&mut replica.client(), "k"), graph(&mut client, "k"));
+}
+
+#[test]
+fn redis_is_a_primary_and_a_replica() {
+    let (Some(first), Some(last)) = (Peer::Redis88.launch(), Peer::Redis80.launch()) else {
+        return;
+    };
+    let ours = Launch::eagledb().option("repl-modules", "vectorset");
+    for launches in [[first, ours.clone()], [ours, last]] {
+        let [primary, replica] =
+            launches.map(|launch| launch.option("repl-diskless-sync-delay", "0").start());
+        let (mut from, mut to) = (primary.client(), replica.client());
+        fill(&mut from, "k", 0..100);
+        follow(&replica, &primary);
+        run(
+            &mut from,
+            changes("k", 0..40).chain([addition("k", 100, 100) + " CAS"]),
+        );
+        wait_until("the last element", LONG, || {
+            !must(&mut to, "VEMB k 100").is_nil()
+        });
+        let reads =
+            || (0..=100).flat_map(|name| [format!("VEMB k {name}"), format!("VGETATTR k {name}")]);
+        assert_eq!(run(&mut to, reads()), run(&mut from, reads()));
+    }
+}
+
+#[test]
+fn sets_on_the_disk_are_searched_and_changed() {
+    let server = Launch::eagledb().option("pool-memory", "4mb").start();
+    let mut client = server.client();
+    if client.info("pool_medium") != "file" {
+        return skip("the pool is not on a disk");
+    }
+    fill(&mut client, "k", 0..200);
+    run(
+        &mut client,
+        (0..200).map(|name| format!("VSETATTR k {name} {}", "x".repeat(8000))),
+    );
+    run(&mut client, (0..10).map(|key| format!("COPY k {key}")));
+    wait_until("most pages to be cold", LONG, || {
+        number(&mut client, "pool_cold_bytes") > 8 << 20
+    });
+    assert_eq!(
+        must(&mut client, "VSIM 0 ELE 7"),
+        must(&mut client, "VSIM 1 ELE 7")
+    );
+    run(&mut client, changes("2", 0..20));
+    assert_searchable(&mut client, "2");
+}
+
+#[test]
+fn a_full_pool_refuses_an_element_whole() {
+    let server = Launch::eagledb().option("pool-size", "32mb").start();
+    let mut client = server.client();
+    fill(&mut client, "k", 0..100);
+    let filler = "x".repeat(1 << 20);
+    let refused = (100..200).find_map(|name| {
+        let line = addition("k", name, name);
+        Some((
+            name,
+            client
+                .call(&Vec::from_iter(line.split(' ').chain(["SETATTR", &filler])))
+                .error()?,
+        ))
+    });
+    let (count, error) = refused.expect("the pool fills up");
+    assert!(error.starts_with("OOM"), "{error}");
+    assert_eq!(graph(&mut client, "k").len(), count);
+    assert_eq!(must(&mut client, "VREM k 100").int(), 1);
+    assert_searchable(&mut client, "k");
+}
