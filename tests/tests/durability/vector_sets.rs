@@ -98,10 +98,11 @@ fn redis_is_a_primary_and_a_replica() {
         let (mut from, mut to) = (primary.client(), replica.client());
         fill(&mut from, "k", 0..100);
         follow(&replica, &primary);
-        run(
-            &mut from,
-            changes("k", 0..40).chain([addition("k", 100, 100) + " CAS"]),
-        );
+        // Redis does not replicate a VADD that replaces a vector.
+        let changes = (0..40)
+            .step_by(4)
+            .flat_map(|name| changes("k", name + 2..name + 5));
+        run(&mut from, changes.chain([addition("k", 100, 100) + " CAS"]));
         wait_until("the last element", LONG, || {
             !must(&mut to, "VEMB k 100").is_nil()
         });

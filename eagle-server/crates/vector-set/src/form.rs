@@ -233,9 +233,14 @@ fn bytes_of(values: &[f32]) -> Vec<u8> {
         .collect()
 }
 
-/// The length of a vector, or 1 if it is zero. It is summed in single precision, as by Redis, unless that overflows or underflows.
+/// The length of a vector, or 1 if it is zero. It has the bits that Redis gets, unless single precision overflows or underflows.
 fn norm(values: &[f32]) -> f32 {
-    let squares: f32 = values.iter().map(|value| value * value).sum();
+    let square = |value: &f32| value * value;
+    let (fours, rest) = values.as_chunks::<4>();
+    let fours = fours
+        .iter()
+        .map(|four| four.iter().map(square).sum::<f32>());
+    let squares: f32 = fours.chain(rest.iter().map(square)).sum();
     if squares.is_normal() {
         return squares.sqrt();
     }

@@ -20,7 +20,7 @@ pub struct Query {
     pub ef: usize,
     pub distance_max: f32,
     pub filter: Option<Filter>,
-    /// The most elements whose links are followed.
+    /// The most elements through which a search in the graph walks.
     pub effort: usize,
     /// Whether all elements are compared.
     pub is_exact: bool,
@@ -47,7 +47,7 @@ impl Query {
             work: Cell::new(0),
         };
         let is_over = || is_over(search.work.get());
-        let mut hits = match self.is_exact || set.count() as usize <= self.ef {
+        let mut hits = match self.is_exact || set.count() as usize <= self.ef.min(self.effort) {
             true => search.scan(wanted, is_over),
             false => search.walk(wanted, is_over),
         };
@@ -139,7 +139,7 @@ impl<'a> Search<'_, 'a> {
         };
         let found = hnsw::search(self, self, query.ef, accept, || {
             effort += 1;
-            effort > query.effort || is_over()
+            effort >= query.effort || is_over()
         });
         // A number may stand for another element by now, so each one is measured again.
         let found = found
