@@ -63,9 +63,6 @@ const OPEN: &[(&str, Part, &str)] = &[
     ("stream/defrag.rs", Part::Entry, "self.writer.free(block)"),
     // No scenario has this word in a line that nothing else flushes.
     ("stream/remember.rs", Part::Flush, "writer.store_apart(all.at + LEN_AT, all.producer_count() + 1)?;"),
-    // No crash in the scenarios of filters depends on these two flushes yet.
-    ("sketch/edit.rs", Part::Flush, "writer.fill_zero(directory, bytes);"),
-    ("sketch/edit.rs", Part::Flush, "writer.store(header, len)?;"),
 ];
 
 /// Steps that change what a crash leaves, but not what is made of it: file, part, text of the line, why.
@@ -74,6 +71,9 @@ const HARMLESS: &[(&str, Part, &str, &str)] = &[
     ("store/dash/bucket.rs", Part::Flush, "words.store_hidden(at, new)?;",
      "the fingerprints lie in the line of the control word (`every_group_fills_its_lines_exactly`), which is stored and \
       flushed behind them before anything commits"),
+    ("sketch/edit.rs", Part::Flush, "writer.store(header, len)?;",
+     "the directory's offset is the next word and lies in the same line, as `resize` asserts. It is stored and flushed \
+      after the length, before the commit"),
     ("store/reaper.rs", Part::Flush, "writer.store_apart(index, slot)?;",
      "as that of a root array, below"),
     ("store/reaper.rs", Part::Flush, "writer.store_apart(root::index_at(node), 0)?;",

@@ -65,6 +65,7 @@ impl Chunks {
         }
         words.resize(chunks(len) as usize, 0);
         let directory = writer.alloc_words(&words)?;
+        debug_assert!(header.is_multiple_of(16), "both words share a cache line");
         writer.store(header, len)?;
         writer.store(Large { header }.directory_at(), directory)?;
         writer.free(self.directory)?;

@@ -41,6 +41,8 @@ fn changes<const SUBTYPE: u8>() -> Vec<Transition> {
     if SUBTYPE == 2 {
         changes.extend([
             (vec![], write(16, 1, 3, &[8])),
+            // No other store flushes the middle lines of this directory.
+            (vec![], write(64 * 32, 0, 8, &[])),
             (chunked(), write(200, 0, 0, &[8, 72, 136])),
             (chunked(), write(200, 10, 60, &[])),
             (chunked(), write(400, 0, 0, &[392])),
