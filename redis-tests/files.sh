@@ -36,8 +36,8 @@ report_line() {
 }
 
 # count KIND LOG. Valkey's suite reports the start of each cluster like a test that has passed. Some tests print their progress as
-# dots or letters before the result.
-count() { grep -v '^\[ok\]: Setup start_cluster' "$2" | grep -c "^[.A-Z]*\[$1\]" || true; }
+# dots, letters or words before the result.
+count() { grep -v '^\[ok\]: Setup start_cluster' "$2" | grep -c "^[.A-Za-z ]*\[$1\]" || true; }
 
 # long_tests MODE FILE: the tests that this run leaves to --all (long.txt).
 long_tests() {
