@@ -42,7 +42,20 @@ pub fn expand(
         at = match text {
             [] if group == Group::TEXT => at + 1,
             [STEM_MARK, ..] if group == Group::TEXT => after(at + 1, &term[..3]),
-            _ if let Some(length) = pattern.dead_prefix(text) => after(at + 1, &term[..2 + length]),
+            _ if let (Pattern::Fuzzy(word, _), Some(length)) =
+                (pattern, pattern.dead_prefix(text)) =>
+            {
+                let (last, before) = (term[1 + length], &term[..1 + length]);
+                // If one character cannot follow, then only those of the word can.
+                let next = match text[..length].is_ascii() {
+                    true => word.iter().copied().filter(|byte| *byte > last).min(),
+                    false => last.checked_add(1),
+                };
+                gallop(at + 1..end, |at| {
+                    let rest = terms.get(at).strip_prefix(before);
+                    rest.is_some_and(|rest| next.is_none_or(|next| rest.first() < Some(&next)))
+                })
+            }
             _ => {
                 if pattern.matches(text) {
                     budget.allocate(size_of::<u32>())?;

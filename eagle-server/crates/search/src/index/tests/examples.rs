@@ -3,7 +3,7 @@
 use super::{count, hits, query, settle};
 use crate::document::Document;
 use crate::index::{Change, Index, Scope, Wanted};
-use crate::query::{Node, Options, Query};
+use crate::query::{Node, Options, Pattern, Query};
 use crate::{Deadline, examples};
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -50,6 +50,44 @@ fn patterns_expand_to_all_their_terms() {
             count(&index, &parse(&index, text), &Scope::default()),
             Ok(expected),
             "{text}"
+        );
+    }
+}
+
+#[test]
+fn fuzzy_terms_skip_no_match() {
+    let mut words = vec![String::new()];
+    for at in 0..156 {
+        words.extend(["b", "c", "x", "é", "ü"].map(|letter| format!("{}{letter}", words[at])));
+    }
+    let mut index = filled(0);
+    let put = |word: &String| {
+        let document = examples::hash(index.schema(), format!("t={word}"))
+            .unwrap()
+            .unwrap();
+        Change::Put(Document {
+            key: word.clone().into(),
+            ..document
+        })
+    };
+    index.apply(words.iter().map(put).collect());
+    for (word, distance) in words.iter().step_by(29).zip([1, 1, 2].into_iter().cycle()) {
+        let pattern = Pattern::Fuzzy(word.clone().into(), distance);
+        let expected = words[1..]
+            .iter()
+            .filter(|word| pattern.matches(word.as_bytes()))
+            .count();
+        assert_eq!(
+            count(
+                &index,
+                &query(Node::Text {
+                    fields: !0,
+                    pattern
+                }),
+                &Scope::default()
+            ),
+            Ok(expected as u64),
+            "{word}"
         );
     }
 }
