@@ -143,7 +143,7 @@ impl Index {
 
     fn push(&mut self, bytes: Vec<u8>) {
         let mut marked = Marked::new(&self.context, bytes);
-        marked.is_fresh = marked.size().work < policy::FRESH_WORK_MAX;
+        marked.is_fresh = marked.size.work < policy::FRESH_WORK_MAX;
         let segments = Arc::make_mut(&mut self.segments);
         if !marked.is_fresh {
             // Only the end of the list is merged here, so these are left to the background.

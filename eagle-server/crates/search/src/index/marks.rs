@@ -73,7 +73,7 @@ pub(super) struct Marked {
     /// Whether a merge has the segment as an input. All snapshots share this flag.
     pub is_reserved: Arc<AtomicBool>,
     /// With the deleted documents.
-    size: Size,
+    pub size: Size,
     /// The slots of the living documents, and those of an earlier state, which include them.
     slots: OnceLock<Arc<Slots>>,
     earlier_slots: Option<Arc<Slots>>,
@@ -168,10 +168,6 @@ impl Marked {
         std::iter::once(&mut self.segment.part)
             .chain(&mut self.stored)
             .chain(&mut self.runs)
-    }
-
-    pub fn size(&self) -> Size {
-        self.size
     }
 
     pub fn deleted(&self) -> u32 {

@@ -93,8 +93,8 @@ pub(super) fn fresh_run(segments: &[Arc<Marked>]) -> Option<usize> {
         .rev()
         .take_while(|(_, marked)| marked.is_fresh)
     {
-        sum += marked.size().work;
-        largest = marked.size().work.max(largest);
+        sum += marked.size.work;
+        largest = marked.size.work.max(largest);
         if sum >= 3 * largest {
             start = Some(at);
         }
@@ -119,7 +119,7 @@ pub(super) fn choose(
     let run = policy.by_size().or_else(|| policy.by_deletions())?;
     let has_graph = segments[run.clone()]
         .iter()
-        .any(|marked| marked.size().linked > 0);
+        .any(|marked| marked.size.linked > 0);
     Some((run, has_graph))
 }
 
@@ -137,9 +137,9 @@ impl Policy<'_> {
             .iter()
             .zip(start + 1..)
             .map_while(move |(marked, end)| {
-                sum.add(marked.size());
+                sum.add(marked.size);
                 let is_free = !marked.is_fresh && !marked.is_reserved.load(Relaxed);
-                (is_free && (sum.fits() || end == start + 1)).then_some((end, sum, marked.size()))
+                (is_free && (sum.fits() || end == start + 1)).then_some((end, sum, marked.size))
             })
     }
 
@@ -171,7 +171,7 @@ impl Policy<'_> {
             let is_full = self
                 .segments
                 .get(end)
-                .is_some_and(|next| !next.is_fresh && !is_held(next) && next.size().linked == 0);
+                .is_some_and(|next| !next.is_fresh && !is_held(next) && next.size.linked == 0);
             start = if is_full {
                 start + 1
             } else {
@@ -210,6 +210,62 @@ impl Policy<'_> {
         match self.is_small {
             true => size.is_small(),
             false => self.is_idle || !size.is_small(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::examples;
+    use crate::index::{Change, Index};
+
+    /// Runs the policy on sizes alone, for an index of several gigabytes.
+    #[test]
+    fn a_large_index_has_few_graphs_and_links_most_vectors_once() {
+        const VECTORS: usize = 3_000_000;
+        let mut index = Index::new(examples::schema("i SCHEMA t TEXT").into());
+        index.apply(vec![Change::Put(
+            examples::hash(index.schema(), "t=x").unwrap().unwrap(),
+        )]);
+        index.seal();
+        let segment = |linked: usize, unlinked: usize| {
+            let (mut marked, documents) = (Marked::clone(&index.segments[0]), linked + unlinked);
+            marked.size = Size {
+                documents,
+                bytes: 2100 * documents,
+                work: 220 * documents + 520 * linked,
+                linked,
+                unlinked,
+            };
+            Arc::new(marked)
+        };
+        for batches_between_large_merges in [1, 150] {
+            let (mut segments, mut insertions) = (Vec::new(), 0);
+            for batch in 1..=VECTORS / 4000 {
+                segments.push(segment(0, 4000));
+                let may_link = batch % batches_between_large_merges == 0;
+                while let Some((run, links)) = choose(&segments, false, true)
+                    .or_else(|| choose(&segments, batch == VECTORS / 4000, !may_link))
+                {
+                    let (mut sum, mut kept) = (Size::default(), 0);
+                    for input in segments.drain(run.clone()) {
+                        sum.add(input.size);
+                        kept = kept.max(input.size.linked);
+                    }
+                    assert!(sum.fits());
+                    let linked = if links { sum.documents } else { 0 };
+                    insertions += linked - kept;
+                    segments.insert(run.start, segment(linked, sum.documents - linked));
+                }
+            }
+            let unlinked: usize = segments.iter().map(|marked| marked.size.unlinked).sum();
+            assert!(
+                unlinked <= VECTORS / 128 && segments.len() <= 10,
+                "{unlinked} unlinked, {} segments",
+                segments.len()
+            );
+            assert!(insertions <= VECTORS + VECTORS / 10, "{insertions}");
         }
     }
 }

@@ -8,7 +8,7 @@ use super::compile::vector_field;
 use super::ranges::Set;
 use super::run::{Run, View};
 use super::top::Best;
-use super::{Hit, Order, Wanted};
+use super::{Hit, Order, Scorer, Wanted};
 use crate::Error;
 use crate::index::segment::vectors::{Probe, Vectors};
 use crate::query::{Knn, Node, Policy, Query, VectorRange};
@@ -160,7 +160,7 @@ impl<'a> Nearest<'_, 'a> {
 }
 
 impl<'a> Run<'a, '_> {
-    /// The `k` nearest documents that pass the filter, nearest first. Their scores are those of the filter, or zero without one.
+    /// The `k` nearest documents that pass the filter, nearest first. The distance adds nothing to their scores.
     pub fn nearest(
         &mut self,
         query: &Query,
@@ -208,7 +208,10 @@ impl<'a> Run<'a, '_> {
             })
         })?;
         let mut hits = best.finish();
-        if has_filter && (wanted.scorer.is_some() || query.distances.len() > 1) {
+        let is_scored = wanted
+            .scorer
+            .is_some_and(|scorer| has_filter || scorer == Scorer::DocScore);
+        if is_scored || has_filter && query.distances.len() > 1 {
             self.complete(query, wanted, &mut hits)?;
         }
         Ok(hits)

@@ -47,7 +47,7 @@ impl<'a> Combination<'a> {
             schema,
             seed,
             self,
-            self.inputs.iter().map(|input| input.size().bytes).sum(),
+            self.inputs.iter().map(|input| input.size.bytes).sum(),
         )
     }
 

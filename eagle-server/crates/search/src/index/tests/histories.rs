@@ -272,7 +272,8 @@ impl Scan<'_> {
                     .filter(|distance| *distance <= range.radius),
                 _ => None,
             };
-            let is_scored = query.knn.is_none() || query.root != Node::All;
+            let is_scored =
+                query.knn.is_none() || query.root != Node::All || scorer == Scorer::DocScore;
             (
                 if is_scored {
                     corpus.score(plain, &query.root)
