@@ -13,7 +13,7 @@ use crate::schema::Schema;
 use crate::{Deadline, Error, Keys, Record, Value};
 
 /// The arguments of a line. Backticks enclose one with blanks.
-pub(super) fn split(line: &str) -> Vec<&[u8]> {
+pub fn split(line: &str) -> Vec<&[u8]> {
     let parts = line
         .split('`')
         .enumerate()

@@ -166,7 +166,7 @@ impl Summary {
             let mut before =
                 first.bytes.start.saturating_sub(context).max(floor)..first.bytes.start;
             let start = before
-                .find(|at| *at == 0 || is_word_byte(text[*at]) && !is_word_byte(text[at - 1]));
+                .find(|at| is_word_byte(text[*at]) && (*at == 0 || !is_word_byte(text[at - 1])));
             let end = last_word_end(text, last.bytes.end..ceiling.min(last.bytes.end + context));
             summary.extend(squeezed(tagged(
                 text,

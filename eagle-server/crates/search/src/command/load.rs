@@ -2,9 +2,9 @@
 
 use eagle_json::read::{Node, Typed, print_array};
 
-use super::Request;
 use super::plan::Origin;
 use super::row::{Budget, Row};
+use super::{Request, Scoring};
 use crate::document::{self, Document, SortValue, Values};
 use crate::expression::{Selection, Value};
 use crate::query::Query;
@@ -37,13 +37,18 @@ pub(super) struct Loader<'a> {
 
 impl<'a> Loader<'a> {
     pub fn of_columns(request: &'a Request, columns: impl Iterator<Item = usize>) -> Loader<'a> {
-        let stored = columns.filter_map(|column| match &request.plan.columns[column] {
-            Origin::Stored { source, is_numeric } => Some(Stored {
+        let stored = columns.filter_map(|column| {
+            Some(Stored {
                 column,
-                source,
-                is_numeric: *is_numeric,
-            }),
-            _ => None,
+                source: request.source(column)?,
+                is_numeric: matches!(
+                    request.plan.columns[column],
+                    Origin::Stored {
+                        is_numeric: true,
+                        ..
+                    }
+                ),
+            })
         });
         let mut stored: Vec<_> = stored.collect();
         stored.sort_unstable_by_key(|stored| (&stored.source.text, stored.column));
@@ -87,6 +92,15 @@ impl<'a> Loader<'a> {
             result = self.fill(row, &record, budget).map(|()| loaded);
         })?;
         row.key = key;
+        if let Scoring::Hamming(wanted) = &self.request.scoring
+            && let Some(score) = self
+                .stored
+                .iter()
+                .find(|stored| self.request.plan.columns[stored.column] == Origin::Score)
+        {
+            let value = &mut row.values[score.column];
+            *value = Value::Number(hamming_score(value.as_text().unwrap_or_default(), wanted));
+        }
         result
     }
 
@@ -223,6 +237,18 @@ impl<'a> Loader<'a> {
         }
         budget.work(bytes + size_of_val(fields))
     }
+}
+
+fn hamming_score(payload: &[u8], wanted: &[u8]) -> f64 {
+    if payload.is_empty() || payload.len() != wanted.len() {
+        return 0.0;
+    }
+    let bits: f64 = payload
+        .iter()
+        .zip(wanted)
+        .map(|(a, b)| f64::from((a ^ b).count_ones()))
+        .sum();
+    1.0 / (bits + 1.0)
 }
 
 fn json_value(nodes: &[Node], shows_all: bool) -> Result<Value, Error> {

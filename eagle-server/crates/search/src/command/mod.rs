@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::index::{Frequencies, Index, Scope, Scorer};
 use crate::query::{Node, Query};
-use crate::schema::{FieldId, Schema};
+use crate::schema::{FieldId, Schema, Source};
 use crate::{Error, Keys, Reply};
 use plan::{Origin, Plan};
 
@@ -113,6 +113,12 @@ pub enum Outcome {
     Cursor(Cursor),
 }
 
+enum Scoring {
+    Index(Scorer),
+    /// Compares the payload of each key with this one. The index has no payloads.
+    Hamming(Vec<u8>),
+}
+
 enum Command {
     Search(highlight::Highlights),
     Aggregate(Option<output::Paging>),
@@ -127,7 +133,7 @@ pub struct Request {
     settings: Settings,
     command: Command,
     query: Query,
-    scorer: Scorer,
+    scoring: Scoring,
     plan: Plan,
     layout: output::Layout,
     /// Whether a JSON path gives all its values, as in dialect 3.
@@ -154,7 +160,25 @@ impl Request {
 
     /// Whether scores would depend on the sharding without the sum of all shards' [`Request::frequencies`].
     pub fn needs_frequencies(&self) -> bool {
-        self.needs_shards() && self.is_scored() && self.scorer.needs_frequencies()
+        self.needs_shards()
+            && self.is_scored()
+            && self.scorer().is_some_and(Scorer::needs_frequencies)
+    }
+
+    fn scorer(&self) -> Option<Scorer> {
+        match self.scoring {
+            Scoring::Index(scorer) => Some(scorer),
+            Scoring::Hamming(_) => None,
+        }
+    }
+
+    /// The field or path of a column that is read from keys.
+    fn source(&self, column: usize) -> Option<&Source> {
+        match (&self.plan.columns[column], &self.scoring) {
+            (Origin::Stored { source, .. }, _) => Some(source),
+            (Origin::Score, Scoring::Hamming(_)) => self.schema.payload_field.as_ref(),
+            _ => None,
+        }
     }
 
     fn is_scored(&self) -> bool {
@@ -165,7 +189,7 @@ impl Request {
     fn normalized_score(&self) -> Option<usize> {
         self.plan
             .position(&Origin::Score)
-            .filter(|_| self.scorer == Scorer::Bm25StdNorm)
+            .filter(|_| self.scorer() == Some(Scorer::Bm25StdNorm))
     }
 
     pub fn frequencies(&self, shard: &Shard) -> Result<Frequencies, Error> {

@@ -1,6 +1,6 @@
 //! Rows as replies, at once or through a cursor.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use eagle_json::Parsed;
 use eagle_json::read::{Node, Typed};
@@ -72,19 +72,22 @@ impl Layout {
 
     /// The properties of a row, and then the other fields of its hash.
     pub fn content(&self, mut row: Row) -> Reply {
-        let mut entries = Vec::new();
-        for Property { name, column } in self.properties.iter().flatten() {
-            if !row.values[*column].is_missing() {
-                row.fields.retain(|field| field.0 != *name);
-                entries.push((Reply::bulk(name), self.value(&row.values[*column])));
-            }
+        let properties = self
+            .properties
+            .iter()
+            .flatten()
+            .filter(|property| !row.values[property.column].is_missing());
+        if !row.fields.is_empty() {
+            let names: BTreeSet<_> = properties.clone().map(|property| &property.name).collect();
+            row.fields.retain(|(name, _)| !names.contains(name));
         }
-        entries.extend(
-            row.fields
-                .into_iter()
-                .map(|(name, value)| (Reply::Bulk(name), Reply::Bulk(value))),
-        );
-        Reply::Map(entries)
+        let properties = properties
+            .map(|Property { name, column }| (Reply::bulk(name), self.value(&row.values[*column])));
+        let fields = row
+            .fields
+            .into_iter()
+            .map(|(name, value)| (Reply::Bulk(name), Reply::Bulk(value)));
+        Reply::Map(properties.chain(fields).collect())
     }
 
     fn value(&self, value: &Value) -> Reply {

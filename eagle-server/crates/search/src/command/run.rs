@@ -225,7 +225,7 @@ impl<'a> Run<'a> {
             .order
             .keys
             .iter()
-            .any(|key| matches!(plan.columns[key.column], Origin::Stored { .. }));
+            .any(|key| self.request.source(key.column).is_some());
         (self.shard.is_alone && !reads_keys).then(|| page.clone())
     }
 

@@ -39,15 +39,19 @@ impl<'a> Scan<'a> {
             _ if count == 0 => index::Order::Score,
             // Without a scorer, all matches are tied.
             [] if !self.is_scored => index::Order::Score,
-            [key] => match (&self.request.plan.columns[key.column], key.is_descending) {
-                (Origin::Score, true) if !order.is_newest_first => index::Order::Score,
-                (&Origin::Index(field), descending) => index::Order::Field { field, descending },
-                (&Origin::Distance(distance), descending) => index::Order::Distance {
-                    distance,
-                    descending,
-                },
-                _ => return Ok(None),
-            },
+            [key] if self.request.source(key.column).is_none() => {
+                match (&self.request.plan.columns[key.column], key.is_descending) {
+                    (Origin::Score, true) if !order.is_newest_first => index::Order::Score,
+                    (&Origin::Index(field), descending) => {
+                        index::Order::Field { field, descending }
+                    }
+                    (&Origin::Distance(distance), descending) => index::Order::Distance {
+                        distance,
+                        descending,
+                    },
+                    _ => return Ok(None),
+                }
+            }
             _ => return Ok(None),
         };
         let top =
@@ -64,7 +68,7 @@ impl<'a> Scan<'a> {
 
     fn wanted(self) -> Wanted<'a> {
         Wanted {
-            scorer: self.is_scored.then_some(self.request.scorer),
+            scorer: self.request.scorer().filter(|_| self.is_scored),
             frequencies: self.shard.frequencies,
         }
     }

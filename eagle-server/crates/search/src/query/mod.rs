@@ -21,6 +21,8 @@ pub struct Options<'a> {
     /// The names and values of PARAMS.
     pub params: &'a [(&'a [u8], &'a [u8])],
     pub verbatim: bool,
+    /// EXPANDER SYNONYM: words stand for their synonyms, but not for their stems.
+    pub no_stems: bool,
     pub no_stop_words: bool,
     pub language: Option<Language>,
     pub slop: Option<u32>,

@@ -19,6 +19,20 @@ fn syntax(problem: impl std::fmt::Display) -> Error {
     format!("SEARCH_SYNTAX {problem}").into()
 }
 
+/// In FT.HYBRID, tags select documents but add nothing to their scores.
+fn unweight_tags(node: &mut Node) {
+    match node {
+        Node::Tag { .. } => {
+            *node = Node::Weight(0.0, std::mem::replace(node, Node::Nothing).into())
+        }
+        Node::And(nodes) | Node::Near(nodes, _) | Node::Or(nodes) => {
+            nodes.iter_mut().for_each(unweight_tags)
+        }
+        Node::Optional(child) | Node::Weight(_, child) => unweight_tags(child),
+        _ => {}
+    }
+}
+
 /// The clause VSIM.
 #[derive(Default)]
 struct Similarity<'a> {
@@ -174,7 +188,8 @@ impl<'a> Parser<'a> {
                 self.dialect()
                     .max(if self.layout.is_expanded { 3 } else { 2 }),
             );
-        let query = self.subquery(text, "SEARCH")?;
+        let mut query = self.subquery(text, "SEARCH")?;
+        unweight_tags(&mut query.root);
         let (nearest, metric) = self.nearest(&similarity, combination.window)?;
         let hybrid = Hybrid {
             nearest,

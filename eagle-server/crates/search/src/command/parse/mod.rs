@@ -74,7 +74,7 @@ impl Request {
             settings: settings.clone(),
             command,
             query,
-            scorer: parser.options.scorer()?,
+            scoring: parser.options.scoring()?,
             shows_all_values: parser.dialect() >= 3,
             plan: parser.plan,
             layout: parser.layout,

@@ -3,6 +3,7 @@
 use super::Parser;
 use super::words::{Words, invalid, keyword};
 use crate::Error;
+use crate::command::Scoring;
 use crate::index::Scorer;
 use crate::query::{self, Node, Query};
 use crate::text::{Language, shown};
@@ -18,18 +19,21 @@ pub(super) struct Options<'a> {
     pub restrictions: Vec<Result<Node, Error>>,
     pub scorer: Option<&'a [u8]>,
     tanh_factor: Option<u32>,
+    payload: &'a [u8],
     in_keys: Option<Words<'a>>,
 }
 
 impl Options<'_> {
-    pub fn scorer(&self) -> Result<Scorer, Error> {
+    pub fn scoring(&self) -> Result<Scoring, Error> {
         let Some(name) = self.scorer else {
-            return Ok(Scorer::default());
+            return Ok(Scoring::Index(Scorer::default()));
         };
         match (Scorer::parse(name), self.tanh_factor) {
-            (Some(Scorer::Bm25StdTanh(_)), Some(factor)) => Ok(Scorer::Bm25StdTanh(factor.into())),
-            (Some(scorer), _) => Ok(scorer),
-            _ if name == b"HAMMING" => Err(invalid("The scorer HAMMING is not supported")),
+            (Some(Scorer::Bm25StdTanh(_)), Some(factor)) => {
+                Ok(Scoring::Index(Scorer::Bm25StdTanh(factor.into())))
+            }
+            (Some(scorer), _) => Ok(Scoring::Index(scorer)),
+            _ if name == b"HAMMING" => Ok(Scoring::Hamming(self.payload.to_vec())),
             _ => Err(format!("SEARCH_QUERY_BAD No such scorer {}", shown(name)).into()),
         }
     }
@@ -62,7 +66,7 @@ impl Parser<'_> {
                     }
                 }
             }
-            "EXPLAINSCORE" | "EXPANDER" | "WITHRAWIDS" => {
+            "EXPLAINSCORE" | "WITHRAWIDS" => {
                 return Err(invalid(format!("{name} is not supported")));
             }
             _ => return Ok(false),
@@ -93,8 +97,15 @@ impl Parser<'_> {
                     invalid("DIALECT requires a non negative integer >=1 and <= 4")
                 })?);
             }
-            // None of the supported scorers reads it.
-            "PAYLOAD" => _ = words.word(name)?,
+            "PAYLOAD" => options.payload = words.word(name)?,
+            "EXPANDER" if words.accept("DEFAULT") => {}
+            "EXPANDER" if words.accept("SYNONYM") => options.query.no_stems = true,
+            "EXPANDER" => {
+                return Err(invalid(format!(
+                    "EXPANDER {} is not supported",
+                    shown(words.word(name)?)
+                )));
+            }
             // The count is always exact.
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             _ => return Ok(false),

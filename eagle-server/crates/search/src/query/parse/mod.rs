@@ -228,7 +228,7 @@ impl<'a> Parser<'a> {
     /// Takes a `*` within any number of parentheses.
     fn take_star(&mut self) -> bool {
         let (start, mut open) = (self.lexer, 0);
-        while open < NESTING_MAX && self.take_sign(b'(') {
+        while open < NESTING_MAX && !self.is_dialect_1() && self.take_sign(b'(') {
             open += 1;
         }
         let is_star = self.take_sign(b'*') && (0..open).all(|_| self.take_sign(b')'));

@@ -102,7 +102,7 @@ impl Parser<'_> {
                 .fold(0, |all, (_, text)| all | text.bit()),
         };
         let mut forms = vec![exact(searched, word.clone())];
-        if stemmed != 0 && kind != Kind::Number {
+        if stemmed != 0 && kind != Kind::Number && !self.options.no_stems {
             let stem = self
                 .options
                 .language
