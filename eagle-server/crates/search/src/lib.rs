@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod arguments;
 pub mod command;
 pub mod document;
 mod examples;

@@ -1,6 +1,5 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
-mod arguments;
 mod field;
 mod parse;
 mod stored;

@@ -1,11 +1,11 @@
 //! The arguments of FT.CREATE and FT.ALTER.
 
-use super::arguments::{Arguments, bad};
 use super::{
     Algorithm, Element, Field, FieldKind, Filter, Hnsw, KeyType, Metric, Property, Schema, Source,
     Synonyms, TagField, TextField, TextFields, VectorField,
 };
 use crate::Error;
+use crate::arguments::{Arguments, bad_arguments};
 use crate::expression::Expression;
 use crate::text::{Language, StopWords, parse_number, shown};
 use eagle_json::read::Path;
@@ -23,7 +23,7 @@ fn unsupported(feature: &str) -> Error {
 }
 
 fn take_default(args: &mut Arguments<'_>, option: &str, default: &str) -> Result<(), Error> {
-    match args.take(default) {
+    match args.accept(default) {
         true => Ok(()),
         false => Err(unsupported(&format!("{option} other than the default"))),
     }
@@ -45,25 +45,26 @@ impl Schema {
     pub fn parse(args: &[&[u8]]) -> Result<Schema, Error> {
         check_size(args)?;
         let mut args = Arguments(args);
-        let mut schema = Schema::named(args.text("the index name")?);
+        let mut schema = Schema::named(args.word("the index name")?);
         let (mut language_field, mut score_field, mut payload_field) = (None, None, None);
         let mut no_stem = false;
         loop {
             let word = args.next().ok_or("SEARCH_PARSE_ARGS No schema found")?;
             match &word.to_ascii_uppercase()[..] {
                 b"SCHEMA" => break,
-                b"ON" if args.take("HASH") => schema.on = KeyType::Hash,
-                b"ON" if args.take("JSON") => schema.on = KeyType::Json,
+                b"ON" if args.accept("HASH") => schema.on = KeyType::Hash,
+                b"ON" if args.accept("JSON") => schema.on = KeyType::Json,
                 b"ON" => return Err("SEARCH_ADD_ARGS Invalid rule type".into()),
                 b"PREFIX" => {
                     schema.prefixes = args
-                        .list("PREFIX")?
+                        .counted("PREFIX")?
+                        .0
                         .iter()
                         .map(|prefix| prefix.to_vec())
                         .collect()
                 }
                 b"FILTER" => {
-                    let text = args.text("FILTER")?;
+                    let text = args.word("FILTER")?;
                     schema.filter = Some(Filter {
                         text: text.to_vec(),
                         expression: Expression::parse(text)?,
@@ -71,7 +72,7 @@ impl Schema {
                     });
                 }
                 b"LANGUAGE" => {
-                    let name = args.text("LANGUAGE")?;
+                    let name = args.word("LANGUAGE")?;
                     let refusal = || {
                         format!(
                             "SEARCH_ADD_ARGS Invalid language: `{}` is not supported",
@@ -81,23 +82,23 @@ impl Schema {
                     schema.language = Language::parse(name).ok_or_else(refusal)?;
                 }
                 b"SCORE" => {
-                    let score = parse_number(args.text("SCORE")?);
+                    let score = parse_number(args.word("SCORE")?);
                     schema.score = score
                         .filter(|score| (0.0..=1.0).contains(score))
                         .ok_or("SEARCH_ADD_ARGS Invalid score")?;
                 }
-                b"LANGUAGE_FIELD" => language_field = Some(args.text("LANGUAGE_FIELD")?),
-                b"SCORE_FIELD" => score_field = Some(args.text("SCORE_FIELD")?),
-                b"PAYLOAD_FIELD" => payload_field = Some(args.text("PAYLOAD_FIELD")?),
-                b"STOPWORDS" => schema.stop_words = StopWords::new(args.list("STOPWORDS")?),
+                b"LANGUAGE_FIELD" => language_field = Some(args.word("LANGUAGE_FIELD")?),
+                b"SCORE_FIELD" => score_field = Some(args.word("SCORE_FIELD")?),
+                b"PAYLOAD_FIELD" => payload_field = Some(args.word("PAYLOAD_FIELD")?),
+                b"STOPWORDS" => schema.stop_words = StopWords::new(args.counted("STOPWORDS")?.0),
                 b"NOOFFSETS" => (schema.no_offsets, schema.no_highlights) = (true, true),
                 b"NOHL" => schema.no_highlights = true,
                 b"NOFIELDS" => schema.no_fields = true,
                 b"NOFREQS" => schema.no_frequencies = true,
                 b"MAXTEXTFIELDS" => schema.max_text_fields = true,
                 b"SKIPINITIALSCAN" => schema.skips_scan = true,
-                b"INDEXALL" if args.take("ENABLE") => schema.indexes_all = true,
-                b"INDEXALL" if args.take("DISABLE") => schema.indexes_all = false,
+                b"INDEXALL" if args.accept("ENABLE") => schema.indexes_all = true,
+                b"INDEXALL" if args.accept("DISABLE") => schema.indexes_all = false,
                 b"INDEXALL" => {
                     return Err(
                         "SEARCH_ADD_ARGS Invalid argument for `INDEXALL`, use ENABLE/DISABLE"
@@ -145,11 +146,11 @@ impl Schema {
     pub fn alter(&self, args: &[&[u8]]) -> Result<Schema, Error> {
         check_size(args)?;
         let mut args = Arguments(args);
-        args.take("SKIPINITIALSCAN");
-        if !args.take("SCHEMA") {
+        args.accept("SKIPINITIALSCAN");
+        if !args.accept("SCHEMA") {
             return Err("ALTER must be followed by SCHEMA".into());
         }
-        if !args.take("ADD") {
+        if !args.accept("ADD") {
             return Err("Unknown action passed to ALTER SCHEMA".into());
         }
         self.clone().with_fields(args, false)
@@ -233,7 +234,7 @@ impl Schema {
         if source == b"AS" {
             return Err("SEARCH_PARSE_ARGS AS must follow the name of a field".into());
         }
-        let name = match args.take("AS") {
+        let name = match args.accept("AS") {
             true => args
                 .next()
                 .ok_or("SEARCH_PARSE_ARGS AS requires an argument")?,
@@ -322,14 +323,16 @@ fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Err
     // After SORTABLE or NOINDEX, Redis takes a word like `weight` for the name of the next field.
     let is_early = !field.is_sortable && field.is_indexed;
     match &mut field.kind {
-        _ if args.take_option("INDEXMISSING") => field.indexes_missing = true,
+        _ if args.accept_option("INDEXMISSING") => field.indexes_missing = true,
         Vector(_) => return Ok(false),
-        Text(text) if is_early && args.take_option("WEIGHT") => {
-            text.weight = args.number("weight")?
+        Text(text) if is_early && args.accept_option("WEIGHT") => {
+            text.weight = args.within("weight", 0.0..=f64::MAX)?
         }
-        Text(text) if args.take_option("NOSTEM") => text.no_stem = true,
-        Text(_) if is_early && args.take_option("PHONETIC") => return Err(unsupported("PHONETIC")),
-        Tag(tag) if is_early && args.take_option("SEPARATOR") => {
+        Text(text) if args.accept_option("NOSTEM") => text.no_stem = true,
+        Text(_) if is_early && args.accept_option("PHONETIC") => {
+            return Err(unsupported("PHONETIC"));
+        }
+        Tag(tag) if is_early && args.accept_option("SEPARATOR") => {
             match args
                 .next()
                 .ok_or("SEARCH_PARSE_ARGS SEPARATOR requires an argument")?
@@ -344,15 +347,15 @@ fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Err
                 }
             }
         }
-        Tag(tag) if args.take_option("CASESENSITIVE") => tag.is_case_sensitive = true,
-        Text(_) if args.take_option("NOSUFFIXTRIE") => field.has_suffix_trie = false,
-        Text(_) | Tag(_) if args.take_option("WITHSUFFIXTRIE") => field.has_suffix_trie = true,
-        Text(_) | Tag(_) if args.take_option("INDEXEMPTY") => field.indexes_empty = true,
-        _ if args.take_option("SORTABLE") => {
+        Tag(tag) if args.accept_option("CASESENSITIVE") => tag.is_case_sensitive = true,
+        Text(_) if args.accept_option("NOSUFFIXTRIE") => field.has_suffix_trie = false,
+        Text(_) | Tag(_) if args.accept_option("WITHSUFFIXTRIE") => field.has_suffix_trie = true,
+        Text(_) | Tag(_) if args.accept_option("INDEXEMPTY") => field.indexes_empty = true,
+        _ if args.accept_option("SORTABLE") => {
             field.is_sortable = true;
-            field.is_unnormalized |= args.take_option("UNF");
+            field.is_unnormalized |= args.accept_option("UNF");
         }
-        _ if args.take_option("NOINDEX") => field.is_indexed = false,
+        _ if args.accept_option("NOINDEX") => field.is_indexed = false,
         _ => return Ok(false),
     }
     Ok(true)
@@ -360,7 +363,7 @@ fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Err
 
 fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
     const OPTION: &str = "vector similarity algorithm";
-    let mut algorithm = match &args.text(OPTION)?.to_ascii_uppercase()[..] {
+    let mut algorithm = match &args.word(OPTION)?.to_ascii_uppercase()[..] {
         b"FLAT" => Algorithm::Flat,
         b"HNSW" => Algorithm::Hnsw(Hnsw {
             m: 16,
@@ -369,33 +372,35 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
             epsilon: 0.01,
         }),
         b"SVS-VAMANA" => return Err(unsupported("SVS-VAMANA")),
-        _ => return Err(bad(OPTION, "Unknown argument")),
+        _ => return Err(bad_arguments(OPTION, "Unknown argument")),
     };
     let name = algorithm.name();
-    let mut args = Arguments(args.list("vector similarity number of parameters")?);
+    let mut args = args.counted("vector similarity number of parameters")?;
     let (mut element, mut dimension, mut metric) = (None, None, None);
     while let Some(word) = args.next() {
         let keyword = shown(word).to_ascii_uppercase();
         let option = &format!("vector similarity {name} index `{keyword}`");
         match (&keyword[..], &mut algorithm) {
             ("TYPE", _) => element = Some(args.choice(option, &Element::ALL, Element::name)?),
-            ("DIM", _) => dimension = Some(args.count(option, 1..=DIMENSION_MAX)?),
+            ("DIM", _) => dimension = Some(args.within(option, 1..=DIMENSION_MAX)?),
             ("DISTANCE_METRIC", _) => {
                 metric = Some(args.choice(option, &Metric::ALL, Metric::name)?)
             }
             // They only tune the allocations of Redis.
             ("INITIAL_CAP", _) | ("BLOCK_SIZE", Algorithm::Flat) => {
-                _ = args.count(option, 0..=usize::MAX)?
+                _ = args.within(option, 0..=usize::MAX)?
             }
-            ("M", Algorithm::Hnsw(hnsw)) => hnsw.m = args.count(option, 2..=M_MAX)?,
+            ("M", Algorithm::Hnsw(hnsw)) => hnsw.m = args.within(option, 2..=M_MAX)?,
             ("EF_CONSTRUCTION", Algorithm::Hnsw(hnsw)) => {
-                hnsw.ef_construction = args.count(option, 1..=EF_CONSTRUCTION_MAX)?
+                hnsw.ef_construction = args.within(option, 1..=EF_CONSTRUCTION_MAX)?
             }
             ("EF_RUNTIME", Algorithm::Hnsw(hnsw)) => {
-                hnsw.ef_runtime = args.count(option, 1..=EF_RUNTIME_MAX)?
+                hnsw.ef_runtime = args.within(option, 1..=EF_RUNTIME_MAX)?
             }
-            ("EPSILON", Algorithm::Hnsw(hnsw)) => hnsw.epsilon = args.number(option)?,
-            _ => return Err(bad(&format!("algorithm {name}"), &shown(word))),
+            ("EPSILON", Algorithm::Hnsw(hnsw)) => {
+                hnsw.epsilon = args.within(option, 0.0..=f64::MAX)?
+            }
+            _ => return Err(bad_arguments(&format!("algorithm {name}"), shown(word))),
         }
     }
     let missing = |option| {

@@ -2,8 +2,8 @@
 
 use super::Parser;
 use super::steps::Clauses;
-use super::words::{Words, invalid, keyword, unknown};
 use crate::Error;
+use crate::arguments::{Arguments, invalid, keyword, unknown};
 use crate::command::Command;
 use crate::command::hybrid::{Fusion, Hybrid};
 use crate::command::plan::{Origin, Step};
@@ -48,7 +48,7 @@ struct Similarity<'a> {
 }
 
 impl<'a> Similarity<'a> {
-    fn read(words: &mut Words<'a>) -> Result<Similarity<'a>, Error> {
+    fn read(words: &mut Arguments<'a>) -> Result<Similarity<'a>, Error> {
         let mut marked = |mark: &[u8], problem| {
             words
                 .word("VSIM")?
@@ -85,7 +85,7 @@ impl<'a> Similarity<'a> {
         Ok(clause)
     }
 
-    fn options(&mut self, mut words: Words, place: &str) -> Result<(), Error> {
+    fn options(&mut self, mut words: Arguments, place: &str) -> Result<(), Error> {
         while let Some(word) = words.next() {
             let name = &keyword(word);
             match (place, name.as_str()) {
@@ -127,7 +127,7 @@ impl<'a> Combination<'a> {
         name: None,
     };
 
-    fn read(outer: &mut Words<'a>) -> Result<Combination<'a>, Error> {
+    fn read(outer: &mut Arguments<'a>) -> Result<Combination<'a>, Error> {
         let method = ["RRF", "LINEAR"]
             .into_iter()
             .find(|method| outer.accept(method));

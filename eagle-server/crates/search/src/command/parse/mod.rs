@@ -4,7 +4,6 @@ mod hybrid;
 mod options;
 mod search;
 mod steps;
-mod words;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,18 +13,18 @@ use super::plan::{Origin, Plan};
 use super::profile::Profile;
 use super::{Command, Request, Settings};
 use crate::Error;
+use crate::arguments::{Arguments, invalid, keyword, unknown};
 use crate::query::{Node, Query};
 use crate::schema::{FieldKind, KeyType, Schema};
 use options::Options;
 use steps::Clauses;
-use words::{Words, invalid, keyword, unknown};
 
 const CURSOR_COUNT: usize = 1000;
 
 struct Parser<'a> {
     schema: &'a Schema,
     settings: &'a Settings,
-    words: Words<'a>,
+    words: Arguments<'a>,
     options: Options<'a>,
     plan: Plan,
     layout: Layout,
@@ -45,7 +44,7 @@ impl Request {
         let mut parser = Parser {
             schema,
             settings,
-            words: Words(words),
+            words: Arguments(words),
             options: Options::default(),
             plan: Plan::default(),
             layout: Layout::default(),

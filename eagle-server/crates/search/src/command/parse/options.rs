@@ -1,8 +1,8 @@
 //! The options that several commands have.
 
 use super::Parser;
-use super::words::{Words, invalid, keyword};
 use crate::Error;
+use crate::arguments::{Arguments, invalid, keyword};
 use crate::command::Scoring;
 use crate::index::Scorer;
 use crate::query::{self, Node, Query};
@@ -20,7 +20,7 @@ pub(super) struct Options<'a> {
     pub scorer: Option<&'a [u8]>,
     tanh_factor: Option<u32>,
     payload: &'a [u8],
-    in_keys: Option<Words<'a>>,
+    in_keys: Option<Arguments<'a>>,
 }
 
 impl Options<'_> {
@@ -159,7 +159,7 @@ impl Parser<'_> {
 }
 
 /// The offset and the count of LIMIT.
-pub(super) fn limit(words: &mut Words, results_max: usize) -> Result<(usize, usize), Error> {
+pub(super) fn limit(words: &mut Arguments, results_max: usize) -> Result<(usize, usize), Error> {
     let mut words = words
         .group(2, "LIMIT")
         .map_err(|_| invalid("LIMIT requires two arguments"))?;

@@ -3,8 +3,8 @@
 use super::Parser;
 use super::options::limit;
 use super::steps::{Load, loads};
-use super::words::{invalid, keyword, unknown};
 use crate::Error;
+use crate::arguments::{invalid, keyword, unknown};
 use crate::command::Command;
 use crate::command::highlight::{Highlights, Summary};
 use crate::command::plan::{Origin, Page};

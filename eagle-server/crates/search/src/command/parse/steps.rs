@@ -1,8 +1,8 @@
 //! The steps of FT.AGGREGATE and FT.HYBRID.
 
 use super::options::limit;
-use super::words::{Words, bad_arguments, invalid, keyword, without_at};
 use crate::Error;
+use crate::arguments::{Arguments, bad_arguments, invalid, keyword, without_at};
 use crate::command::group::Grouping;
 use crate::command::plan::{Map, Origin, Plan, Step, check_width};
 use crate::command::reducer::{Function, Reducer};
@@ -21,7 +21,7 @@ pub(super) struct Load<'a> {
     pub name: &'a [u8],
 }
 
-pub(super) fn loads<'a>(words: &mut Words<'a>, option: &str) -> Result<Vec<Load<'a>>, Error> {
+pub(super) fn loads<'a>(words: &mut Arguments<'a>, option: &str) -> Result<Vec<Load<'a>>, Error> {
     let (mut words, mut loads) = (words.counted(option)?, Vec::new());
     while let Some(path) = words.next() {
         let path = if option == "LOAD" {
@@ -45,7 +45,7 @@ pub(super) fn loads<'a>(words: &mut Words<'a>, option: &str) -> Result<Vec<Load<
 
 struct Reduce<'a> {
     function: &'a [u8],
-    arguments: Words<'a>,
+    arguments: Arguments<'a>,
     name: Option<&'a [u8]>,
 }
 
@@ -55,9 +55,9 @@ enum Clause<'a> {
     /// An expression, and for APPLY the name of its result.
     Map(&'a [u8], Option<&'a [u8]>),
     /// The keys, and MAX or zero.
-    Sort(Words<'a>, usize),
+    Sort(Arguments<'a>, usize),
     Limit((usize, usize)),
-    Group(Words<'a>, Vec<Reduce<'a>>),
+    Group(Arguments<'a>, Vec<Reduce<'a>>),
 }
 
 /// Steps whose names are not resolved yet: the query adds names, and depends on options that may follow the steps.
@@ -69,7 +69,7 @@ impl<'a> Clauses<'a> {
     pub fn read(
         &mut self,
         name: &str,
-        words: &mut Words<'a>,
+        words: &mut Arguments<'a>,
         results_max: usize,
     ) -> Result<bool, Error> {
         self.0.push(match name {
@@ -160,7 +160,7 @@ impl<'a> Clauses<'a> {
     }
 }
 
-fn sort(mut words: Words, max: usize, plan: &mut Plan, schema: &Schema) -> Result<(), Error> {
+fn sort(mut words: Arguments, max: usize, plan: &mut Plan, schema: &Schema) -> Result<(), Error> {
     let mut keys = Vec::new();
     while let Some(word) = words.next() {
         let name = word.strip_prefix(b"@").ok_or_else(|| {
@@ -205,7 +205,12 @@ fn sort(mut words: Words, max: usize, plan: &mut Plan, schema: &Schema) -> Resul
     Ok(())
 }
 
-fn group(words: Words, reduces: &[Reduce], plan: &mut Plan, schema: &Schema) -> Result<(), Error> {
+fn group(
+    words: Arguments,
+    reduces: &[Reduce],
+    plan: &mut Plan,
+    schema: &Schema,
+) -> Result<(), Error> {
     let by = words.clone().map(|word| match word.strip_prefix(b"@") {
         Some(name) => plan.resolve(name, schema),
         None => Err(bad_arguments(

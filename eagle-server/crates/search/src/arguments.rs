@@ -6,15 +6,15 @@ use std::str::FromStr;
 use crate::Error;
 use crate::text::shown;
 
-pub(super) fn invalid(problem: impl Display) -> Error {
+pub(crate) fn invalid(problem: impl Display) -> Error {
     format!("SEARCH_PARSE_ARGS {problem}").into()
 }
 
-pub(super) fn bad_arguments(option: &str, problem: impl Display) -> Error {
+pub(crate) fn bad_arguments(option: &str, problem: impl Display) -> Error {
     invalid(format!("Bad arguments for {option}: {problem}"))
 }
 
-pub(super) fn unknown(word: &[u8], place: &str) -> Error {
+pub(crate) fn unknown(word: &[u8], place: &str) -> Error {
     format!(
         "SEARCH_ARG_UNRECOGNIZED Unknown argument `{}` in {place}",
         shown(word)
@@ -23,11 +23,11 @@ pub(super) fn unknown(word: &[u8], place: &str) -> Error {
 }
 
 /// A word in upper case, to be compared with the names of options.
-pub(super) fn keyword(word: &[u8]) -> String {
+pub(crate) fn keyword(word: &[u8]) -> String {
     String::from_utf8_lossy(&word[..word.len().min(32)]).to_ascii_uppercase()
 }
 
-pub(super) fn without_at(name: &[u8]) -> &[u8] {
+pub(crate) fn without_at(name: &[u8]) -> &[u8] {
     name.strip_prefix(b"@").unwrap_or(name)
 }
 
@@ -35,9 +35,9 @@ const NO_ARGUMENT: &str = "Expected an argument, but none provided";
 
 /// The words that have not been read. Each `option` below names the place in an error.
 #[derive(Clone, Default)]
-pub(super) struct Words<'a>(pub &'a [&'a [u8]]);
+pub(crate) struct Arguments<'a>(pub &'a [&'a [u8]]);
 
-impl<'a> Iterator for Words<'a> {
+impl<'a> Iterator for Arguments<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
@@ -45,7 +45,7 @@ impl<'a> Iterator for Words<'a> {
     }
 }
 
-impl<'a> Words<'a> {
+impl<'a> Arguments<'a> {
     /// Reads the next word if it is this one.
     pub fn accept(&mut self, name: &str) -> bool {
         self.0
@@ -82,15 +82,15 @@ impl<'a> Words<'a> {
         number.ok_or_else(|| bad_arguments(option, "Value is outside acceptable bounds"))
     }
 
-    pub fn group(&mut self, count: usize, option: &str) -> Result<Words<'a>, Error> {
+    pub fn group(&mut self, count: usize, option: &str) -> Result<Arguments<'a>, Error> {
         self.0
             .split_off(..count)
-            .map(Words)
+            .map(Arguments)
             .ok_or_else(|| bad_arguments(option, NO_ARGUMENT))
     }
 
     /// A count, and that many words.
-    pub fn counted(&mut self, option: &str) -> Result<Words<'a>, Error> {
+    pub fn counted(&mut self, option: &str) -> Result<Arguments<'a>, Error> {
         let count = self.number(option)?;
         self.group(count, option)
     }
@@ -108,5 +108,25 @@ impl<'a> Words<'a> {
     pub fn end(&mut self, option: &str) -> Result<(), Error> {
         self.next()
             .map_or(Ok(()), |word| Err(unknown(word, option)))
+    }
+
+    /// Reads an option of a field. A word before `AS` begins the next field, even if it is spelled like an option.
+    pub fn accept_option(&mut self, keyword: &str) -> bool {
+        !matches!(self.0, [_, b"AS", ..]) && self.accept(keyword)
+    }
+
+    pub fn choice<T: Copy>(
+        &mut self,
+        option: &str,
+        all: &[T],
+        name: fn(T) -> &'static str,
+    ) -> Result<T, Error> {
+        let word = self.word(option)?;
+        let found = all
+            .iter()
+            .find(|one| word.eq_ignore_ascii_case(name(**one).as_bytes()));
+        found
+            .copied()
+            .ok_or_else(|| bad_arguments(option, "Unknown argument"))
     }
 }
