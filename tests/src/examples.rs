@@ -318,6 +318,19 @@ pub const EXAMPLES: &[&str] = &[
     "TOPK.RESERVE <a> 2; TOPK.INFO <a>",
     "TOPK.RESERVE <a> 2; TOPK.LIST <a>",
     "TOPK.RESERVE <a> 2; TOPK.QUERY <a> x",
+    "TS.ADD <a> 1 2; TS.ADD <a> 2 3",
+    "TS.ADD <a> 1 2; TS.ALTER <a> RETENTION 5",
+    "TS.ADD <a> 1 2; TS.DECRBY <a> 1 TIMESTAMP 2",
+    "TS.ADD <a> 1 2; TS.DEL <a> 0 5",
+    "TS.ADD <a> 1 2; TS.GET <a>",
+    "TS.ADD <a> 1 2; TS.INCRBY <a> 1 TIMESTAMP 2",
+    "TS.ADD <a> 1 2; TS.INFO <a>",
+    "TS.ADD <a> 1 2; TS.CREATE <b>; TS.MADD <a> 2 3 <b> 4 5",
+    "TS.ADD <a> 1 2; TS.RANGE <a> - +",
+    "TS.ADD <a> 1 2; TS.REVRANGE <a> - +",
+    "TS.CREATE <a>",
+    "TS.ADD <a> 1 2; TS.CREATE <b>; TS.CREATERULE <a> <b> AGGREGATION sum 5",
+    "TS.ADD <a> 1 2; TS.CREATE <b>; TS.CREATERULE <a> <b> AGGREGATION sum 5; TS.DELETERULE <a> <b>",
 ];
 
 /// Whether a line of the examples replies with a number of seconds.

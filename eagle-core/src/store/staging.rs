@@ -61,6 +61,7 @@ impl View<'_> {
             "a dataset is replaced with all slots locked"
         );
         self.change(|change| {
+            change.keyspace.series_tags.clear();
             for db in 0..DATABASES_MAX as u8 {
                 let (at, staged_at) = (
                     root::database_at(change.keyspace.root(), db),

@@ -84,6 +84,7 @@ fn every_fuzz_target_has_seeds() {
         .values()
         .for_each(|payload| seeds.add_dump(payload));
     add_frames(&mut seeds);
+    add_series_requests(&mut seeds);
     add_tls_clients(&mut seeds);
     add_vector_filters(&mut seeds);
     add_json(&mut seeds);
@@ -148,6 +149,25 @@ fn add_sketches(seeds: &mut Seeds) {
         } else if request[0].contains('.') && request.len() > 1 {
             request.remove(1);
             session += &(request.join(" ") + "\n");
+        }
+    }
+}
+
+/// The recorded sessions of time series, in lower case and without the prefix of the commands.
+fn add_series_requests(seeds: &mut Seeds) {
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/time_series"))
+        .expect("the cases are there");
+    let mut session = String::new();
+    for line in cases.lines() {
+        let (_, request, _): (u8, Vec<String>, String) =
+            serde_json::from_str(line).expect("a case");
+        if request[0] == "FLUSHALL" {
+            seeds.add(
+                "series_requests",
+                (std::mem::take(&mut session) + "damage k 20 1").into_bytes(),
+            );
+        } else if let Some(line) = request.join(" ").strip_prefix("TS.") {
+            session += &(line.to_lowercase() + "\n");
         }
     }
 }

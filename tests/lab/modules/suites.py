@@ -24,6 +24,10 @@ TOOLS = ["pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout", "redis-ent
 # For each type: the files of redis-py, and those of fakeredis.
 TYPES = {
     "json": (["tests/test_json.py", "tests/test_asyncio/test_json.py"], ["test/test_stack/test_json*.py"]),
+    "series": (
+        ["tests/test_timeseries.py", "tests/test_asyncio/test_timeseries.py"],
+        ["test/test_stack/test_timeseries.py", "test/test_stack/test_timeseries_multi_aggregators.py"],
+    ),
     "vector-sets": (["tests/test_vsets.py", "tests/test_asyncio/test_vsets.py"], []),
     "sketches": (
         ["tests/test_bloom.py", "tests/test_asyncio/test_bloom.py"],

@@ -55,7 +55,14 @@ fn run(client: &mut Client, example: &str, tags: Tags, in_transaction: bool) -> 
 
 /// What is in the keys of an example.
 fn contents(client: &mut Client, tags: Tags) -> [Reply; 3] {
-    ["a", "b", "c"].map(|key| client.call(&["DUMP", &format!("{}{key}", tag(tags)(key))]))
+    ["a", "b", "c"].map(|key| {
+        let key = format!("{}{key}", tag(tags)(key));
+        // The payload of a time series contains its key.
+        match client.call(&["TS.RANGE", &key, "-", "+"]) {
+            samples if samples.error().is_none() => samples,
+            _ => client.call(&["DUMP", &key]),
+        }
+    })
 }
 
 #[test]
@@ -99,7 +106,8 @@ fn slots_of_one_node_are_used_like_one() {
         }
         for example in examples(row).iter().filter(|example| {
             let line = example.rsplit("; ").next().unwrap_or_default();
-            line.matches('<').count() > 1
+            // The keys of a compaction rule must have one slot.
+            line.matches('<').count() > 1 && !example.contains("TS.CREATERULE")
         }) {
             for (place, client) in &mut clients {
                 for in_transaction in [false, true] {

@@ -49,6 +49,7 @@ mod sharing;
 mod sketches;
 mod slot_moves;
 mod taken_address;
+mod time_series;
 mod tls_cluster;
 mod tutorial;
 mod vector_sets;

@@ -45,6 +45,7 @@ mod server_commands;
 mod sketches;
 mod subscribers;
 mod threads;
+mod time_series;
 mod tls;
 mod tls_chains;
 mod tls_files;

@@ -54,6 +54,7 @@ mod shared_memory;
 mod shutdown_races;
 mod sketches;
 mod snapshots;
+mod time_series;
 mod tls_replication;
 mod vector_sets;
 mod wait_aof;

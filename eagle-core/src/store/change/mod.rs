@@ -137,6 +137,9 @@ impl<'a> Change<'_, 'a> {
     ) -> Result<(), StoreError> {
         let record = draft.write(&mut self.writer)?;
         let due = field_index::due_of_draft(&self.writer, draft);
+        if draft.code == TypeCode::Extended {
+            self.note_tags(draft);
+        }
         match &place.here {
             Some(here) => {
                 let expired = here.expired(self.now_ms);

@@ -12,6 +12,7 @@ mod room;
 pub(super) mod section;
 mod settings;
 pub(super) mod snapshots;
+mod tags;
 pub(super) mod totals;
 mod trash;
 pub(super) mod uncounted;
@@ -77,6 +78,7 @@ pub struct Keyspace {
     watchers: AtomicU64,
     awaited: Interest,
     hidden: HiddenSlots,
+    pub(super) series_tags: tags::Tags,
     expired_keys: AtomicU64,
     expired_fields: AtomicU64,
     /// Where the expiry cycle of keys continues: database and slot.
@@ -128,6 +130,7 @@ impl Keyspace {
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),
             hidden: HiddenSlots::new(),
+            series_tags: Default::default(),
             expired_keys: AtomicU64::new(0),
             expired_fields: AtomicU64::new(0),
             expire_cursor: AtomicUsize::new(0),

@@ -8,6 +8,7 @@ mod extended;
 pub(super) mod hash;
 pub mod json;
 pub(super) mod list;
+pub mod series;
 pub(super) mod set;
 pub mod sketch;
 pub(super) mod stream;
@@ -45,6 +46,7 @@ pub(super) const TABLE: &[Type] = &[
     sketch::COUNT_MIN,
     sketch::TOP_K,
     sketch::T_DIGEST,
+    series::TYPE,
     #[cfg(any(test, feature = "trial-type"))]
     trial::TYPE,
 ];

@@ -182,6 +182,7 @@ const RENAME: Command = Command::new(
 )
 .flags(&[Flags::WRITE])
 .family(Categories::KEYSPACE)
+.is(Traits::FOLLOWS_RULES)
 .keys(&[
     KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]),
     KeySpec::index(2, &[KeyFlags::OW, KeyFlags::UPDATE]),
@@ -204,6 +205,7 @@ fn rename(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
         let old = type_at(&cx.view, db, to);
         cx.view.rename(db, from, db, to)?;
+        super::series::follow_rename(cx, entry.value_type(), from, to)?;
         if old.is_some() {
             // To Redis the key was removed and made again.
             cx.notify(EventClasses::NEW_KEY, "new", to);
@@ -234,6 +236,7 @@ const RENAMENX: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::KEYSPACE)
+.is(Traits::FOLLOWS_RULES)
 .keys(&[
     KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]),
     KeySpec::index(2, &[KeyFlags::OW, KeyFlags::INSERT]),
@@ -257,6 +260,7 @@ fn renamenx(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         ));
     }
     cx.view.rename(db, from, db, to)?;
+    super::series::follow_rename(cx, entry.value_type(), from, to)?;
     cx.notify(EventClasses::GENERIC, "rename_from", from);
     cx.notify(EventClasses::GENERIC, "rename_to", to);
     cx.reply_integer(1)

@@ -40,7 +40,8 @@ pub(super) type FromTo<'w> = [(u8, &'w [u8]); 2];
 
 /// Whether moving `entry` to another key takes long.
 pub(super) fn is_long_to_rename(entry: &KeyInfo<'_>) -> bool {
-    entry.bytes() > BYTES_MIN
+    // Only the handler keeps the rules of a time series.
+    entry.bytes() > BYTES_MIN && entry.value_type() != ValueType::SERIES
 }
 
 /// Whether copying `entry`, at `key` in the client's database, takes long.

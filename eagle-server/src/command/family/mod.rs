@@ -40,6 +40,7 @@ mod persistence;
 mod pubsub;
 mod replication;
 pub mod scripting;
+pub(in crate::command) mod series;
 mod server;
 mod set;
 mod sketch;
@@ -107,6 +108,7 @@ const TABLE: &[Part] = &[
     Type(&sketch::COUNT_MIN),
     Type(&sketch::TOP_K),
     Type(&sketch::T_DIGEST),
+    Type(&series::TYPE),
     #[cfg(test)]
     Type(&trial::TYPE),
 ];

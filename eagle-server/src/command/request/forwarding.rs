@@ -300,7 +300,7 @@ mod tests {
             if let Forwarding::Split { words, .. } = kind {
                 let expected = match name {
                     "mset" => 2,
-                    "json.mset" => 3,
+                    "json.mset" | "ts.madd" => 3,
                     _ => 1,
                 };
                 assert_eq!(words, expected);

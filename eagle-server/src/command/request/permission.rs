@@ -120,6 +120,33 @@ pub fn check(
     check_request(&session.user, || request_of(session, config, entry, argv))
 }
 
+/// Returns the test of whether the client may read a key that its command `entry` has found, by the name that the client knows.
+pub(in crate::command) fn key_reader(
+    session: &Session,
+    entry: &'static Entry,
+) -> impl Fn(&[u8]) -> bool + use<> {
+    let (user, db, namespace) = (session.user.clone(), session.db, session.namespace());
+    move |key| {
+        let kept = namespace.map(|namespace| namespace.kept(key));
+        let argv = [
+            entry.command.name.as_bytes(),
+            kept.as_deref().unwrap_or(key),
+        ];
+        let request = || AccessRequest {
+            keys: [KeyUse {
+                position: 1,
+                reads: true,
+                writes: false,
+            }]
+            .into_iter()
+            .collect(),
+            databases: databases::find(entry, &argv, db.into(), usize::from(db) + 1),
+            ..request(entry, &argv)
+        };
+        check_request(&user, request).is_ok()
+    }
+}
+
 /// Whether `user` may run `argv` in some database.
 pub fn check_user(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> Result<(), Denial> {
     check_request(user, || request(entry, argv))

@@ -60,6 +60,13 @@ impl Traits {
     /// Is no access to its key, although its key spec says so for ACL (TTL).
     pub const ONLY_LOOKS: Traits = Traits(1 << 21);
 
+    /// May use the keys that the rules of a time series join with its own.
+    pub(in crate::command) const FOLLOWS_RULES: Traits = Traits(1 << 26);
+    /// Has no keys, and locks the slots of those that it finds. In a transaction it needs all slots.
+    pub(in crate::command) const LOCKS_LATE: Traits = Traits(1 << 27);
+    /// Selects time series by label. In a cluster all primaries are asked, in either routing mode.
+    pub(in crate::command) const ASKS_ALL_SHARDS: Traits = Traits(1 << 28);
+
     /// Works on the values of a data type. No row says it: it follows from the ACL categories.
     pub(in crate::command) const OF_VALUES: Traits = Traits(1 << 29);
     /// May change the keyspace, by itself or by a script. No row says it: it follows from the flags.

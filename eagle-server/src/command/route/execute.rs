@@ -14,9 +14,11 @@
 
 use super::in_cluster::{self, Place, UnlockedRead};
 use super::proxy;
+use crate::command::family::series::by_label::needs_others;
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Flow};
+use crate::command::request::spec::Traits;
 use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::execute::execute_locked;
 use crate::command::run::full_pool::{self, WAIT_FOR_ROOM};
@@ -37,6 +39,12 @@ pub(in crate::command) fn execute(
 ) -> Flow {
     let thread = batch.thread;
     let flow = match &thread.node.cluster {
+        Some(cluster)
+            if request.is(Traits::ASKS_ALL_SHARDS)
+                && needs_others(&cluster.topology(), session) =>
+        {
+            super::forward::ask_all_shards(cluster, batch, session, out, request)
+        }
         Some(cluster) if routing::is_on(&batch.config, session) => {
             proxy::execute(cluster, batch, session, out, request)
         }

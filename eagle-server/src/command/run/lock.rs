@@ -89,7 +89,7 @@ impl Plan {
 fn locks_all_if_queued(request: &Request<'_>) -> bool {
     let command = request.entry.command;
     match command.scope {
-        Scope::Keys => false,
+        Scope::Keys => request.is(Traits::LOCKS_LATE),
         Scope::Patterns => names_patterns(request.argv),
         Scope::All => true,
         // A read without keys (KEYS, SCAN, DBSIZE) may look anywhere, unless it is about clients or channels.
@@ -222,7 +222,9 @@ fn lock_alone<'b>(
         {
             keyspace.try_lock_key(key, wait_max)?
         }
-        (Plan::Slots(slots), _) if slots.is_empty() && request.is(Traits::MAY_WRITE) => {
+        (Plan::Slots(slots), _)
+            if slots.is_empty() && request.is(Traits::MAY_WRITE.with(Traits::LOCKS_LATE)) =>
+        {
             // A script that declares no keys still locks one slot, so that a thread that locks all slots waits for its
             // end. Any slot will do. Other clients mostly get another one.
             let slot = (session.info.id % SLOTS as u64) as u16;

@@ -9,6 +9,7 @@ pub(in crate::command) mod full_pool;
 mod invoke;
 pub(in crate::command) mod large_keys;
 mod late_slots;
+pub(in crate::command) mod linked_keys;
 pub(in crate::command) mod lock;
 pub(in crate::command) mod pause;
 pub(in crate::command) mod redirect;

@@ -14,6 +14,10 @@ use eagle_core::store::{HashedKey, View};
 /// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
 /// EXEC.
 pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
+    if !super::linked_keys::lock_for_queue(cx) {
+        (cx.session.multi, cx.again) = (Some(multi), Some(Again::WithAll));
+        return;
+    }
     let (node, db, stream) = (cx.node, cx.session.db, cx.stream.mark());
     let queue = std::mem::take(&mut cx.queue);
     if !full_pool::may_repeat(queue) {

@@ -56,6 +56,8 @@ fn a_command_refuses_a_key_of_another_type() {
                     assert!(
                         is_error(&reply, "WRONGTYPE")
                             || is_error(&reply, "Existing key has wrong Redis type")
+                            || is_error(&reply, "ERR WRONGTYPE")
+                            || is_error(&reply, "ERR TSDB: the key is not a TSDB key")
                             || is_error(&reply, "CMS: key already exists")
                             || is_error(&reply, "TopK: key already exists"),
                         "{line} on {}: {reply:?}",

@@ -11,8 +11,9 @@ pub use view::JsonRef;
 
 use super::extended::{Body, alloc_header};
 use super::{TREE_ENTRY_BYTES, Type};
-use crate::store::blocks::{PoolWriter, Reader};
+use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::btree::{Build, LeafEntry, Order, Tree, verify};
+use crate::store::change::Change;
 use crate::store::checker::{Checker, TreeWalk};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::entry::ValueType;
@@ -21,7 +22,7 @@ use crate::store::mover::referred_step;
 use crate::store::trash::HEADER_BYTES;
 
 const BYTES_AT: u64 = 8;
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 
 impl ValueType {
     /// JSON documents.
@@ -40,15 +41,7 @@ pub(super) const TYPE: Type = Type {
         let overhead = tree(header).weight(reader) * (TREE_ENTRY_BYTES + LENGTH_BYTES as u64);
         HEADER_BYTES as u64 + reader.load(header + BYTES_AT) + overhead
     },
-    copy: |change, blob| {
-        let reader = change.writer.reader();
-        let mut cursor = tree(blob.value_word(&reader)).first(&reader);
-        let entries = std::iter::from_fn(|| cursor.take(&reader));
-        build(
-            &mut change.writer,
-            entries.map(|entry| (entry.a, read(&reader, entry.b))),
-        )
-    },
+    copy: |change, blob| copy(change, blob, ValueType::JSON),
     check: |checker, blob| {
         if let Body::Apart(header) = Body::of(&checker.reader, blob) {
             check(checker, header, true);
@@ -70,7 +63,7 @@ pub(super) const TYPE: Type = Type {
 };
 
 /// The order of the pieces.
-struct ByNumber;
+pub(super) struct ByNumber;
 
 impl Order for ByNumber {
     const KEYED: bool = true;
@@ -81,16 +74,16 @@ impl Order for ByNumber {
     }
 }
 
-fn tree(header: u64) -> Tree<ByNumber> {
+pub(super) fn tree(header: u64) -> Tree<ByNumber> {
     Tree::new(header)
 }
 
-fn length(reader: &Reader<'_>, at: u64) -> usize {
+pub(super) fn length(reader: &Reader<'_>, at: u64) -> usize {
     let bytes = reader.bytes(at, LENGTH_BYTES).first_chunk();
     bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes) as usize)
 }
 
-fn read<'a>(reader: &Reader<'a>, at: u64) -> &'a [u8] {
+pub(super) fn read<'a>(reader: &Reader<'a>, at: u64) -> &'a [u8] {
     reader.bytes(at + LENGTH_BYTES as u64, length(reader, at))
 }
 
@@ -108,6 +101,7 @@ fn write(
 /// Writes pieces with ascending numbers to fresh blocks; returns their header.
 fn build<'p>(
     writer: &mut PoolWriter<'_, '_>,
+    id: ValueType,
     pieces: impl Iterator<Item = (u64, &'p [u8])>,
 ) -> Result<u64, StoreError> {
     let (mut tree, mut bytes) = (Build::<ByNumber>::default(), 0);
@@ -117,7 +111,22 @@ fn build<'p>(
         bytes += piece.len() as u64;
     }
     let root = tree.finish(writer)?;
-    alloc_header(writer, ValueType::JSON, [root, bytes], &[])
+    alloc_header(writer, id, [root, bytes], &[])
+}
+
+pub(super) fn copy(
+    change: &mut Change<'_, '_>,
+    blob: &Blob,
+    id: ValueType,
+) -> Result<u64, StoreError> {
+    let reader = change.writer.reader();
+    let mut cursor = tree(blob.value_word(&reader)).first(&reader);
+    let entries = std::iter::from_fn(|| cursor.take(&reader));
+    build(
+        &mut change.writer,
+        id,
+        entries.map(|entry| (entry.a, read(&reader, entry.b))),
+    )
 }
 
 fn check(checker: &mut Checker<'_>, header: u64, is_whole: bool) -> bool {

@@ -73,13 +73,25 @@ impl<'a> View<'a> {
         pieces: &[(u64, Option<&[u8]>)],
         replaces: bool,
     ) -> Result<(), StoreError> {
+        self.write_pieces(db, key, ValueType::JSON, pieces, replaces)
+    }
+
+    /// Like [`View::write_json`], for any type that is stored as pieces.
+    pub(in crate::store::types) fn write_pieces(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        id: ValueType,
+        pieces: &[(u64, Option<&[u8]>)],
+        replaces: bool,
+    ) -> Result<(), StoreError> {
         self.change(|change| {
             let (place, reader) = (change.place(db, key), change.writer.reader());
             let old = place.live().filter(|_| !replaces);
-            let old = old.map(|here| Body::read(&reader, &here.blob, ValueType::JSON));
+            let old = old.map(|here| Body::read(&reader, &here.blob, id));
             let header = match old.transpose()? {
-                None => return put(change, &place, None, pieces),
-                Some(Body::Packed(root)) => return put(change, &place, Some(root), pieces),
+                None => return put(change, &place, id, None, pieces),
+                Some(Body::Packed(root)) => return put(change, &place, id, Some(root), pieces),
                 Some(Body::Apart(header)) => header,
             };
             edit(&mut change.writer, header, pieces)?;
@@ -88,7 +100,7 @@ impl<'a> View<'a> {
                 return Ok(());
             }
             let (reader, body) = (change.writer.reader(), Body::Apart(header));
-            put(change, &place, JsonRef { reader, body }.piece(0), &[])
+            put(change, &place, id, JsonRef { reader, body }.piece(0), &[])
         })
     }
 }
@@ -97,6 +109,7 @@ impl<'a> View<'a> {
 fn put(
     change: &mut Change<'_, '_>,
     place: &Place<'_>,
+    id: ValueType,
     old_root: Option<&[u8]>,
     pieces: &[(u64, Option<&[u8]>)],
 ) -> Result<(), StoreError> {
@@ -113,10 +126,11 @@ fn put(
         None => Body::Packed(root),
         Some(_) => Body::Apart(build(
             &mut change.writer,
+            id,
             [(0, root)].into_iter().chain(rest),
         )?),
     };
-    change.put_extended(place, ValueType::JSON, body, Ttl::Keep)
+    change.put_extended(place, id, body, Ttl::Keep)
 }
 
 fn edit(

@@ -44,4 +44,4 @@ pub(in crate::command) use split::split;
 pub(in crate::command) use track::track;
 pub(in crate::command) use transaction::{ExecOutcome, exec, queue};
 pub(in crate::command) use wait::follow;
-pub(in crate::command) use whole::whole;
+pub(in crate::command) use whole::{ask_all_shards, whole};

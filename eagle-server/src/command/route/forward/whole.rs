@@ -16,6 +16,7 @@ use super::flows::alone;
 use super::gather::{NONSENSE, counts, draw, join, keyspace, line, names};
 use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
+use crate::command::family::series::by_label::merger;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
@@ -25,7 +26,7 @@ use crate::command::request::scan::parse_cursor;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Lookup, table};
 use crate::command::route::execute::run_or_send;
-use crate::command::run::batch::Batch;
+use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::routing::{WAIT, dialect, sees_one_server};
 use crate::session::Session;
 use bytes::Bytes;
@@ -81,6 +82,51 @@ pub(in crate::command) fn whole(
         MergedReply::Flow(flow) if entry.has(Flags::WRITE) => alone(flow),
         MergedReply::Flow(flow) => flow,
     }))
+}
+
+/// Runs a query for time series at all primaries. Every client gets the whole result, as no client could merge groups itself.
+#[inline(never)]
+pub(in crate::command) fn ask_all_shards(
+    cluster: &Cluster,
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    let (topology, protocol) = (Arc::clone(&cluster.topology()), out.protocol());
+    let words = [&[&b"TS.SHARD"[..]], request.argv].concat();
+    let asked = merger(
+        session,
+        request.entry,
+        request.argv,
+        protocol,
+        topology.clone(),
+    )
+    .and_then(|merge| {
+        let Lookup::Found(entry) = table().lookup(&words) else {
+            return Err(CommandError::new(
+                "ERR TSDB: a cluster needs TS.SHARD, which has been renamed",
+            ));
+        };
+        let mut asker = Asker {
+            batch,
+            session,
+            protocol,
+            topology: &topology,
+        };
+        Ok(asker
+            .ask(
+                &topology.serving(),
+                &[&Request::with_key(entry, &words, None)],
+            )?
+            .merged(merge))
+    });
+    match asked {
+        Ok(MergedReply::Flow(flow)) => return flow,
+        Ok(MergedReply::Ready(reply)) => out.raw(&reply),
+        Err(error) => refuse(batch, session, out, Some(request.entry), &error),
+    }
+    Flow::Done
 }
 
 /// The nodes to which clients may be connected.

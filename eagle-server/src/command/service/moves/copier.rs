@@ -229,8 +229,11 @@ impl Progress {
         let placed = |key: &KeyRef| (key_slot(argv[key.position]), argv[key.position]);
         let other_db = databases::destinations(entry, argv).last();
         let other_db = other_db.and_then(|word| databases::parse(word, DATABASES_MAX));
-        // Some commands use keys that they do not name: of another database, or by a pattern.
-        let names_all = other_db.is_none() && entry.command.scope != Scope::Patterns;
+        // Some commands use keys that they do not name: of another database, or by a pattern. TS.ALTER also stands for a change of
+        // rules that depended on other keys.
+        let names_all = other_db.is_none()
+            && entry.command.scope != Scope::Patterns
+            && entry.command.name != "ts.alter";
         let is_sent = |(slot, key)| self.walked.contains(slot) && !self.is_stale(slot, db, key);
         let is_one_slot = || {
             keys.windows(2)

@@ -1,0 +1,237 @@
+//! Queries by label.
+//!
+//! A node locks the slots of all candidates, so its part is of one instant. In a cluster, the client's node sends `TS.SHARD` to each
+//! primary. A part begins with the slots for which it is complete, and the query fails unless the parts cover all slots.
+
+use super::keys::{Database, refusal, with_keys};
+use crate::command::request::args::Args;
+use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::permission;
+use crate::command::request::spec::Traits;
+use crate::command::request::table::{Entry, Lookup, table};
+use crate::command::run::linked_keys;
+use crate::command::run::lock::PUT_OFF;
+use crate::session::Session;
+use bytes::Bytes;
+use eagle_cluster::{SlotSet, Topology};
+use eagle_core::resp::{Protocol, Writer};
+use eagle_core::store::{KeyInfo, SLOTS, ValueType, key_slot};
+use eagle_series::Error;
+use eagle_series::by_label::{Found, Query};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a query builds the index before its thread serves other clients.
+const INDEXING_STEP: Duration = Duration::from_millis(5);
+
+/// How often a query looks for new candidates, before it locks all slots.
+const ROUNDS_MAX: usize = 8;
+
+const MOVING: Error =
+    Error::Text("TRYAGAIN TSDB: a slot is changing its node, so the result could lack series");
+const MALFORMED: Error = Error::Text("ERR TSDB: a node's part of the result is malformed");
+
+/// Whether this node alone cannot answer the client's queries.
+pub(in crate::command) fn needs_others(topology: &Topology, session: &Session) -> bool {
+    session.namespace().is_none()
+        && topology
+            .serving()
+            .iter()
+            .any(|node| *node != topology.myself())
+}
+
+/// All series, for a transaction or script that has written before the index was built.
+fn all_series(cx: &Context<'_>, home: Option<u16>) -> Vec<Arc<[u8]>> {
+    let mut keys = Vec::new();
+    let mut visit = |entry: &KeyInfo<'_>| {
+        keys.extend((entry.value_type() == ValueType::SERIES).then(|| entry.key().into()))
+    };
+    match home {
+        Some(slot) => cx.view.slot_keys(cx.db(), slot, usize::MAX, &mut visit),
+        None => cx.view.for_each(cx.db(), &mut visit),
+    }
+    keys
+}
+
+/// The keys that may match, with their slots locked. Returns `None` if the index needs another step first.
+fn lock_candidates(cx: &mut Context<'_>, query: &Query) -> Result<Option<Vec<Arc<[u8]>>>, Error> {
+    let (tags, home) = (
+        query.tags(),
+        cx.session.namespace().map(|namespace| namespace.slot()),
+    );
+    for _ in 0..ROUNDS_MAX {
+        match cx.view.series_candidates(&tags, home) {
+            Ok(keys) if keys.iter().all(|key| cx.view.covers(key_slot(key))) => {
+                return Ok(Some(keys));
+            }
+            // A series may be renamed before its slot is locked, so the next round asks again.
+            Ok(keys) if keys.iter().all(|key| linked_keys::lock(cx, key_slot(key))) => {}
+            Ok(_) => break,
+            Err(_) if cx.view.dirty() > 0 => return Ok(Some(all_series(cx, home))),
+            Err(slots) => {
+                let until = Instant::now() + INDEXING_STEP;
+                for slot in slots {
+                    if cx.may_block && Instant::now() > until || !linked_keys::lock(cx, slot) {
+                        return if cx.may_block {
+                            Ok(None)
+                        } else {
+                            Err(Error::Held)
+                        };
+                    }
+                    cx.view.index_series(slot);
+                }
+            }
+        }
+    }
+    Err(Error::Held)
+}
+
+fn topology(cx: &Context<'_>) -> Option<Arc<Topology>> {
+    cx.node
+        .cluster
+        .as_ref()
+        .map(|cluster| Arc::clone(&cluster.topology()))
+}
+
+/// The matching series of this node that the client may read; `None` if the request must run again.
+fn find(
+    keys: &mut Database<'_, '_>,
+    query: &Query,
+    entry: &'static Entry,
+) -> Result<Option<Vec<Found>>, Error> {
+    let Some(mut candidates) = lock_candidates(keys.cx, query)? else {
+        return Ok(None);
+    };
+    if let Some(namespace) = keys.cx.session.namespace() {
+        candidates.retain(|key| namespace.said(key).is_some());
+    } else if let Some(topology) = topology(keys.cx) {
+        candidates.retain(|key| topology.is_mine(key_slot(key)));
+    }
+    let (mut found, mut gone) = (Vec::new(), 0);
+    for key in &candidates {
+        match query.read(keys, key)? {
+            Some(series) => found.push(series),
+            None => gone += usize::from(keys.cx.view.find(keys.cx.db(), key).is_none()),
+        }
+    }
+    keys.cx.view.note_false_candidates(gone);
+    query.restrict(&mut found, permission::key_reader(keys.cx.session, entry))?;
+    Ok(Some(found))
+}
+
+/// Answers from this node's keys alone.
+pub(super) fn answer(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    with_keys(cx, |keys| {
+        let (entry, before) = (keys.cx.entry, topology(keys.cx));
+        let query = Query::parse(entry.command.name, args.rest())?;
+        if !keys.cx.may_block
+            && before
+                .as_ref()
+                .is_some_and(|topology| needs_others(topology, keys.cx.session))
+        {
+            return Err(Error::Text(
+                "ERR TSDB: a transaction or script cannot query the series of other nodes",
+            ));
+        }
+        let Some(found) = find(keys, &query, entry)? else {
+            return Ok(PUT_OFF);
+        };
+        if let Some((before, after)) = before.zip(topology(keys.cx)) {
+            match keys.cx.session.namespace() {
+                Some(namespace) if after.is_open(namespace.slot()) => return Err(MOVING),
+                Some(_) => {}
+                None => require_all(&complete_slots(&before, &after), &before)?,
+            }
+        }
+        query.reply(keys.cx.out, found);
+        Ok(Flow::Done)
+    })
+}
+
+/// The slots whose keys were all on this node at two moments.
+fn complete_slots(before: &Topology, after: &Topology) -> SlotSet {
+    let mut slots = SlotSet::new();
+    for slot in (0..SLOTS as u16).filter(|slot| before.is_settled(*slot) && after.is_settled(*slot))
+    {
+        slots.insert(slot);
+    }
+    slots
+}
+
+fn require_all(covered: &SlotSet, topology: &Topology) -> Result<(), Error> {
+    if !topology.is_ok() {
+        return Err(Error::Text("CLUSTERDOWN The cluster is down"));
+    }
+    let is_whole = covered.len() == SLOTS
+        || (0..SLOTS as u16).all(|slot| covered.contains(slot) || topology.owner(slot).is_none());
+    is_whole.then_some(()).ok_or(MOVING)
+}
+
+/// TS.SHARD command arg [arg ...] -- replies this node's part of a query, as one string.
+pub(super) fn answer_part(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let (entry, before) = match (table().lookup(args.rest()), topology(cx)) {
+        (Lookup::Found(entry), Some(topology)) if entry.is(Traits::ASKS_ALL_SHARDS) => {
+            (entry, topology)
+        }
+        _ => return Err(errors::SYNTAX),
+    };
+    let find = |keys: &mut Database<'_, '_>| {
+        find(
+            keys,
+            &Query::parse(entry.command.name, &args.rest()[1..])?,
+            entry,
+        )
+    };
+    let (Some(found), Some(after)) = (with_keys(cx, find)?, topology(cx)) else {
+        return Ok(PUT_OFF);
+    };
+    let mut slots = [0; SlotSet::WIRE_BYTES];
+    complete_slots(&before, &after).to_wire(&mut slots);
+    let mut part = slots.to_vec();
+    found.into_iter().for_each(|series| series.put(&mut part));
+    cx.out.bulk_owned(part);
+    Ok(Flow::Done)
+}
+
+fn read_part(
+    query: &Query,
+    reply: &[u8],
+    covered: &mut SlotSet,
+    found: &mut Vec<Found>,
+) -> Option<()> {
+    let part = reply[memchr::memchr(b'\n', reply)? + 1..].strip_suffix(b"\r\n")?;
+    let (slots, mut rest) = part.split_first_chunk()?;
+    covered.union_with(&SlotSet::from_wire(slots));
+    while !rest.is_empty() {
+        found.push(query.take(&mut rest)?);
+    }
+    Some(())
+}
+
+/// Checks a client's query, and returns the function that makes its reply from the replies to `TS.SHARD`.
+pub(in crate::command) fn merger(
+    session: &Session,
+    entry: &'static Entry,
+    argv: &[&[u8]],
+    protocol: Protocol,
+    topology: Arc<Topology>,
+) -> Result<impl FnOnce(&[Bytes]) -> Bytes + use<>, CommandError> {
+    let (name, may_read) = (entry.command.name, permission::key_reader(session, entry));
+    let query = Query::parse(name, &argv[1..]).map_err(|error| refusal(error, name))?;
+    Ok(move |replies: &[Bytes]| {
+        let (mut covered, mut found, mut out) = (SlotSet::new(), Vec::new(), Writer::new(protocol));
+        let checked = replies
+            .iter()
+            .try_for_each(|reply| {
+                read_part(&query, reply, &mut covered, &mut found).ok_or(MALFORMED)
+            })
+            .and_then(|()| require_all(&covered, &topology))
+            .and_then(|()| query.restrict(&mut found, may_read));
+        match checked {
+            Ok(()) => query.reply(&mut out, found),
+            Err(error) => out.error(refusal(error, name).as_bytes()),
+        }
+        out.take()
+    })
+}

@@ -1,0 +1,165 @@
+//! Time series in a cluster: queries by label, and rules whose slot moves.
+
+use super::move_pair::{Pair, run};
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Cluster, Launch};
+
+#[test]
+fn each_node_answers_as_one_server_or_fails() {
+    let (mut cluster, single) = (
+        Cluster::forwarding().without_failures(),
+        Launch::eagledb().start(),
+    );
+    for mut client in [cluster.nodes[0].client(), single.client()] {
+        for key in 0..12 {
+            must(
+                &mut client,
+                &format!(
+                    "TS.ADD k{key} {} 0.{key}1 LABELS all 1 group {}",
+                    key % 2,
+                    key % 3
+                ),
+            );
+        }
+        must(&mut client, "TS.MADD k1 7 1 k2 7 2 k3 7 3");
+    }
+    for (node, setting) in
+        cluster
+            .nodes
+            .iter()
+            .zip(["HELLO 2", "HELLO 3", "CLIENT ROUTING REDIRECT"])
+    {
+        let [found, due] = [node.client(), single.client()].map(|mut client| {
+            run(&mut client, setting);
+            [
+                "TS.QUERYINDEX all=1 group!=2",
+                "TS.MGET WITHLABELS FILTER all=1",
+                "TS.MRANGE - + AGGREGATION min,max 5 FILTER group=(0,1)",
+                "TS.MREVRANGE - + COUNT 2 WITHLABELS FILTER all=1 GROUPBY group REDUCE std.s",
+            ]
+            .map(|query| must(&mut client, query))
+        });
+        assert_eq!(found, due);
+    }
+    let mut client = cluster.nodes[0].client();
+    assert!(
+        run(
+            &mut client,
+            "EVAL return(redis.call('TS.QUERYINDEX','all=1')) 0"
+        )
+        .error()
+        .is_some()
+    );
+    must(
+        &mut client,
+        &format!("CLUSTER SETSLOT 0 MIGRATING {}", cluster.id(1)),
+    );
+    assert!(
+        run(&mut client, "TS.QUERYINDEX all=1")
+            .expect_error()
+            .starts_with("TRYAGAIN")
+    );
+    must(&mut client, "CLUSTER SETSLOT 0 STABLE");
+    must(&mut client, "CONFIG SET cluster-proxy-timeout 200");
+    cluster.nodes[2].kill9();
+    let reply = run(&mut client, "TS.QUERYINDEX all=1");
+    assert!(reply.expect_error().starts_with("CLUSTERDOWN"), "{reply:?}");
+}
+
+#[test]
+fn queries_keep_to_key_patterns_and_namespaces() {
+    let cluster = Cluster::forwarding().without_failures();
+    for key in ["a", "b", "c", "{shop}x"] {
+        must(
+            &mut cluster.nodes[0].client(),
+            &format!("TS.ADD {key} 1 1 LABELS all 1 name {key}"),
+        );
+    }
+    for (number, node) in cluster.nodes.iter().enumerate() {
+        let mut client = node.client();
+        must(
+            &mut client,
+            &format!("ACL SETUSER reader{number} on nopass ~a +ts.mget +ts.queryindex"),
+        );
+        must(&mut client, &format!("AUTH reader{number} any"));
+        assert_eq!(
+            format!("{:?}", must(&mut client, "TS.QUERYINDEX all=1")),
+            r#"["a"]"#
+        );
+        assert_eq!(must(&mut client, "TS.MGET FILTER name=a").items().len(), 1);
+        assert!(
+            run(&mut client, "TS.MGET FILTER name=(a,b)")
+                .expect_error()
+                .starts_with("NOPERM")
+        );
+        let mut client = node.client();
+        for line in [
+            "CLIENT NAMESPACE shop",
+            "DEL s t",
+            "TS.CREATE s",
+            "TS.CREATE t LABELS all 1",
+            "TS.CREATERULE s t AGGREGATION sum 5",
+            "TS.MADD s 1 2 s 5 3",
+        ] {
+            must(&mut client, line);
+        }
+        assert_eq!(
+            format!("{:?}", must(&mut client, "TS.MGET FILTER all=1")),
+            r#"[["t", [], [:0, +2]]]"#
+        );
+        assert_eq!(must(&mut client, "TS.INFO t").items()[21].text(), "s");
+    }
+}
+
+/// One target is sent before its large source, and one after it.
+#[test]
+fn rules_and_queries_work_while_their_slot_moves() {
+    let launch = Launch::eagledb().option("cluster-routing", "proxy");
+    let pair = Pair::of([launch.clone(), launch]);
+    let (mut client, targets) = (pair.client(0), ["{b}a", "{b}z"]);
+    must(&mut client, "TS.CREATE {b}k LABELS all 1");
+    for target in targets {
+        must(&mut client, &format!("TS.CREATE {target} LABELS all 1"));
+        must(
+            &mut client,
+            &format!("TS.CREATERULE {{b}}k {target} AGGREGATION sum 2"),
+        );
+    }
+    let mut samples = (0..).map(|time| format!(" {{b}}k {time} {}", f64::from(time).sin()));
+    must(
+        &mut client,
+        &format!(
+            "TS.MADD{}",
+            samples.by_ref().take(20_000).collect::<String>()
+        ),
+    );
+    std::thread::scope(|threads| {
+        let mover = threads.spawn(|| [0, 1, 0].map(|from| pair.move_from(from)));
+        while !mover.is_finished() {
+            for sample in samples.by_ref().take(20) {
+                must(&mut client, &format!("TS.ADD{sample}"));
+            }
+            let reply = run(&mut client, "TS.QUERYINDEX all=1");
+            assert!(
+                reply.error().map_or_else(
+                    || reply.items().len() == 3,
+                    |error| error.starts_with("TRYAGAIN")
+                ),
+                "{reply:?}"
+            );
+        }
+    });
+    let count = must(&mut client, "TS.INFO {b}k").items()[1].int();
+    assert!(
+        samples
+            .next()
+            .is_some_and(|next| next.contains(&format!(" {count} ")))
+    );
+    let due = must(&mut client, "TS.RANGE {b}k - + AGGREGATION sum 2");
+    for target in targets {
+        assert!(
+            must(&mut client, &format!("TS.RANGE {target} - + LATEST")) == due,
+            "{target}"
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! The commands for time series: replies, the index of labels, and rules across slots.
+
+use eagledb_tests::binary::workspace;
+use eagledb_tests::pages::{Page, Reader};
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Client, Launch, Reply};
+
+/// Runs requests that are separated by semicolons, and returns the last reply.
+fn run(client: &mut Client, lines: &str) -> String {
+    let replies: Vec<_> = lines
+        .split("; ")
+        .map(|line| client.call(&line.split(' ').collect::<Vec<_>>()))
+        .collect();
+    format!("{:?}", replies[replies.len() - 1])
+}
+
+/// `tests/lab/modules/compare_series.py` has recorded the cases beside the module.
+#[test]
+fn replies_are_those_of_redistimeseries() {
+    let server = Launch::eagledb().option("dialect", "redis-8.0").start();
+    let mut client = server.client();
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/time_series"))
+        .expect("the cases are there");
+    assert!(cases.lines().count() > 1000);
+    for line in cases.lines() {
+        let (protocol, request, reply): (u8, Vec<String>, String) =
+            serde_json::from_str(line).expect("a case");
+        if request == ["FLUSHALL"] {
+            must(&mut client, &format!("HELLO {protocol}"));
+        }
+        assert_eq!(
+            client.call(&request),
+            Reply::read(&mut reply.as_bytes()).expect("a reply"),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn the_examples_of_the_manual_say_what_it_says() {
+    let server = Launch::eagledb().start();
+    let mut reader = Reader::new(&[], &[]);
+    reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
+    reader.follow(&Page("time-series.md").block("use time series"));
+}
+
+#[test]
+fn queries_follow_every_change_of_keys() {
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    let first = "TS.CREATE a LABELS x 1; MULTI; TS.CREATE b LABELS x 1; TS.QUERYINDEX x=1; EXEC";
+    assert_eq!(run(&mut client, first), r#"[+OK, ["a", "b"]]"#);
+    for (change, due) in [
+        ("MOVE b 1", "a"),
+        ("SWAPDB 0 1", "b"),
+        ("COPY b c; RENAME b d", "cd"),
+        ("SET c text", "d"),
+        (
+            "TS.CREATE e; TS.ALTER e LABELS x 1; TS.ALTER d LABELS x 2",
+            "e",
+        ),
+        ("DEBUG RELOAD", "e"),
+        ("PEXPIREAT e 1", ""),
+        ("SELECT 1", "a"),
+        ("FLUSHALL", ""),
+    ] {
+        run(&mut client, change);
+        for query in [
+            "TS.QUERYINDEX x=1",
+            "EVAL return(redis.call('TS.QUERYINDEX','x=1')) 0",
+        ] {
+            let found: String = must(&mut client, query)
+                .items()
+                .iter()
+                .map(Reply::text)
+                .collect();
+            assert_eq!(found, due, "{change}");
+        }
+    }
+    // So many new labels make the index start again.
+    let labels: String = (0..35_000).map(|number| format!(" n {number}")).collect();
+    let churn = format!("TS.CREATE a LABELS x 1{labels}; RENAME a b; TS.QUERYINDEX x=1");
+    assert_eq!(run(&mut client, &churn), r#"["b"]"#);
+}
+
+#[test]
+fn directives_give_defaults_and_rules_raise_events() {
+    let server = Launch::eagledb()
+        .option("notify-keyspace-events", "Ed")
+        .start();
+    let (mut client, mut listener) = (server.client(), server.client());
+    for setting in [
+        "ts-chunk-size-bytes 49",
+        "ts-compaction-policy avg:0:1s",
+        "ts-compaction-policy mean:1s:1s",
+        "ts-ignore-max-val-diff -1",
+    ] {
+        assert!(
+            run(&mut client, &format!("CONFIG SET {setting}")).starts_with("-ERR"),
+            "{setting}"
+        );
+    }
+    must(
+        &mut client,
+        "CONFIG SET ts-compaction-policy max:1s:0;sum:1M:1d:5m ts-duplicate-policy sum",
+    );
+    must(&mut listener, "SUBSCRIBE __keyevent@0__:ts.add:dest");
+    let found = run(
+        &mut client,
+        "TS.ADD k 7 1 LABELS a b; TS.ADD k 7 2; TS.ADD k 1000 9; TS.MGET FILTER a=b aggregation!=",
+    );
+    assert_eq!(
+        found,
+        r#"[["k_MAX_1000", [], [:0, +3]], ["k_SUM_60000_5", [], []]]"#
+    );
+    assert_eq!(
+        listener.receive().expect("an event").items()[2].text(),
+        "k_MAX_1000"
+    );
+    assert!(run(&mut client, "TS.PIECE k 1 x").starts_with("-ERR only a slot migration"));
+}
+
+/// Each client's target is in the slot of the other's source, so each needs the lock that the other holds.
+#[test]
+fn rules_that_cross_lose_no_bucket() {
+    let server = Launch::eagledb().start();
+    std::thread::scope(|threads| {
+        for (source, target) in [("{a}s", "{b}t"), ("{b}s", "{a}t")] {
+            let mut client = server.client();
+            threads.spawn(move || {
+                run(&mut client, &format!("TS.CREATE {source}; TS.CREATE {target} LABELS of {source}; TS.CREATERULE {source} {target} AGGREGATION sum 1"));
+                for round in 0..60 {
+                    let samples: String = (0..20).map(|step| format!(" {source} {} 1", 20 * round + step)).collect();
+                    let ways = [
+                        format!("TS.MADD{samples}"),
+                        format!("MULTI; TS.MADD{samples}; EXEC"),
+                        format!("EVAL return(redis.call('TS.MADD',unpack(ARGV))) 1 {source}{samples}"),
+                    ];
+                    run(&mut client, &ways[round % 3]);
+                    let found = run(&mut client, &format!("TS.MRANGE - + LATEST AGGREGATION sum 9999 FILTER of={source}"));
+                    assert_eq!(found, format!(r#"[["{target}", [], [[:0, +{}]]]]"#, 20 * round + 20));
+                }
+            });
+        }
+    });
+}
