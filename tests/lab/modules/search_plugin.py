@@ -1,5 +1,6 @@
 """The plugin for the suites of search. It replaces their containers and their language model, and keeps them to our servers."""
 
+import functools
 import os
 import sys
 import types
@@ -50,6 +51,9 @@ def pytest_load_initial_conftests() -> None:
 
 def pytest_configure() -> None:
     sys.addaudithook(refuse_other_servers)
+    # With a cluster client, RedisVL can read FT.INFO only in RESP2. One of its tests sends 600 commands at the same time.
+    for kind in (redis.RedisCluster, redis.asyncio.RedisCluster):
+        kind.__init__ = functools.partialmethod(kind.__init__, protocol=2, max_connections=1000)
     info = redis.asyncio.Redis.info
 
     async def later_info(client: redis.asyncio.Redis, *rest: Any, **named: Any) -> Any:

@@ -17,13 +17,13 @@ Suite = Callable[[str, str, list[str], list[str], dict[str, str]], bool]
 
 
 @contextlib.contextmanager
-def cluster(command: list[str]) -> Iterator[list[int]]:
+def cluster(command: list[str], scope: str) -> Iterator[list[int]]:
     """The ports of three primaries that forward commands."""
     with contextlib.ExitStack() as stack:
         ports = []
         for _ in range(3):
             node = stack.enter_context(server([*command, "--cluster-enabled", "yes", "--cluster-routing", "proxy"]))
-            node.command += ["--cluster-port", str(free_port())]
+            node.command += ["--cluster-port", str(free_port()), "--cluster-proxy-scope", scope]
             node.start()
             ports.append(node.port)
         addresses = [f"127.0.0.1:{port}" for port in ports]
@@ -40,7 +40,8 @@ def application(python: pathlib.Path, urls: list[str]) -> bool:
 
 def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, suite: Suite) -> bool:
     """Runs one of `PARTS` on new servers."""
-    with server(command) as single, cluster(command) as ports:
+    # The cluster clients of RedisVL's tests scan node by node.
+    with server(command) as single, cluster(command, "node" if part == "redisvl" else "cluster") as ports:
         single.start()
         url, cluster_url = (f"redis://127.0.0.1:{port}" for port in (single.port, ports[0]))
         if part == "application":
