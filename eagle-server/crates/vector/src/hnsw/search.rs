@@ -7,7 +7,7 @@ use std::collections::BinaryHeap;
 use super::{Around, Graph, Near, Space, Target, rank};
 
 /// How many vectors are being loaded while one is measured.
-const AHEAD: usize = 4;
+const AHEAD: usize = 32;
 /// A thread keeps the buffers of a search that visited at most this many nodes.
 const KEPT_VISITS: usize = 1 << 16;
 
