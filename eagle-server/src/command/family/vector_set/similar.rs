@@ -10,13 +10,15 @@ use crate::command::request::context::{
 };
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
+use crate::session::CachingFlags;
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::vector_set::{Confirmation, VectorSetRef};
 use eagle_core::store::{Access, key_slot};
 use eagle_vector_set::{Filter, FilterError, Form, Hit, Query};
+use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
 const DEFAULT_COUNT: usize = 10;
@@ -30,6 +32,10 @@ const SHORT_WORK_MAX: usize = 12 << 20;
 const TRIES_MAX: usize = 3;
 /// The further hits that a long search keeps, in place of removed ones.
 const SPARE_HITS: usize = 64;
+
+/// No freed block of the pool is used again while a search runs, so it must end.
+const TIME_MAX: Duration = Duration::from_secs(60);
+const TOO_LONG: CommandError = CommandError::new("ERR the search took more than 60 seconds");
 
 const REPLACED: CommandError =
     CommandError::new("TRYAGAIN The vector set was replaced or moved during the search");
@@ -77,14 +83,20 @@ fn search(cx: &mut Context<'_>, key: &[u8], set: &VectorSetRef<'_>, mut args: Ar
         }
     };
     let request = Request::parse(form, values, args)?;
-    let work_max = match request.may_use_thread && cx.may_block {
-        false => usize::MAX,
+    // A client with a cache must get the reply before the invalidation for it.
+    let is_tracking = cx.session.info.caching.flags().has(CachingFlags::ON);
+    let may_leave = request.may_use_thread && cx.may_block && !is_tracking;
+    let (query, count) = (
+        &request.query,
+        request.query.count.min(set.count() as usize),
+    );
+    let hits = match may_leave {
+        false => Some(query.run(set, count, &timer(TIME_MAX)).ok_or(TOO_LONG)?),
         // Each step may have to wait for the disk.
-        true if cx.node.keyspace.is_paging() => 0,
-        true => SHORT_WORK_MAX,
+        true if cx.node.keyspace.is_paging() => None,
+        true => query.run(set, count, &|work| work > SHORT_WORK_MAX),
     };
-    let count = request.query.count.min(set.count() as usize);
-    let Some(hits) = request.query.run(set, count, &|work| work >= work_max) else {
+    let Some(hits) = hits else {
         return Ok(request.later(cx, key.to_vec()));
     };
     match cx
@@ -97,6 +109,18 @@ fn search(cx: &mut Context<'_>, key: &[u8], set: &VectorSetRef<'_>, mut args: Ar
     }
     request.reply(cx.out, &hits);
     Ok(Flow::Done)
+}
+
+/// Returns a test of whether a search has run for `limit`. It gets the work so far, and seldom reads the clock.
+fn timer(limit: Duration) -> impl Fn(usize) -> bool {
+    const WORK_PER_LOOK: usize = 1 << 20;
+    let (start, next_look) = (Instant::now(), Cell::new(WORK_PER_LOOK));
+    move |work| {
+        if work >= next_look.get() && start.elapsed() < limit {
+            next_look.set(work + WORK_PER_LOOK);
+        }
+        work >= next_look.get()
+    }
 }
 
 fn again_with_lock(cx: &mut Context<'_>) -> Outcome {
@@ -217,7 +241,7 @@ impl Request {
         }
     }
 
-    /// Searches on another thread, for as long as the connection waits for the reply.
+    /// Searches on another thread, until the reply is there or the client is killed.
     fn later(self, cx: &Context<'_>, key: Vec<u8>) -> Flow {
         let (thread, db, protocol) = (cx.thread.clone(), cx.db(), cx.out.protocol());
         Flow::Later(Box::pin(async move {
@@ -227,7 +251,7 @@ impl Request {
             let task = tokio::task::spawn_blocking(move || {
                 let (_permit, mut out) = (permit, Writer::new(protocol));
                 let outcome =
-                    self.run_long(&node, db, &key, &mut out, &|_| waiting.strong_count() == 0);
+                    self.run_long(&node, db, &key, &mut out, &|| waiting.strong_count() == 0);
                 (out, outcome)
             });
             let (mut out, outcome) = match task.await {
@@ -248,7 +272,7 @@ impl Request {
         db: u8,
         key: &[u8],
         out: &mut Writer,
-        is_abandoned: &dyn Fn(usize) -> bool,
+        is_abandoned: &dyn Fn() -> bool,
     ) -> Result<(), CommandError> {
         /// This thread serves nobody else, so it outwaits any script.
         const WAIT_MAX: Duration = Duration::from_secs(u32::MAX as u64);
@@ -267,9 +291,11 @@ impl Request {
                 }
                 _ => break,
             };
-            let Some(found) = query.run(&set, query.count + SPARE_HITS, is_abandoned) else {
-                break;
-            };
+            let is_late = timer(TIME_MAX);
+            let is_over = |work| is_abandoned() || is_late(work);
+            let found = query
+                .run(&set, query.count + SPARE_HITS, &is_over)
+                .ok_or(TOO_LONG)?;
             let best = &found[..found.len().min(query.count)];
             let elements = best.iter().map(|hit| hit.element);
             let hits = if look(Access::LockFree)?.confirm_vectors(db, key, &set, elements)
@@ -295,5 +321,17 @@ impl Request {
             }
         }
         Err(REPLACED)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timer_that_has_run_out_stays_so() {
+        let works = [1, 1 << 30, 1 << 30, 1 << 40];
+        assert_eq!(works.map(timer(Duration::ZERO)), [false, true, true, true]);
+        assert_eq!(works.map(timer(Duration::MAX)), [false; 4]);
     }
 }
