@@ -62,7 +62,9 @@ def search_by_meaning(index: SearchIndex, question: str, answer: str) -> None:
     ranking, arguments = sorted(distances, key=distances.__getitem__), (embed(question), "meaning", ["name"])
     expect(question, names(index, VectorQuery(*arguments, num_results=4)), [answer, *ranking[1:4]])
     recent = VectorQuery(*arguments, (Tag("topic") != "billing") & (Num("year") >= 2024), num_results=3)
-    expect("  filtered", names(index, recent), [name for name in ranking if ARTICLES[name][0] != "billing" and ARTICLES[name][1] >= 2024][:3])
+    expect(
+        "  filtered", names(index, recent), [name for name in ranking if ARTICLES[name][0] != "billing" and ARTICLES[name][1] >= 2024][:3]
+    )
     near = VectorRangeQuery(*arguments, distance_threshold=0.8)
     expect("  near", names(index, near), [name for name in ranking if distances[name] <= 0.8])
 

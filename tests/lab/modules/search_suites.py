@@ -9,7 +9,16 @@ from harness import free_port, server
 
 HERE = pathlib.Path(__file__).resolve().parent
 REDIS_OM, REDISVL = "redis_om==1.2.0", "redisvl==0.30.0"
-TOOLS = ["sql-redis==0.7.1", "email-validator", "filelock", "pydantic-settings", "fastmcp<4", "onnxruntime", "tokenizers<1", "huggingface-hub"]
+TOOLS = [
+    "sql-redis==0.7.1",
+    "email-validator",
+    "filelock",
+    "pydantic-settings",
+    "fastmcp<4",
+    "onnxruntime",
+    "tokenizers<1",
+    "huggingface-hub",
+]
 PARTS = ["search", "redis-om", "redisvl", "application"]
 
 # Runs pytest, given a title, a package, patterns of files, arguments and variables. Returns whether it passed.
@@ -33,7 +42,9 @@ def cluster(command: list[str], scope: str) -> Iterator[list[int]]:
 
 def application(python: pathlib.Path, urls: list[str]) -> bool:
     print("== application: one node, and three", flush=True)
-    one, three = (subprocess.run([python, HERE / "search_application.py", url], stdout=subprocess.PIPE, text=True, check=False) for url in urls)
+    one, three = (
+        subprocess.run([python, HERE / "search_application.py", url], stdout=subprocess.PIPE, text=True, check=False) for url in urls
+    )
     print(one.stdout, "three nodes:", "the same" if one.stdout == three.stdout else three.stdout, flush=True)
     return one.returncode == three.returncode == 0 and one.stdout == three.stdout
 
@@ -56,5 +67,7 @@ def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, s
             return suite(part, REDISVL, ["tests/integration"], [*common, "--run-cluster-tests"], variables)
         files = ["tests/test_search.py", "tests/test_asyncio/test_search.py"]
         common += [f"--redis-url={url}", f"--redis-mod-url={url}"]
-        results = [suite(f"{part} in RESP{protocol}", redis_py, files, [*common, f"--protocol={protocol}"], variables) for protocol in (2, 3)]
+        results = [
+            suite(f"{part} in RESP{protocol}", redis_py, files, [*common, f"--protocol={protocol}"], variables) for protocol in (2, 3)
+        ]
         return all(results)

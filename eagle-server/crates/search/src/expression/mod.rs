@@ -175,6 +175,11 @@ impl<'a> Evaluation<'a, '_> {
                 let right = self.value(right)?;
                 let has_both = !left.is_missing() && !right.is_missing();
                 let is_wanted = operator == Operator::Is(order);
+                // NaN differs from every number, and is neither less nor greater.
+                let is_nan = |value: &Value| matches!(value.plain(), Value::Number(number) if number.is_nan());
+                if is_nan(left) || is_nan(&right) {
+                    return Ok((has_both && order.is_eq() && !is_wanted).into());
+                }
                 return Ok((has_both && has_order(left, &right, order)? == is_wanted).into());
             }
             Operator::Add => |a, b| a + b,
