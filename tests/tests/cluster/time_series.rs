@@ -111,6 +111,33 @@ fn queries_keep_to_key_patterns_and_namespaces() {
     }
 }
 
+/// In a cluster, the results of rules follow their command in the stream of changes.
+#[test]
+fn the_stream_of_a_cluster_repeats_results_without_harm() {
+    let pair = Pair::of([
+        Launch::eagledb().option("appendonly", "yes"),
+        Launch::eagledb(),
+    ]);
+    let mut client = pair.client(0);
+    for line in [
+        "TS.CREATE {b}s",
+        "TS.CREATE {b}t RETENTION 50 DUPLICATE_POLICY sum",
+        "TS.CREATERULE {b}s {b}t AGGREGATION sum 10",
+        "TS.MADD {b}s 1 1 {b}s 100 1.7e308 {b}s 101 1.7e308 {b}s 110 2 {b}s 120 3",
+        "TS.DEL {b}s 110 110",
+        "TS.MADD {b}s 130 4 {b}t 120 5",
+        "RENAME {b}t {b}u",
+        "TS.ADD {b}s 140 6",
+        "DEBUG LOADAOF",
+    ] {
+        must(&mut client, line);
+    }
+    assert_eq!(
+        format!("{:?}", must(&mut client, "TS.RANGE {b}u - +")),
+        "[[:100, +Infinity], [:120, +8], [:130, +4]]"
+    );
+}
+
 /// One target is sent before its large source, and one after it.
 #[test]
 fn rules_and_queries_work_while_their_slot_moves() {

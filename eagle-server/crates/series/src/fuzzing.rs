@@ -78,6 +78,8 @@ impl Keys for Memory {
 
     fn note_derived(&mut self, _: Words<'_>) {}
 
+    fn forget_derived<'k>(&mut self, _: impl Iterator<Item = &'k [u8]>) {}
+
     fn is_following(&self) -> bool {
         false
     }

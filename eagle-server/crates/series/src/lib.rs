@@ -113,6 +113,8 @@ pub trait Keys {
     fn replicate(&mut self, words: &[&[u8]]);
     /// Reports a change that a rule has made, as a request that does no harm if it is run after the command.
     fn note_derived(&mut self, words: &[&[u8]]);
+    /// Takes back those reports for keys that the command itself has written too, since their order is lost.
+    fn forget_derived<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>);
     /// Whether the command comes from a primary or from an append-only file.
     fn is_following(&self) -> bool;
     fn now(&self) -> u64;

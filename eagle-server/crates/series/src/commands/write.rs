@@ -115,6 +115,7 @@ pub fn add_many(keys: &mut impl Keys, words: Words<'_>, out: &mut Writer) -> Res
             Err(error) => return Err(error),
         }
     }
+    keys.forget_derived(stored[1..].iter().step_by(3).copied());
     if stored.len() > 1 && stored[1..] != *words {
         keys.replicate(&stored);
     }

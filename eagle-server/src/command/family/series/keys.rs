@@ -10,6 +10,7 @@ use eagle_base::config::kind::Choice;
 use eagle_core::resp::Writer;
 use eagle_core::store::{StoreError, ValueType, key_slot};
 use eagle_series::{DefaultRule, Error, Keys, Pieces, Policy, Result, Settings, rules};
+use std::collections::HashSet;
 
 pub(super) struct Database<'c, 'a> {
     pub cx: &'c mut Context<'a>,
@@ -81,6 +82,13 @@ impl Keys for Database<'_, '_> {
         if self.is_replicated() && self.cx.is_clustered() {
             self.derived
                 .push(words.iter().map(|word| word.to_vec()).collect());
+        }
+    }
+
+    fn forget_derived<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
+        if !self.derived.is_empty() {
+            let keys: HashSet<&[u8]> = keys.collect();
+            self.derived.retain(|words| !keys.contains(&words[1][..]));
         }
     }
 
