@@ -5,6 +5,7 @@
 //! Instead the whole index is dropped when its outdated entries may have cost as much as building it again.
 
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
 use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
@@ -26,6 +27,8 @@ pub(in crate::store) struct Tags(Mutex<Index>);
 #[derive(Default)]
 struct Index {
     slots: HashSet<u16>,
+    /// All slots below this one are indexed.
+    indexed_below: u16,
     hasher: RandomState,
     /// By the hash of a tag. A collision only adds candidates.
     keys: HashMap<u64, Keys>,
@@ -99,19 +102,17 @@ impl Tags {
         }
     }
 
-    /// Fails with the slots that are not indexed.
+    /// Fails with a range that has all slots which are not indexed.
     pub(in crate::store) fn candidates(
         &self,
         lists: &[Vec<Vec<u8>>],
         slot: Option<u16>,
-    ) -> Result<Vec<Arc<[u8]>>, Vec<u16>> {
+    ) -> Result<Vec<Arc<[u8]>>, Range<u16>> {
         let index = self.0.lock();
         match slot {
-            Some(slot) if !index.slots.contains(&slot) => return Err(vec![slot]),
-            None if index.slots.len() < SLOTS => {
-                return Err((0..SLOTS as u16)
-                    .filter(|slot| !index.slots.contains(slot))
-                    .collect());
+            Some(slot) if !index.slots.contains(&slot) => return Err(slot..slot + 1),
+            None if usize::from(index.indexed_below) < SLOTS => {
+                return Err(index.indexed_below..SLOTS as u16);
             }
             _ => {}
         }
@@ -122,12 +123,20 @@ impl Tags {
         Ok(keys)
     }
 
-    /// Adds the keys and roots that were found among the `passed` keys of a locked slot.
-    pub(in crate::store) fn add_slot(&self, slot: u16, found: &[(&[u8], &[u8])], passed: usize) {
+    /// Adds the keys and roots that were found among the `passed` keys of locked slots.
+    pub(in crate::store) fn add_slots(
+        &self,
+        slots: Range<u16>,
+        found: &[(&[u8], &[u8])],
+        passed: usize,
+    ) {
         let mut index = self.0.lock();
         let entries: usize = found.iter().map(|(key, root)| index.add(key, root)).sum();
         index.cost += entries + passed / KEYS_PER_ENTRY;
-        index.slots.insert(slot);
+        index.slots.extend(slots);
+        while index.slots.contains(&index.indexed_below) {
+            index.indexed_below += 1;
+        }
     }
 
     pub(in crate::store) fn add_wear(&self, wear: usize) {

@@ -1,5 +1,6 @@
 //! Filling and asking the index of tags.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::SeriesRef;
@@ -45,7 +46,7 @@ impl View<'_> {
         &self,
         lists: &[Vec<Vec<u8>>],
         slot: Option<u16>,
-    ) -> Result<Vec<Arc<[u8]>>, Vec<u16>> {
+    ) -> Result<Vec<Arc<[u8]>>, Range<u16>> {
         self.keyspace().series_tags.candidates(lists, slot)
     }
 
@@ -54,16 +55,16 @@ impl View<'_> {
         self.keyspace().series_tags.add_wear(count);
     }
 
-    /// Adds the series of a slot to the index. The view must have locked the slot. It must have changed nothing, since a rollback could
+    /// Adds the series of some slots to the index. The view must have locked them. It must have changed nothing, since a rollback could
     /// bring back a series that it has not seen.
-    pub fn index_series(&mut self, slot: u16) {
-        assert!(self.covers(slot) && self.dirty() == 0);
+    pub fn index_series(&mut self, slots: Range<u16>) {
+        assert!(slots.clone().all(|slot| self.covers(slot)) && self.dirty() == 0);
         // An expired key of a replica may get a later expiry from its primary.
         let now_ms = self.set_now_ms(0);
         let (mut found, mut passed) = (Vec::new(), 0);
-        for db in (0..DATABASES_MAX as u8)
-            .filter(|db| self.keyspace().array(&self.reader(), *db).is_some())
-        {
+        let databases = (0..DATABASES_MAX as u8)
+            .filter(|db| self.keyspace().array(&self.reader(), *db).is_some());
+        for (db, slot) in databases.flat_map(|db| slots.clone().map(move |slot| (db, slot))) {
             self.slot_keys(db, slot, usize::MAX, &mut |entry| {
                 passed += 1;
                 if entry.value_type() == ValueType::SERIES
@@ -73,7 +74,7 @@ impl View<'_> {
                 }
             });
         }
-        self.keyspace().series_tags.add_slot(slot, &found, passed);
+        self.keyspace().series_tags.add_slots(slots, &found, passed);
         self.set_now_ms(now_ms);
     }
 }

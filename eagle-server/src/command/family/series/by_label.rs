@@ -25,6 +25,9 @@ use std::time::{Duration, Instant};
 /// How long a query builds the index before its thread serves other clients.
 const INDEXING_STEP: Duration = Duration::from_millis(5);
 
+/// The slots that are indexed between two looks at the clock.
+const INDEXED_SLOTS: u16 = 16;
+
 /// How often a query looks for new candidates, before it locks all slots.
 const ROUNDS_MAX: usize = 8;
 
@@ -71,15 +74,18 @@ fn lock_candidates(cx: &mut Context<'_>, query: &Query) -> Result<Option<Vec<Arc
             Err(_) if cx.view.dirty() > 0 => return Ok(Some(all_series(cx, home))),
             Err(slots) => {
                 let until = Instant::now() + INDEXING_STEP;
-                for slot in slots {
-                    if cx.may_block && Instant::now() > until || !linked_keys::lock(cx, slot) {
+                for first in slots.clone().step_by(INDEXED_SLOTS.into()) {
+                    let some = first..slots.end.min(first + INDEXED_SLOTS);
+                    if cx.may_block && Instant::now() > until
+                        || !some.clone().all(|slot| linked_keys::lock(cx, slot))
+                    {
                         return if cx.may_block {
                             Ok(None)
                         } else {
                             Err(Error::Held)
                         };
                     }
-                    cx.view.index_series(slot);
+                    cx.view.index_series(some);
                 }
             }
         }
