@@ -31,7 +31,11 @@ def long_series(name: str, value: Callable[[], float]) -> list[list[str]]:
 
 def measure(servers: list[Server], count: int) -> None:
     chance = random.Random(1)
-    values = {"integers": lambda: chance.randrange(1000), "decimals": lambda: round(chance.gauss(20, 2), 2), "doubles": lambda: chance.gauss(20, 2)}
+    values = {
+        "integers": lambda: chance.randrange(1000),
+        "decimals": lambda: round(chance.gauss(20, 2), 2),
+        "doubles": lambda: chance.gauss(20, 2),
+    }
     short = [["TS.ADD", f"s:{key}", second(0), "20.5", "LABELS", "id", str(key), "room", str(key % 100)] for key in range(SHORT_SERIES)]
     loads = {"1 sample, 2 labels": (short, SHORT_SERIES)}
     loads |= {f"{LONG_SAMPLES} {name}": (long_series(name, value), LONG_SERIES) for name, value in values.items()}

@@ -37,7 +37,8 @@ def compare_replies(ours: Client, theirs: Client, options: argparse.Namespace) -
                 differences += 1
                 if differences <= options.show:
                     history = "; ".join(" ".join(map(str, words)) for words in requests[:at] if "RANGE" not in str(words[0]))
-                    print(f"after {history}\n  {' '.join(map(str, request))}\n  EagleDB {found!r}\n  Redis   {due!r}".replace("\\r\\n", " "))
+                    report = f"after {history}\n  {' '.join(map(str, request))}\n  EagleDB {found!r}\n  Redis   {due!r}"
+                    print(report.replace("\\r\\n", " "))
                 break
             if found == due and number < 40:
                 cases.append(json.dumps([protocol, list(map(str, request)), due.decode()], separators=(",", ":")) + "\n")
@@ -63,7 +64,8 @@ def extend(client: Client, keys: list[str], start: int) -> None:
     generator = Generator(start)
     for key in keys:
         times = sorted(generator.sample(range(start, start + 9000), 1500))
-        client.must("TS.MADD", *(word for time in times for word in (key, time, generator.value(True) if time < start + 6000 else time / 100)))
+        samples = [(key, time, generator.value(True) if time < start + 6000 else time / 100) for time in times]
+        client.must("TS.MADD", *(word for sample in samples for word in sample))
 
 
 def assert_equal(way: str, source: Client, target: Client) -> None:

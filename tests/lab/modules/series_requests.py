@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from harness import Word
 
 Request = list[Word]
-AGGREGATORS = ["min", "max", "sum", "avg", "count", "first", "last", "range", "std.p", "std.s", "var.p", "var.s", "countnan", "countall", "twa"]
+AGGREGATORS = ["min", "max", "sum", "avg", "count", "first", "last", "range", "std.p", "std.s", "var.p", "var.s",
+               "countnan", "countall", "twa"]
 POLICIES = ["block", "first", "last", "MIN", "max", "sum"]
 MATCHERS = ["a=1", "a=2", "b=(1,3)", "a!=1", "b=", "c!=", "c!=(1,2)", "c=()", "a=(1,2,3)"]
 JUNK = ["", "-1", "x", "1.5", "0", "99999999999999999999", "-", "+"]
@@ -39,7 +40,8 @@ class Generator(random.Random):
     def range(self, has_nan: bool = False) -> Request:
         start = self.randrange(100, 250)
         words: Request = [self.choice(["-", start]), self.choice(["+", start + self.randrange(150)])]
-        filters = self.maybe("FILTER_BY_VALUE", 1, 20, chance=0.2) + self.maybe("FILTER_BY_TS", *self.sample(range(100, 300), 40), chance=0.1)
+        filters = self.maybe("FILTER_BY_VALUE", 1, 20, chance=0.2)
+        filters += self.maybe("FILTER_BY_TS", *self.sample(range(100, 300), 40), chance=0.1)
         words += self.maybe("COUNT", self.randint(1, 9)) + filters
         if self.random() < 0.75:
             names = self.sample(AGGREGATORS[:-1] if filters or has_nan else AGGREGATORS, self.choice([1, 1, 1, 3]))
@@ -119,7 +121,8 @@ class Generator(random.Random):
                 ["TS.CREATE", "z", "RETENTION", 5, *self.settings(), *self.labels()], ["TS.ALTER", "k", *self.settings()],
                 ["TS.ADD", "w", 5, 1], ["TS.MADD", "w", 6, 1], ["TS.DEL", "w", 1, 9], ["TS.GET", "k", "LATEST"],
                 ["TS.CREATERULE", "k", "y", "AGGREGATION", "avg", 5, 1], ["TS.RANGE", "k", *self.range(True)],
-                ["TS.MRANGE", 1, 500, "SELECTED_LABELS", "a", "FILTER", "a=1", "GROUPBY", "a", "REDUCE", "sum"], ["TS.MGET", "FILTER", "a=1"],
+                ["TS.MRANGE", 1, 500, "SELECTED_LABELS", "a", "FILTER", "a=1", "GROUPBY", "a", "REDUCE", "sum"],
+                ["TS.MGET", "FILTER", "a=1"],
             ])
             at = self.randrange(1, len(request))
             yield request[:at] + self.maybe(self.choice(JUNK), *request[at + 1:], chance=0.7)

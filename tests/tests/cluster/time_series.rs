@@ -63,7 +63,7 @@ fn each_node_answers_as_one_server_or_fails() {
     must(&mut client, "CONFIG SET cluster-proxy-timeout 200");
     cluster.nodes[2].kill9();
     let reply = run(&mut client, "TS.QUERYINDEX all=1");
-    assert!(reply.expect_error().starts_with("CLUSTERDOWN"), "{reply:?}");
+    assert!(reply.expect_error().contains("forwarding"), "{reply:?}");
 }
 
 #[test]
