@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::store::tests::laws::Subject;
-use crate::store::tests::model::{Op, Value};
+use crate::store::tests::model::Value;
 use crate::store::tests::plain::{PlainOp, PlainValue};
 use crate::store::{StoreError, View};
 
@@ -45,6 +45,10 @@ struct Fill(Range<u64>, Option<u8>);
 
 impl PlainOp for Fill {
     type Value = Pieces;
+
+    fn replaces(&self) -> bool {
+        false
+    }
 
     fn run(&self, view: &mut View<'_>, db: u8, key: &[u8]) -> Result<(), StoreError> {
         if view.series(db, key)?.is_none() {
