@@ -28,7 +28,7 @@ def embed(session: onnxruntime.InferenceSession, tokens: list[list[int]]) -> np.
     vectors = np.empty((len(tokens), DIMENSIONS), "<f4")
     by_length = sorted(range(len(tokens)), key=lambda row: len(tokens[row]))
     for _, group in itertools.groupby(by_length, key=lambda row: len(tokens[row])):
-        while rows := list(itertools.islice(group, 32)):  # noqa: B031
+        while rows := list(itertools.islice(group, 32)):
             ids = np.array([tokens[row] for row in rows], np.int64)
             inputs = {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": np.zeros_like(ids)}
             vectors[rows] = session.run(None, inputs)[0].mean(axis=1)
