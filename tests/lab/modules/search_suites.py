@@ -67,7 +67,7 @@ def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, s
             return suite(part, REDISVL, ["tests/integration"], [*common, "--run-cluster-tests"], variables)
         files = ["tests/test_search.py", "tests/test_asyncio/test_search.py"]
         common += [f"--redis-url={url}", f"--redis-mod-url={url}"]
-        results = [
-            suite(f"{part} in RESP{protocol}", redis_py, files, [*common, f"--protocol={protocol}"], variables) for protocol in (2, 3)
-        ]
+        runs = {f"in RESP{protocol}": [f"--protocol={protocol}", "-m", "not fixed_client"] for protocol in (2, 3)}
+        runs["with tests that choose their protocol"] = ["-m", "fixed_client"]
+        results = [suite(f"{part} {title}", redis_py, files, [*common, *arguments], variables) for title, arguments in runs.items()]
         return all(results)

@@ -60,15 +60,21 @@ impl Parser<'_> {
             return self.expect_sign(b']').map(|()| node);
         }
         let mut fields = 0;
-        for name in names {
-            self.typed(name, "TEXT", |_| Node::Nothing)?;
+        for &name in &names {
+            if !self.is_dialect_1() {
+                self.known_field(name)?;
+            }
             fields |= self.text_field(&unescape(name.text));
         }
         let outer = (self.fields, self.is_in_field);
         (self.fields, self.is_in_field) = (self.fields & fields, true);
-        let node = self.expression(Within::Field);
+        let node = self.expression(Within::Field)?;
         (self.fields, self.is_in_field) = outer;
-        node
+        // As in Redis, a syntax error in the clause comes before a wrong type of the field.
+        for name in names {
+            self.typed(name, "TEXT", |_| Node::Nothing)?;
+        }
+        Ok(node)
     }
 
     pub(super) fn missing(&mut self) -> Clause {
