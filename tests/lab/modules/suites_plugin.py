@@ -36,5 +36,5 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     skips = [line.split(maxsplit=1) for line in lines if line and not line.startswith("#")]
     for item in items:
         for pattern, reason in skips:
-            if fnmatch.fnmatchcase(item.nodeid.partition("[")[0], pattern):
+            if any(fnmatch.fnmatchcase(name, pattern) for name in (item.nodeid, item.nodeid.partition("[")[0])):
                 item.add_marker(pytest.mark.skip(reason=reason))
