@@ -7,6 +7,7 @@
 
 mod background;
 mod exposition;
+mod indexing;
 mod memory;
 mod opening;
 mod released;

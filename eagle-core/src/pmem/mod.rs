@@ -14,6 +14,7 @@
 //! - `clocks` keeps the times of reads beside the pool.
 //! - `ring` is the log ring, which holds the replication stream.
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
+//! - `outside` has the two uses of the pool that need neither a transaction nor a pin.
 //! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it,
 //!   and `copy` copies a closed one.
 
@@ -44,6 +45,7 @@ mod map;
 mod medium;
 mod note;
 mod open;
+mod outside;
 mod own_blocks;
 mod page_walk;
 mod paged_pool;
@@ -81,6 +83,7 @@ pub use lane::Lane;
 pub use layout::{NOTE_WORDS, RING_LABEL, RING_LABEL_BYTES};
 pub use medium::Site;
 pub use open::{OpenReport, PoolOptions, addressable, quarantine, set_aside};
+pub(crate) use outside::LastingBytes;
 pub use paging::{Lacking, Pager, PagingCounts, Passing, Swept, Worth, try_reading};
 pub use pool::{MediumKind, Pool, Usage};
 pub use pool_disk::{DiskState, PoolDisk, Rewrite};

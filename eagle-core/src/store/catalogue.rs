@@ -10,6 +10,7 @@
 //! word is changed with all slots locked, so a change of the catalogue goes with whatever else its transaction does.
 
 use super::blocks::{PoolWriter, Reader};
+use super::change::Change;
 use super::dash::{Words, WordsMut};
 use super::error::StoreError;
 use super::root;
@@ -19,14 +20,14 @@ use super::view::View;
 const HEADER_BYTES: usize = 8;
 
 /// The content of the block at `at`.
-fn content<'a>(reader: &Reader<'a>, at: u64) -> &'a [u8] {
+pub(super) fn content<'a>(reader: &Reader<'a>, at: u64) -> &'a [u8] {
     let len = reader.load_header(at) as usize;
     reader.bytes(at + HEADER_BYTES as u64, len)
 }
 
-/// The catalogue's block and how many of its bytes are in use, for the check.
-pub(super) fn block(reader: &Reader<'_>, root: u64) -> Option<(u64, u64)> {
-    let at = reader.load(root::catalogue_at(root));
+/// The block that the word at `word_at` names, and how many of its bytes are in use, for the check.
+pub(super) fn block(reader: &Reader<'_>, word_at: u64) -> Option<(u64, u64)> {
+    let at = reader.load(word_at);
     (at != 0).then(|| (at, HEADER_BYTES as u64 + reader.load_header(at)))
 }
 
@@ -51,20 +52,26 @@ impl<'a> View<'a> {
             self.locks_all(),
             "the catalogue changes with all slots locked"
         );
-        self.change(|change| {
-            let word_at = root::catalogue_at(change.keyspace.root());
-            let old = change.writer.load(word_at);
-            let new = if bytes.is_empty() {
-                0
-            } else {
-                write(&mut change.writer, bytes)?
-            };
-            change.writer.store(word_at, new)?;
-            if old != 0 {
-                change.writer.free(old)?;
-            }
-            change.notes.dirty += 1;
-            Ok(())
-        })
+        self.change(|change| replace(change, root::catalogue_at(change.keyspace.root()), bytes))
     }
+}
+
+/// Makes the word at `word_at` name a fresh block with `bytes`, or none if they are empty. Frees the former block.
+pub(super) fn replace(
+    change: &mut Change<'_, '_>,
+    word_at: u64,
+    bytes: &[u8],
+) -> Result<(), StoreError> {
+    let old = change.writer.load(word_at);
+    let new = if bytes.is_empty() {
+        0
+    } else {
+        write(&mut change.writer, bytes)?
+    };
+    change.writer.store(word_at, new)?;
+    if old != 0 {
+        change.writer.free(old)?;
+    }
+    change.notes.dirty += 1;
+    Ok(())
 }

@@ -10,6 +10,7 @@ use super::checker::{CheckReport, Checker, Found};
 use super::dash::layout::{NodeRef, Record};
 use super::dash::{Words, verify};
 use super::entry::{TypeCode, ValueType};
+use super::keyspace::journal::JOURNAL_BYTES;
 use super::keyspace::{Keyspace, counts};
 use super::locks::Access;
 use super::open::OpenError;
@@ -31,6 +32,7 @@ impl Keyspace {
         let guard = self.pin();
         let _locks = self.slots().lock(Access::All);
         let _trash: Vec<_> = (0..TRASH_LISTS).map(|list| self.lock_trash(list)).collect();
+        let _parts = self.freeze_parts();
         let mut checker = Checker {
             reader: self.reader(&guard),
             pool: self.pool(),
@@ -40,15 +42,31 @@ impl Keyspace {
         };
         checker.databases(self);
         checker.trash(self);
-        if let Some((at, bytes)) = catalogue::block(&checker.reader, self.root()) {
-            checker.reach(at, bytes);
-        }
+        checker.named_block(root::catalogue_at(self.root()));
+        checker.search(self);
         checker.allocator();
         (checker.report, checker.reached)
     }
 }
 
 impl Checker<'_> {
+    /// Reaches the catalogue or the definitions that the word at `word_at` names.
+    fn named_block(&mut self, word_at: u64) {
+        if let Some((at, bytes)) = catalogue::block(&self.reader, word_at) {
+            self.reach(at, bytes);
+        }
+    }
+
+    /// Reaches the journal and the parts of search indexes.
+    fn search(&mut self, keyspace: &Keyspace) {
+        let journal = self.reader.load(root::journal_at(keyspace.root()));
+        let journal = (journal != 0).then_some((journal, JOURNAL_BYTES as u64));
+        for (at, bytes) in keyspace.part_blocks().chain(journal) {
+            self.needs_layout(root::VERSION_SEARCH, at);
+            self.reach(at, bytes);
+        }
+    }
+
     fn databases(&mut self, keyspace: &Keyspace) {
         let databases = 0..DATABASES_MAX as u8;
         for db in databases.clone().chain(databases.map(staged)) {
@@ -56,6 +74,7 @@ impl Checker<'_> {
                 continue;
             };
             self.reach(array, ARRAY_BYTES as u64);
+            self.named_block(root::definitions_at(array));
             let index = self.index(array);
             let mut sum = Counts::default();
             for slot in 0..SLOTS as u16 {
@@ -113,6 +132,7 @@ impl Checker<'_> {
         if !self.reach(node, ARRAY_BYTES as u64) {
             return false;
         }
+        self.named_block(root::definitions_at(node));
         self.trashed_index(node);
         for slot in self.reader.load(node + 8)..SLOTS as u64 {
             let root_at = root::slot_at(node, slot as u16);

@@ -14,7 +14,7 @@
 //!
 //! ```text
 //! open  check  snapshot  staging  expiry  reaper  defrag      work on the whole keyspace
-//! keys  catalogue                                             keys of any type, whole databases; what is no key
+//! keys  catalogue  definitions                                keys of any type, whole databases; what is no key
 //! types                                                       one folder for each type, and the table of them
 //! mover                                                       tools for moving the blocks of a value
 //! view                                                        one command's transaction
@@ -34,6 +34,7 @@ mod change;
 mod check;
 mod checker;
 mod dash;
+mod definitions;
 mod defrag;
 mod encoding;
 mod entry;
@@ -61,6 +62,7 @@ mod view;
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
+pub use definitions::IndexDefinition;
 pub use defrag::{DefragCursor, Emptied};
 pub use entry::{
     Encoding, FieldTtl, HashField, KeyInfo, Kind, StringForm, StringValue, Text, Ttl, ValueType,
@@ -71,7 +73,9 @@ pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
 pub use keys::sample::Among;
 pub use keyspace::interest::Interest;
+pub use keyspace::journal::JournalNote;
 pub use keyspace::paged::Need;
+pub use keyspace::parts::IndexPart;
 pub use keyspace::prefetch::{Intent, PREFETCH_MAX};
 pub use keyspace::section::Section;
 pub use keyspace::{Counters, Guard, Keyspace, Settings, Usage, Worker};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::entry::ValueType;
 use super::keyspace::Keyspace;
-use super::root::{self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_EXTENDED, VERSION_MIN};
+use super::root::{self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_MIN, VERSION_SEARCH};
 use super::types;
 use crate::pmem::{self, Offset, OutOfSpace, Pool};
 use crate::sync::primitive::Ordering;
@@ -162,13 +162,14 @@ impl Keyspace {
             .drop_staged()
             .map_err(|error| OpenError::Invalid(error.to_string()))?;
         keyspace.count();
+        keyspace.fit_journal(&keyspace.reader(&keyspace.pin()));
         Ok(keyspace)
     }
 }
 
 /// Why this program cannot use a keyspace with this layout version; `None` if it can. Reads the root area only.
 fn refusal(pool: &Pool, version: u64) -> Option<String> {
-    if version > VERSION_EXTENDED {
+    if version > VERSION_SEARCH {
         return Some(format!("the keyspace has layout version {version}"));
     }
     let unknown = (0..SUBTYPES as u8).filter_map(|subtype| {

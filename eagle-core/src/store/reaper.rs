@@ -191,6 +191,11 @@ fn array(
     if !index(writer, node, blocks_min, freed)? {
         return Ok(false);
     }
+    let definitions = writer.load(root::definitions_at(node));
+    if definitions != 0 {
+        writer.store_apart(root::definitions_at(node), 0)?;
+        writer.free(definitions)?;
+    }
     let (slot_cursor_at, directory_cursor_at) = (node + 8, node + 16);
     let mut slot = writer.load(slot_cursor_at);
     while slot < SLOTS as u64 && *freed < blocks_min {

@@ -5,6 +5,8 @@
 //!     0     u64       version of this layout
 //!     64    16 x u64  byte offset of each database's root array; 0 until the database is first written
 //!     192   u64       byte offset of the catalogue (see `catalogue`); 0 while there is none
+//!     200   u64       byte offset of the journal (see `keyspace/journal`); 0 until the first search index
+//!     208   u64       byte offset of the newest part of a search index (see `keyspace/parts`), or 0
 //!     256   64 x u64  heads of the trash lists
 //!     768   112 x u64 root arrays of the databases from number 16 on
 //!     2048  128 x u64 root arrays of the staged databases (see `staging`); 0 but while a dataset is being loaded
@@ -12,6 +14,7 @@
 //!   root array
 //!     0     32 B      a trash node (see `trash`), unused while the array is in use
 //!     32    u64       byte offset of the index of expiring fields (see `field_index`); 0 while there is none
+//!     40    u64       byte offset of the definitions of search indexes (see `definitions`), or 0
 //!     64    16384 x   { u64 root word of the slot's table, u32 keys, u32 keys with an expiry }
 //! ```
 //!
@@ -30,6 +33,9 @@ pub(super) const VERSION_ARRAYS: u64 = 5;
 
 /// The version of a pool that has had a value of an extended type.
 pub(super) const VERSION_EXTENDED: u64 = 6;
+
+/// The version of a pool that has had a search index.
+pub(super) const VERSION_SEARCH: u64 = 7;
 
 /// Subtypes of extended types are below this number, and not zero.
 pub(super) const SUBTYPES: usize = 64;
@@ -53,9 +59,12 @@ const FURTHER_DATABASES_AT: u64 = 768;
 const STAGED_AT: u64 = 2048;
 const SUBTYPES_AT: u64 = 3072;
 const CATALOGUE_AT: u64 = 192;
+const JOURNAL_AT: u64 = 200;
+const PARTS_AT: u64 = 208;
 const TRASH_AT: u64 = 256;
 const ARRAY_HEADER_BYTES: u64 = 64;
 const INDEX_AT: u64 = 32;
+const DEFINITIONS_AT: u64 = 40;
 const SLOT_BYTES: u64 = 16;
 
 /// The bit in which the number of a staged database differs from that of the one whose place it is to take.
@@ -63,7 +72,7 @@ pub(super) const STAGED: u8 = 0x80;
 
 const _: () = assert!(DATABASES_AT + 8 * FIRST_DATABASES <= CATALOGUE_AT);
 const _: () = assert!(FURTHER_DATABASES_AT + 8 * (DATABASES_MAX as u64 - FIRST_DATABASES) <= 4096);
-const _: () = assert!(CATALOGUE_AT + 8 <= TRASH_AT);
+const _: () = assert!(PARTS_AT + 8 <= TRASH_AT);
 const _: () = assert!(TRASH_AT + 8 * TRASH_LISTS as u64 <= FURTHER_DATABASES_AT);
 const _: () = assert!(DATABASES_MAX <= STAGED as usize);
 const _: () =
@@ -86,6 +95,21 @@ pub(super) fn database_at(root: u64, db: u8) -> u64 {
 /// Byte offset of the word that names the catalogue.
 pub(super) fn catalogue_at(root: u64) -> u64 {
     root + CATALOGUE_AT
+}
+
+/// Byte offset of the word that names the journal.
+pub(super) fn journal_at(root: u64) -> u64 {
+    root + JOURNAL_AT
+}
+
+/// Byte offset of the word that names the newest part of a search index.
+pub(super) fn parts_at(root: u64) -> u64 {
+    root + PARTS_AT
+}
+
+/// Byte offset of the word that names the definitions of search indexes, in the root array at `array`.
+pub(super) fn definitions_at(array: u64) -> u64 {
+    array + DEFINITIONS_AT
 }
 
 /// Byte offset of the name of an extended type.

@@ -60,6 +60,7 @@ impl View<'_> {
             self.locks_all(),
             "a dataset is replaced with all slots locked"
         );
+        self.keyspace().raise_definitions_version();
         self.change(|change| {
             change.keyspace.series_tags.clear();
             for db in 0..DATABASES_MAX as u8 {

@@ -213,11 +213,23 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    /// Starts the threads of [`memory_bound`] and [`pool_disk`], which must already run while a file is being loaded.
+    /// Starts the threads of [`memory_bound`] and [`pool_disk`], and that of the search indexes,
+    /// which must already run while a file is being loaded.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 2] = [
+        let jobs: [(&str, Job); 3] = [
             ("memory", |node, stop| memory_bound::run(node, stop)),
             ("disk", |node, stop| pool_disk::run(node, stop)),
+            ("indexes", |node, stop| {
+                let (indexes, keyspace, pressure) =
+                    (node.indexes(), &node.keyspace, &node.pressure);
+                crate::indexing::jobs::Jobs {
+                    indexes,
+                    keyspace,
+                    pressure,
+                    stop,
+                }
+                .run();
+            }),
         ];
         Background::of(node, &jobs)
     }

@@ -204,6 +204,11 @@ impl std::ops::Deref for Node {
 }
 
 impl Node {
+    /// The search indexes in the pool.
+    pub(crate) fn indexes(&self) -> &crate::indexing::Indexes {
+        &self.paging.indexes
+    }
+
     /// The bytes that `maxmemory` limits: the used bytes of the pool, and those of clients as far as they are counted.
     pub fn bounded_bytes(&self) -> u64 {
         self.keyspace.used_bytes() + self.keyspace.clock_bytes() + self.clients.counted_memory()

@@ -43,6 +43,8 @@ pub struct Paging {
     pub(crate) written_bytes: AtomicU64,
     /// Set if the pool lies in shared memory, and goes to its file at the end.
     pub(crate) shm_pool: OnceLock<Arc<ShmPool>>,
+    /// See [`Node::indexes`](super::Node::indexes). A field of `Node` itself would break the released interface.
+    pub(super) indexes: crate::indexing::Indexes,
     /// How much of the pool may be in memory; 0 if there is no bound.
     pub bytes_max: AtomicU64,
     /// How often requests have waited for the disk, and for how long.

@@ -8,6 +8,7 @@
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
 //!   health          measures disks, and judges once a second                (no runtime)
 //!   disk            notices when the pool's disk fails                      (no runtime)
+//!   indexes, merger keep the search indexes up to date, stored and merged   (no runtime)
 //! ```
 
 mod bus_error;

@@ -33,7 +33,7 @@ pub const CRATES: [Layers; 3] = [
             &["net"],
             &["command"],
             &["node"],
-            &["pubsub", "repl", "tracking"],
+            &["indexing", "pubsub", "repl", "tracking"],
             &["session"],
             &["memory"],
         ],
@@ -105,7 +105,8 @@ pub const FLOORS: &[Floors] = &[
                 "check", "defrag", "expiry", "open", "reaper", "snapshot", "staging",
             ],
             // What commands do with keys of any type, and with what is no key.
-            &["catalogue", "keys"],
+            &["definitions", "keys"],
+            &["catalogue"],
             // The types of values, and the tools with which they move their blocks.
             &["types"],
             &["mover"],

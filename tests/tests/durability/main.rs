@@ -47,6 +47,7 @@ mod restore_checks;
 mod role_changes;
 mod room;
 mod safe_endings;
+mod search_indexes;
 mod service_manager;
 mod shared_blocks;
 mod shared_folder;

@@ -17,7 +17,7 @@ use super::blocks::{Blob, Draft, PoolWriter, entry_of, has_ttl};
 use super::dash::layout::Record;
 use super::dash::table::{self};
 use super::dash::{Words, WordsMut};
-use super::entry::{Encoding, Ttl, TypeCode};
+use super::entry::{Encoding, Ttl, TypeCode, ValueType};
 use super::error::StoreError;
 use super::hashed_key::{HashedKey, next_of};
 use super::keyspace::prefetch::Intent;
@@ -37,6 +37,11 @@ pub(super) enum Contents {
     Keep,
 }
 
+/// Whether search indexes cover values of this type.
+fn is_searchable(value_type: ValueType) -> bool {
+    value_type == ValueType::HASH || value_type == ValueType::JSON
+}
+
 /// A change in progress.
 pub(super) struct Change<'v, 'a> {
     pub(super) writer: PoolWriter<'v, 'a>,
@@ -52,7 +57,8 @@ pub(super) struct Change<'v, 'a> {
 }
 
 impl<'a> Change<'_, 'a> {
-    /// Looks up a key, whose slot the view must have locked, and hands it to the snapshots that still need it.
+    /// Looks up a key, whose slot the view must have locked, and hands it to the snapshots that still need it. Notes it in the
+    /// journal if a search index may have it.
     pub(super) fn place<'k>(&self, db: u8, key: &'k [u8]) -> Place<'k> {
         let (slot, hash) = match &self.known {
             Some(known) if known.is(key) => (known.slot(), known.hash()),
@@ -88,6 +94,11 @@ impl<'a> Change<'_, 'a> {
                 reader.pending,
                 entry.as_ref(),
             );
+        }
+        if self.keyspace.journal_is_on()
+            && here.is_some_and(|here| is_searchable(here.blob.value_type(&reader)))
+        {
+            self.keyspace.journal_key(db, key);
         }
         let settings = self.keyspace.settings();
         let clock = match (settings.fresh_clock(), &here) {
@@ -135,6 +146,9 @@ impl<'a> Change<'_, 'a> {
         draft: &Draft<'_>,
         contents: Contents,
     ) -> Result<(), StoreError> {
+        if self.keyspace.journal_is_on() {
+            self.journal_new(place, draft);
+        }
         let record = draft.write(&mut self.writer)?;
         let due = field_index::due_of_draft(&self.writer, draft);
         if draft.code == TypeCode::Extended {
@@ -179,6 +193,20 @@ impl<'a> Change<'_, 'a> {
         }
         self.note_change(place.db, place.key);
         Ok(())
+    }
+
+    /// Notes a key in the journal if it gets a value that a search index may cover, unless [`Change::place`] has noted it.
+    #[inline(never)]
+    fn journal_new(&self, place: &Place<'_>, draft: &Draft<'_>) {
+        let is_covered = match draft.code {
+            TypeCode::Extended => is_searchable(ValueType::extended(draft.value[0])),
+            code => code == TypeCode::Hash,
+        };
+        let is_noted =
+            |here: FoundEntry| is_searchable(here.blob.value_type(&self.writer.reader()));
+        if is_covered && !place.here.is_some_and(is_noted) {
+            self.keyspace.journal_key(place.db, place.key);
+        }
     }
 
     /// Removes the entry at a place; whether there was one that had not expired.

@@ -18,7 +18,7 @@
 //!
 //! The walk frees most slabs only near its end. Where pages are needed at once, [`one_slab`] empties a single one.
 //!
-//! Not moved: the trash, which is freed anyway; the catalogue; the names of consumers with very many pendings; and
+//! Not moved: the trash, which is freed anyway; the catalogue; search indexes; the names of consumers with very many pendings; and
 //! runs of pages (blocks larger than 32 KiB), which leave no gaps.
 
 mod inside;

@@ -9,12 +9,13 @@ use crate::store::view::View;
 use crate::store::{DATABASES_MAX, SLOTS, field_index, trash};
 
 impl View<'_> {
-    /// Removes all keys of `db`, in constant time. Needs [`Access::All`](crate::store::Access::All).
+    /// Removes all keys and search indexes of `db`, in constant time. Needs [`Access::All`](crate::store::Access::All).
     pub fn flush_db(&mut self, db: u8) -> Result<(), StoreError> {
         assert!(self.locks.all(), "FLUSHDB locks all slots");
-        if self.len(db) == 0 {
+        if self.len(db) == 0 && self.keyspace().definitions_block(&self.reader(), db) == 0 {
             return Ok(());
         }
+        self.keyspace().raise_definitions_version();
         self.change(|change| {
             let reader = change.writer.reader();
             let Some(old) = change.keyspace.array(&reader, db) else {
@@ -42,13 +43,11 @@ impl View<'_> {
         })
     }
 
-    /// Removes all keys of all databases, in constant time. Needs [`Access::All`](crate::store::Access::All).
+    /// Removes all keys and search indexes of all databases, in constant time. Needs [`Access::All`](crate::store::Access::All).
     pub fn flush_all(&mut self) -> Result<(), StoreError> {
         let savepoint = self.savepoint();
         for db in 0..DATABASES_MAX as u8 {
-            if self.len(db) > 0
-                && let Err(error) = self.flush_db(db)
-            {
+            if let Err(error) = self.flush_db(db) {
                 self.rollback_to(savepoint);
                 return Err(error);
             }
@@ -71,6 +70,7 @@ impl View<'_> {
             change
                 .keyspace
                 .save_slot_for_snapshot(change.writer.guard, slot);
+            change.keyspace.journal_slot(slot);
             let slot_at = root::slot_at(array, slot);
             let dues_at = field_index::index_of(&reader, array)
                 .map(|index| field_index::tree_at(index, slot))
@@ -106,6 +106,7 @@ impl View<'_> {
         if a == b {
             return Ok(());
         }
+        self.keyspace().raise_definitions_version();
         self.change(|change| {
             // Make both arrays now: once this transaction has stored the words, no other may make one.
             change.keyspace.make_array(change.writer.guard, a)?;

@@ -3,9 +3,11 @@
 mod arrays;
 mod hidden;
 pub(super) mod interest;
+pub(super) mod journal;
 mod layout;
 mod locking;
 pub(super) mod paged;
+pub(super) mod parts;
 pub(super) mod prefetch;
 mod ring;
 mod room;
@@ -97,6 +99,8 @@ pub struct Keyspace {
     snapshots: RwLock<Vec<Arc<SnapshotRun>>>,
     /// Whether there is any snapshot. Set while its slots are locked.
     snapshot_is_on: AtomicBool,
+    journal: journal::Journal,
+    parts: parts::Parts,
     /// The lane for making root arrays and the log ring, independent of any view's transaction.
     maker: Mutex<Lane>,
 }
@@ -142,6 +146,8 @@ impl Keyspace {
             workers: AtomicUsize::new(0),
             snapshots: RwLock::default(),
             snapshot_is_on: AtomicBool::new(false),
+            journal: journal::Journal::default(),
+            parts: parts::Parts::default(),
             maker: Mutex::new(maker),
         }
     }

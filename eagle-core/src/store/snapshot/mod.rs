@@ -43,13 +43,14 @@ pub(super) mod names;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::SLOTS;
 use super::blocks::Pending;
+use super::definitions::IndexDefinition;
 use super::entry::KeyInfo;
 use super::keyspace::Keyspace;
 use super::keyspace::snapshots::{Part, SlotAtCut, SnapshotRun, TakeKeys};
 use super::locks::Access;
 use super::view::View;
+use super::{DATABASES_MAX, SLOTS};
 
 /// Receives the keys of a snapshot.
 pub trait SnapshotSink: TakeKeys {
@@ -107,6 +108,7 @@ pub struct Snapshot<'k> {
     run: Arc<SnapshotRun>,
     ring_head: u64,
     catalogue: Vec<u8>,
+    definitions: Vec<(u8, IndexDefinition)>,
     /// The slots of the snapshot; `None` for all.
     slots: Option<Box<[u16]>>,
     /// The number of slots that the walk has finished.
@@ -180,6 +182,7 @@ impl Keyspace {
             run,
             ring_head,
             catalogue,
+            definitions: self.definitions_of(&reader, 0..DATABASES_MAX as u8),
             slots,
             passed: 0,
         })
@@ -187,6 +190,11 @@ impl Keyspace {
 }
 
 impl Snapshot<'_> {
+    /// The definitions of search indexes at the cut, each with its database.
+    pub fn index_definitions(&self) -> &[(u8, IndexDefinition)] {
+        &self.definitions
+    }
+
     /// The head of the log ring at the cut.
     pub fn ring_head(&self) -> u64 {
         self.ring_head

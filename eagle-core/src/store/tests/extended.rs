@@ -151,7 +151,7 @@ fn a_pool_that_this_program_would_misread_is_refused_by_name_and_stays_closed() 
             name,
             "does not know: newtype (subtype 63)",
         ),
-        (0, 7, "layout version 7"),
+        (0, 8, "layout version 8"),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let options = |boot| PoolOptions {

@@ -24,6 +24,7 @@ mod mutation_scenarios;
 mod paged;
 mod placement;
 pub(super) mod plain;
+mod search;
 mod sets;
 mod sharing;
 mod snapshot;

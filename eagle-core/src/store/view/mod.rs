@@ -147,7 +147,8 @@ impl<'a> View<'a> {
         }
     }
 
-    pub(super) fn keyspace(&self) -> &'a Keyspace {
+    /// The keyspace of the view.
+    pub fn keyspace(&self) -> &'a Keyspace {
         self.keyspace
     }
 
@@ -155,7 +156,8 @@ impl<'a> View<'a> {
         self.guard
     }
 
-    pub(super) fn now_ms(&self) -> u64 {
+    /// The time by which keys expire in this view, in Unix milliseconds.
+    pub fn now_ms(&self) -> u64 {
         self.now_ms
     }
 

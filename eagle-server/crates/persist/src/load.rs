@@ -1,5 +1,6 @@
 //! Loading an RDB file into the keyspace.
 
+use crate::indexes;
 use crate::large_key::LargeValue;
 use crate::loading::LoadGuard;
 use crate::member_expiry::MemberExpiry;
@@ -15,6 +16,7 @@ use eagle_rdb::read_error::ReadError;
 use eagle_rdb::reader::{Key, LargeKey, Next, Reader, Record};
 use eagle_rdb::writer::Use;
 use eagle_rdb::{DecodeError, Versions, piece_reader};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -238,8 +240,37 @@ pub fn load_from(
             }
         }
     }
+    define_indexes(keyspace, &mut worker, &loaded, options)?;
     loaded.bytes = reader.position();
     Ok(loaded)
+}
+
+/// Defines the file's search indexes. That comes after the keys, which would otherwise all pass through the journal.
+fn define_indexes(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    loaded: &Loaded,
+    options: &Options,
+) -> Result<(), LoadError> {
+    let mut schemas = BTreeMap::<u8, Vec<_>>::new();
+    for (name, value) in &loaded.notes {
+        if name == indexes::INDEX_NOTE.as_bytes() {
+            let (db, schema) = indexes::read_note(value).map_err(|error| {
+                io::Error::other(format!("A search index cannot be loaded: {error}"))
+            })?;
+            schemas
+                .entry(options.database(db.into())?)
+                .or_default()
+                .push(schema);
+        }
+    }
+    for (db, schemas) in schemas {
+        let guard = keyspace.pin();
+        let mut view = keyspace.view(worker, &guard, Access::All, 0);
+        indexes::define_all(&mut view, db, &schemas).map_err(LoadError::Store)?;
+        view.commit();
+    }
+    Ok(())
 }
 
 fn take(

@@ -14,6 +14,7 @@ use super::lineage;
 use super::pace::Pace;
 use super::sink::Sink;
 use super::staged::Staged;
+use crate::indexes;
 use eagle_base::propagation::label;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::store::{DATABASES_MAX, Keyspace, RING_LABEL_BYTES, Snapshot};
@@ -251,7 +252,8 @@ fn head<W: Write>(
     progress: &Progress,
 ) -> io::Result<()> {
     let Output::Rdb(writer) = output else {
-        return output.functions(snapshot.catalogue());
+        output.functions(snapshot.catalogue())?;
+        return output.write(&indexes::creating_requests(snapshot.index_definitions()));
     };
     let (server, release) = form.format.author();
     writer.note(server, release.as_bytes())?;
@@ -270,6 +272,9 @@ fn head<W: Write>(
     }
     if !form.parts.data {
         return Ok(());
+    }
+    for (db, definition) in snapshot.index_definitions() {
+        writer.note(indexes::INDEX_NOTE, &indexes::note(*db, definition))?;
     }
     for db in 0..DATABASES_MAX as u8 {
         let keys = keyspace.len(db);

@@ -26,6 +26,7 @@ use crate::command::run::large_keys;
 use crate::command::run::lock::{NotLocked, PUT_OFF, Plan, lock};
 use crate::command::run::routing::{self, WAIT};
 use crate::command::run::script::BUSY_SCRIPT;
+use crate::node::Node;
 use crate::session::Session;
 use eagle_core::resp::Writer;
 
@@ -94,6 +95,17 @@ pub(super) fn run_or_send(
     flow
 }
 
+/// Whether a request must wait while the search indexes are far behind: it may write a key that they cover.
+#[cold]
+fn waits_for_indexes(node: &Node, request: &Request<'_>) -> bool {
+    node.indexes().hurry();
+    let commands = request.commands().iter();
+    let writes = commands.filter(|command| command.is(Traits::MAY_WRITE));
+    writes
+        .flat_map(Request::keys)
+        .any(|key| node.keyspace.journal_covers(key.name))
+}
+
 /// One round of the loop. `is_again`: the handler has run before, and was counted and shown to MONITOR then.
 #[inline(always)]
 fn attempt(
@@ -105,6 +117,13 @@ fn attempt(
     is_again: bool,
 ) -> Result<Flow, Again> {
     let thread = batch.thread;
+    if !plan.is_lock_free()
+        && thread.node.keyspace.journal_is_behind()
+        && waits_for_indexes(&thread.node, request)
+    {
+        session.lock_wait.put_off();
+        return Ok(PUT_OFF);
+    }
     let cluster = thread.node.cluster.as_deref();
     let unlocked = match cluster {
         Some(cluster) if plan.is_lock_free() => {

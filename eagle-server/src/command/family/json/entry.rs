@@ -1,8 +1,9 @@
 //! The entry of JSON documents in the table of data types.
 
-use super::run::{Stored, store};
+use super::run::store;
 use crate::command::request::types::pieces::{Change, GONE, Pieces};
 use crate::command::request::types::{DataType, Followers, stored_encoding};
+use crate::indexing::StoredJson;
 use crate::repl::Rule;
 use eagle_base::config::EventClasses;
 use eagle_base::propagation::request;
@@ -77,8 +78,8 @@ const CODEC: Codec = Codec {
     },
 };
 
-fn stored<'a>(view: &View<'a>, db: u8, key: &[u8]) -> Result<Stored<'a>, StoreError> {
-    view.json(db, key)?.map(Stored).ok_or(GONE)
+fn stored<'a>(view: &View<'a>, db: u8, key: &[u8]) -> Result<StoredJson<'a>, StoreError> {
+    view.json(db, key)?.map(StoredJson).ok_or(GONE)
 }
 
 /// A string begins with its length. So a text that needs several calls is printed twice: first it is only counted.
@@ -141,7 +142,7 @@ impl Sending {
     fn write(
         &mut self,
         out: &mut Vec<u8>,
-        stored: &Stored<'_>,
+        stored: &StoredJson<'_>,
         key: &[u8],
         budget: &mut Budget,
     ) -> Result<bool, StoreError> {

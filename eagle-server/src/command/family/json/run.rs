@@ -4,6 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::types::modules::is_valkey;
+use crate::indexing::StoredJson;
 use eagle_base::config::{Config, EventClasses};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::json::JsonRef;
@@ -13,25 +14,6 @@ use eagle_json::{Changes, Family, Pieces, Rules};
 use smallvec::SmallVec;
 
 type Command = fn(&Call<'_>) -> command::Outcome;
-
-/// A document in the pool.
-pub(super) struct Stored<'a>(pub JsonRef<'a>);
-
-impl Pieces for Stored<'_> {
-    fn piece(&self, number: u64) -> &[u8] {
-        self.0
-            .piece(number)
-            .expect("the pool is damaged: a document lacks a piece")
-    }
-
-    fn last_number(&self) -> u64 {
-        self.0.last_number()
-    }
-
-    fn bytes(&self) -> u64 {
-        self.0.bytes()
-    }
-}
 
 pub(super) fn store(
     view: &mut View<'_>,
@@ -68,7 +50,7 @@ fn call(
     let rules = rules(cx);
     let stored = found
         .map_err(|_| CommandError::new(rules.wrong_type()))?
-        .map(Stored);
+        .map(StoredJson);
     let call = Call {
         rules,
         is_resp3: cx.out.protocol() == Protocol::Resp3,

@@ -1,0 +1,341 @@
+//! The background work on indexes. The *keeper* catches up, builds, stores checkpoints and merges small segments. The *merger*
+//! merges large segments and builds their graphs, which may take minutes.
+
+use super::checkpoint::store_parts;
+use super::source::{Interrupt, Source};
+use super::state::{CORES, Goal, Live, State};
+use super::{Indexes, after};
+use crate::memory::pressure::Pressure;
+use eagle_base::clock::unix_ms;
+use eagle_core::store::{Keyspace, Worker};
+use hashbrown::HashMap;
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// Bytes of notes after the last checkpoint from which another is stored at once, and from which writers wait. The second
+/// bounds the work after a crash.
+const CHECKPOINT_BYTES: u64 = 96 << 10;
+const BEHIND_BYTES: u64 = 256 << 10;
+
+/// The time after which any change is stored.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// An index is idle if it has not changed for so long.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The longest wait for a slot or the turn, after which a job looks whether the server shuts down.
+const WAIT_MAX: Duration = Duration::from_millis(200);
+
+/// The rest between two rounds, while keys change and otherwise.
+const BUSY_REST: Duration = Duration::from_millis(10);
+const IDLE_REST: Duration = Duration::from_millis(100);
+
+/// Ends the rest of a thread.
+#[derive(Default)]
+pub(super) struct Bell {
+    has_rung: Mutex<bool>,
+    rung: Condvar,
+}
+
+impl Bell {
+    pub fn ring(&self) {
+        *self.has_rung.lock() = true;
+        self.rung.notify_one();
+    }
+
+    fn rest(&self, time: Duration) {
+        let mut has_rung = self.has_rung.lock();
+        if !*has_rung {
+            self.rung.wait_for(&mut has_rung, time);
+        }
+        *has_rung = false;
+    }
+}
+
+/// The parts of a node that the jobs use.
+#[derive(Clone, Copy)]
+pub(crate) struct Jobs<'n> {
+    pub indexes: &'n Indexes,
+    pub keyspace: &'n Keyspace,
+    pub pressure: &'n Pressure,
+    pub stop: &'n AtomicBool,
+}
+
+impl Jobs<'_> {
+    /// Runs until `stop` is set, and the thread is unparked. A server that never has an index starts no further thread.
+    pub(crate) fn run(self) {
+        while !self.keyspace.journal_is_on() && self.keyspace.index_parts().is_empty() {
+            if self.stop.load(Relaxed) {
+                return;
+            }
+            std::thread::park_timeout(IDLE_REST);
+        }
+        std::thread::scope(|scope| {
+            let merger = std::thread::Builder::new().name("merger".to_owned());
+            if let Err(error) = merger.spawn_scoped(scope, || self.merge_large()) {
+                tracing::warn!("Can't start the thread that merges search indexes: {error}");
+            }
+            Keeper::new(self).run();
+            self.indexes.merger.ring();
+        });
+    }
+
+    fn update(
+        self,
+        change: impl FnOnce(&mut State, Source<'_>) -> Result<(), Interrupt>,
+    ) -> Result<Arc<State>, Interrupt> {
+        let source = || Source::new(self.keyspace, unix_ms(), after(WAIT_MAX));
+        self.indexes
+            .update(self.keyspace, after(WAIT_MAX), |state| {
+                change(state, source())
+            })
+    }
+
+    /// Makes a change that reads no key, however long the turn takes; `None` if the server shuts down first.
+    fn change(self, change: impl FnOnce(&mut State)) -> Option<Arc<State>> {
+        let mut change = Some(change);
+        loop {
+            let changed = self.update(|state, _| {
+                change.take().expect("only the wait for the turn fails")(state);
+                Ok(())
+            });
+            if changed.is_ok() || self.stop.load(Relaxed) {
+                return changed.ok();
+            }
+        }
+    }
+
+    fn merge_large(self) {
+        // For each life: the revision, and since when the index has had it.
+        let mut seen = HashMap::<u64, (u64, Instant)>::new();
+        // Indexes take turns.
+        let mut first = 0;
+        while !self.stop.load(Relaxed) {
+            let state = self.indexes.state(self.keyspace);
+            let since = |live: &Arc<Live>| {
+                let same = seen
+                    .get(&live.life)
+                    .filter(|(revision, _)| *revision == live.revision);
+                (
+                    live.life,
+                    same.copied().unwrap_or((live.revision, Instant::now())),
+                )
+            };
+            seen = state.indexes.iter().map(since).collect();
+            let count = state.indexes.len();
+            let planned = (first..first + count).find_map(|at| {
+                let live = &state.indexes[at % count];
+                let is_idle = seen[&live.life].1.elapsed() >= IDLE_AFTER;
+                Some((
+                    at % count,
+                    live.life,
+                    live.index.plan_merge(is_idle, false)?,
+                ))
+            });
+            drop(state);
+            let Some((at, life, merge)) = planned else {
+                self.indexes.merger.rest(IDLE_AFTER / 4);
+                continue;
+            };
+            first = at + 1;
+            let cancel = Arc::new(AtomicBool::new(false));
+            *self.indexes.merging.lock() = Some((life, cancel.clone()));
+            cancel.fetch_or(self.stop.load(Relaxed), Relaxed);
+            let Some(merged) = merge.run(*CORES, &cancel) else {
+                continue;
+            };
+            // The copy takes long, so it is not left to the keeper, unless the pool has no room now.
+            let stored = store_parts(
+                self.keyspace,
+                &mut self.keyspace.worker(),
+                merged.parts(),
+                &HashMap::new(),
+            );
+            self.change(|state| {
+                if let Some(live) = state.living(life).map(Live::revise) {
+                    live.index.install(merged);
+                    live.adopt(&Arc::new(stored.unwrap_or_default()));
+                }
+            });
+        }
+    }
+}
+
+struct Keeper<'n> {
+    jobs: Jobs<'n>,
+    worker: Worker,
+    /// When the last checkpoint was stored or tried.
+    tried_at: Instant,
+    /// The checkpoints in a row for which there was no room.
+    failures: u32,
+    /// The steps of building since the last checkpoint.
+    build_steps: usize,
+}
+
+impl<'n> Keeper<'n> {
+    /// Failures after which the pool counts as full, and not just as waiting for eviction.
+    const FAILURES_MAX: u32 = 5;
+
+    fn new(jobs: Jobs<'n>) -> Keeper<'n> {
+        Keeper {
+            jobs,
+            worker: jobs.keyspace.worker(),
+            tried_at: Instant::now(),
+            failures: 0,
+            build_steps: 0,
+        }
+    }
+
+    fn run(&mut self) {
+        let Jobs {
+            indexes,
+            keyspace,
+            stop,
+            ..
+        } = self.jobs;
+        let mut head = 0;
+        while !stop.load(Relaxed) {
+            let has_more = self.advance();
+            self.store_if_due(false);
+            self.merge_small();
+            let state = indexes.state(keyspace);
+            self.cancel_merge(|life| state.indexes.iter().all(|live| live.life != life));
+            drop(state);
+            if !keyspace.disk().lacks_room() {
+                keyspace.free_index_parts(&mut self.worker);
+            }
+            let is_busy = std::mem::replace(&mut head, keyspace.journal_head()) != head;
+            if !has_more {
+                indexes
+                    .keeper
+                    .rest(if is_busy { BUSY_REST } else { IDLE_REST });
+            }
+        }
+        self.cancel_merge(|_| true);
+        // The journal may have more notes in memory than in its ring.
+        let goal = Goal::present(keyspace);
+        while self
+            .jobs
+            .update(State::catch_up)
+            .is_ok_and(|state| !state.has_reached(goal))
+        {}
+        self.store_if_due(true);
+    }
+
+    fn cancel_merge(&self, is_gone: impl FnOnce(u64) -> bool) {
+        if let Some((life, cancel)) = &*self.jobs.indexes.merging.lock()
+            && is_gone(*life)
+        {
+            cancel.store(true, Relaxed);
+        }
+    }
+
+    /// Makes one step of catching up and one of building. Returns whether more of that work is waiting.
+    fn advance(&mut self) -> bool {
+        let goal = Goal::present(self.jobs.keyspace);
+        let unbuilt = |state: &State| state.indexes.iter().position(|live| live.build.is_some());
+        let has_work = |state: &State| !state.has_reached(goal) || unbuilt(state).is_some();
+        if !has_work(&self.jobs.indexes.state(self.jobs.keyspace)) {
+            return false;
+        }
+        let stepped = self.jobs.update(|state, source| {
+            state.catch_up(source)?;
+            let Some(at) = unbuilt(state) else {
+                return Ok(());
+            };
+            self.build_steps += 1;
+            state.build(source, at)
+        });
+        stepped.ok().is_none_or(|state| has_work(&state))
+    }
+
+    fn store_if_due(&mut self, is_last: bool) {
+        let Jobs {
+            indexes, keyspace, ..
+        } = self.jobs;
+        let state = indexes.state(keyspace);
+        let mut checkpoint = indexes.checkpoint.lock();
+        let is_urgent = state.position >= checkpoint.position + CHECKPOINT_BYTES
+            || self.build_steps >= 4
+            || !checkpoint.has_indexes_of(&state);
+        let interval = match self.failures {
+            0 if is_urgent => Duration::ZERO,
+            1..Self::FAILURES_MAX => IDLE_REST,
+            _ => CHECKPOINT_INTERVAL,
+        };
+        let is_due = state.version.is_some()
+            && (is_last || self.tried_at.elapsed() >= interval)
+            && (self.failures > 0 || !checkpoint.equals(&state));
+        let seal = |state: &mut State| {
+            for live in state
+                .indexes
+                .iter_mut()
+                .filter(|live| !checkpoint.has(live))
+            {
+                Arc::make_mut(live).index.seal();
+            }
+        };
+        if is_due && let Some(sealed) = self.jobs.change(seal) {
+            let stored = checkpoint.store(keyspace, &mut self.worker, &sealed);
+            self.count(stored);
+            if stored.is_ok() {
+                self.jobs.change(|state| checkpoint.hand_to(state));
+            } else if self.failures >= Self::FAILURES_MAX {
+                checkpoint.give_up();
+            }
+            indexes.merger.ring();
+        }
+        // In a full pool, writers wait only for the indexes in memory: their deletions make the room.
+        let position = match self.failures < Self::FAILURES_MAX {
+            true => checkpoint.position,
+            false => state.position,
+        };
+        keyspace.journal_limit(Some(position + BEHIND_BYTES));
+    }
+
+    /// Counts the outcome of a checkpoint, and asks for the room that it lacked.
+    fn count(&mut self, stored: Result<(), usize>) {
+        (self.tried_at, self.build_steps) = (Instant::now(), 0);
+        let Err(bytes) = stored else {
+            if std::mem::take(&mut self.failures) >= Self::FAILURES_MAX {
+                tracing::warn!("The search indexes are stored in the pool again");
+            }
+            return;
+        };
+        self.jobs.pressure.ask(bytes as u64);
+        self.jobs.pressure.call();
+        self.failures = self.failures.saturating_add(1);
+        if self.failures == Self::FAILURES_MAX {
+            tracing::warn!(
+                "The pool has no room for {bytes} bytes of search indexes. Searches stay right, but the indexes are kept in \
+                 the heap until there is room, and a restart may have to build them anew"
+            );
+        }
+    }
+
+    fn merge_small(&mut self) {
+        let Jobs {
+            indexes,
+            keyspace,
+            stop,
+            ..
+        } = self.jobs;
+        for live in &indexes.state(keyspace).indexes {
+            let merged = live
+                .index
+                .plan_merge(false, true)
+                .and_then(|merge| merge.run(1, stop));
+            let Some(merged) = merged else {
+                continue;
+            };
+            self.jobs.change(|state| {
+                if let Some(live) = state.living(live.life).map(Live::revise) {
+                    live.index.install(merged);
+                    live.adopt(&Arc::default());
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,458 @@
+//! All indexes at one position of the journal, and the bounded steps that advance them.
+
+use super::checkpoint::SavedIndex;
+use super::source::{Interrupt, Source};
+use eagle_core::store::{DATABASES_MAX, IndexPart, JournalNote, Keyspace, SLOTS, View};
+use eagle_persist::indexes::schema_of;
+use eagle_search::Slots;
+use eagle_search::document::Document;
+use eagle_search::index::{Change, Index};
+use eagle_search::schema::Schema;
+use hashbrown::{HashMap, HashSet};
+use std::panic::resume_unwind;
+use std::sync::{Arc, LazyLock};
+
+/// About how many keys one step reads.
+const STEP_KEYS: usize = 2048;
+
+/// The fewest keys that are worth a thread.
+const THREAD_KEYS_MIN: usize = 256;
+
+pub(super) static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+
+type Key = Arc<[u8]>;
+
+/// The place at which the walk through the keys of a new index continues.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Walk {
+    pub slot: u16,
+    pub position: u64,
+    /// The keys passed so far, and those of the database at the last step.
+    pub passed: u64,
+    pub total: u64,
+}
+
+/// One index.
+#[derive(Clone)]
+pub(super) struct Live {
+    /// The id of the definition.
+    pub id: u64,
+    pub db: u8,
+    /// Differs if the index was begun anew for the same definition. The numbers of parts count within one life.
+    pub life: u64,
+    /// Rises with each change.
+    pub revision: u64,
+    pub index: Index,
+    /// `None` once the index is built.
+    pub build: Option<Walk>,
+    /// The parts that the pool has, by the index's numbers.
+    pub stored: Arc<HashMap<u64, IndexPart>>,
+}
+
+impl Live {
+    pub fn new(id: u64, db: u8, schema: Arc<Schema>) -> Live {
+        Live {
+            id,
+            db,
+            life: rand::random(),
+            revision: 0,
+            index: Index::new(schema),
+            build: Some(Walk::default()),
+            stored: Arc::default(),
+        }
+    }
+
+    /// The index, for a change.
+    pub fn revise(live: &mut Arc<Live>) -> &mut Live {
+        let live = Arc::make_mut(live);
+        live.revision += 1;
+        live
+    }
+
+    /// The share that is built; 1 only when all is.
+    pub fn progress(&self) -> f64 {
+        let share = |walk: Walk| (walk.passed as f64 / walk.total.max(1) as f64).min(0.99);
+        self.build.map_or(1.0, share)
+    }
+}
+
+/// The changes that a state must have.
+#[derive(Clone, Copy)]
+pub(super) struct Goal {
+    version: u64,
+    position: u64,
+}
+
+impl Goal {
+    /// All changes so far.
+    pub fn present(keyspace: &Keyspace) -> Goal {
+        Goal {
+            version: keyspace.definitions_version(),
+            position: keyspace.journal_head(),
+        }
+    }
+}
+
+/// Finds indexes, as places in [`State::indexes`].
+#[derive(Default)]
+struct Lookup {
+    /// Names come before aliases.
+    by_name: HashMap<Vec<u8>, Vec<usize>>,
+    by_prefix: HashMap<Vec<u8>, Vec<usize>>,
+    prefix_lengths: HashSet<usize>,
+}
+
+impl Lookup {
+    fn of(indexes: &[Arc<Live>]) -> Lookup {
+        let mut lookup = Lookup::default();
+        for (at, live) in indexes.iter().enumerate() {
+            let schema = live.index.schema();
+            lookup
+                .by_name
+                .entry(schema.name.clone())
+                .or_default()
+                .insert(0, at);
+            for alias in &schema.aliases {
+                lookup.by_name.entry(alias.clone()).or_default().push(at);
+            }
+            for prefix in &schema.prefixes {
+                lookup.by_prefix.entry(prefix.clone()).or_default().push(at);
+                lookup.prefix_lengths.insert(prefix.len());
+            }
+        }
+        lookup
+    }
+
+    /// An index comes once for each of its prefixes that `key` has.
+    fn covering(&self, key: &[u8]) -> impl Iterator<Item = usize> {
+        let lengths = self.prefix_lengths.iter();
+        lengths
+            .filter_map(|len| self.by_prefix.get(key.get(..*len)?))
+            .flatten()
+            .copied()
+    }
+}
+
+/// The indexes of all databases.
+#[derive(Clone, Default)]
+pub(super) struct State {
+    /// The version of the definitions; `None` before they are read.
+    pub version: Option<u64>,
+    /// The indexes have the changes of all notes before this position.
+    pub position: u64,
+    pub indexes: Vec<Arc<Live>>,
+    lookup: Arc<Lookup>,
+    /// The indexes of the last checkpoint by their ids, until the definitions are read.
+    saved: Arc<HashMap<u64, SavedIndex>>,
+}
+
+impl State {
+    pub fn from_checkpoint(position: u64, saved: HashMap<u64, SavedIndex>) -> State {
+        State {
+            position,
+            saved: Arc::new(saved),
+            ..State::default()
+        }
+    }
+
+    fn place_of(&self, db: u8, name: &[u8]) -> Option<usize> {
+        let mut named = self.lookup.by_name.get(name)?.iter().copied();
+        named.find(|at| self.indexes[*at].db == db)
+    }
+
+    /// The index with this name or alias.
+    pub fn find(&self, db: u8, name: &[u8]) -> Option<&Arc<Live>> {
+        Some(&self.indexes[self.place_of(db, name)?])
+    }
+
+    /// The index with this life, unless it was dropped or begun anew.
+    pub fn living(&mut self, life: u64) -> Option<&mut Arc<Live>> {
+        self.indexes.iter_mut().find(|live| live.life == life)
+    }
+
+    pub fn has_reached(&self, goal: Goal) -> bool {
+        self.version >= Some(goal.version) && self.position >= goal.position
+    }
+
+    /// Whether this index can answer a query, or is known not to exist.
+    pub fn is_ready(&self, goal: Goal, db: u8, name: &[u8], now_ms: u64) -> bool {
+        let is_whole =
+            |live: &Arc<Live>| live.build.is_none() && live.index.lapsed(now_ms).is_empty();
+        self.has_reached(goal) && self.find(db, name).is_none_or(is_whole)
+    }
+
+    /// One step towards [`State::is_ready`]. After an error the state must be dropped, as after all steps.
+    pub fn step_for(
+        &mut self,
+        source: Source<'_>,
+        goal: Goal,
+        db: u8,
+        name: &[u8],
+    ) -> Result<(), Interrupt> {
+        if !self.has_reached(goal) {
+            return self.catch_up(source);
+        }
+        self.read_definitions(source)?;
+        let Some(at) = self.place_of(db, name) else {
+            return Ok(());
+        };
+        if self.indexes[at].build.is_some() {
+            return self.build(source, at);
+        }
+        let lapsed = self.indexes[at].index.lapsed(source.now_ms).into_iter();
+        self.read_again(source, at, &lapsed.map(Key::from).collect::<Vec<_>>())
+    }
+
+    /// Reads the definitions if they have changed, and the keys of the next notes.
+    pub fn catch_up(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
+        self.read_definitions(source)?;
+        self.read_notes(source)
+    }
+
+    fn read_definitions(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
+        let keyspace = source.keyspace;
+        if self.version == Some(keyspace.definitions_version()) {
+            return Ok(());
+        }
+        // The lock of any slot keeps definitions from changing.
+        let (version, databases) = source.look(rand::random_range(0..SLOTS as u16), |view| {
+            view.narrow_journal();
+            let databases = (0..DATABASES_MAX as u8).map(|db| (db, view.index_definitions(db)));
+            (
+                keyspace.definitions_version(),
+                databases.collect::<Vec<_>>(),
+            )
+        })?;
+        let saved = std::mem::take(&mut self.saved);
+        let mut former: HashMap<_, _> =
+            self.indexes.drain(..).map(|live| (live.id, live)).collect();
+        for (db, definitions) in databases {
+            for definition in definitions {
+                let (id, schema) = (definition.id, Arc::new(schema_of(&definition)));
+                let live = match (former.remove(&id), saved.get(&id)) {
+                    (Some(live), _) => {
+                        let mut live = Live {
+                            db,
+                            ..Arc::unwrap_or_clone(live)
+                        };
+                        live.index.set_schema(schema);
+                        live
+                    }
+                    (None, Some(saved)) => saved.open(Live::new(id, db, schema)),
+                    (None, None) => Live::new(id, db, schema),
+                };
+                self.indexes.push(Arc::new(live));
+            }
+        }
+        self.lookup = Arc::new(Lookup::of(&self.indexes));
+        self.version = Some(version);
+        Ok(())
+    }
+
+    fn read_notes(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
+        let Some((notes, end)) = source.keyspace.journal_since(self.position, STEP_KEYS) else {
+            self.begin_anew(source.keyspace);
+            return Ok(());
+        };
+        // Only the last note of a key counts, so that documents are in the order of their last change.
+        let mut seen = HashSet::with_capacity(notes.len());
+        let last: Vec<_> = notes
+            .iter()
+            .rev()
+            .filter(|note| seen.insert(*note))
+            .collect();
+        let (mut keys, mut slots) = (HashMap::<usize, Vec<Key>>::new(), Vec::new());
+        for note in last.into_iter().rev() {
+            match note {
+                JournalNote::Slot(slot) => slots.push(*slot),
+                JournalNote::Key(key) => {
+                    for at in self.lookup.covering(key) {
+                        keys.entry(at).or_default().push(key.clone());
+                    }
+                }
+            }
+        }
+        if !slots.is_empty() {
+            self.read_slots(source, &slots)?;
+        }
+        for (at, mut keys) in keys {
+            keys.dedup();
+            self.read_again(source, at, &keys)?;
+        }
+        self.position = end;
+        Ok(())
+    }
+
+    /// Empties all indexes, because the journal has lost notes.
+    fn begin_anew(&mut self, keyspace: &Keyspace) {
+        if self.indexes.iter().any(|live| live.progress() > 0.0) {
+            tracing::warn!(
+                "The search indexes are built anew: more keys have changed since they were stored than the journal holds"
+            );
+        }
+        self.position = keyspace.journal_skip();
+        for live in &mut self.indexes {
+            *live = Arc::new(Live::new(live.id, live.db, live.index.schema().clone()));
+        }
+    }
+
+    /// Replaces the documents of flushed slots by the keys that these slots have now.
+    fn read_slots(&mut self, source: Source<'_>, slots: &[u16]) -> Result<(), Interrupt> {
+        let (set, mut filled) = (slots.iter().copied().collect::<Slots>(), Vec::new());
+        for &slot in slots {
+            if source.view.is_some()
+                || source.look(slot, |_| source.keyspace.slot_keys_in_all(slot))? > 0
+            {
+                filled.push(slot);
+            }
+        }
+        for at in 0..self.indexes.len() {
+            Live::revise(&mut self.indexes[at]).index.remove_slots(&set);
+            let mut keys = Vec::new();
+            for &slot in &filled {
+                let mut walk = Walk {
+                    slot,
+                    ..Walk::default()
+                };
+                while walk.slot == slot {
+                    self.scan(source, at, &mut walk, &mut keys)?;
+                }
+            }
+            for keys in keys.chunks(STEP_KEYS) {
+                self.read_again(source, at, keys)?;
+            }
+        }
+        self.check_version(source)
+    }
+
+    /// Adds the next keys of the walk to an index that is being built.
+    pub fn build(&mut self, source: Source<'_>, at: usize) -> Result<(), Interrupt> {
+        let Live {
+            db,
+            build: Some(mut walk),
+            life,
+            ..
+        } = *self.indexes[at]
+        else {
+            return Ok(());
+        };
+        let (mut keys, passed_max) = (Vec::new(), walk.passed + 16 * STEP_KEYS as u64);
+        let is_left = |walk: &Walk| usize::from(walk.slot) < SLOTS;
+        while is_left(&walk) && keys.len() < STEP_KEYS && walk.passed < passed_max {
+            // The count may be that of an unfinished transaction. That transaction has noted its keys.
+            match source.keyspace.slot_len(db, walk.slot) {
+                0 => (walk.slot, walk.position) = (walk.slot + 1, 0),
+                _ => self.scan(source, at, &mut walk, &mut keys)?,
+            }
+        }
+        self.check_version(source)?;
+        // Keys that were just written take their order from the journal, not from the walk.
+        self.read_notes(source)?;
+        if self.indexes[at].life == life {
+            self.read_again(source, at, &keys)?;
+            walk.total = source.keyspace.len(db);
+            Live::revise(&mut self.indexes[at]).build = Some(walk).filter(is_left);
+        }
+        Ok(())
+    }
+
+    fn check_version(&self, source: Source<'_>) -> Result<(), Interrupt> {
+        match self.version == Some(source.keyspace.definitions_version()) {
+            true => Ok(()),
+            false => Err(Interrupt::Redefined),
+        }
+    }
+
+    /// Collects some keys of the walk's slot that an index covers, and advances the walk.
+    fn scan(
+        &self,
+        source: Source<'_>,
+        at: usize,
+        walk: &mut Walk,
+        keys: &mut Vec<Key>,
+    ) -> Result<(), Interrupt> {
+        const LOCKED_KEYS: usize = 128;
+        let live = &self.indexes[at];
+        let next = source.look(walk.slot, |view| {
+            view.scan_slot(
+                live.db,
+                walk.slot,
+                walk.position,
+                LOCKED_KEYS,
+                &mut |entry, _| {
+                    walk.passed += 1;
+                    if live.index.schema().covers(entry.key()) {
+                        keys.push(entry.key().into());
+                    }
+                },
+            )
+        })?;
+        (walk.slot, walk.position) =
+            next.map_or((walk.slot + 1, 0), |position| (walk.slot, position));
+        Ok(())
+    }
+
+    /// Makes an index agree with these keys. Many keys are read on all cores.
+    fn read_again(&mut self, source: Source<'_>, at: usize, keys: &[Key]) -> Result<(), Interrupt> {
+        let threads = CORES.min(keys.len() / THREAD_KEYS_MIN);
+        let changes = if threads < 2 || source.view.is_some() {
+            self.changes(source, at, keys)?
+        } else {
+            let Source {
+                keyspace,
+                now_ms,
+                deadline,
+                ..
+            } = source;
+            let read = |keys| self.changes(Source::new(keyspace, now_ms, deadline), at, keys);
+            let (own, others) = keys.split_at(keys.len().div_ceil(threads));
+            std::thread::scope(|scope| {
+                let spawn = |keys| {
+                    (
+                        keys,
+                        std::thread::Builder::new().spawn_scoped(scope, move || read(keys)),
+                    )
+                };
+                let others: Vec<_> = others.chunks(own.len()).map(spawn).collect();
+                let mut changes = read(own)?;
+                for (keys, thread) in others {
+                    changes.extend(match thread {
+                        Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                        Err(_) => read(keys),
+                    }?);
+                }
+                Ok(changes)
+            })?
+        };
+        if !changes.is_empty() {
+            Live::revise(&mut self.indexes[at]).index.apply(changes);
+        }
+        Ok(())
+    }
+
+    fn changes(
+        &self,
+        source: Source<'_>,
+        at: usize,
+        keys: &[Key],
+    ) -> Result<Vec<Change>, Interrupt> {
+        let live = &self.indexes[at];
+        let is_defined = |_: &View<'_>| self.check_version(source).is_ok();
+        let change = |key: &Key| {
+            let mut document = Ok(None);
+            source.read((live.db, key), is_defined, &mut |record| {
+                document = Document::extract(live.index.schema(), &record);
+            })?;
+            Ok(match document {
+                Ok(Some(document)) => Change::Put(document),
+                Ok(None) => Change::Remove(key.to_vec()),
+                Err(error) => Change::Failed {
+                    key: key.to_vec(),
+                    error,
+                },
+            })
+        };
+        keys.iter().map(change).collect()
+    }
+}
