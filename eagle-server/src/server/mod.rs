@@ -225,6 +225,7 @@ fn serve(
     lossless::configure(&node)?;
     append_log::watch(&node);
     command::sharing::restore(&node)?;
+    command::search::restore(&node)?;
     command::follow::start(&node);
     command::moves::restore(&node);
     node.follow_ring();

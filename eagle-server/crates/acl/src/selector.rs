@@ -311,6 +311,12 @@ impl Selector {
             })
     }
 
+    /// The patterns of the keys that may be read and written as given, besides `allkeys`.
+    pub(super) fn patterns_for(&self, reads: bool, writes: bool) -> impl Iterator<Item = &[u8]> {
+        let permitting = self.keys.iter().filter(move |(_, rights)| rights.permit(reads, writes));
+        permitting.map(|(pattern, _)| &**pattern)
+    }
+
     /// Whether every key may be read and written as given, through `allkeys` or a `*` pattern.
     pub fn may_use_any_key(&self, reads: bool, writes: bool) -> bool {
         self.all_keys

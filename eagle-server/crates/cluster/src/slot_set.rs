@@ -76,8 +76,10 @@ impl SlotSet {
 
     /// Adds every slot from `first` to `last`, both included.
     pub fn insert_range(&mut self, first: u16, last: u16) {
-        for slot in first..=last.min(SLOT_COUNT - 1) {
-            self.insert(slot);
+        let last = last.min(SLOT_COUNT - 1);
+        for word in first / 64..=last / 64 {
+            let (low, high) = (first.saturating_sub(64 * word), (last - 64 * word).min(63));
+            self.words[usize::from(word)] |= (u64::MAX << low) & (u64::MAX >> (63 - high));
         }
     }
 

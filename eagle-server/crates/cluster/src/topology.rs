@@ -7,6 +7,7 @@ use super::{Entrance, NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, Slot
 use eagle_base::config::client_networks::ClientNetwork;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::OnceLock;
 
 /// The slot has no owner.
 const NO_OWNER: u16 = u16::MAX;
@@ -55,6 +56,8 @@ pub struct Topology {
     details: Vec<Details>,
     owners: Box<[u16]>,
     serving: Vec<NodeIndex>,
+    /// The slots of each node that has some. Computed at the first use.
+    held: OnceLock<BTreeMap<u16, SlotSet>>,
     migrating_to: BTreeMap<u16, NodeIndex>,
     importing_from: BTreeMap<u16, NodeIndex>,
     /// On a replica: the slots that its primary is moving key by key, each with the other node.
@@ -267,6 +270,30 @@ impl Topology {
     }
 }
 
+/// The slots of nodes as sets, for requests about many slots.
+pub mod holdings {
+    use super::{BTreeMap, NodeIndex, SlotSet, Topology};
+
+    /// The slots in `among` that `node` owns.
+    pub fn owned(topology: &Topology, node: NodeIndex, among: &SlotSet) -> SlotSet {
+        let held = topology.held.get_or_init(|| {
+            let mut held: BTreeMap<u16, SlotSet> = BTreeMap::new();
+            for (slot, owner) in (0..).zip(&topology.owners) {
+                held.entry(*owner).or_default().insert(slot);
+            }
+            held
+        });
+        let mut slots = held.get(&node.0).cloned().unwrap_or_default();
+        slots.intersect_with(among);
+        slots
+    }
+
+    /// The slots that this node is moving key by key, each with its target.
+    pub fn migrating(topology: &Topology) -> impl Iterator<Item = (u16, NodeIndex)> {
+        topology.migrating_to.iter().map(|(slot, target)| (*slot, *target))
+    }
+}
+
 /// Builds a [`Topology`].
 pub struct TopologyBuilder {
     topology: Topology,
@@ -292,6 +319,7 @@ impl TopologyBuilder {
                 nodes,
                 owners: vec![NO_OWNER; usize::from(SLOT_COUNT)].into(),
                 serving: Vec::new(),
+held: OnceLock::new(),
                 migrating_to: BTreeMap::new(),
                 importing_from: BTreeMap::new(),
                 open_at_primary: BTreeMap::new(),

@@ -34,6 +34,12 @@ pub trait Keys {
 pub struct Slots(Box<[u64; 256]>);
 
 impl Slots {
+    /// Reads one bit for each slot, the lowest first.
+    pub fn from_bits(bits: &[u8; 2048]) -> Slots {
+        let (words, _) = bits.as_chunks();
+        Slots(Box::new(std::array::from_fn(|at| u64::from_le_bytes(words[at]))))
+    }
+
     pub(crate) fn includes(&self, other: &Slots) -> bool {
         let words = self.0.iter().zip(other.0.iter());
         words.fold(0, |lacking, (own, other)| lacking | other & !own) == 0

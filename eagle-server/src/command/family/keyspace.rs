@@ -1,6 +1,6 @@
 //! Commands on whole databases: KEYS, SCAN, DBSIZE, FLUSHDB, FLUSHALL, SWAPDB.
 
-use super::within;
+use super::{search, within};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -228,7 +228,8 @@ fn flushdb(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.signal_database(db);
     cx.effects.force();
     cx.flushed();
-    after_flush(cx, is_lazy, false)
+    let entries = search::drop_flushed(cx, db..db + 1);
+search::spread_after(cx, args.argv(), entries, |cx| after_flush(cx, is_lazy, false))
 }
 
 /// FLUSHALL [ASYNC | SYNC] -- empties all databases.
@@ -270,7 +271,8 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     // Cancel the running snapshot: it still has the flushed keys.
     cx.node.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
-    after_flush(cx, is_lazy, saves)
+    let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
+search::spread_after(cx, args.argv(), entries, |cx| after_flush(cx, is_lazy, saves))
 }
 
 fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {

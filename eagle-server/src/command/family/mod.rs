@@ -41,6 +41,7 @@ mod pubsub;
 mod replication;
 pub mod scripting;
 pub(in crate::command) mod series;
+mod search;
 mod server;
 mod set;
 mod sketch;
@@ -100,6 +101,7 @@ const TABLE: &[Part] = &[
     Commands(&persistence::FAMILY),
     Commands(&server::FAMILY),
     Commands(&trim_slots::FAMILY),
+    Commands(&search::FAMILY),
     Type(&json::TYPE),
     Type(&vector_set::TYPE),
     Type(&sketch::BLOOM),

@@ -12,6 +12,8 @@ use eagle_cluster::Namespace;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::info::Report;
 use rand::RngExt;
+use std::ops::Range;
+use super::search;
 
 /// A cursor of SCAN is a position in the slot, and above it a few bits that tell one node's order of keys from another's.
 const POSITION_BITS: u32 = 48;
@@ -122,16 +124,19 @@ pub(super) fn random_key(cx: &mut Context<'_>, namespace: Namespace) -> Outcome 
 
 /// FLUSHDB [ASYNC | SYNC]
 pub(super) fn flush_db(cx: &mut Context<'_>, namespace: Namespace, args: Args<'_>) -> Outcome {
-    flush_mode(cx, args)?;
-    flush(cx, namespace, cx.session.db)?;
-    cx.reply_ok()
+    flush_databases(cx, namespace, args, cx.db()..cx.db() + 1)
 }
 
 /// FLUSHALL [ASYNC | SYNC]
 pub(super) fn flush_all(cx: &mut Context<'_>, namespace: Namespace, args: Args<'_>) -> Outcome {
+    flush_databases(cx, namespace, args, 0..DATABASES_MAX as u8)
+}
+
+fn flush_databases(cx: &mut Context<'_>, namespace: Namespace, args: Args<'_>, databases: Range<u8>) -> Outcome {
     flush_mode(cx, args)?;
-    (0..DATABASES_MAX as u8).try_for_each(|db| flush(cx, namespace, db).map(drop))?;
-    cx.reply_ok()
+    databases.clone().try_for_each(|db| flush(cx, namespace, db).map(drop))?;
+    let entries = search::drop_in_namespace(cx, databases)?;
+    search::spread_after(cx, args.argv(), entries, |cx| cx.reply_ok())
 }
 
 /// Removes the keys of the namespace from `db`.

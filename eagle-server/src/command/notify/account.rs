@@ -9,6 +9,9 @@ use eagle_base::config::topic::Monitoring;
 use eagle_core::resp::Mark;
 use eagle_metrics::{Slowlog, clip};
 use smallvec::SmallVec;
+use crate::node::{Thread, unix_ms};
+use crate::session::ClientInfo;
+use std::sync::Arc;
 
 /// Accounts for the work done for a blocked client. Its time is added to that of the call, which was counted when the
 /// client blocked.
@@ -105,11 +108,7 @@ fn push(cx: &Context<'_>, log: &Slowlog, argv: &[&[u8]], figure: u64, len_max: u
         }
     }
     let info = &cx.session.info;
-    let shown = cx.thread.with_added(|added| {
-        let limits = &added.redis_8;
-        let bytes_max = limits.slowlog_entry_max_string_len as usize;
-        clip(&shown, limits.slowlog_entry_max_argc as usize, bytes_max)
-    });
+    let shown = clipped(cx.thread, &shown);
     log.push_clipped(
         &info.addr,
         info.name(),
@@ -118,4 +117,39 @@ fn push(cx: &Context<'_>, log: &Slowlog, argv: &[&[u8]], figure: u64, len_max: u
         figure,
         len_max as usize,
     );
+}
+
+/// Accounts for the time between the return of a handler and its late reply.
+pub(in crate::command) struct LateAccount {
+    entry: &'static Entry,
+    client: Arc<ClientInfo>,
+    shown: Vec<Vec<u8>>,
+    started: Moment,
+}
+
+impl LateAccount {
+    pub fn begin(cx: &Context<'_>, argv: &[&[u8]]) -> LateAccount {
+        LateAccount { entry: cx.entry, client: cx.session.info.clone(), shown: clipped(cx.thread, argv), started: Moment::now() }
+    }
+
+    pub fn end(self, thread: &Thread, failed: bool) {
+        let nanos = Moment::now().nanos_since(self.started);
+        let counters = &thread.stats.commands[self.entry.id];
+        counters.nanos.add(nanos);
+        counters.failed.add(u64::from(failed));
+        let (limits, us, client) = (&thread.config().monitoring, nanos / 1000, self.client);
+        // With a threshold of 0, the handler's call is in the log already.
+        if (1..=us as i64).contains(&limits.slowlog_log_slower_than) {
+            let len_max = limits.slowlog_max_len as usize;
+            thread.node.slowlog.push_clipped(&client.addr, client.name(), self.shown, unix_ms() / 1000, us, len_max);
+        }
+    }
+}
+
+fn clipped(thread: &Thread, argv: &[&[u8]]) -> Vec<Vec<u8>> {
+    thread.with_added(|added| {
+        let limits = &added.redis_8;
+        let bytes_max = limits.slowlog_entry_max_string_len as usize;
+        clip(argv, limits.slowlog_entry_max_argc as usize, bytes_max)
+    })
 }

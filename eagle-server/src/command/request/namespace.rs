@@ -93,14 +93,14 @@ pub(in crate::command) fn said<'w>(
 /// may make up their names, and the server is the node that has them.
 pub(in crate::command) fn home(namespace: Option<Namespace>, entry: &Entry) -> Option<u16> {
     let namespace = namespace?;
-    let is_at_home = needs_all_keys(entry) || entry.is(Traits::OF_SERVER);
+    let is_at_home = needs_all_keys(entry) || entry.is(Traits::OF_SERVER.with(Traits::SEARCHES));
     is_at_home.then(|| namespace.slot())
 }
 
 /// The slot that such a command locks; none if it needs more than the namespace.
 pub(in crate::command) fn locked(namespace: Option<Namespace>, entry: &Entry) -> Option<u16> {
     let is_within = needs_all_keys(entry) || entry.command.scope != Scope::All;
-    home(namespace, entry).filter(|_| is_within)
+    home(namespace, entry).filter(|_| is_within && !entry.is(Traits::SEARCHES))
 }
 
 /// Whether a command may need any key of a namespace.

@@ -202,6 +202,16 @@ pub(in crate::command) fn may_follow_patterns(cx: &Context<'_>, argv: &[&[u8]]) 
     })
 }
 
+/// The patterns of the keys that the client's command `argv` may read, or write if it is a write. `None` stands for all keys.
+pub(in crate::command) fn key_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
+    let user = &cx.session.user;
+    if user.is_unrestricted() {
+        return None;
+    }
+    let request = request_of(cx.session, &cx.config, cx.entry, argv);
+    eagle_acl::key_patterns(&user.user(), catalogue(), &request, cx.entry.has(Flags::WRITE))
+}
+
 /// Whether `user` may run `argv` and also read any key, in some database.
 pub fn may_read_any_key(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> bool {
     allows_any_key(user, || request(entry, argv))

@@ -59,6 +59,8 @@ impl Traits {
     pub const ANSWERS_SOURCE: Traits = Traits(1 << 20);
     /// Is no access to its key, although its key spec says so for ACL (TTL).
     pub const ONLY_LOOKS: Traits = Traits(1 << 21);
+    /// Uses search indexes. In a cluster it asks the other nodes itself, in either routing mode.
+    pub(in crate::command) const SEARCHES: Traits = Traits(1 << 22);
 
     /// May use the keys that the rules of a time series join with its own.
     pub(in crate::command) const FOLLOWS_RULES: Traits = Traits(1 << 26);

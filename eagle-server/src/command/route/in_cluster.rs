@@ -13,6 +13,7 @@ use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::lock::Locked;
 use crate::command::run::redirect;
 use crate::command::run::routing::{self, WAIT, dialect};
+use crate::command::service::search::spreading;
 use crate::node::Thread;
 use crate::session::Session;
 use eagle_cluster::route::{self, CROSS_NODE, Route};
@@ -141,12 +142,22 @@ pub(super) fn place<'b>(
         Forwarding::Unlisten => true,
         _ => decision == Route::Here,
     };
+    if is_here && search_must_wait(topology, batch.thread, session, request) {
+        return Ok(Place::Elsewhere(WAIT));
+    }
     if is_here {
         return Ok(Place::Here(locked));
     }
     drop(locked);
     let flow = send_away(topology, decision, batch, session, out, request);
     Ok(Place::Elsewhere(flow))
+}
+
+/// A search must find the client's earlier writes at other nodes, and needs the cluster's present definitions.
+fn search_must_wait(topology: &Topology, thread: &Thread, session: &Session, request: &Request<'_>) -> bool {
+    request.is(Traits::SEARCHES)
+        && !session.is_primary
+        && (session.order.under_way() > 0 || spreading::must_wait(thread, topology))
 }
 
 /// The flow of an EXEC in proxy mode; `None` if it runs here.

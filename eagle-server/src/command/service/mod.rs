@@ -17,5 +17,6 @@ pub(crate) mod older_replicas;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;
+pub(crate) mod search;
 pub(crate) mod sharing;
 pub mod step_down;

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an unused link is kept.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
-/// The most unused links per thread.
+/// The most unused links of one thread to one node.
 const IDLE_MAX: usize = 16;
 const READ_BYTES: usize = 4 * 1024;
 
@@ -284,8 +284,9 @@ impl Links {
         }
         wire.unused_since = Instant::now();
         let mut idle = self.idle.borrow_mut();
-        if idle.len() >= IDLE_MAX {
-            idle.remove(0);
+        let mut to_node = (0..idle.len()).filter(|at| idle[*at].port == wire.port && idle[*at].host == wire.host);
+        if let Some(surplus) = to_node.nth_back(IDLE_MAX - 1) {
+            idle.remove(surplus);
         }
         idle.push(wire);
         if !self.is_sweeping.replace(true) {

@@ -13,6 +13,7 @@ pub enum Kind {
     Setting = 0,
     User = 1,
     Library = 2,
+    Index = 3,
 }
 
 impl Kind {
@@ -22,6 +23,7 @@ impl Kind {
             Kind::Setting => "setting",
             Kind::User => "user",
             Kind::Library => "library",
+Kind::Index => "index",
         }
     }
 }
@@ -70,6 +72,16 @@ impl Catalogue {
         let entry = Entry { version, value };
         self.0.insert(key, entry.clone());
         entry
+    }
+
+    /// Forgets the oldest deletions, so that at most `count_max` remain.
+    pub(super) fn limit_deletions(&mut self, count_max: usize) {
+        let deleted = self.iter().filter(|(_, entry)| entry.value.is_none());
+        let mut deleted: Vec<_> = deleted.map(|(key, entry)| (entry.version, key.clone())).collect();
+        deleted.sort_unstable();
+        for (_, key) in deleted.iter().rev().skip(count_max) {
+            self.0.remove(key);
+        }
     }
 
     /// Takes an entry of another node, if it wins. Returns whether it did.

@@ -5,8 +5,10 @@
 
 mod catalogue;
 mod exchange;
+mod indexes;
 pub(crate) mod wire;
 
 pub use catalogue::{Catalogue, Entry, Key, Kind, Version};
 pub(crate) use exchange::Sharing;
 pub use exchange::{Change, Report, State, exchange, lock};
+pub use indexes::IndexCatalogue;

@@ -110,6 +110,9 @@ pub(crate) fn register() {
 /// The commands that a replica which reads `format` does not get as they are, under all their names.
 fn rules_for(format: Format) -> Rules {
     let rule = |(name, command): (&'static [u8], &Command)| {
+        if modules::is_search(command) && !modules::replica_has_search(format.version) {
+            return Some((name, Rule::LeaveOut(None)));
+        }
         // Of two types with the same commands, the one that the replica has decides.
         let types = TYPES.iter().filter(|of| of.has_command(command.name));
         let of = types.min_by_key(|of| of.missing_in(format).is_some())?;
@@ -154,12 +157,19 @@ impl DataType {
 /// The names of all ACL categories, by bit position.
 pub(in crate::command) fn category_names() -> &'static [&'static str] {
     static NAMES: LazyLock<Vec<&str>> =
-        LazyLock::new(|| extended(Categories::NAMES, |of| Some(of.category)));
+        LazyLock::new(|| {
+let mut names = extended(Categories::NAMES, |of| Some(of.category));
+names.push(modules::SEARCH.0);
+names });
     &NAMES
 }
 
 /// All ACL categories of `row`, which is the command that is declared as `name`, or one of its subcommands.
 pub(in crate::command) fn categories_of(name: &str, row: &Command) -> Categories {
+    // The commands for administrators and nodes are left out, so that `+@search` does not allow them.
+    if modules::is_search(row) && !row.categories().has(Categories::ADMIN) {
+        return row.categories().with(Categories(1 << (category_names().len() - 1)));
+    }
     let adds_category =
         |of: &&&DataType| !Categories::NAMES.contains(&of.category) && of.has_command(name);
     let added = TYPES.iter().find(adds_category);

@@ -2,7 +2,8 @@
 
 use crate::command::request::table::TYPES;
 use eagle_base::config::Config;
-use eagle_rdb::module_type::Coding;
+use eagle_rdb::module_type::{Coding, Module};
+use crate::command::request::spec::Command;
 
 /// Whether the commands of modules behave as those of Valkey's modules do.
 pub(in crate::command) fn is_valkey(config: &Config) -> bool {
@@ -24,5 +25,19 @@ pub(in crate::command) fn of_types(
 pub(in crate::command) fn listed(config: &Config) -> Vec<(&'static str, u32)> {
     let mut modules: Vec<_> = of_types(config).map(|(module, _)| module).collect();
     modules.dedup();
+    modules.push(SEARCH);
     modules
+}
+
+/// Search has no data type. It has Redis's features in all dialects, and so Redis's version.
+pub(in crate::command) const SEARCH: (&str, u32) = ("search", 80800);
+
+pub(in crate::command) fn is_search(row: &Command) -> bool {
+    row.docs.group == SEARCH.0
+}
+
+/// Whether a Redis or Valkey replica that reads this RDB version takes definitions of indexes. Valkey lacks their commands.
+pub(in crate::command) fn replica_has_search(version: u16) -> bool {
+    let module = Module { in_redis: SEARCH, in_valkey: SEARCH };
+    version != eagle_rdb::VERSION_VALKEY && module.is_at_replicas()
 }

@@ -1,0 +1,211 @@
+//! The commands that create, change, list and drop indexes and their aliases.
+
+use super::later::{OK, for_node, later, spread_after};
+use super::message::{Search, Step};
+use super::names::{self, UNKNOWN};
+use super::{erase, error, gather, query};
+use crate::command::request::args::Args;
+use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::service::search::definitions::{self, Edit};
+use crate::command::service::search::{peers, spreading, threads};
+use crate::node::Thread;
+use eagle_cluster::route::DOWN;
+use eagle_search::schema::Schema;
+use std::sync::Arc;
+use std::time::Duration;
+
+const INDEXES_MAX: usize = 10_000;
+const ALIASES_MAX: usize = 1_000;
+const ALIAS_BYTES_MAX: usize = 1_024;
+
+/// Refuses a change that has been made already. The IFNX and IFX forms succeed instead, as does any request of a primary.
+fn redundant(cx: &mut Context<'_>, refusal: CommandError) -> Outcome {
+    let name = cx.entry.command.name;
+    match cx.session.is_primary || name.ends_with("ifnx") || name.ends_with("ifx") {
+        true => cx.reply_ok(),
+        false => Err(refusal),
+    }
+}
+
+/// Fails if the cluster's definitions cannot be changed from here now.
+fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
+    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary) else {
+        return Ok(());
+    };
+    let topology = cluster.topology();
+    if !topology.is_ok() || topology.serving().is_empty() {
+        return Err(CommandError::new(DOWN));
+    }
+    // A script can be undone, and a change that other nodes have seen cannot.
+    if cx.session.in_script {
+        return Err(CommandError::new("ERR In a cluster, a script cannot change indexes"));
+    }
+    let mut schemas = edits.iter().filter_map(|edit| edit.schema.as_deref());
+    match schemas.any(|schema| definitions::home(schema).is_none()) {
+        true => spreading::require_eagledb(&topology),
+        false => Ok(()),
+    }
+}
+
+/// Makes changes on this node. Returns the entries that the other nodes of a cluster need.
+pub(super) fn record(cx: &mut Context<'_>, edits: &[Edit]) -> Result<Vec<u8>, CommandError> {
+    cx.effects.none();
+    for edit in edits {
+        definitions::apply(cx.node, &mut cx.view, edit, |db, words| cx.effects.also(db, words))?;
+    }
+    let cluster = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary);
+    Ok(cluster.map_or_else(Vec::new, |cluster| definitions::share(cluster, edits)))
+}
+
+fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> Outcome {
+    check_cluster(cx, edits)?;
+    let entries = record(cx, edits)?;
+    spread_after(cx, args.argv(), entries, |cx| cx.reply_ok())
+}
+
+pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let schema = Schema::parse(args.rest()).map_err(error)?;
+    let schema = names::translate(schema, |name| names::stored(cx, name));
+    // The stored names must be within the limits too.
+    Schema::decode(&schema.encode()).map_err(error)?;
+    let is_taken = |holder: Arc<Schema>| !cx.session.is_primary || holder.name == schema.name;
+    if names::holder(cx, &schema.name).is_some_and(is_taken) {
+        return redundant(cx, CommandError::new("Index already exists"));
+    }
+    if !cx.session.is_primary && cx.view.index_definitions(cx.db()).len() >= INDEXES_MAX {
+        return Err(CommandError::owned(format!("ERR A database can have at most {INDEXES_MAX} indexes")));
+    }
+    change(cx, &args, &[Edit::define(cx.db(), schema)])
+}
+
+pub(super) fn alter(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let schema = names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?;
+    match schema.alter(args.rest()) {
+        Ok(altered) => change(cx, &args, &[Edit::define(cx.db(), altered)]),
+        Err(text) if text.contains("Duplicate field") => redundant(cx, error(text)),
+        Err(text) => Err(error(text)),
+    }
+}
+
+/// FT.DROPINDEX index \[DD\]
+pub(super) fn drop_index(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let name = args.word()?;
+    let deletes = args.accept("DD");
+    drop_with(cx, args, name, deletes)
+}
+
+/// FT.DROP index \[KEEPDOCS\]
+pub(super) fn drop_with_keys(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let name = args.word()?;
+    let deletes = !args.accept("KEEPDOCS");
+    drop_with(cx, args, name, deletes)
+}
+
+fn drop_with(cx: &mut Context<'_>, mut args: Args<'_>, name: &[u8], deletes: bool) -> Outcome {
+    let deletes = !args.accept("_FORCEKEEPDOCS") && deletes;
+    // Older clients send an empty word in place of the option.
+    args.accept("");
+    if !args.is_empty() {
+        return Err(CommandError::new("Unknown argument"));
+    }
+    let Some(schema) = names::find(cx, name) else {
+        return redundant(cx, UNKNOWN);
+    };
+    let edit = Edit::drop(cx.db(), &schema);
+    if deletes {
+        check_cluster(cx, &[])?;
+        let search = Search::of_keys(cx, args.argv(), schema)?;
+        if cx.may_block {
+            return later(cx, args.argv(), async move |thread| {
+                gather::gather(&thread, &mut search.clone(), Step::Delete).await?;
+                drop_aside(&thread, search).await.map(|()| OK.to_vec())
+            });
+        }
+        erase::in_place(cx, &search)?;
+    }
+    change(cx, &args, &[edit])
+}
+
+/// Drops an index after its keys have been deleted.
+async fn drop_aside(thread: &Thread, search: Arc<Search>) -> Result<(), CommandError> {
+    let edits = move || vec![Edit::drop(search.order.db, &search.schema)];
+    if let Some(cluster) = &thread.node.cluster {
+        return spreading::spread(thread, &definitions::share(cluster, &edits())).await;
+    }
+    while !thread.node.following.is_replica() {
+        let (node, edits) = (thread.node.clone(), edits());
+        if threads::run(move || definitions::apply_aside(&node, |_| edits)).await? {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    Err(errors::READ_ONLY)
+}
+
+/// The changes that take an alias from its index. After changes at two nodes at once, several indexes may have it.
+fn without_alias(cx: &Context<'_>, alias: &[u8]) -> Vec<Edit> {
+    let without = |schema: &Arc<Schema>| {
+        let at = schema.aliases.iter().position(|other| other == alias)?;
+        let mut schema = Schema::clone(schema);
+        schema.aliases.remove(at);
+        Some(Edit::define(cx.db(), schema))
+    };
+    names::all(cx, cx.db()).iter().filter_map(without).collect()
+}
+
+pub(super) fn add_alias(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    match names::holder(cx, &names::stored(cx, args.rest()[0])) {
+        Some(_) => redundant(cx, CommandError::new("Alias already exists")),
+        None => update_alias(cx, args),
+    }
+}
+
+pub(super) fn update_alias(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let (alias, name) = (names::stored(cx, args.word()?), args.word()?);
+    let Some(schema) = names::find(cx, name).filter(|schema| cx.said(&schema.name) == name) else {
+        return Err(CommandError::new("Unknown index name (or name is an alias itself)"));
+    };
+    if names::holder(cx, &alias).is_some_and(|holder| holder.name == alias) {
+        return redundant(cx, CommandError::new("Alias conflicts with an existing index name"));
+    }
+    let mut edits = without_alias(cx, &alias);
+    edits.retain(|edit| edit.name != schema.name);
+    if !schema.aliases.contains(&alias) {
+        if schema.aliases.len() >= ALIASES_MAX || alias.len() > ALIAS_BYTES_MAX {
+            return Err(CommandError::owned(format!(
+                "ERR An index can have at most {ALIASES_MAX} aliases of at most {ALIAS_BYTES_MAX} bytes"
+            )));
+        }
+        let mut schema = Schema::clone(&schema);
+        schema.aliases.push(alias);
+        edits.push(Edit::define(cx.db(), schema));
+    }
+    change(cx, &args, &edits)
+}
+
+pub(super) fn delete_alias(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    match &without_alias(cx, &names::stored(cx, args.word()?))[..] {
+        [] => redundant(cx, CommandError::new("Alias does not exist")),
+        edits => change(cx, &args, edits),
+    }
+}
+
+pub(super) fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
+    let mut all = names::all(cx, cx.db());
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    cx.out.set(all.len());
+    for schema in all {
+        cx.out.bulk(cx.said(&schema.name));
+    }
+    Ok(Flow::Done)
+}
+
+/// FT._SYNC: another node offers its definitions.
+pub(super) fn sync(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    query::require_node(cx, args.argv())?;
+    let offer = peers::message(args.rest())?;
+    later(cx, &args.argv()[..1], async move |thread| {
+        Ok(for_node(&spreading::receive(&thread.node, offer).await?))
+    })
+}

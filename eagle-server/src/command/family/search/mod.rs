@@ -1,0 +1,28 @@
+//! The FT commands. `docs/search-cluster.md` describes how a cluster answers them.
+//!
+//! ```text
+//!   query, define --Search--> gather --a share of the slots--> shard, on this node or by FT._SHARD
+//! ```
+
+mod config;
+mod cursor;
+mod define;
+mod erase;
+mod flush;
+mod gather;
+mod later;
+mod message;
+mod names;
+mod query;
+mod rows;
+mod shard;
+
+pub(super) use flush::{drop_flushed, drop_in_namespace, leave_cluster};
+pub(super) use later::spread_after;
+pub(super) use rows::FAMILY;
+
+use crate::command::request::errors::CommandError;
+
+fn error(text: eagle_search::Error) -> CommandError {
+    CommandError::quoting(&[text.as_bytes()])
+}

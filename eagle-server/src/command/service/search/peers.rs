@@ -1,0 +1,119 @@
+//! Requests to other nodes. Each takes a link of its own, since a query would hold up the requests behind it on a lane.
+
+use crate::command::request::errors::{CommandError, one_line};
+use eagle_cluster::TopologyNode;
+use eagle_cluster::proxy::{Dialect, Peer, Pool, encode};
+use eagle_core::resp::{Protocol, Reply, ReplyLimits};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::task::Poll;
+use std::time::Instant;
+
+/// The first argument of each request between nodes. It changes with the encoding of any message.
+const VERSION: &[u8] = b"1";
+
+pub(in crate::command) const MALFORMED: CommandError =
+    CommandError::new("ERR A search message between nodes is malformed");
+
+/// Why a node has not answered.
+pub(in crate::command) enum Failure {
+    /// The node does not know the command.
+    Foreign,
+    /// The node cannot be reached, or cannot answer now.
+    Away(String),
+    /// The request itself has failed.
+    Refused(CommandError),
+}
+
+impl Failure {
+    pub fn into_error(self, node: &TopologyNode) -> CommandError {
+        let address = format!("{}:{}", node.ip.as_str(), node.port);
+        match self {
+            Failure::Foreign => CommandError::owned(format!(
+                "ERR Search needs EagleDB on all primaries, but {address} is Redis, Valkey or an EagleDB without search"
+            )),
+            Failure::Away(why) => CommandError::owned(format!(
+                "CLUSTERDOWN Search got no answer from {address}: {why}"
+            )),
+            Failure::Refused(error) => error,
+        }
+    }
+}
+
+pub(in crate::command) fn pack(message: &impl Serialize) -> Vec<u8> {
+    bincode::serialize(message).expect("all sequences have known lengths")
+}
+
+pub(in crate::command) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CommandError> {
+    bincode::deserialize(bytes).map_err(|_| MALFORMED)
+}
+
+/// The message in the arguments of a request that [`ask`] has sent.
+pub(in crate::command) fn message<T: DeserializeOwned>(args: &[&[u8]]) -> Result<T, CommandError> {
+    match args {
+        [VERSION, bytes] => unpack(bytes),
+        _ => Err(CommandError::new(
+            "ERR The nodes have different versions of the search protocol",
+        )),
+    }
+}
+
+/// Sends `command` with a message to a node, and returns the message in its reply.
+pub(in crate::command) async fn ask<T: DeserializeOwned>(
+    pool: &Pool,
+    (node, db): (&TopologyNode, u8),
+    command: &str,
+    message: &impl Serialize,
+    until: Instant,
+) -> Result<T, Failure> {
+    let away = |why: &dyn ToString| Failure::Away(why.to_string());
+    let (host, port) = (node.ip.as_str(), node.port);
+    if host.is_empty() || port == 0 {
+        return Err(away(&"its address is not known yet"));
+    }
+    let dialect = Dialect { protocol: Protocol::Resp2, db, namespace: None };
+    let link = pool.take_link(Peer { host, port }, dialect, usize::MAX, until.into());
+    let mut link = link.await.map_err(|error| away(&error))?;
+    let request = encode(&[command.as_bytes(), VERSION, &pack(message)]);
+    let call = async {
+        link.send(&request).await?;
+        link.receive().await
+    };
+    let reply = tokio::time::timeout_at(until.into(), call).await;
+    let reply = reply.map_err(|_| away(&"the time is up"))?;
+    let reply = reply.map_err(|error| away(&error))?;
+    pool.give_back(link);
+    match Reply::parse(&reply, &ReplyLimits::default()) {
+        Ok(Some((Reply::Bulk(bytes), _))) => unpack(&bytes).map_err(Failure::Refused),
+        Ok(Some((Reply::Error(text), _))) => Err(failure_of(&text)),
+        _ => Err(Failure::Refused(MALFORMED)),
+    }
+}
+
+fn failure_of(text: &[u8]) -> Failure {
+    let error = CommandError::quoting(&[text]);
+    match error.code() {
+        _ if text.starts_with(b"ERR unknown command") => Failure::Foreign,
+        b"LOADING" | b"BUSY" | b"CLUSTERDOWN" | b"MASTERDOWN" | b"READONLY" | b"NOPERM" => {
+            Failure::Away(one_line(text))
+        }
+        _ => Failure::Refused(error),
+    }
+}
+
+/// Runs the futures at the same time, and returns their results in order.
+pub(in crate::command) async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
+    let mut all: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
+    std::future::poll_fn(|context| {
+        let mut state = Poll::Ready(());
+        for (future, result) in all.iter_mut().filter(|(_, result)| result.is_none()) {
+            match future.as_mut().poll(context) {
+                Poll::Ready(output) => *result = Some(output),
+                Poll::Pending => state = Poll::Pending,
+            }
+        }
+        state
+    })
+    .await;
+    all.into_iter().filter_map(|(_, result)| result).collect()
+}

@@ -1,0 +1,130 @@
+//! This node's copy of the cluster's index definitions, and its file. In a cluster this copy decides which indexes exist: the pool
+//! of a primary follows it, and the pool of a replica follows the primary.
+
+use super::definitions::Edit;
+use super::peers::MALFORMED;
+use crate::command::request::errors::CommandError;
+use crate::node::Node;
+use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_cluster::Cluster;
+use eagle_cluster::sharing::IndexCatalogue;
+use eagle_search::schema::Schema;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+
+/// Slots are locked before this lock, never after it.
+pub(in crate::command) static SHARED: LazyLock<RwLock<Shared>> = LazyLock::new(RwLock::default);
+
+/// The path of the file, and the digest of the catalogue in it. Queries never wait for this lock.
+static FILE: Mutex<Option<(PathBuf, u64)>> = Mutex::new(None);
+
+#[derive(Default)]
+pub(in crate::command) struct Shared {
+    pub(super) catalogue: IndexCatalogue,
+    /// The decoded values of the catalogue, by database and name.
+    schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
+}
+
+impl Shared {
+    pub fn of_db(&self, db: u8) -> impl Iterator<Item = &Arc<Schema>> {
+        let from = self.schemas.range((db, Vec::new())..);
+        from.map_while(move |((of, _), schema)| (*of == db).then_some(schema))
+    }
+
+    /// The index with this name or alias.
+    pub fn find(&self, db: u8, name: &[u8]) -> Option<Arc<Schema>> {
+        let has_alias = |schema: &&Arc<Schema>| schema.aliases.iter().any(|alias| alias == name);
+        let named = self.schemas.get(&(db, name.to_vec()));
+        named.or_else(|| self.of_db(db).find(has_alias)).cloned()
+    }
+
+    /// Records changes made at this node. Returns their entries for the other nodes.
+    pub(super) fn record(&mut self, cluster: &Cluster, edits: &[Edit], now_ms: u64) -> Vec<u8> {
+        if edits.is_empty() {
+            return Vec::new();
+        }
+        for edit in edits {
+            self.set((edit.db, edit.name.clone()), edit.schema.clone());
+        }
+        let value = |edit: &Edit| edit.schema.as_ref().map(|schema| schema.encode().into());
+        let changes = edits.iter().map(|edit| (edit.db, &edit.name[..], value(edit)));
+        let topology = cluster.topology();
+        self.catalogue.change(changes, topology.node(topology.myself()).id, now_ms)
+    }
+
+    /// Takes the entries of another node that are newer.
+    pub(super) fn merge(&mut self, entries: &[u8]) -> Result<(), CommandError> {
+        for (db, name) in self.catalogue.merge(entries).ok_or(MALFORMED)? {
+            let value = self.catalogue.get(db, &name).and_then(|entry| entry.value.as_deref());
+            match value.map(Schema::decode).transpose() {
+                Ok(schema) if schema.as_ref().is_none_or(|schema| schema.name == name) => {
+                    self.set((db, name), schema.map(Arc::new));
+                }
+                _ => tracing::warn!(
+                    "This version cannot read the cluster's definition of the index '{}'",
+                    eagle_base::log::user_data(name.escape_ascii())
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    fn set(&mut self, key: (u8, Vec<u8>), schema: Option<Arc<Schema>>) {
+        match schema {
+            Some(schema) => self.schemas.insert(key, schema),
+            None => self.schemas.remove(&key),
+        };
+    }
+}
+
+pub(super) fn digest() -> u64 {
+    SHARED.read().catalogue.digest()
+}
+
+/// Reads the file of a cluster node. Call it before any client is served.
+pub(crate) fn restore(node: &Node) -> Result<(), String> {
+    if node.cluster.is_none() {
+        return Ok(());
+    }
+    let config = node.config.snapshot();
+    let name = format!("{}.indexes", config.cluster.cluster_config_file);
+    let path = Path::new(&config.process.dir).join(name);
+    let shown = path.display();
+    match std::fs::read(&path) {
+        Ok(bytes) => IndexCatalogue::entries_in(&bytes)
+            .and_then(|entries| SHARED.write().merge(&entries).ok())
+            .ok_or_else(|| format!(
+                "{shown} is damaged. Remove it, and this node gets the definitions of indexes from the other nodes"
+            ))?,
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(format!("Can't read {shown}: {error}")),
+    }
+    *FILE.lock() = Some((path, digest()));
+    Ok(())
+}
+
+/// Writes the file durably, unless it is up to date.
+pub(in crate::command) fn store() -> Result<(), CommandError> {
+    let mut file = FILE.lock();
+    let Some((path, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest()) else {
+        return Ok(());
+    };
+    let (bytes, digest) = {
+        let shared = SHARED.read();
+        (shared.catalogue.file(), shared.catalogue.digest())
+    };
+    let write = || {
+        let mut draft = Draft::create(path.with_added_extension("tmp"), path, 0o600)?;
+        draft.write_all(&bytes)?;
+        draft.replace()?;
+        sync_folder(path)
+    };
+    write().map_err(|error| {
+        CommandError::owned(format!("ERR The definitions of indexes have changed, but their file cannot be written: {error}"))
+    })?;
+    *stored = digest;
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! Bringing the definitions of indexes to all nodes of a cluster.
+//!
+//! A command sends its change to all nodes before it replies. In the background, a node calls each node that has not confirmed
+//! the digest of its present catalogue, and the two merge their entries. In a cluster that has never had an index, no node calls
+//! another.
+
+use super::peers::{self, Failure, join_all};
+use super::shared::{self, SHARED};
+use super::{cursors, definitions, threads};
+use crate::command::request::errors::CommandError;
+use crate::node::{Node, Thread};
+use eagle_cluster::proxy::Pool;
+use eagle_cluster::{NodeFlags, NodeId, Topology, TopologyNode};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::{LocalSet, spawn_blocking, spawn_local};
+
+const PERIOD: Duration = Duration::from_millis(100);
+/// How long an exchange with one node may take.
+const EXCHANGE_MAX: Duration = Duration::from_secs(2);
+/// The pause before an exchange or a change of the pool is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a node's answer counts. The node may lose its files, or be replaced by another server.
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The message of FT._SYNC, and of its reply.
+#[derive(Serialize, Deserialize)]
+pub(in crate::command) struct Offer {
+    /// The digest of the sender's whole catalogue.
+    digest: u64,
+    entries: Vec<u8>,
+}
+
+/// The result of the last exchange with a node.
+#[derive(Clone, Copy, PartialEq)]
+enum Contact {
+    /// A command waits for the result.
+    Awaited,
+    Digest(u64),
+    Foreign,
+    Failed,
+}
+
+static CONTACTS: Mutex<BTreeMap<NodeId, (Contact, Instant)>> = Mutex::new(BTreeMap::new());
+
+/// Forgets all definitions, for a node that leaves its cluster.
+pub(in crate::command) fn forget() {
+    *SHARED.write() = Default::default();
+    CONTACTS.lock().clear();
+}
+
+/// Stores the catalogue, and puts it in force on this node.
+pub(in crate::command) async fn settle(node: &Arc<Node>) -> Result<(), CommandError> {
+    let node = node.clone();
+    let work = move || shared::store().and(definitions::reconcile(&node).map(drop));
+    spawn_blocking(work).await.unwrap_or(Err(threads::FAILED))
+}
+
+/// Answers FT._SYNC. The reply has all entries if the catalogues still differ.
+pub(in crate::command) async fn receive(node: &Arc<Node>, offer: Offer) -> Result<Offer, CommandError> {
+    SHARED.write().merge(&offer.entries)?;
+    settle(node).await?;
+    let catalogue = &SHARED.read().catalogue;
+    let digest = catalogue.digest();
+    let entries = if digest == offer.digest { Vec::new() } else { catalogue.entries() };
+    Ok(Offer { digest, entries })
+}
+
+/// Merges the catalogues of this node and `peer`. `entries` are those that the peer is known to lack.
+pub(in crate::command) async fn exchange(pool: &Pool, peer: &TopologyNode, entries: &[u8]) -> Result<(), Failure> {
+    let until = Instant::now() + EXCHANGE_MAX;
+    let offer = async |entries| {
+        let own = Offer { digest: shared::digest(), entries };
+        let theirs: Offer = peers::ask(pool, (peer, 0), "FT._SYNC", &own, until).await?;
+        SHARED.write().merge(&theirs.entries).map_err(Failure::Refused)?;
+        Ok(theirs.digest)
+    };
+    let mut outcome = offer(entries.to_vec()).await;
+    if outcome.as_ref().is_ok_and(|digest| *digest != shared::digest()) {
+        let all = SHARED.read().catalogue.entries();
+        outcome = offer(all).await;
+    }
+    let contact = match outcome {
+        Ok(digest) => Contact::Digest(digest),
+        Err(Failure::Foreign) => Contact::Foreign,
+        Err(_) => Contact::Failed,
+    };
+    CONTACTS.lock().insert(peer.id, (contact, Instant::now()));
+    outcome.map(drop)
+}
+
+/// The other nodes that are not known to have failed.
+fn others(topology: &Topology) -> impl Iterator<Item = &TopologyNode> {
+    let gone = NodeFlags::FAIL.with(NodeFlags::NOADDR);
+    let nodes = topology.nodes().filter(move |(index, node)| *index != topology.myself() && !node.flags.intersects(gone));
+    nodes.map(|(_, node)| node)
+}
+
+/// Stores new entries, and sends them to all nodes. A node that does not answer gets them later.
+pub(in crate::command) async fn spread(thread: &Thread, entries: &[u8]) -> Result<(), CommandError> {
+    let Some(cluster) = thread.node.cluster.as_ref().filter(|_| !entries.is_empty()) else {
+        return Ok(());
+    };
+    let topology = Arc::clone(&cluster.topology());
+    let sent = join_all(others(&topology).map(|peer| exchange(&thread.proxy, peer, entries)));
+    tokio::join!(settle(&thread.node), sent).0
+}
+
+/// Whether a search command must wait, because this node has yet to ask a primary for its definitions. So a node that is new or
+/// has restarted does not answer from an old catalogue. Starts the exchanges.
+pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> bool {
+    let (mut contacts, mut waits) = (CONTACTS.lock(), false);
+    for index in topology.serving().into_iter().filter(|index| *index != topology.myself()) {
+        let peer = topology.node(index);
+        match contacts.get(&peer.id) {
+            Some((Contact::Awaited, at)) => waits |= at.elapsed() < EXCHANGE_MAX,
+            Some((contact, at)) if *contact != Contact::Foreign || at.elapsed() < EXCHANGE_MAX => {}
+            _ => {
+                contacts.insert(peer.id, (Contact::Awaited, Instant::now()));
+                let (pool, peer) = (thread.proxy.clone(), peer.clone());
+                spawn_local(async move { exchange(&pool, &peer, &[]).await });
+                waits = true;
+            }
+        }
+    }
+    waits
+}
+
+/// Fails if a primary is known to have no search.
+pub(in crate::command) fn require_eagledb(topology: &Topology) -> Result<(), CommandError> {
+    let contacts = CONTACTS.lock();
+    let mut primaries = topology.serving().into_iter().map(|index| topology.node(index));
+    let foreign = primaries.find(|node| matches!(contacts.get(&node.id), Some((Contact::Foreign, _))));
+    foreign.map_or(Ok(()), |node| Err(Failure::Foreign.into_error(node)))
+}
+
+/// The nodes that may lack entries of this node.
+fn due(topology: &Topology) -> Vec<&TopologyNode> {
+    let digest = shared::digest();
+    if digest == 0 {
+        return Vec::new();
+    }
+    let mut contacts = CONTACTS.lock();
+    if contacts.len() >= topology.nodes().count() {
+        contacts.retain(|id, _| topology.nodes().any(|(_, node)| node.id == *id));
+    }
+    let is_due = |node: &&TopologyNode| {
+        contacts.get(&node.id).is_none_or(|(contact, at)| {
+            let is_settled = [Contact::Foreign, Contact::Digest(digest)].contains(contact);
+            at.elapsed() >= if is_settled { CONTACT_AGE_MAX } else { RETRY_PAUSE }
+        })
+    };
+    others(topology).filter(is_due).collect()
+}
+
+/// The background thread's connections to other nodes.
+struct Caller {
+    pool: Rc<Pool>,
+    tasks: LocalSet,
+    runtime: Runtime,
+}
+
+impl Caller {
+    fn new(node: Arc<Node>) -> Option<Caller> {
+        Some(Caller {
+            runtime: Builder::new_current_thread().enable_all().build().ok()?,
+            tasks: LocalSet::new(),
+            pool: Pool::new(move || node.login(), Arc::default()),
+        })
+    }
+
+    fn call(&self, peers: &[&TopologyNode]) {
+        let all = join_all(peers.iter().map(|peer| exchange(&self.pool, peer, &[])));
+        self.tasks.block_on(&self.runtime, all);
+    }
+}
+
+/// Ends idle cursors, and keeps the definitions of a cluster node up to date, until `stop` is set.
+pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
+    // The inputs of the last comparison of pool and catalogue, and the last error in the log.
+    let (mut checked, mut logged) = (None, None);
+    while !stop.load(Ordering::Acquire) {
+        cursors::expire();
+        let Some(cluster) = &node.cluster else {
+            std::thread::park_timeout(RETRY_PAUSE);
+            continue;
+        };
+        let inputs = Some((shared::digest(), node.keyspace.definitions_version()));
+        if checked != inputs {
+            let outcome = shared::store().and(definitions::reconcile(node));
+            checked = inputs.filter(|_| outcome == Ok(true));
+            let error = outcome.err();
+            if let Some(new) = error.as_ref().filter(|_| error != logged) {
+                tracing::warn!("The cluster's indexes are not up to date here: {}", new.text());
+            }
+            logged = error;
+        }
+        let topology = Arc::clone(&cluster.topology());
+        let peers = due(&topology);
+        if !peers.is_empty() && let Some(caller) = Caller::new(node.clone()) {
+            caller.call(&peers);
+        }
+        std::thread::park_timeout(if logged.is_some() { RETRY_PAUSE } else { PERIOD });
+    }
+}
