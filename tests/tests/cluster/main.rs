@@ -45,6 +45,8 @@ mod rebalancing;
 mod redis_cli;
 mod replica_validity;
 mod reshape;
+mod search;
+mod search_amid_changes;
 mod sharing;
 mod sketches;
 mod slot_moves;

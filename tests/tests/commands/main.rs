@@ -42,6 +42,7 @@ mod scripting;
 mod secrets;
 mod series;
 mod server_commands;
+mod search_commands;
 mod sketches;
 mod subscribers;
 mod threads;

@@ -1,0 +1,147 @@
+//! The FT commands on one server: definitions, order, users, cursors and replicas.
+
+use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn call(client: &mut Client, line: &str) -> Reply {
+    client.call(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Sends the lines as one pipeline. Each has a request, ` => `, and a part of its reply.
+#[track_caller]
+fn expect(client: &mut Client, lines: &str) {
+    let cases: Vec<_> = lines.trim().lines().map(|line| line.trim().split_once(" => ").unwrap()).collect();
+    let requests: Vec<Vec<&str>> = cases.iter().map(|(line, _)| line.split(' ').collect()).collect();
+    for ((line, due), reply) in cases.iter().zip(client.pipeline(&requests)) {
+        let reply = reply.error().unwrap_or_else(|| format!("{reply:?}").replace('"', ""));
+        assert!(reply.contains(due), "{line}: {reply}");
+    }
+}
+
+fn filled() -> (Server, Client) {
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    expect(&mut client, "
+        FT.CREATE i PREFIX 2 a b SCHEMA t TAG => OK
+        HSET a1 t x => :1
+        HSET a2 t y u z => :2
+        HSET b1 t secret => :1
+        HSET c1 t x => :1");
+    (server, client)
+}
+
+#[test]
+fn indexes_are_changed_and_dropped() {
+    let (_server, mut client) = filled();
+    expect(&mut client, "
+        FT.CREATE i SCHEMA t TAG => Index already exists
+        _FT._CREATEIFNX i SCHEMA t TEXT => OK
+        FT.ALIASADD n i => OK
+        FT.ALIASADD n i => Alias already exists
+        FT.ALIASADD m n => name is an alias
+        FT.ALTER n SCHEMA ADD u TAG => OK
+        FT.ALTER i SCHEMA ADD u TAG => Duplicate field
+        FT._ALTERIFNX i SCHEMA ADD u TAG => OK
+        FT.SEARCH n @u:{z} NOCONTENT => [:1, a2]
+        FT.CREATE j PREFIX 1 c SCHEMA t TAG => OK
+        FT.ALIASUPDATE n j => OK
+        FT.SEARCH n * NOCONTENT => [:1, c1]
+        FT.ALIASDEL n => OK
+        FT.ALIASDEL n => Alias does not exist
+        FT.INFO n => Unknown index name
+        FT._LIST => [i, j]
+        FT.DROP j KEEPDOCS => OK
+        FT.DROPINDEX j => Unknown Index name
+        FT._DROPINDEXIFX j _FORCEKEEPDOCS => OK
+        FT.DROPINDEX i DD => OK
+        KEYS * => [c1]
+        FT._LIST => []
+        FT.SUGADD s a 1 => has no suggestions
+        FT.CONFIG SET default_dialect 2 => OK
+        CONFIG GET search-default-dialect => 2
+        FT.CONFIG SET ON_TIMEOUT return => fail
+        MODULE LIST => search, ver, :80800
+        ACL CAT search => ft.search");
+}
+
+#[test]
+fn a_search_sees_earlier_writes_and_no_later_ones() {
+    let (_server, mut client) = filled();
+    expect(&mut client, "
+        HSET a3 t new => :1
+        FT.SEARCH i @t:{new} => [:1, a3, [t, new]]
+        DEL a3 => :1
+        FT.SEARCH i @t:{new} => [:0]
+        EVAL redis.call('DEL','a1')return(redis.call('FT.SEARCH','i','*')[1]) 0 => :2
+        MULTI => OK
+        FT.CREATE j PREFIX 1 c SCHEMA t TAG => QUEUED
+        HSET c2 t x => QUEUED
+        FT.SEARCH j @t:{x} LIMIT 0 0 => QUEUED
+        FT.DROPINDEX j DD => QUEUED
+        EXEC => [:2]
+        DBSIZE => :2");
+}
+
+#[test]
+fn a_user_finds_counts_and_deletes_only_permitted_keys() {
+    let (server, mut client) = filled();
+    // The selector allows the key b1, but not for these commands.
+    expect(&mut client, "
+        ACL SETUSER ann on nopass +@search %R~a* ~a1 (+get ~*) => OK
+        AUTH ann x => OK
+        FT.SEARCH i * NOCONTENT => [:2, a1, a2]
+        FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 AS n => [n, 2]
+        FT.TAGVALS i t => [x, y]
+        FT.CONFIG SET TIMEOUT 1 => NOPERM
+        FT.DROPINDEX i DD => OK");
+    expect(&mut server.client(), "EXISTS a1 => :0 \n DBSIZE => :3");
+}
+
+#[test]
+fn cursors_belong_to_their_user_and_are_limited() {
+    const OPEN: &str = "FT.AGGREGATE i * LOAD 1 @t WITHCURSOR COUNT 1";
+    let (_server, mut client) = filled();
+    let id = call(&mut client, OPEN).items()[1].int();
+    expect(&mut client, &format!("
+        ACL SETUSER ann on nopass +@all ~* => OK
+        FT.CURSOR READ i {id} => :{id}
+        AUTH ann x => OK
+        FT.CURSOR READ i {id} => Cursor not found
+        FT.CURSOR DEL i {id} => Cursor does not exist
+        AUTH default x => OK
+        CONFIG SET search-cursor-max-memory 8000 => OK
+        {OPEN} => search-cursor-max-memory
+        FT.CURSOR DEL i {id} => OK
+        {OPEN} MAXIDLE 1 => [t,"));
+    wait_until("the idle cursor to be freed", PATIENCE, || call(&mut client, OPEN).error().is_none());
+}
+
+#[test]
+fn definitions_reach_the_append_only_file_and_replicas_that_have_search() {
+    let primary = Launch::eagledb().option("appendonly", "yes").option("repl-diskless-sync-delay", "0").start();
+    let replicas = [Launch::eagledb().start(), Launch::redis().start()];
+    for mut client in replicas.iter().map(Server::client) {
+        call(&mut client, &format!("REPLICAOF 127.0.0.1 {}", primary.port())).ok();
+        wait_until("the replica to follow", PATIENCE, || client.info("master_link_status") == "up");
+    }
+    expect(&mut primary.client(), "
+        FT.CREATE i SCHEMA t TAG => OK
+        FT.CREATE j PREFIX 1 b SCHEMA t TAG => OK
+        FT.ALIASADD n j => OK
+        FT.ALIASUPDATE n i => OK
+        MULTI => OK
+        FT.ALTER i SCHEMA ADD u TAG => QUEUED
+        HSET a u x => QUEUED
+        HSET b u x => QUEUED
+        EXEC => OK
+        FT.DROPINDEX j DD => OK
+        WAIT 2 0 => :2");
+    let checks = "FT._LIST => [i] \n FT.SEARCH n @u:{x} NOCONTENT => [:1, a]";
+    expect(&mut replicas[0].client(), checks);
+    expect(&mut replicas[1].client(), "KEYS * => [a]");
+    assert!(primary.log().contains("does not get the search index 'i'"));
+    call(&mut primary.client(), "DEBUG LOADAOF").ok();
+    expect(&mut primary.client(), checks);
+}
