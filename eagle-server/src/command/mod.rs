@@ -50,11 +50,11 @@ pub use run::batch::{Batch, Counted};
 pub use run::bulk;
 pub(crate) use service::key_names;
 pub use service::moves;
-pub(crate) use service::{search, sharing};
 pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
     replication,
 };
+pub(crate) use service::{search, sharing};
 pub use source::{SOURCES, replay};
 
 /// Clients that wait for keys.

@@ -60,6 +60,7 @@ fn every_command_is_in_the_document() {
             "here",
             "whole",
             "tally",
+            "search",
             "confirm",
             "anywhere",
             "kill",

@@ -16,20 +16,36 @@ fn count(client: &mut Client, index: &str) -> i64 {
 }
 
 fn listed(client: &mut Client) -> Vec<String> {
-    run(client, "FT._LIST").items().iter().map(Reply::text).collect()
+    run(client, "FT._LIST")
+        .items()
+        .iter()
+        .map(Reply::text)
+        .collect()
 }
 
 fn info(client: &mut Client, field: &str) -> String {
     let reply = run(client, "FT.INFO docs");
     let pair = reply.items().chunks(2).find(|pair| pair[0].text() == field);
-    format!("{:?}", pair.unwrap()[1]).trim_matches([':', '"']).to_owned()
+    format!("{:?}", pair.unwrap()[1])
+        .trim_matches([':', '"'])
+        .to_owned()
 }
 
 /// Sixty documents, and a search in the same pipeline.
 fn fill(client: &mut Client) {
-    let line = |n: usize| format!("HSET k{n} n {n} tag t{} text {}", n % 7, "red,".repeat(n % 5) + "fox");
-    let lines = (0..60).map(line).chain(["FT.SEARCH docs * LIMIT 0 0".into()]);
-    let requests: Vec<Vec<String>> = lines.map(|line| line.split(' ').map(str::to_owned).collect()).collect();
+    let line = |n: usize| {
+        format!(
+            "HSET k{n} n {n} tag t{} text {}",
+            n % 7,
+            "red,".repeat(n % 5) + "fox"
+        )
+    };
+    let lines = (0..60)
+        .map(line)
+        .chain(["FT.SEARCH docs * LIMIT 0 0".into()]);
+    let requests: Vec<Vec<String>> = lines
+        .map(|line| line.split(' ').map(str::to_owned).collect())
+        .collect();
     assert_eq!(client.pipeline(&requests)[60].items()[0].int(), 60);
 }
 
@@ -51,14 +67,23 @@ fn any_node_answers_as_a_single_server_does() {
     ] {
         let due = at(&single, line);
         assert_eq!(due.error(), None);
-        nodes.iter().for_each(|node| assert_eq!(at(node, line), due, "{line}"));
+        nodes
+            .iter()
+            .for_each(|node| assert_eq!(at(node, line), due, "{line}"));
     }
     assert_eq!(info(&mut nodes[3].client(), "num_docs"), "60");
 
-    let mut reply = at(&nodes[3], "FT.AGGREGATE docs * LOAD 1 @n WITHCURSOR COUNT 9");
+    let mut reply = at(
+        &nodes[3],
+        "FT.AGGREGATE docs * LOAD 1 @n WITHCURSOR COUNT 9",
+    );
     let (mut rows, mut next) = (Vec::new(), nodes.iter().cycle());
     loop {
-        rows.extend(reply.items()[0].items()[1..].iter().map(|row| row.items()[1].text().parse::<u8>().unwrap()));
+        rows.extend(
+            reply.items()[0].items()[1..]
+                .iter()
+                .map(|row| row.items()[1].text().parse::<u8>().unwrap()),
+        );
         match reply.items()[1].int() {
             0 => break,
             id => reply = at(next.next().unwrap(), &format!("FT.CURSOR READ docs {id}")),
@@ -67,24 +92,47 @@ fn any_node_answers_as_a_single_server_does() {
     rows.sort_unstable();
     assert_eq!(rows, Vec::from_iter(0..60));
 
-    let replies = nodes[0].client().pipeline(&[vec!["MULTI"], vec!["FT.SEARCH", "docs", "*"], vec!["EXEC"]]);
-    assert!(replies[2].items()[0].expect_error().contains("slots of other nodes"));
+    let replies =
+        nodes[0]
+            .client()
+            .pipeline(&[vec!["MULTI"], vec!["FT.SEARCH", "docs", "*"], vec!["EXEC"]]);
+    assert!(
+        replies[2].items()[0]
+            .expect_error()
+            .contains("slots of other nodes")
+    );
 
     // The user exists on one node only.
     let mut user = nodes[1].client();
     run(&mut user, "ACL SETUSER ann on nopass +@search %R~k1* ~k2*").ok();
     run(&mut user, "AUTH ann x").ok();
-    assert_eq!((count(&mut user, "docs"), &*info(&mut user, "num_docs")), (22, "22"));
-    assert!(run(&mut user, "FT._SHARD 1 x").expect_error().starts_with("NOPERM"));
+    assert_eq!(
+        (count(&mut user, "docs"), &*info(&mut user, "num_docs")),
+        (22, "22")
+    );
+    assert!(
+        run(&mut user, "FT._SHARD 1 x")
+            .expect_error()
+            .starts_with("NOPERM")
+    );
     run(&mut user, "FT.DROPINDEX docs DD").ok();
     assert_eq!(at(&nodes[0], "DBSIZE").int(), 49);
-    nodes.iter().for_each(|node| assert!(listed(&mut node.client()).is_empty()));
+    nodes
+        .iter()
+        .for_each(|node| assert!(listed(&mut node.client()).is_empty()));
     for command in ["FT._SYNC", "FT._SHARD", "FT._SHARDDEL", "FT._CURSOR"] {
-        assert!(at(&nodes[0], &format!("{command} 1 {}", "~".repeat(40))).expect_error().contains("malformed"));
+        assert!(
+            at(&nodes[0], &format!("{command} 1 {}", "~".repeat(40)))
+                .expect_error()
+                .contains("malformed")
+        );
     }
 
     let mut reader = Reader::new(&[], &[]);
-    ["7001", "7002", "7003"].into_iter().zip(nodes).for_each(|(port, node)| reader.replace(port, node.port()));
+    ["7001", "7002", "7003"]
+        .into_iter()
+        .zip(nodes)
+        .for_each(|(port, node)| reader.replace(port, node.port()));
     reader.follow(&Page("search-cluster.md").block("search a cluster"));
 }
 
@@ -94,14 +142,24 @@ fn definitions_reach_nodes_that_were_away_or_are_new() {
     let mut client = cluster.nodes[0].client();
     run(&mut client, CREATE).ok();
     run(&mut client, "FT.CREATE old SCHEMA n TAG").ok();
-    assert_eq!(at(&cluster.nodes[2], CREATE).expect_error(), "Index already exists");
+    assert_eq!(
+        at(&cluster.nodes[2], CREATE).expect_error(),
+        "Index already exists"
+    );
     fill(&mut client);
     cluster.nodes[2].kill9();
     run(&mut client, "CONFIG SET cluster-proxy-timeout 100").ok();
     let error = run(&mut client, "FT.SEARCH docs *").expect_error();
-    assert!(error.starts_with("CLUSTERDOWN") && error.contains(&cluster.nodes[2].address()), "{error}");
+    assert!(
+        error.starts_with("CLUSTERDOWN") && error.contains(&cluster.nodes[2].address()),
+        "{error}"
+    );
     run(&mut client, "CONFIG SET cluster-proxy-timeout 60000").ok();
-    for line in ["FT.DROPINDEX old", "FT.CREATE new SCHEMA n TAG", "FT.ALTER docs SCHEMA ADD more TAG"] {
+    for line in [
+        "FT.DROPINDEX old",
+        "FT.CREATE new SCHEMA n TAG",
+        "FT.ALTER docs SCHEMA ADD more TAG",
+    ] {
         run(&mut client, line).ok();
     }
     cluster.nodes[2].start();
@@ -115,10 +173,16 @@ fn definitions_reach_nodes_that_were_away_or_are_new() {
     cluster.move_slot(key_slot(b"k2"), 0, 3);
     for mut client in cluster.nodes.iter().map(Server::client) {
         assert_eq!(listed(&mut client), ["docs", "new"]);
-        assert_eq!((count(&mut client, "docs"), count(&mut client, "new")), (60, 60));
+        assert_eq!(
+            (count(&mut client, "docs"), count(&mut client, "new")),
+            (60, 60)
+        );
     }
     at(&cluster.nodes[3], "FLUSHALL").ok();
-    cluster.nodes.iter().for_each(|node| assert!(listed(&mut node.client()).is_empty()));
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| assert!(listed(&mut node.client()).is_empty()));
     for node in &cluster.nodes[..3] {
         run(&mut client, "FLUSHALL").ok();
         at(node, CREATE).ok();
@@ -135,7 +199,10 @@ fn a_key_that_is_on_two_nodes_counts_once() {
     }
     let check = || {
         for mut client in [pair.client(0), pair.client(1)] {
-            assert_eq!((count(&mut client, "docs"), &*info(&mut client, "num_docs")), (5, "5"));
+            assert_eq!(
+                (count(&mut client, "docs"), &*info(&mut client, "num_docs")),
+                (5, "5")
+            );
         }
     };
     pair.begin_and_hold();
@@ -144,10 +211,22 @@ fn a_key_that_is_on_two_nodes_counts_once() {
     assert_eq!((pair.outcome(0), pair.outcome(1)), (Ok(()), Ok(())));
     check();
     pair.0.wait_agreed();
-    pair.at(0, &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", pair.0.id(1))).ok();
-    pair.at(1, &format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", pair.0.id(0))).ok();
+    pair.at(
+        0,
+        &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", pair.0.id(1)),
+    )
+    .ok();
+    pair.at(
+        1,
+        &format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", pair.0.id(0)),
+    )
+    .ok();
     for rest in ["{b}0 0 60000", "{b}1 0 60000 COPY"] {
-        pair.at(1, &format!("MIGRATE 127.0.0.1 {} {rest}", pair.0.nodes[0].port())).ok();
+        pair.at(
+            1,
+            &format!("MIGRATE 127.0.0.1 {} {rest}", pair.0.nodes[0].port()),
+        )
+        .ok();
         check();
     }
     pair.at(0, "FT.DROPINDEX docs DD").ok();
@@ -172,8 +251,17 @@ fn namespaces_have_their_own_indexes() {
             cluster.move_slot(key_slot(b"bar"), 0, 1);
         }
         for mut client in [0, 1, 2].map(|node| inside(node, "bar")) {
-            assert_eq!((listed(&mut client), info(&mut client, "index_name")), (vec!["docs".into()], "docs".into()));
-            let lines = ["MULTI", "HSET new tag rare", "FT.SEARCH docs @tag:{rare} NOCONTENT", "DEL new", "EXEC"];
+            assert_eq!(
+                (listed(&mut client), info(&mut client, "index_name")),
+                (vec!["docs".into()], "docs".into())
+            );
+            let lines = [
+                "MULTI",
+                "HSET new tag rare",
+                "FT.SEARCH docs @tag:{rare} NOCONTENT",
+                "DEL new",
+                "EXEC",
+            ];
             let replies = lines.map(|line| run(&mut client, line));
             assert_eq!(format!("{:?}", replies[4]), r#"[:1, [:1, "new"], :1]"#);
             let script = "EVAL return(redis.call('FT.SEARCH','docs','*')[1]) 0";
@@ -181,17 +269,35 @@ fn namespaces_have_their_own_indexes() {
         }
     }
     run(&mut inside(0, "bar"), "FLUSHDB").ok();
-    assert_eq!(listed(&mut cluster.nodes[2].client()), ["{bar}:wide", "{foo}:docs"]);
+    assert_eq!(
+        listed(&mut cluster.nodes[2].client()),
+        ["{bar}:wide", "{foo}:docs"]
+    );
     assert_eq!(count(&mut inside(0, "foo"), "docs"), 60);
 }
 
 #[test]
 fn a_redis_primary_is_refused_by_name() {
-    let cluster = Cluster::create(vec![Launch::eagledb(), Launch::eagledb(), Launch::redis()]).without_failures();
+    let cluster = Cluster::create(vec![Launch::eagledb(), Launch::eagledb(), Launch::redis()])
+        .without_failures();
     let error = at(&cluster.nodes[0], CREATE).expect_error();
-    assert!(error.contains(&format!("{} is Redis", cluster.nodes[2].address())), "{error}");
-    at(&cluster.nodes[0], "FT.CREATE ours PREFIX 1 {bar} SCHEMA n TAG").ok();
-    at(&cluster.nodes[0], "FT.CREATE theirs PREFIX 1 {foo} SCHEMA n TAG").ok();
+    assert!(
+        error.contains(&format!("{} is Redis", cluster.nodes[2].address())),
+        "{error}"
+    );
+    at(
+        &cluster.nodes[0],
+        "FT.CREATE ours PREFIX 1 {bar} SCHEMA n TAG",
+    )
+    .ok();
+    at(
+        &cluster.nodes[0],
+        "FT.CREATE theirs PREFIX 1 {foo} SCHEMA n TAG",
+    )
+    .ok();
     assert_eq!(count(&mut cluster.nodes[1].client(), "ours"), 0);
-    assert_eq!(at(&cluster.nodes[1], "FT.SEARCH theirs *").expect_error(), error);
+    assert_eq!(
+        at(&cluster.nodes[1], "FT.SEARCH theirs *").expect_error(),
+        error
+    );
 }

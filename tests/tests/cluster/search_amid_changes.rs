@@ -2,7 +2,9 @@
 
 use super::move_pair::{PATIENCE, run};
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Client, Cluster, Launch, Reply, RoutedClient, Seeds, Server, moves, wait_for, wait_until};
+use eagledb_tests::{
+    Client, Cluster, Launch, Reply, RoutedClient, Seeds, Server, moves, wait_for, wait_until,
+};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -36,14 +38,26 @@ fn word(rng: &mut SmallRng) -> &'static str {
 fn filter(rng: &mut SmallRng, depth: u32) -> (String, Filter) {
     let (word, least) = (word(rng), rng.random_range(0..100 * KEYS));
     match rng.random_range(0..if depth == 0 { 3 } else { 6 }) {
-        0 => (format!("@tag:{{{word}}}"), Box::new(move |it| it.tag == word)),
+        0 => (
+            format!("@tag:{{{word}}}"),
+            Box::new(move |it| it.tag == word),
+        ),
         1 => (word.into(), Box::new(move |it| it.text.contains(&word))),
-        2 => (format!("@n:[{least} +inf]"), Box::new(move |it| it.number >= least)),
+        2 => (
+            format!("@n:[{least} +inf]"),
+            Box::new(move |it| it.number >= least),
+        ),
         kind => {
             let ((left, one), (right, other)) = (filter(rng, depth - 1), filter(rng, depth - 1));
             match kind {
-                3 => (format!("({left} {right})"), Box::new(move |it| one(it) && other(it))),
-                4 => (format!("({left} | {right})"), Box::new(move |it| one(it) || other(it))),
+                3 => (
+                    format!("({left} {right})"),
+                    Box::new(move |it| one(it) && other(it)),
+                ),
+                4 => (
+                    format!("({left} | {right})"),
+                    Box::new(move |it| one(it) || other(it)),
+                ),
                 _ => (format!("(-{left})"), Box::new(move |it| !one(it))),
             }
         }
@@ -60,7 +74,12 @@ struct User<'p> {
 
 impl User<'_> {
     fn new(ports: &[u16], seed: u64) -> User<'_> {
-        User { ports, writer: RoutedClient::new(ports[0]), rng: SmallRng::seed_from_u64(seed), model: BTreeMap::new() }
+        User {
+            ports,
+            writer: RoutedClient::new(ports[0]),
+            rng: SmallRng::seed_from_u64(seed),
+            model: BTreeMap::new(),
+        }
     }
 
     fn port(&mut self) -> u16 {
@@ -69,7 +88,11 @@ impl User<'_> {
 
     fn call<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Reply {
         wait_for("a node to take the request", PATIENCE, || {
-            let reply = self.writer.call(request).ok().filter(|reply| reply.error().is_none());
+            let reply = self
+                .writer
+                .call(request)
+                .ok()
+                .filter(|reply| reply.error().is_none());
             if reply.is_none() {
                 self.writer = RoutedClient::new(self.port());
             }
@@ -84,10 +107,20 @@ impl User<'_> {
             self.model.remove(&key);
             return;
         }
-        let (number, tag, text) = (rng.random_range(0..100) * KEYS + at, word(rng), [word(rng), word(rng)]);
+        let (number, tag, text) = (
+            rng.random_range(0..100) * KEYS + at,
+            word(rng),
+            [word(rng), word(rng)],
+        );
         let line = format!("HSET {key} n {number} tag {tag} text {} v", text.join(","));
         let vector = (number as f32).to_le_bytes();
-        self.call(&line.split(' ').map(str::as_bytes).chain([&vector[..]]).collect::<Vec<_>>());
+        self.call(
+            &line
+                .split(' ')
+                .map(str::as_bytes)
+                .chain([&vector[..]])
+                .collect::<Vec<_>>(),
+        );
         self.model.insert(key, Document { number, tag, text });
     }
 
@@ -99,31 +132,69 @@ impl User<'_> {
         hits.sort_by_key(|(_, it)| it.number);
         let keys = |count| hits.iter().take(count).map(|(key, _)| key.to_string());
         let (command, options, total, mut due): (_, _, _, Vec<String>) = match kind {
-            0 => ("FT.SEARCH", "NOCONTENT LIMIT 0 1000", Some(hits.len()), keys(KEYS).collect()),
+            0 => (
+                "FT.SEARCH",
+                "NOCONTENT LIMIT 0 1000",
+                Some(hits.len()),
+                keys(KEYS).collect(),
+            ),
             1 => {
-                let rows = hits.iter().take(40).flat_map(|(key, it)| [key, "tag", it.tag].map(str::to_owned));
-                ("FT.SEARCH", "SORTBY n LIMIT 0 40 RETURN 1 tag", Some(hits.len()), rows.collect())
+                let rows = hits
+                    .iter()
+                    .take(40)
+                    .flat_map(|(key, it)| [key, "tag", it.tag].map(str::to_owned));
+                (
+                    "FT.SEARCH",
+                    "SORTBY n LIMIT 0 40 RETURN 1 tag",
+                    Some(hits.len()),
+                    rows.collect(),
+                )
             }
             2 => {
                 query = format!("({query})=>[KNN 7 @v $v AS far]");
-                ("FT.SEARCH", "NOCONTENT SORTBY far PARAMS 2 v \0\0\0\0", Some(hits.len().min(7)), keys(7).collect())
+                (
+                    "FT.SEARCH",
+                    "NOCONTENT SORTBY far PARAMS 2 v \0\0\0\0",
+                    Some(hits.len().min(7)),
+                    keys(7).collect(),
+                )
             }
             3 => {
-                let rows = hits.iter().flat_map(|(_, it)| ["n".into(), it.number.to_string()]);
-                ("FT.AGGREGATE", "LOAD 1 @n SORTBY 1 @n MAX 1000", None, rows.collect())
+                let rows = hits
+                    .iter()
+                    .flat_map(|(_, it)| ["n".into(), it.number.to_string()]);
+                (
+                    "FT.AGGREGATE",
+                    "LOAD 1 @n SORTBY 1 @n MAX 1000",
+                    None,
+                    rows.collect(),
+                )
             }
             _ => {
                 let mut sums: BTreeMap<&str, usize> = BTreeMap::new();
-                hits.iter().for_each(|(_, it)| *sums.entry(it.tag).or_default() += it.number);
-                let rows = sums.iter().flat_map(|(tag, sum)| ["tag", tag, "sum", &sum.to_string()].map(str::to_owned));
-                ("FT.AGGREGATE", "GROUPBY 1 @tag REDUCE SUM 1 @n AS sum SORTBY 1 @tag", None, rows.collect())
+                hits.iter()
+                    .for_each(|(_, it)| *sums.entry(it.tag).or_default() += it.number);
+                let rows = sums.iter().flat_map(|(tag, sum)| {
+                    ["tag", tag, "sum", &sum.to_string()].map(str::to_owned)
+                });
+                (
+                    "FT.AGGREGATE",
+                    "GROUPBY 1 @tag REDUCE SUM 1 @n AS sum SORTBY 1 @tag",
+                    None,
+                    rows.collect(),
+                )
             }
         };
         let mut request = vec![command, "docs", &query];
         request.extend(options.split(' ').chain(["DIALECT", "2"]));
         let reply = Client::connect(port).ok()?.try_call(&request).ok()?;
         if let Some(error) = reply.error() {
-            assert!(["CLUSTERDOWN", "TRYAGAIN", "LOADING"].iter().any(|code| error.starts_with(code)), "{request:?}: {error}");
+            assert!(
+                ["CLUSTERDOWN", "TRYAGAIN", "LOADING"]
+                    .iter()
+                    .any(|code| error.starts_with(code)),
+                "{request:?}: {error}"
+            );
             return None;
         }
         let (count, rows) = reply.items().split_first().unwrap();
@@ -136,7 +207,11 @@ impl User<'_> {
             found.sort();
             due.sort();
         }
-        assert_eq!((total.map(|_| count.int() as usize), found), (total, due), "{request:?} at {port}");
+        assert_eq!(
+            (total.map(|_| count.int() as usize), found),
+            (total, due),
+            "{request:?} at {port}"
+        );
         Some(())
     }
 }
@@ -148,7 +223,11 @@ fn is_primary(node: &Server) -> bool {
 fn wait_settled(cluster: &Cluster) {
     cluster.wait_agreed();
     wait_until("the replica to follow", PATIENCE, || {
-        let follows = |node: &Server| run(&mut node.client(), "INFO replication").text().contains("master_link_status:up");
+        let follows = |node: &Server| {
+            run(&mut node.client(), "INFO replication")
+                .text()
+                .contains("master_link_status:up")
+        };
         cluster.nodes.iter().any(follows)
     });
 }
@@ -156,32 +235,68 @@ fn wait_settled(cluster: &Cluster) {
 /// Moves a slot as `redis-cli` does. `pause` is called while the slot is on both nodes.
 fn move_by_key(cluster: &Cluster, slot: u16, (from, to): (usize, usize), pause: &dyn Fn()) {
     let at = |node: usize, line: String| run(&mut cluster.nodes[node].client(), &line);
-    at(to, format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.id(from))).ok();
-    at(from, format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(to))).ok();
+    at(
+        to,
+        format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.id(from)),
+    )
+    .ok();
+    at(
+        from,
+        format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(to)),
+    )
+    .ok();
     while let [key] = at(from, format!("CLUSTER GETKEYSINSLOT {slot} 1")).items() {
-        let moved = at(from, format!("MIGRATE 127.0.0.1 {} {} 0 60000", cluster.nodes[to].port(), key.text()));
+        let moved = at(
+            from,
+            format!(
+                "MIGRATE 127.0.0.1 {} {} 0 60000",
+                cluster.nodes[to].port(),
+                key.text()
+            ),
+        );
         assert_eq!(moved.error(), None);
         pause();
     }
     for node in [to, from] {
-        at(node, format!("CLUSTER SETSLOT {slot} NODE {}", cluster.id(to))).ok();
+        at(
+            node,
+            format!("CLUSTER SETSLOT {slot} NODE {}", cluster.id(to)),
+        )
+        .ok();
     }
 }
 
 /// Nodes 0 and 3 are one shard.
 fn disturb(cluster: &mut Cluster, seed: u64, pause: &dyn Fn()) {
     let rng = &mut SmallRng::seed_from_u64(seed);
-    let (primary, replica) = if is_primary(&cluster.nodes[0]) { (0, 3) } else { (3, 0) };
+    let (primary, replica) = if is_primary(&cluster.nodes[0]) {
+        (0, 3)
+    } else {
+        (3, 0)
+    };
     let key = key(rng.random_range(0..KEYS));
     let mut primaries = [primary, 1, 2];
     primaries.rotate_left(rng.random_range(0..3));
-    primaries.sort_by_cached_key(|node| cluster.nodes[*node].client().call(&["EXISTS", &key]).error().is_some());
+    primaries.sort_by_cached_key(|node| {
+        cluster.nodes[*node]
+            .client()
+            .call(&["EXISTS", &key])
+            .error()
+            .is_some()
+    });
     let ([from, to, _], slot) = (primaries, key_slot(key.as_bytes()));
     match seed % 10 {
         0 | 4 | 7 => move_by_key(cluster, slot, (from, to), pause),
         1 | 5 | 8 => {
-            moves::begin(&mut cluster.nodes[from].client(), (slot, slot), &cluster.id(to)).ok();
-            wait_until("the move to end", PATIENCE, || cluster.nodes.iter().all(moves::are_over));
+            moves::begin(
+                &mut cluster.nodes[from].client(),
+                (slot, slot),
+                &cluster.id(to),
+            )
+            .ok();
+            wait_until("the move to end", PATIENCE, || {
+                cluster.nodes.iter().all(moves::are_over)
+            });
         }
         2 | 6 => {
             let node = &mut cluster.nodes[rng.random_range(1..3)];
@@ -219,14 +334,23 @@ impl Drop for Ending<'_> {
 
 #[test]
 fn queries_equal_a_plain_scan() {
-    let mut seeds = Seeds::new("EAGLEDB_CLUSTER_SEARCH_SECONDS", "EAGLEDB_CLUSTER_SEARCH_SEED", 0, 4);
+    let mut seeds = Seeds::new(
+        "EAGLEDB_CLUSTER_SEARCH_SECONDS",
+        "EAGLEDB_CLUSTER_SEARCH_SEED",
+        0,
+        4,
+    );
     let mut cluster = Cluster::create(vec![Launch::eagledb(); 3]);
     cluster.add_replica(Launch::eagledb(), 0);
     if !seeds.is_long() {
         cluster = cluster.without_failures();
     }
     let schema = "n NUMERIC tag TAG text TEXT spin NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
-    run(&mut cluster.nodes[1].client(), &format!("FT.CREATE docs PREFIX 1 doc: SCHEMA {schema}")).ok();
+    run(
+        &mut cluster.nodes[1].client(),
+        &format!("FT.CREATE docs PREFIX 1 doc: SCHEMA {schema}"),
+    )
+    .ok();
     let ports: Vec<u16> = cluster.nodes.iter().map(Server::port).collect();
     let mut user = User::new(&ports, seeds.first());
     (0..KEYS).for_each(|at| user.write(at));
@@ -256,7 +380,9 @@ fn queries_equal_a_plain_scan() {
         let _ending = Ending(&is_over);
         let await_queries = |count| {
             let goal = compared.load(Relaxed) + count;
-            wait_until("queries to be answered", PATIENCE, || is_over.load(Relaxed) || compared.load(Relaxed) >= goal);
+            wait_until("queries to be answered", PATIENCE, || {
+                is_over.load(Relaxed) || compared.load(Relaxed) >= goal
+            });
         };
         for seed in seeds.by_ref().take_while(|_| !is_over.load(Relaxed)) {
             println!("seed {seed}");
@@ -266,7 +392,13 @@ fn queries_equal_a_plain_scan() {
     });
     for key in (0..KEYS).map(key) {
         let stored = user.call(&["HGET", &key, "n"]);
-        assert_eq!((!stored.is_nil()).then(|| stored.text()), user.model.get(&key).map(|it| it.number.to_string()));
+        assert_eq!(
+            (!stored.is_nil()).then(|| stored.text()),
+            user.model.get(&key).map(|it| it.number.to_string())
+        );
     }
-    println!("{compared:?} queries were compared and {refused} not answered, amid {} events", seeds.taken());
+    println!(
+        "{compared:?} queries were compared and {refused} not answered, amid {} events",
+        seeds.taken()
+    );
 }

@@ -12,10 +12,19 @@ fn call(client: &mut Client, line: &str) -> Reply {
 /// Sends the lines as one pipeline. Each has a request, ` => `, and a part of its reply.
 #[track_caller]
 fn expect(client: &mut Client, lines: &str) {
-    let cases: Vec<_> = lines.trim().lines().map(|line| line.trim().split_once(" => ").unwrap()).collect();
-    let requests: Vec<Vec<&str>> = cases.iter().map(|(line, _)| line.split(' ').collect()).collect();
+    let cases: Vec<_> = lines
+        .trim()
+        .lines()
+        .map(|line| line.trim().split_once(" => ").unwrap())
+        .collect();
+    let requests: Vec<Vec<&str>> = cases
+        .iter()
+        .map(|(line, _)| line.split(' ').collect())
+        .collect();
     for ((line, due), reply) in cases.iter().zip(client.pipeline(&requests)) {
-        let reply = reply.error().unwrap_or_else(|| format!("{reply:?}").replace('"', ""));
+        let reply = reply
+            .error()
+            .unwrap_or_else(|| format!("{reply:?}").replace('"', ""));
         assert!(reply.contains(due), "{line}: {reply}");
     }
 }
@@ -23,19 +32,24 @@ fn expect(client: &mut Client, lines: &str) {
 fn filled() -> (Server, Client) {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    expect(&mut client, "
+    expect(
+        &mut client,
+        "
         FT.CREATE i PREFIX 2 a b SCHEMA t TAG => OK
         HSET a1 t x => :1
         HSET a2 t y u z => :2
         HSET b1 t secret => :1
-        HSET c1 t x => :1");
+        HSET c1 t x => :1",
+    );
     (server, client)
 }
 
 #[test]
 fn indexes_are_changed_and_dropped() {
     let (_server, mut client) = filled();
-    expect(&mut client, "
+    expect(
+        &mut client,
+        "
         FT.CREATE i SCHEMA t TAG => Index already exists
         _FT._CREATEIFNX i SCHEMA t TEXT => OK
         FT.ALIASADD n i => OK
@@ -63,13 +77,16 @@ fn indexes_are_changed_and_dropped() {
         CONFIG GET search-default-dialect => 2
         FT.CONFIG SET ON_TIMEOUT return => fail
         MODULE LIST => search, ver, :80800
-        ACL CAT search => ft.search");
+        ACL CAT search => ft.search",
+    );
 }
 
 #[test]
 fn a_search_sees_earlier_writes_and_no_later_ones() {
     let (_server, mut client) = filled();
-    expect(&mut client, "
+    expect(
+        &mut client,
+        "
         HSET a3 t new => :1
         FT.SEARCH i @t:{new} => [:1, a3, [t, new]]
         DEL a3 => :1
@@ -81,21 +98,25 @@ fn a_search_sees_earlier_writes_and_no_later_ones() {
         FT.SEARCH j @t:{x} LIMIT 0 0 => QUEUED
         FT.DROPINDEX j DD => QUEUED
         EXEC => [:2]
-        DBSIZE => :2");
+        DBSIZE => :2",
+    );
 }
 
 #[test]
 fn a_user_finds_counts_and_deletes_only_permitted_keys() {
     let (server, mut client) = filled();
     // The selector allows the key b1, but not for these commands.
-    expect(&mut client, "
+    expect(
+        &mut client,
+        "
         ACL SETUSER ann on nopass +@search %R~a* ~a1 (+get ~*) => OK
         AUTH ann x => OK
         FT.SEARCH i * NOCONTENT => [:2, a1, a2]
         FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 AS n => [n, 2]
         FT.TAGVALS i t => [x, y]
         FT.CONFIG SET TIMEOUT 1 => NOPERM
-        FT.DROPINDEX i DD => OK");
+        FT.DROPINDEX i DD => OK",
+    );
     expect(&mut server.client(), "EXISTS a1 => :0 \n DBSIZE => :3");
 }
 
@@ -104,7 +125,10 @@ fn cursors_belong_to_their_user_and_are_limited() {
     const OPEN: &str = "FT.AGGREGATE i * LOAD 1 @t WITHCURSOR COUNT 1";
     let (_server, mut client) = filled();
     let id = call(&mut client, OPEN).items()[1].int();
-    expect(&mut client, &format!("
+    expect(
+        &mut client,
+        &format!(
+            "
         ACL SETUSER ann on nopass +@all ~* => OK
         FT.CURSOR READ i {id} => :{id}
         AUTH ann x => OK
@@ -114,21 +138,37 @@ fn cursors_belong_to_their_user_and_are_limited() {
         CONFIG SET search-cursor-max-memory 8000 => OK
         {OPEN} => search-cursor-max-memory
         FT.CURSOR DEL i {id} => OK
-        {OPEN} MAXIDLE 1 => [t,"));
-    wait_until("the idle cursor to be freed", PATIENCE, || call(&mut client, OPEN).error().is_none());
+        {OPEN} MAXIDLE 1 => [t,"
+        ),
+    );
+    wait_until("the idle cursor to be freed", PATIENCE, || {
+        call(&mut client, OPEN).error().is_none()
+    });
 }
 
 #[test]
 fn definitions_reach_the_append_only_file_and_replicas_that_have_search() {
-    let primary = Launch::eagledb().option("appendonly", "yes").option("repl-diskless-sync-delay", "0").start();
+    let primary = Launch::eagledb()
+        .option("appendonly", "yes")
+        .option("repl-diskless-sync-delay", "0")
+        .start();
     let replicas = [Launch::eagledb().start(), Launch::redis().start()];
     for mut client in replicas.iter().map(Server::client) {
-        call(&mut client, &format!("REPLICAOF 127.0.0.1 {}", primary.port())).ok();
-        wait_until("the replica to follow", PATIENCE, || client.info("master_link_status") == "up");
+        call(
+            &mut client,
+            &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
+        )
+        .ok();
+        wait_until("the replica to follow", PATIENCE, || {
+            client.info("master_link_status") == "up"
+        });
     }
-    expect(&mut primary.client(), "
+    expect(
+        &mut primary.client(),
+        "
         FT.CREATE i SCHEMA t TAG => OK
         FT.CREATE j PREFIX 1 b SCHEMA t TAG => OK
+        FT.SYNUPDATE i g boy => OK
         FT.ALIASADD n j => OK
         FT.ALIASUPDATE n i => OK
         MULTI => OK
@@ -137,8 +177,10 @@ fn definitions_reach_the_append_only_file_and_replicas_that_have_search() {
         HSET b u x => QUEUED
         EXEC => OK
         FT.DROPINDEX j DD => OK
-        WAIT 2 0 => :2");
-    let checks = "FT._LIST => [i] \n FT.SEARCH n @u:{x} NOCONTENT => [:1, a]";
+        WAIT 2 0 => :2",
+    );
+    let checks =
+        "FT.SYNDUMP i => [boy, [g]] \n FT._LIST => [i] \n FT.SEARCH n @u:{x} NOCONTENT => [:1, a]";
     expect(&mut replicas[0].client(), checks);
     expect(&mut replicas[1].client(), "KEYS * => [a]");
     assert!(primary.log().contains("does not get the search index 'i'"));

@@ -313,7 +313,10 @@ impl Selector {
 
     /// The patterns of the keys that may be read and written as given, besides `allkeys`.
     pub(super) fn patterns_for(&self, reads: bool, writes: bool) -> impl Iterator<Item = &[u8]> {
-        let permitting = self.keys.iter().filter(move |(_, rights)| rights.permit(reads, writes));
+        let permitting = self
+            .keys
+            .iter()
+            .filter(move |(_, rights)| rights.permit(reads, writes));
         permitting.map(|(pattern, _)| &**pattern)
     }
 

@@ -268,9 +268,17 @@ impl User {
 
 /// For a request that finds its keys itself: the patterns of the keys that `user` may read with it, or write if it `writes`.
 /// `None` stands for all keys.
-pub fn key_patterns(user: &User, catalogue: &Catalogue, request: &AccessRequest<'_>, writes: bool) -> Option<Vec<Vec<u8>>> {
+pub fn key_patterns(
+    user: &User,
+    catalogue: &Catalogue,
+    request: &AccessRequest<'_>,
+    writes: bool,
+) -> Option<Vec<Vec<u8>>> {
     let mut patterns = Vec::new();
-    for selector in user.selectors().filter(|selector| selector.check(catalogue, request).is_ok()) {
+    for selector in user
+        .selectors()
+        .filter(|selector| selector.check(catalogue, request).is_ok())
+    {
         if selector.may_use_any_key(!writes, writes) {
             return None;
         }

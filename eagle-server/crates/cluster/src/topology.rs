@@ -290,7 +290,10 @@ pub mod holdings {
 
     /// The slots that this node is moving key by key, each with its target.
     pub fn migrating(topology: &Topology) -> impl Iterator<Item = (u16, NodeIndex)> {
-        topology.migrating_to.iter().map(|(slot, target)| (*slot, *target))
+        topology
+            .migrating_to
+            .iter()
+            .map(|(slot, target)| (*slot, *target))
     }
 }
 
@@ -319,7 +322,7 @@ impl TopologyBuilder {
                 nodes,
                 owners: vec![NO_OWNER; usize::from(SLOT_COUNT)].into(),
                 serving: Vec::new(),
-held: OnceLock::new(),
+                held: OnceLock::new(),
                 migrating_to: BTreeMap::new(),
                 importing_from: BTreeMap::new(),
                 open_at_primary: BTreeMap::new(),

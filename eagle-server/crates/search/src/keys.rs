@@ -37,7 +37,9 @@ impl Slots {
     /// Reads one bit for each slot, the lowest first.
     pub fn from_bits(bits: &[u8; 2048]) -> Slots {
         let (words, _) = bits.as_chunks();
-        Slots(Box::new(std::array::from_fn(|at| u64::from_le_bytes(words[at]))))
+        Slots(Box::new(std::array::from_fn(|at| {
+            u64::from_le_bytes(words[at])
+        })))
     }
 
     pub(crate) fn includes(&self, other: &Slots) -> bool {

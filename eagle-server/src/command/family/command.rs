@@ -163,7 +163,8 @@ fn filtered(
             let is_in = |entry: &&Entry| {
                 let container = entry.full_name.split('|').next().unwrap_or_default();
                 modules::of_types(&cx.config)
-                    .any(|((name, _), of)| name.as_bytes() == value && of.has_command(container)) || modules::is_search(entry.command) && value == modules::SEARCH.0.as_bytes()
+                    .any(|((name, _), of)| name.as_bytes() == value && of.has_command(container))
+                    || modules::is_search(entry.command) && value == modules::SEARCH.0.as_bytes()
             };
             entries.filter(is_in).collect()
         }

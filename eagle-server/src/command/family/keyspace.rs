@@ -229,7 +229,9 @@ fn flushdb(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.effects.force();
     cx.flushed();
     let entries = search::drop_flushed(cx, db..db + 1);
-search::spread_after(cx, args.argv(), entries, |cx| after_flush(cx, is_lazy, false))
+    search::spread_after(cx, args.argv(), entries, |cx| {
+        after_flush(cx, is_lazy, false)
+    })
 }
 
 /// FLUSHALL [ASYNC | SYNC] -- empties all databases.
@@ -272,7 +274,9 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.node.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
     let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
-search::spread_after(cx, args.argv(), entries, |cx| after_flush(cx, is_lazy, saves))
+    search::spread_after(cx, args.argv(), entries, |cx| {
+        after_flush(cx, is_lazy, saves)
+    })
 }
 
 fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {

@@ -5,6 +5,7 @@
 //! looked at.
 
 use super::keyspace::{flush_mode, matches};
+use super::search;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
@@ -13,7 +14,6 @@ use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::info::Report;
 use rand::RngExt;
 use std::ops::Range;
-use super::search;
 
 /// A cursor of SCAN is a position in the slot, and above it a few bits that tell one node's order of keys from another's.
 const POSITION_BITS: u32 = 48;
@@ -132,9 +132,16 @@ pub(super) fn flush_all(cx: &mut Context<'_>, namespace: Namespace, args: Args<'
     flush_databases(cx, namespace, args, 0..DATABASES_MAX as u8)
 }
 
-fn flush_databases(cx: &mut Context<'_>, namespace: Namespace, args: Args<'_>, databases: Range<u8>) -> Outcome {
+fn flush_databases(
+    cx: &mut Context<'_>,
+    namespace: Namespace,
+    args: Args<'_>,
+    databases: Range<u8>,
+) -> Outcome {
     flush_mode(cx, args)?;
-    databases.clone().try_for_each(|db| flush(cx, namespace, db).map(drop))?;
+    databases
+        .clone()
+        .try_for_each(|db| flush(cx, namespace, db).map(drop))?;
     let entries = search::drop_in_namespace(cx, databases)?;
     search::spread_after(cx, args.argv(), entries, |cx| cx.reply_ok())
 }

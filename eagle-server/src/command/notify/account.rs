@@ -4,13 +4,13 @@ use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
+use crate::node::{Thread, unix_ms};
+use crate::session::ClientInfo;
 use eagle_base::clock::Moment;
 use eagle_base::config::topic::Monitoring;
 use eagle_core::resp::Mark;
 use eagle_metrics::{Slowlog, clip};
 use smallvec::SmallVec;
-use crate::node::{Thread, unix_ms};
-use crate::session::ClientInfo;
 use std::sync::Arc;
 
 /// Accounts for the work done for a blocked client. Its time is added to that of the call, which was counted when the
@@ -129,7 +129,12 @@ pub(in crate::command) struct LateAccount {
 
 impl LateAccount {
     pub fn begin(cx: &Context<'_>, argv: &[&[u8]]) -> LateAccount {
-        LateAccount { entry: cx.entry, client: cx.session.info.clone(), shown: clipped(cx.thread, argv), started: Moment::now() }
+        LateAccount {
+            entry: cx.entry,
+            client: cx.session.info.clone(),
+            shown: clipped(cx.thread, argv),
+            started: Moment::now(),
+        }
     }
 
     pub fn end(self, thread: &Thread, failed: bool) {
@@ -141,7 +146,14 @@ impl LateAccount {
         // With a threshold of 0, the handler's call is in the log already.
         if (1..=us as i64).contains(&limits.slowlog_log_slower_than) {
             let len_max = limits.slowlog_max_len as usize;
-            thread.node.slowlog.push_clipped(&client.addr, client.name(), self.shown, unix_ms() / 1000, us, len_max);
+            thread.node.slowlog.push_clipped(
+                &client.addr,
+                client.name(),
+                self.shown,
+                unix_ms() / 1000,
+                us,
+                len_max,
+            );
         }
     }
 }

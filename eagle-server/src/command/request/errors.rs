@@ -150,19 +150,30 @@ const QUOTED_BYTES_MAX: usize = 128;
 
 /// The feature of a command that Redis's search has and this server lacks.
 fn missing_in_search(name: &[u8]) -> Option<&'static str> {
-    Some(match clip(name, QUOTED_BYTES_MAX).to_ascii_lowercase().strip_prefix(b"ft.")? {
-        b"sugadd" | b"sugget" | b"sugdel" | b"suglen" => "suggestions",
-        b"synadd" | b"synupdate" | b"syndump" => "synonyms",
-        b"spellcheck" | b"dictadd" | b"dictdel" | b"dictdump" => "spelling correction",
-        b"add" | b"del" | b"get" | b"mget" => "commands for single documents; use those of hashes or JSON",
-        _ => return None,
-    })
+    Some(
+        match clip(name, QUOTED_BYTES_MAX)
+            .to_ascii_lowercase()
+            .strip_prefix(b"ft.")?
+        {
+            b"sugadd" | b"sugget" | b"sugdel" | b"suglen" => "suggestions",
+            b"spellcheck" | b"dictadd" | b"dictdel" | b"dictdump" => "spelling correction",
+            b"add" | b"del" | b"get" | b"mget" => {
+                "commands for single documents; use those of hashes or JSON"
+            }
+            _ => return None,
+        },
+    )
 }
 
 /// The error for an unknown command. It quotes at most 128 bytes of the name, and of the arguments.
 pub fn unknown_command(argv: &[&[u8]]) -> CommandError {
     if let Some(feature) = missing_in_search(argv[0]) {
-        return CommandError::quoting(&[b"ERR unknown command '", argv[0], b"': EagleDB's search has no ", feature.as_bytes()]);
+        return CommandError::quoting(&[
+            b"ERR unknown command '",
+            argv[0],
+            b"': EagleDB's search has no ",
+            feature.as_bytes(),
+        ]);
     }
     let mut arguments = Vec::new();
     for argument in &argv[1..] {

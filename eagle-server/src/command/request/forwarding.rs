@@ -115,6 +115,7 @@ impl Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::request::spec::Traits;
     use crate::command::request::table::{Entry, table};
     use std::fmt::Write;
     use std::path::Path;
@@ -189,6 +190,10 @@ mod tests {
              merged. For INFO, this applies only to `INFO keyspace`. In a transaction it is like `here`.",
         ),
         (
+            "search",
+            "The command applies to the whole cluster in both routing modes; see [Search in a cluster](search-cluster.md).",
+        ),
+        (
             "confirm",
             "The command goes to the nodes that took the client's writes, and the reply is the lowest number of \
              replicas among them. In a transaction it is like `here`.",
@@ -205,8 +210,9 @@ mod tests {
         ),
     ];
 
-    fn word(forwarding: Forwarding) -> &'static str {
-        match forwarding {
+    fn word(entry: &Entry) -> &'static str {
+        match entry.command.forwarding() {
+            _ if entry.is(Traits::SEARCHES) => "search",
             Forwarding::Here | Forwarding::Events { .. } | Forwarding::Library => "here",
             Forwarding::Whole(_) => "whole",
             Forwarding::Tally(_) => "tally",
@@ -238,7 +244,7 @@ mod tests {
             .entries()
             .iter()
             .filter(|entry| entry.subcommands.is_empty() && !entry.full_name.starts_with("trial"))
-            .map(|entry| (entry.full_name.as_str(), word(entry.command.forwarding())))
+            .map(|entry| (entry.full_name.as_str(), word(entry)))
             .collect();
         rows.sort_unstable();
         for (name, kind) in rows {

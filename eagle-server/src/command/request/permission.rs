@@ -209,7 +209,12 @@ pub(in crate::command) fn key_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> Opti
         return None;
     }
     let request = request_of(cx.session, &cx.config, cx.entry, argv);
-    eagle_acl::key_patterns(&user.user(), catalogue(), &request, cx.entry.has(Flags::WRITE))
+    eagle_acl::key_patterns(
+        &user.user(),
+        catalogue(),
+        &request,
+        cx.entry.has(Flags::WRITE),
+    )
 }
 
 /// Whether `user` may run `argv` and also read any key, in some database.

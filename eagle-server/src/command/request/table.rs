@@ -97,7 +97,8 @@ impl Entry {
         let container = self.full_name.split('|').next().unwrap_or_default();
         TYPES
             .iter()
-            .any(|of| of.id.kind().is_none() && of.has_command(container)) || types::modules::is_search(self.command)
+            .any(|of| of.id.kind().is_none() && of.has_command(container))
+            || types::modules::is_search(self.command)
     }
 
     /// Words that name the command: 1, or 2 for a subcommand.

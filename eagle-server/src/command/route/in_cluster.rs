@@ -154,7 +154,12 @@ pub(super) fn place<'b>(
 }
 
 /// A search must find the client's earlier writes at other nodes, and needs the cluster's present definitions.
-fn search_must_wait(topology: &Topology, thread: &Thread, session: &Session, request: &Request<'_>) -> bool {
+fn search_must_wait(
+    topology: &Topology,
+    thread: &Thread,
+    session: &Session,
+    request: &Request<'_>,
+) -> bool {
     request.is(Traits::SEARCHES)
         && !session.is_primary
         && (session.order.under_way() > 0 || spreading::must_wait(thread, topology))

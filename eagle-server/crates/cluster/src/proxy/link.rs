@@ -284,7 +284,8 @@ impl Links {
         }
         wire.unused_since = Instant::now();
         let mut idle = self.idle.borrow_mut();
-        let mut to_node = (0..idle.len()).filter(|at| idle[*at].port == wire.port && idle[*at].host == wire.host);
+        let mut to_node =
+            (0..idle.len()).filter(|at| idle[*at].port == wire.port && idle[*at].host == wire.host);
         if let Some(surplus) = to_node.nth_back(IDLE_MAX - 1) {
             idle.remove(surplus);
         }

@@ -23,7 +23,7 @@ impl Kind {
             Kind::Setting => "setting",
             Kind::User => "user",
             Kind::Library => "library",
-Kind::Index => "index",
+            Kind::Index => "index",
         }
     }
 }
@@ -77,7 +77,9 @@ impl Catalogue {
     /// Forgets the oldest deletions, so that at most `count_max` remain.
     pub(super) fn limit_deletions(&mut self, count_max: usize) {
         let deleted = self.iter().filter(|(_, entry)| entry.value.is_none());
-        let mut deleted: Vec<_> = deleted.map(|(key, entry)| (entry.version, key.clone())).collect();
+        let mut deleted: Vec<_> = deleted
+            .map(|(key, entry)| (entry.version, key.clone()))
+            .collect();
         deleted.sort_unstable();
         for (_, key) in deleted.iter().rev().skip(count_max) {
             self.0.remove(key);

@@ -44,7 +44,10 @@ impl IndexCatalogue {
         let mut new = Catalogue::default();
         for (db, name, value) in changes {
             let key = key_of(db, name);
-            new.merge(&key, &self.catalogue.change(key.clone(), value, origin, now_ms));
+            new.merge(
+                &key,
+                &self.catalogue.change(key.clone(), value, origin, now_ms),
+            );
         }
         self.settle();
         wire::entries(&new)
@@ -69,7 +72,11 @@ impl IndexCatalogue {
     fn settle(&mut self) {
         self.catalogue.limit_deletions(DROPS_MAX);
         let entries = self.entries();
-        self.digest = if entries.is_empty() { 0 } else { xxh3_64(&entries) };
+        self.digest = if entries.is_empty() {
+            0
+        } else {
+            xxh3_64(&entries)
+        };
     }
 
     /// All entries, for [`merge`](Self::merge) at another node.

@@ -298,7 +298,10 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         // The shared values of the old cluster must not reach the next one.
         eagle_cluster::sharing::lock(cluster).clear();
         if let Err(error) = crate::command::family::search::leave_cluster(cx) {
-            tracing::warn!("CLUSTER RESET has not removed the search indexes: {}", error.text());
+            tracing::warn!(
+                "CLUSTER RESET has not removed the search indexes: {}",
+                error.text()
+            );
         }
     }
     // The same applies to keys of a former replica. If the pool is too full to delete them now, that happens in the

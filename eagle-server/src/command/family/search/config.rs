@@ -39,8 +39,12 @@ pub(super) fn config(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn get(cx: &mut Context<'_>, pattern: &[u8]) -> Outcome {
-    let matching = OPTIONS.iter().filter(|(option, _)| glob::matches(pattern, option.as_bytes(), glob::Case::Insensitive));
-    let rows: Vec<_> = matching.filter_map(|(option, name)| Some((option, directive::find(name.as_bytes())?))).collect();
+    let matching = OPTIONS
+        .iter()
+        .filter(|(option, _)| glob::matches(pattern, option.as_bytes(), glob::Case::Insensitive));
+    let rows: Vec<_> = matching
+        .filter_map(|(option, name)| Some((option, directive::find(name.as_bytes())?)))
+        .collect();
     let has_pairs = cx.out.protocol() == Protocol::Resp2;
     match has_pairs {
         true => cx.out.array(rows.len()),
@@ -57,11 +61,18 @@ fn get(cx: &mut Context<'_>, pattern: &[u8]) -> Outcome {
 }
 
 fn set(cx: &mut Context<'_>, option: &[u8], value: &[u8]) -> Outcome {
-    let found = OPTIONS.iter().find(|(known, _)| option.eq_ignore_ascii_case(known.as_bytes()));
+    let found = OPTIONS
+        .iter()
+        .find(|(known, _)| option.eq_ignore_ascii_case(known.as_bytes()));
     let (_, name) = found.ok_or(CommandError::new("Invalid option"))?;
     let is_unlimited = name.ends_with("results") && value == b"-1";
     let value = if is_unlimited { b"2147483648" } else { value };
-    let outcome = cx.node.config.set_many(&[(name.as_bytes(), value)], Caller::default());
-    outcome.map_err(|why| CommandError::owned(format!("ERR {}", one_line(why.to_string().as_bytes()))))?;
+    let outcome = cx
+        .node
+        .config
+        .set_many(&[(name.as_bytes(), value)], Caller::default());
+    outcome.map_err(|why| {
+        CommandError::owned(format!("ERR {}", one_line(why.to_string().as_bytes())))
+    })?;
     cx.reply_ok()
 }

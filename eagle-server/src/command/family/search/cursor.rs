@@ -40,27 +40,48 @@ impl Use {
 }
 
 pub(super) fn owner(cx: &Context<'_>) -> Owner {
-    Owner { user: cx.session.user.name().to_vec(), db: cx.db(), namespace: names::prefix(cx).to_vec() }
+    Owner {
+        user: cx.session.user.name().to_vec(),
+        db: cx.db(),
+        namespace: names::prefix(cx).to_vec(),
+    }
 }
 
 /// FT.CURSOR READ index id \[COUNT count\], and FT.CURSOR DEL index id
 pub(super) fn cursor(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let deletes = args.accept("DEL");
     if !deletes && !args.accept("READ") {
-        return Err(CommandError::new("Unknown subcommand: FT.CURSOR has READ and DEL"));
+        return Err(CommandError::new(
+            "Unknown subcommand: FT.CURSOR has READ and DEL",
+        ));
     }
     names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?;
-    let id = args.integer().map_err(|_| CommandError::new("Bad cursor ID"))? as u64;
+    let id = args
+        .integer()
+        .map_err(|_| CommandError::new("Bad cursor ID"))? as u64;
     let mut count = None;
     if !deletes && args.accept("COUNT") {
-        let number = args.integer().ok().and_then(|count| usize::try_from(count).ok());
-        count = Some(number.ok_or(CommandError::new("Bad value for COUNT"))?).filter(|count| *count > 0);
+        let number = args
+            .integer()
+            .ok()
+            .and_then(|count| usize::try_from(count).ok());
+        count = Some(number.ok_or(CommandError::new("Bad value for COUNT"))?)
+            .filter(|count| *count > 0);
     }
     if !args.is_empty() {
         return Err(errors::SYNTAX);
     }
     let resp3 = cx.out.protocol() == Protocol::Resp3;
-    let (wanted, others) = (Use { id, owner: owner(cx), deletes, count, resp3 }, other_holders(cx, id));
+    let (wanted, others) = (
+        Use {
+            id,
+            owner: owner(cx),
+            deletes,
+            count,
+            resp3,
+        },
+        other_holders(cx, id),
+    );
     if !cx.may_block && others.is_empty() {
         cx.out.raw(&wanted.run().ok_or_else(|| wanted.missing())?);
         return Ok(Flow::Done);
@@ -69,8 +90,17 @@ pub(super) fn cursor(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     later(cx, args.argv(), async move |thread| {
         let here = wanted.clone();
         let (mut reply, mut others) = (threads::run(move || Ok(here.run())).await?, others.iter());
-        while reply.is_none() && let Some(node) = others.next() {
-            let answer = peers::ask(&thread.proxy, (node, wanted.owner.db), "FT._CURSOR", &wanted, until).await;
+        while reply.is_none()
+            && let Some(node) = others.next()
+        {
+            let answer = peers::ask(
+                &thread.proxy,
+                (node, wanted.owner.db),
+                "FT._CURSOR",
+                &wanted,
+                until,
+            )
+            .await;
             reply = answer.map_err(|failure| failure.into_error(node))?;
         }
         reply.ok_or_else(|| wanted.missing())
@@ -83,7 +113,9 @@ fn other_holders(cx: &Context<'_>, id: u64) -> Vec<TopologyNode> {
         return Vec::new();
     };
     let topology = cluster.topology();
-    let nodes = topology.nodes().filter(|(index, node)| *index != topology.myself() && cursors::may_be_at(id, &node.id));
+    let nodes = topology
+        .nodes()
+        .filter(|(index, node)| *index != topology.myself() && cursors::may_be_at(id, &node.id));
     nodes.map(|(_, node)| node.clone()).collect()
 }
 
@@ -94,5 +126,7 @@ pub(super) fn for_other_node(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if wanted.owner.db != cx.db() {
         return Err(peers::MALFORMED);
     }
-    later(cx, &args.argv()[..1], async move |_| threads::run(move || Ok(for_node(&wanted.run()))).await)
+    later(cx, &args.argv()[..1], async move |_| {
+        threads::run(move || Ok(for_node(&wanted.run()))).await
+    })
 }

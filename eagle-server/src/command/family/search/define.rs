@@ -11,6 +11,7 @@ use crate::command::service::search::definitions::{self, Edit};
 use crate::command::service::search::{peers, spreading, threads};
 use crate::node::Thread;
 use eagle_cluster::route::DOWN;
+use eagle_core::resp::Protocol;
 use eagle_search::schema::Schema;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +40,9 @@ fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
     }
     // A script can be undone, and a change that other nodes have seen cannot.
     if cx.session.in_script {
-        return Err(CommandError::new("ERR In a cluster, a script cannot change indexes"));
+        return Err(CommandError::new(
+            "ERR In a cluster, a script cannot change indexes",
+        ));
     }
     let mut schemas = edits.iter().filter_map(|edit| edit.schema.as_deref());
     match schemas.any(|schema| definitions::home(schema).is_none()) {
@@ -52,7 +55,9 @@ fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
 pub(super) fn record(cx: &mut Context<'_>, edits: &[Edit]) -> Result<Vec<u8>, CommandError> {
     cx.effects.none();
     for edit in edits {
-        definitions::apply(cx.node, &mut cx.view, edit, |db, words| cx.effects.also(db, words))?;
+        definitions::apply(cx.node, &mut cx.view, edit, |db, words| {
+            cx.effects.also(db, words)
+        })?;
     }
     let cluster = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary);
     Ok(cluster.map_or_else(Vec::new, |cluster| definitions::share(cluster, edits)))
@@ -74,7 +79,9 @@ pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return redundant(cx, CommandError::new("Index already exists"));
     }
     if !cx.session.is_primary && cx.view.index_definitions(cx.db()).len() >= INDEXES_MAX {
-        return Err(CommandError::owned(format!("ERR A database can have at most {INDEXES_MAX} indexes")));
+        return Err(CommandError::owned(format!(
+            "ERR A database can have at most {INDEXES_MAX} indexes"
+        )));
     }
     change(cx, &args, &[Edit::define(cx.db(), schema)])
 }
@@ -164,10 +171,15 @@ pub(super) fn add_alias(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn update_alias(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (alias, name) = (names::stored(cx, args.word()?), args.word()?);
     let Some(schema) = names::find(cx, name).filter(|schema| cx.said(&schema.name) == name) else {
-        return Err(CommandError::new("Unknown index name (or name is an alias itself)"));
+        return Err(CommandError::new(
+            "Unknown index name (or name is an alias itself)",
+        ));
     };
     if names::holder(cx, &alias).is_some_and(|holder| holder.name == alias) {
-        return redundant(cx, CommandError::new("Alias conflicts with an existing index name"));
+        return redundant(
+            cx,
+            CommandError::new("Alias conflicts with an existing index name"),
+        );
     }
     let mut edits = without_alias(cx, &alias);
     edits.retain(|edit| edit.name != schema.name);
@@ -189,6 +201,49 @@ pub(super) fn delete_alias(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome 
         [] => redundant(cx, CommandError::new("Alias does not exist")),
         edits => change(cx, &args, edits),
     }
+}
+
+pub(super) fn add_synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let mut schema = Arc::unwrap_or_clone(names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?);
+    let group = args.word()?;
+    // Terms in the stream are in lower case, so this word is never mistaken for one.
+    let terms = match args.rest() {
+        [b"SKIPINITIALSCAN", terms @ ..] | terms => terms,
+    };
+    schema.synonyms.add(group, terms).map_err(error)?;
+    change(cx, &args, &[Edit::define(cx.db(), schema)])
+}
+
+pub(super) fn synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let schema = names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?;
+    let mut bytes = Vec::new();
+    schema
+        .synonyms
+        .reply()
+        .write(cx.out.protocol() == Protocol::Resp3, &mut bytes);
+    cx.out.raw(&bytes);
+    Ok(Flow::Done)
+}
+
+/// FT.INTERNAL_UPDATE: a primary of a Valkey cluster defines or drops an index, in any database.
+pub(super) fn update_from_valkey(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if !cx.session.is_primary {
+        return Err(CommandError::new(
+            "ERR Only a primary may send FT.INTERNAL_UPDATE",
+        ));
+    }
+    let update =
+        eagle_search::foreign::internal_update(args.word()?, args.word()?).map_err(error)?;
+    let db = cx.parse_db(i32::try_from(update.db).unwrap_or(-1))?;
+    let edit = match update.schema {
+        Some(schema) => Edit::define(db, schema),
+        None => Edit {
+            db,
+            name: update.name,
+            schema: None,
+        },
+    };
+    change(cx, &args, &[edit])
 }
 
 pub(super) fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {

@@ -34,7 +34,8 @@ fn remove(view: &mut View<'_>, search: &Search, key: &[u8]) -> Result<bool, Stor
         KeyType::Json => ValueType::JSON,
     };
     let found = view.find(search.order.db, key);
-    Ok(found.is_some_and(|entry| entry.value_type() == indexed) && view.remove(search.order.db, key)?)
+    Ok(found.is_some_and(|entry| entry.value_type() == indexed)
+        && view.remove(search.order.db, key)?)
 }
 
 /// Deletes the keys on a search thread. Returns the slots that take no writes now, or have moved since the topology `seen`.
@@ -47,7 +48,10 @@ pub(super) fn aside(
 ) -> Result<SlotSet, CommandError> {
     let has_moved = |slot| {
         let state = |of: &Topology| (of.is_mine(slot), of.is_open(slot));
-        let now = node.cluster.as_ref().map(|cluster| state(&cluster.topology()));
+        let now = node
+            .cluster
+            .as_ref()
+            .map(|cluster| state(&cluster.topology()));
         now != seen.map(state)
     };
     let (keys, db) = (keys_of(index, scope)?, search.order.db);
@@ -65,7 +69,12 @@ pub(super) fn aside(
             for (_, key) in batch {
                 if remove(view, search, key)? {
                     stream.push(db, &[b"DEL", key]);
-                    let notice = || Notice::Key { db, name: "del", key: key[..].into(), wanted };
+                    let notice = || Notice::Key {
+                        db,
+                        name: "del",
+                        key: key[..].into(),
+                        wanted,
+                    };
                     notices.extend(wanted.publish(EventClasses::GENERIC).then(notice));
                 }
             }
@@ -81,7 +90,10 @@ pub(super) fn in_place(cx: &mut Context<'_>, search: &Search) -> Result<(), Comm
     let slots = gather::own_share(cx, search)?.map(|share| for_index(&share.slots));
     let keys = {
         let deadline = after(search.catch_up_max());
-        let opened = cx.node.indexes().open_within(&cx.view, cx.db(), &search.schema.name, deadline);
+        let opened =
+            cx.node
+                .indexes()
+                .open_within(&cx.view, cx.db(), &search.schema.name, deadline);
         let opened = opened.map_err(error)?.ok_or(names::UNKNOWN)?;
         let scope = Scope {
             now_ms: opened.now_ms(),

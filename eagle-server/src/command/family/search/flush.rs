@@ -20,7 +20,9 @@ pub(in crate::command::family) fn drop_flushed(cx: &Context<'_>, databases: Rang
     let mut edits = Vec::new();
     for db in databases {
         let mut all = names::all(cx, db);
-        all.retain(|schema| definitions::home(schema).map_or(has_slots, |slot| topology.is_mine(slot)));
+        all.retain(|schema| {
+            definitions::home(schema).map_or(has_slots, |slot| topology.is_mine(slot))
+        });
         edits.extend(all.iter().map(|schema| Edit::drop(db, schema)));
     }
     definitions::share(cluster, &edits)
@@ -31,11 +33,17 @@ pub(in crate::command::family) fn drop_in_namespace(
     cx: &mut Context<'_>,
     databases: Range<u8>,
 ) -> Result<Vec<u8>, CommandError> {
-    let of = |db| names::all(cx, db).into_iter().map(move |schema| Edit::drop(db, &schema));
+    let of = |db| {
+        names::all(cx, db)
+            .into_iter()
+            .map(move |schema| Edit::drop(db, &schema))
+    };
     let edits: Vec<Edit> = databases.flat_map(of).collect();
     if !edits.is_empty() && !cx.view.try_extend(None) {
         cx.again = (!cx.session.in_exec).then_some(Again::WithAll);
-        return Err(CommandError::new("TRYAGAIN Dropping indexes needs a slot that another client holds"));
+        return Err(CommandError::new(
+            "TRYAGAIN Dropping indexes needs a slot that another client holds",
+        ));
     }
     define::record(cx, &edits)
 }

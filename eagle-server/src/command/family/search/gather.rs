@@ -20,8 +20,9 @@ use std::time::{Duration, Instant};
 const PAUSE_MAX: Duration = Duration::from_millis(64);
 
 const UNSERVED: CommandError = CommandError::new("CLUSTERDOWN Hash slot not served");
-const UNSETTLED: CommandError =
-    CommandError::new("TRYAGAIN The search did not cover all slots, because slots or the index kept changing");
+const UNSETTLED: CommandError = CommandError::new(
+    "TRYAGAIN The search did not cover all slots, because slots or the index kept changing",
+);
 
 /// The parts of a result. In a cluster, each has the node that it came from.
 pub(super) type Parts = Vec<(Option<NodeId>, Part)>;
@@ -60,8 +61,13 @@ pub(super) fn own_share(cx: &Context<'_>, search: &Search) -> Result<Option<Shar
 }
 
 /// Runs a step for all keys of the index. If the definition changes meanwhile, `search` is replaced and the step begins again.
-pub(super) async fn gather(thread: &Thread, search: &mut Arc<Search>, mut step: Step) -> Result<Parts, CommandError> {
-    let patience = Duration::from_millis(thread.with_config(|config| config.cluster.cluster_proxy_timeout));
+pub(super) async fn gather(
+    thread: &Thread,
+    search: &mut Arc<Search>,
+    mut step: Step,
+) -> Result<Parts, CommandError> {
+    let patience =
+        Duration::from_millis(thread.with_config(|config| config.cluster.cluster_proxy_timeout));
     let mut progress = Progress::new(&search.schema);
     let (mut gives_up_at, mut pause) = (None, Duration::ZERO);
     loop {
@@ -78,9 +84,9 @@ pub(super) async fn gather(thread: &Thread, search: &mut Arc<Search>, mut step: 
         }
         if std::mem::take(&mut progress.differs) {
             let schema = present_schema(&thread.node, search).await?;
-            if !schema.indexes_like(&search.schema) {
+            if schema != search.schema {
                 // The client has not asked to delete the keys of another index of that name.
-                if matches!(step, Step::Delete) {
+                if matches!(step, Step::Delete) && !schema.indexes_like(&search.schema) {
                     return Err(UNSETTLED);
                 }
                 progress = Progress::new(&schema);
@@ -97,10 +103,16 @@ pub(super) async fn gather(thread: &Thread, search: &mut Arc<Search>, mut step: 
     }
 }
 
-async fn present_schema(node: &Arc<Node>, search: &Arc<Search>) -> Result<Arc<Schema>, CommandError> {
+async fn present_schema(
+    node: &Arc<Node>,
+    search: &Arc<Search>,
+) -> Result<Arc<Schema>, CommandError> {
     if node.cluster.is_some() {
         spreading::settle(node).await?;
-        return SHARED.read().find(search.order.db, &search.schema.name).ok_or(NOT_FOUND);
+        return SHARED
+            .read()
+            .find(search.order.db, &search.schema.name)
+            .ok_or(NOT_FOUND);
     }
     let (node, search) = (node.clone(), search.clone());
     let work = move || {
@@ -124,18 +136,39 @@ struct Progress {
 
 impl Progress {
     fn new(schema: &Schema) -> Progress {
-        Progress { parts: Vec::new(), open: vec![(None, whole_share(schema))], differs: false, obstacle: None }
+        Progress {
+            parts: Vec::new(),
+            open: vec![(None, whole_share(schema))],
+            differs: false,
+            obstacle: None,
+        }
     }
 
-    async fn ask_alone(&mut self, thread: &Thread, search: &Arc<Search>, step: &Step) -> Result<(), CommandError> {
+    async fn ask_alone(
+        &mut self,
+        thread: &Thread,
+        search: &Arc<Search>,
+        step: &Step,
+    ) -> Result<(), CommandError> {
         for (_, share) in std::mem::take(&mut self.open) {
-            let job = Job { search: search.clone(), step: step.clone(), share: None, is_whole: true };
+            let job = Job {
+                search: search.clone(),
+                step: step.clone(),
+                share: None,
+                is_whole: true,
+            };
             self.take(None, share, job.run(&thread.node, Ok).await?);
         }
         Ok(())
     }
 
-    async fn ask_shards(&mut self, thread: &Thread, cluster: &Cluster, search: &Arc<Search>, step: &Step) -> Result<(), CommandError> {
+    async fn ask_shards(
+        &mut self,
+        thread: &Thread,
+        cluster: &Cluster,
+        search: &Arc<Search>,
+        step: &Step,
+    ) -> Result<(), CommandError> {
         let topology = Arc::clone(&cluster.topology());
         check_up(&thread.node, &topology)?;
         let shares = self.assign(&topology)?;
@@ -143,13 +176,28 @@ impl Progress {
         let ask = async |(node, share): &(NodeIndex, Share)| {
             let (step, share) = (step.clone(), share.clone());
             if *node == topology.myself() {
-                let job = Job { search: search.clone(), step, share: Some(share), is_whole };
+                let job = Job {
+                    search: search.clone(),
+                    step,
+                    share: Some(share),
+                    is_whole,
+                };
                 return job.run(&thread.node, Ok).await.map_err(Failure::Refused);
             }
             let peer = topology.node(*node);
-            let command = if let Step::Delete = step { "FT._SHARDDEL" } else { "FT._SHARD" };
+            let command = if let Step::Delete = step {
+                "FT._SHARDDEL"
+            } else {
+                "FT._SHARD"
+            };
             let Search { order, schema, .. } = &**search;
-            let ask = Ask { order: order.clone(), index: schema.name.clone(), identity: identity(schema), step, share };
+            let ask = Ask {
+                order: order.clone(),
+                index: schema.name.clone(),
+                identity: identity(schema),
+                step,
+                share,
+            };
             let until = Instant::now() + 2 * search.catch_up_max() + search.timeout();
             let answer = tokio::select! {
                 answer = peers::ask(&thread.proxy, (peer, order.db), command, &ask, until) => answer?,
@@ -179,7 +227,9 @@ impl Progress {
     fn assign(&mut self, topology: &Topology) -> Result<Vec<(NodeIndex, Share)>, CommandError> {
         let mut assigned = Vec::new();
         for (target, mut share) in self.open.drain(..) {
-            if let Some((node, _)) = target.and_then(|id| topology.nodes().find(|(_, node)| node.id == id)) {
+            if let Some((node, _)) =
+                target.and_then(|id| topology.nodes().find(|(_, node)| node.id == id))
+            {
                 assigned.push((node, share));
                 continue;
             }
@@ -187,7 +237,13 @@ impl Progress {
                 let slots = holdings::owned(topology, node, &share.slots);
                 if !slots.is_empty() {
                     share.slots.subtract(&slots);
-                    assigned.push((node, Share { slots, answered_keys: share.answered_keys.clone() }));
+                    assigned.push((
+                        node,
+                        Share {
+                            slots,
+                            answered_keys: share.answered_keys.clone(),
+                        },
+                    ));
                 }
             }
             if !share.slots.is_empty() {
@@ -203,9 +259,17 @@ impl Progress {
         match answer {
             Answer::Differs => self.differs = true,
             Answer::Declined => {}
-            Answer::Done { part, left, referrals } => {
+            Answer::Done {
+                part,
+                left,
+                referrals,
+            } => {
                 self.parts.push((node, part));
-                self.open.extend(referrals.into_iter().map(|(id, share)| (NodeId::parse(&id), share)));
+                self.open.extend(
+                    referrals
+                        .into_iter()
+                        .map(|(id, share)| (NodeId::parse(&id), share)),
+                );
                 share.slots = left;
             }
         }
@@ -221,7 +285,10 @@ async fn failure_of(cluster: &Cluster, id: NodeId) {
     loop {
         tokio::time::sleep(PAUSE_MAX).await;
         let topology = cluster.topology();
-        if !topology.nodes().any(|(_, node)| node.id == id && !node.flags.intersects(failed)) {
+        if !topology
+            .nodes()
+            .any(|(_, node)| node.id == id && !node.flags.intersects(failed))
+        {
             return;
         }
     }

@@ -38,7 +38,9 @@ pub(super) struct Order {
 impl Order {
     pub fn allows(&self, key: &[u8]) -> bool {
         let matches = |pattern: &Vec<u8>| glob::matches(pattern, key, glob::Case::Sensitive);
-        self.patterns.as_ref().is_none_or(|all| all.iter().any(matches))
+        self.patterns
+            .as_ref()
+            .is_none_or(|all| all.iter().any(matches))
     }
 }
 
@@ -54,7 +56,11 @@ impl Search {
         let words: Vec<&[u8]> = order.words.iter().map(Vec::as_slice).collect();
         let request = (!words.is_empty()).then(|| Request::parse(&words, &schema, &order.settings));
         let request = request.transpose().map_err(error)?;
-        Ok(Arc::new(Search { order, schema, request }))
+        Ok(Arc::new(Search {
+            order,
+            schema,
+            request,
+        }))
     }
 
     fn order(cx: &Context<'_>, argv: &[&[u8]], words: Vec<Vec<u8>>) -> Order {
@@ -62,12 +68,16 @@ impl Search {
             db: cx.db(),
             words,
             settings: config::settings(cx),
-timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),
+            timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),
             patterns: permission::key_patterns(cx, argv),
         }
     }
 
-    pub fn of_query(cx: &Context<'_>, argv: &[&[u8]], schema: Arc<Schema>) -> Result<Arc<Search>, CommandError> {
+    pub fn of_query(
+        cx: &Context<'_>,
+        argv: &[&[u8]],
+        schema: Arc<Schema>,
+    ) -> Result<Arc<Search>, CommandError> {
         let mut words: Vec<Vec<u8>> = argv.iter().map(|word| word.to_vec()).collect();
         // The command may have been renamed.
         words[0] = cx.entry.command.name.into();
@@ -75,16 +85,25 @@ timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),
     }
 
     /// For a command about all keys of an index.
-    pub fn of_keys(cx: &Context<'_>, argv: &[&[u8]], schema: Arc<Schema>) -> Result<Arc<Search>, CommandError> {
+    pub fn of_keys(
+        cx: &Context<'_>,
+        argv: &[&[u8]],
+        schema: Arc<Schema>,
+    ) -> Result<Arc<Search>, CommandError> {
         Search::new(Search::order(cx, argv, Vec::new()), schema)
     }
 
     /// Whether the user's patterns certainly allow all keys of the index.
     pub fn sees_all(&self) -> bool {
         self.order.patterns.as_ref().is_none_or(|patterns| {
-            let starts = patterns.iter().filter_map(|pattern| pattern.strip_suffix(b"*"));
+            let starts = patterns
+                .iter()
+                .filter_map(|pattern| pattern.strip_suffix(b"*"));
             let starts = starts.filter(|start| glob::is_literal(start));
-            self.schema.prefixes.iter().all(|prefix| starts.clone().any(|start| prefix.starts_with(start)))
+            self.schema
+                .prefixes
+                .iter()
+                .all(|prefix| starts.clone().any(|start| prefix.starts_with(start)))
         })
     }
 
@@ -94,7 +113,7 @@ timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),
 
     pub fn timeout(&self) -> Duration {
         let of = |request: &Request| request.timeout_ms().unwrap_or(self.order.timeout_ms);
-match self.request.as_ref().map_or(0, of) {
+        match self.request.as_ref().map_or(0, of) {
             0 => TIMEOUT_MAX,
             ms => Duration::from_millis(ms).min(TIMEOUT_MAX),
         }
@@ -109,9 +128,9 @@ pub(super) fn after(time: Duration) -> Deadline {
     Deadline(Some(Instant::now() + time))
 }
 
-/// Equal on two nodes if their definitions of an index differ at most in the aliases.
+/// Equal on two nodes if they have the same definition of an index.
 pub(super) fn identity(schema: &Schema) -> u64 {
-    xxh3_64(&peers::pack(&schema.words()))
+    xxh3_64(&schema.encode())
 }
 
 /// The work that each shard does in one round.
@@ -206,6 +225,8 @@ mod partial {
     }
 
     pub fn deserialize<'d, D: Deserializer<'d>>(input: D) -> Result<Box<Partial>, D::Error> {
-        Partial::decode(<&[u8]>::deserialize(input)?).map(Box::new).map_err(D::Error::custom)
+        Partial::decode(<&[u8]>::deserialize(input)?)
+            .map(Box::new)
+            .map_err(D::Error::custom)
     }
 }

@@ -15,7 +15,9 @@ pub(super) const NOT_FOUND: CommandError =
     CommandError::new("Unknown index name: no such index (Index not found)");
 
 pub(super) fn prefix(cx: &Context<'_>) -> &'static [u8] {
-    cx.session.namespace().map_or(&[], |namespace| namespace.prefix())
+    cx.session
+        .namespace()
+        .map_or(&[], |namespace| namespace.prefix())
 }
 
 pub(super) fn stored(cx: &Context<'_>, name: &[u8]) -> Vec<u8> {
@@ -54,6 +56,8 @@ pub(super) fn all(cx: &Context<'_>, db: u8) -> Vec<Arc<Schema>> {
 /// Replaces the name, the aliases and the key prefixes.
 pub(super) fn translate(mut schema: Schema, change: impl Fn(&[u8]) -> Vec<u8>) -> Schema {
     let lists = schema.prefixes.iter_mut().chain(&mut schema.aliases);
-    lists.chain([&mut schema.name]).for_each(|name| *name = change(name));
+    lists
+        .chain([&mut schema.name])
+        .for_each(|name| *name = change(name));
     schema
 }

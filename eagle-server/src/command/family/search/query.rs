@@ -36,13 +36,21 @@ fn written(search: &Search, reply: &Reply) -> Vec<u8> {
 /// Runs a step in a transaction or a script.
 fn in_place(cx: &Context<'_>, search: &Arc<Search>, step: Step) -> Result<Parts, CommandError> {
     let share = gather::own_share(cx, search)?;
-    let job = Job { search: search.clone(), step, share, is_whole: true };
+    let job = Job {
+        search: search.clone(),
+        step,
+        share,
+        is_whole: true,
+    };
     Ok(vec![(None, job.run_within(cx.node, &cx.view)?)])
 }
 
 fn parse(cx: &Context<'_>, mut args: Args<'_>) -> Result<(Arc<Search>, Owner), CommandError> {
     let schema = names::find(cx, args.word()?).ok_or(NOT_FOUND)?;
-    Ok((Search::of_query(cx, args.argv(), schema)?, cursor::owner(cx)))
+    Ok((
+        Search::of_query(cx, args.argv(), schema)?,
+        cursor::owner(cx),
+    ))
 }
 
 /// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE and FT.TAGVALS.
@@ -50,7 +58,9 @@ pub(super) fn query(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let argv = args.argv();
     let (search, owner) = parse(cx, args)?;
     if cx.may_block {
-        return later(cx, argv, async move |thread| run(&thread, search, owner).await);
+        return later(cx, argv, async move |thread| {
+            run(&thread, search, owner).await
+        });
     }
     let parts = in_place(cx, &search, Step::Run(None))?;
     reply_raw(cx, &finish(cx.node, &search, &owner, parts)?)
@@ -62,7 +72,11 @@ pub(super) fn explain(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     reply_raw(cx, &finish(cx.node, &search, &owner, Vec::new())?)
 }
 
-async fn run(thread: &Thread, mut search: Arc<Search>, owner: Owner) -> Result<Vec<u8>, CommandError> {
+async fn run(
+    thread: &Thread,
+    mut search: Arc<Search>,
+    owner: Owner,
+) -> Result<Vec<u8>, CommandError> {
     let (node, mut frequencies) = (thread.node.clone(), None);
     if let Some(cluster) = &node.cluster {
         let is_sharded = gather::only_owner(&cluster.topology(), &search.schema).is_none();
@@ -83,8 +97,17 @@ async fn run(thread: &Thread, mut search: Arc<Search>, owner: Owner) -> Result<V
 }
 
 /// Outside a cluster, one turn of a search thread makes the reply. `None` if the definition has changed.
-async fn run_alone(node: &Arc<Node>, search: Arc<Search>, owner: Owner) -> Result<Option<Vec<u8>>, CommandError> {
-    let job = Job { search: search.clone(), step: Step::Run(None), share: None, is_whole: true };
+async fn run_alone(
+    node: &Arc<Node>,
+    search: Arc<Search>,
+    owner: Owner,
+) -> Result<Option<Vec<u8>>, CommandError> {
+    let job = Job {
+        search: search.clone(),
+        step: Step::Run(None),
+        share: None,
+        is_whole: true,
+    };
     let own = node.clone();
     let then = move |answer| match answer {
         Answer::Done { part, .. } => finish(&own, &search, &owner, vec![(None, part)]).map(Some),
@@ -93,15 +116,26 @@ async fn run_alone(node: &Arc<Node>, search: Arc<Search>, owner: Owner) -> Resul
     job.run(node, then).await
 }
 
-fn finish(node: &Node, search: &Search, owner: &Owner, parts: Parts) -> Result<Vec<u8>, CommandError> {
+fn finish(
+    node: &Node,
+    search: &Search,
+    owner: &Owner,
+    parts: Parts,
+) -> Result<Vec<u8>, CommandError> {
     let partials = parts.into_iter().map(|(_, part)| match part {
         Part::Rows(partial) => Ok(*partial),
         _ => Err(MALFORMED),
     });
     let partials = partials.collect::<Result<_, _>>()?;
-match search.request()?.finish(partials, after(search.timeout())).map_err(error)? {
+    match search
+        .request()?
+        .finish(partials, after(search.timeout()))
+        .map_err(error)?
+    {
         Finished::Reply(reply) => Ok(written(search, &reply)),
-        Finished::Cursor(cursor) => cursors::open(node, owner.clone(), cursor, search.order.settings.resp3),
+        Finished::Cursor(cursor) => {
+            cursors::open(node, owner.clone(), cursor, search.order.settings.resp3)
+        }
     }
 }
 
@@ -120,7 +154,12 @@ pub(super) fn info(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 fn describe(search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
     let (mut sum, mut nodes, mut built, mut count) = (Stats::default(), BTreeSet::new(), 1f64, 0);
     for (node, part) in parts {
-        let Part::Info { stats, progress, documents } = part else {
+        let Part::Info {
+            stats,
+            progress,
+            documents,
+        } = part
+        else {
             return Err(MALFORMED);
         };
         // These figures include keys that a restricted user may not read.
@@ -131,16 +170,27 @@ fn describe(search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
     }
     sum.documents = count;
     let settings = &search.order.settings;
-    let said = |name: &[u8]| name.strip_prefix(&settings.key_prefix[..]).unwrap_or(name).to_vec();
+    let said = |name: &[u8]| {
+        name.strip_prefix(&settings.key_prefix[..])
+            .unwrap_or(name)
+            .to_vec()
+    };
     let schema = names::translate(Schema::clone(&search.schema), said);
-    Ok(written(search, &eagle_search::info::reply(&schema, &sum, built, settings.resp3)))
+    Ok(written(
+        search,
+        &eagle_search::info::reply(&schema, &sum, built, settings.resp3),
+    ))
 }
 
 /// Nodes act for any user, so their commands need access to all keys.
 pub(super) fn require_node(cx: &Context<'_>, argv: &[&[u8]]) -> Result<(), CommandError> {
     match permission::key_patterns(cx, argv) {
-        _ if cx.node.cluster.is_none() => Err(CommandError::new("ERR This instance has cluster support disabled")),
-        Some(_) => Err(CommandError::new("NOPERM This command needs access to all keys")),
+        _ if cx.node.cluster.is_none() => Err(CommandError::new(
+            "ERR This instance has cluster support disabled",
+        )),
+        Some(_) => Err(CommandError::new(
+            "NOPERM This command needs access to all keys",
+        )),
         None => Ok(()),
     }
 }
@@ -156,7 +206,12 @@ pub(super) fn shard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let Some(schema) = schema.filter(|schema| identity(schema) == ask.identity) else {
         return reply_raw(cx, &for_node(&Answer::Differs));
     };
-    let job = Job { search: Search::new(ask.order, schema)?, step: ask.step, share: Some(ask.share), is_whole: false };
+    let job = Job {
+        search: Search::new(ask.order, schema)?,
+        step: ask.step,
+        share: Some(ask.share),
+        is_whole: false,
+    };
     later(cx, &[args.argv()[0], &ask.index], async move |thread| {
         job.run(&thread.node, |answer| Ok(for_node(&answer))).await
     })

@@ -1,69 +1,298 @@
 //! The rows of the FT commands.
 
 use super::{config, cursor, define, query};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler, Scope, Traits};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, Handler, Scope, Traits,
+};
 
-pub(in crate::command::family) const FAMILY: Family = Family { name: "search", commands: &[
-&CREATE,
-&ALTER,
-&DROPINDEX,
-&DROP,
-&ALIASADD,
-&ALIASUPDATE,
-&ALIASDEL,
-&reader("ft._list", 1, define::list, docs("List the indexes", "")),
-&reader("ft.info", 2, query::info, docs("Get the definition and the figures of an index", "index:string")),
-&reader("ft.search", -3, query::query, docs("Find the keys that match a query", "index:string query [option [option ...]]")),
-&reader("ft.aggregate", -3, query::query, docs("Group, sort and transform the matches of a query", "index:string query [option [option ...]]")),
-&reader("ft.hybrid", -3, query::query, docs("Combine a text query with a vector query", "index:string SEARCH query VSIM field vector [option [option ...]]")),
-&reader("ft.profile", -5, query::query, docs("Run a query and report its times", "index:string <SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query [option [option ...]]")),
-&reader("ft.tagvals", 3, query::query, docs("List the values of a tag field", "index:string field")),
-&reader("ft.explain", -3, query::explain, docs("Show how a query is parsed", "index:string query [option [option ...]]")),
-&reader("ft.explaincli", -3, query::explain, docs("Show how a query is parsed, line by line", "index:string query [option [option ...]]")),
-&reader("ft.cursor", -4, cursor::cursor, docs("Read from the cursor of an aggregation, or delete it", "<READ | DEL> index:string cursor [COUNT count]")),
-&Command::new("ft.config", -3, config::config, docs("Get or set a search directive by its older name", "<GET | SET> option [value]")).flags(&[Flags::ADMIN, Flags::NOSCRIPT]).is(Traits::OF_SERVER),
-// The forms that primaries send. Redis puts an underscore in front of them in some builds.
-&Command { name: "ft._createifnx", ..CREATE },
-&Command { name: "_ft._createifnx", ..CREATE },
-&Command { name: "ft._alterifnx", ..ALTER },
-&Command { name: "_ft._alterifnx", ..ALTER },
-&Command { name: "ft._dropindexifx", ..DROPINDEX },
-&Command { name: "_ft._dropindexifx", ..DROPINDEX },
-&Command { name: "ft._dropifx", ..DROP },
-&Command { name: "_ft._dropifx", ..DROP },
-&Command { name: "ft._aliasaddifnx", ..ALIASADD },
-&Command { name: "_ft._aliasaddifnx", ..ALIASADD },
-&Command { name: "_ft.aliasupdate", ..ALIASUPDATE },
-&Command { name: "ft._aliasdelifx", ..ALIASDEL },
-&Command { name: "_ft._aliasdelifx", ..ALIASDEL },
-&of_nodes("ft._sync", define::sync, "Exchange the definitions of indexes with another node", Flags::STALE),
-&of_nodes("ft._shard", query::shard, "Answer another node's search for some slots", Flags::READONLY),
-&of_nodes("ft._sharddel", query::shard, "Delete the keys of an index in some slots, for another node", Flags::WRITE),
-&of_nodes("ft._cursor", cursor::for_other_node, "Use a cursor for another node", Flags::STALE),
-]};
+pub(in crate::command::family) const FAMILY: Family = Family {
+    name: "search",
+    commands: &[
+        &CREATE,
+        &ALTER,
+        &DROPINDEX,
+        &DROP,
+        &ALIASADD,
+        &ALIASUPDATE,
+        &ALIASDEL,
+        &SYNUPDATE,
+        &reader(
+            "ft.syndump",
+            2,
+            define::synonyms,
+            docs("List the synonyms of an index", "index:string"),
+        ),
+        &reader("ft._list", 1, define::list, docs("List the indexes", "")),
+        &reader(
+            "ft.info",
+            2,
+            query::info,
+            docs(
+                "Get the definition and the figures of an index",
+                "index:string",
+            ),
+        ),
+        &reader(
+            "ft.search",
+            -3,
+            query::query,
+            docs(
+                "Find the keys that match a query",
+                "index:string query [option [option ...]]",
+            ),
+        ),
+        &reader(
+            "ft.aggregate",
+            -3,
+            query::query,
+            docs(
+                "Group, sort and transform the matches of a query",
+                "index:string query [option [option ...]]",
+            ),
+        ),
+        &reader(
+            "ft.hybrid",
+            -3,
+            query::query,
+            docs(
+                "Combine a text query with a vector query",
+                "index:string SEARCH query VSIM field vector [option [option ...]]",
+            ),
+        ),
+        &reader(
+            "ft.profile",
+            -5,
+            query::query,
+            docs(
+                "Run a query and report its times",
+                "index:string <SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query [option [option ...]]",
+            ),
+        ),
+        &reader(
+            "ft.tagvals",
+            3,
+            query::query,
+            docs("List the values of a tag field", "index:string field"),
+        ),
+        &reader(
+            "ft.explain",
+            -3,
+            query::explain,
+            docs(
+                "Show how a query is parsed",
+                "index:string query [option [option ...]]",
+            ),
+        ),
+        &reader(
+            "ft.explaincli",
+            -3,
+            query::explain,
+            docs(
+                "Show how a query is parsed, line by line",
+                "index:string query [option [option ...]]",
+            ),
+        ),
+        &reader(
+            "ft.cursor",
+            -4,
+            cursor::cursor,
+            docs(
+                "Read from the cursor of an aggregation, or delete it",
+                "<READ | DEL> index:string cursor [COUNT count]",
+            ),
+        ),
+        &Command::new(
+            "ft.config",
+            -3,
+            config::config,
+            docs(
+                "Get or set a search directive by its older name",
+                "<GET | SET> option [value]",
+            ),
+        )
+        .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
+        .is(Traits::OF_SERVER),
+        // The forms that primaries send. Redis puts an underscore in front of them in some builds.
+        &Command {
+            name: "ft._createifnx",
+            ..CREATE
+        },
+        &Command {
+            name: "_ft._createifnx",
+            ..CREATE
+        },
+        &Command {
+            name: "ft._alterifnx",
+            ..ALTER
+        },
+        &Command {
+            name: "_ft._alterifnx",
+            ..ALTER
+        },
+        &Command {
+            name: "ft._dropindexifx",
+            ..DROPINDEX
+        },
+        &Command {
+            name: "_ft._dropindexifx",
+            ..DROPINDEX
+        },
+        &Command {
+            name: "ft._dropifx",
+            ..DROP
+        },
+        &Command {
+            name: "_ft._dropifx",
+            ..DROP
+        },
+        &Command {
+            name: "ft._aliasaddifnx",
+            ..ALIASADD
+        },
+        &Command {
+            name: "_ft._aliasaddifnx",
+            ..ALIASADD
+        },
+        &Command {
+            name: "_ft.aliasupdate",
+            ..ALIASUPDATE
+        },
+        &Command {
+            name: "ft._aliasdelifx",
+            ..ALIASDEL
+        },
+        &Command {
+            name: "_ft._aliasdelifx",
+            ..ALIASDEL
+        },
+        &Command {
+            name: "_ft.synupdate",
+            ..SYNUPDATE
+        },
+        &grower(
+            "ft.internal_update",
+            4,
+            define::update_from_valkey,
+            docs(
+                "Take a definition from a primary of a Valkey cluster",
+                "name entry header",
+            ),
+        ),
+        &of_nodes(
+            "ft._sync",
+            define::sync,
+            "Exchange the definitions of indexes with another node",
+            Flags::STALE,
+        ),
+        &of_nodes(
+            "ft._shard",
+            query::shard,
+            "Answer another node's search for some slots",
+            Flags::READONLY,
+        ),
+        &of_nodes(
+            "ft._sharddel",
+            query::shard,
+            "Delete the keys of an index in some slots, for another node",
+            Flags::WRITE,
+        ),
+        &of_nodes(
+            "ft._cursor",
+            cursor::for_other_node,
+            "Use a cursor for another node",
+            Flags::STALE,
+        ),
+    ],
+};
 
-const CREATE: Command = grower("ft.create", -4, define::create, docs("Create an index", "index:string [option [option ...]] SCHEMA field [field ...]"));
-const ALTER: Command = grower("ft.alter", -5, define::alter, docs("Add fields to an index", "index:string [SKIPINITIALSCAN] SCHEMA ADD field [field ...]"));
-const DROPINDEX: Command = dropper("ft.dropindex", -2, define::drop_index, docs("Drop an index, and with DD delete its keys", "index:string [DD]"));
-const DROP: Command = dropper("ft.drop", -2, define::drop_with_keys, docs("Drop an index and delete its keys", "index:string [KEEPDOCS]"));
-const ALIASADD: Command = grower("ft.aliasadd", 3, define::add_alias, docs("Give an index an alias", "alias index:string"));
-const ALIASUPDATE: Command = grower("ft.aliasupdate", 3, define::update_alias, docs("Move an alias to an index", "alias index:string"));
-const ALIASDEL: Command = writer("ft.aliasdel", 2, define::delete_alias, docs("Delete an alias", "alias"));
+const CREATE: Command = grower(
+    "ft.create",
+    -4,
+    define::create,
+    docs(
+        "Create an index",
+        "index:string [option [option ...]] SCHEMA field [field ...]",
+    ),
+);
+const ALTER: Command = grower(
+    "ft.alter",
+    -5,
+    define::alter,
+    docs(
+        "Add fields to an index",
+        "index:string [SKIPINITIALSCAN] SCHEMA ADD field [field ...]",
+    ),
+);
+const DROPINDEX: Command = dropper(
+    "ft.dropindex",
+    -2,
+    define::drop_index,
+    docs(
+        "Drop an index, and with DD delete its keys",
+        "index:string [DD]",
+    ),
+);
+const DROP: Command = dropper(
+    "ft.drop",
+    -2,
+    define::drop_with_keys,
+    docs(
+        "Drop an index and delete its keys",
+        "index:string [KEEPDOCS]",
+    ),
+);
+const ALIASADD: Command = grower(
+    "ft.aliasadd",
+    3,
+    define::add_alias,
+    docs("Give an index an alias", "alias index:string"),
+);
+const ALIASUPDATE: Command = grower(
+    "ft.aliasupdate",
+    3,
+    define::update_alias,
+    docs("Move an alias to an index", "alias index:string"),
+);
+const ALIASDEL: Command = writer(
+    "ft.aliasdel",
+    2,
+    define::delete_alias,
+    docs("Delete an alias", "alias"),
+);
+const SYNUPDATE: Command = grower(
+    "ft.synupdate",
+    -4,
+    define::add_synonyms,
+    docs(
+        "Add terms to a group of synonyms",
+        "index:string group [SKIPINITIALSCAN] term [term ...]",
+    ),
+);
 
 const fn docs(summary: &'static str, syntax: &'static str) -> Docs {
-    Docs::new("search", "8.0.0", summary).complexity("Depends on the index and on the query").syntax(syntax)
+    Docs::new("search", "8.0.0", summary)
+        .complexity("Depends on the index and on the query")
+        .syntax(syntax)
 }
 
 const fn reader(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
-    Command::new(name, arity, handler, docs).flags(&[Flags::READONLY]).is(Traits::SEARCHES).tips(&["dont_cache"])
+    Command::new(name, arity, handler, docs)
+        .flags(&[Flags::READONLY])
+        .is(Traits::SEARCHES)
+        .tips(&["dont_cache"])
 }
 
 const fn writer(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
-    Command::new(name, arity, handler, docs).flags(&[Flags::WRITE]).scope(Scope::All).is(Traits::SEARCHES)
+    Command::new(name, arity, handler, docs)
+        .flags(&[Flags::WRITE])
+        .scope(Scope::All)
+        .is(Traits::SEARCHES)
 }
 
 const fn grower(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
-    writer(name, arity, handler, docs).flags(&[Flags::DENYOOM]).scope(Scope::All)
+    writer(name, arity, handler, docs)
+        .flags(&[Flags::DENYOOM])
+        .scope(Scope::All)
 }
 
 const fn dropper(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
@@ -71,7 +300,12 @@ const fn dropper(name: &'static str, arity: i16, handler: Handler, docs: Docs) -
 }
 
 /// A command that nodes send to each other.
-const fn of_nodes(name: &'static str, handler: Handler, summary: &'static str, flag: Flags) -> Command {
+const fn of_nodes(
+    name: &'static str,
+    handler: Handler,
+    summary: &'static str,
+    flag: Flags,
+) -> Command {
     Command::new(name, 3, handler, docs(summary, "version message"))
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_MULTI, flag])
         .scope(Scope::LockFree)

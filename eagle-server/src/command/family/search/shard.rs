@@ -13,7 +13,8 @@ use eagle_cluster::route::{DOWN, TRY_AGAIN};
 use eagle_cluster::{Cluster, SlotSet, Topology, holdings};
 use eagle_core::store::{View, key_slot};
 use eagle_search::command::Shard;
-use eagle_search::index::{Index, Scope, Stats};
+use eagle_search::index::{Hit, Index, Order, Scope, Stats, Wanted};
+use eagle_search::query::Query;
 use eagle_search::{Deadline, Error, Keys, Record, Slots};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -84,7 +85,11 @@ impl Job {
     /// Answers for the whole share in a transaction or a script, which has all slots locked.
     pub fn run_within(&self, node: &Node, view: &View<'_>) -> Result<Part, CommandError> {
         match self.answer(node, Some(view)) {
-            Ok(Answer::Done { part, left, referrals }) if left.is_empty() && referrals.is_empty() => Ok(part),
+            Ok(Answer::Done {
+                part,
+                left,
+                referrals,
+            }) if left.is_empty() && referrals.is_empty() => Ok(part),
             Ok(Answer::Differs) => Err(CommandError::new("TRYAGAIN The index is being changed")),
             Ok(_) => Err(CommandError::new(TRY_AGAIN)),
             Err(Stop::Behind(text)) => Err(error(text)),
@@ -111,7 +116,9 @@ impl Job {
         for tries_left in (0..TRIES).rev() {
             let before = self.hold(node)?;
             let opened = match view {
-                Some(view) => indexes.open_within(view, db, name, after(self.search.catch_up_max())),
+                Some(view) => {
+                    indexes.open_within(view, db, name, after(self.search.catch_up_max()))
+                }
                 None => indexes.open(&node.keyspace, db, name, after(CATCH_UP_SLICE)),
             };
             let is_same = |opened: &Opened<'_>| {
@@ -121,7 +128,9 @@ impl Job {
             let Some(opened) = opened.map_err(Stop::Behind)?.filter(is_same) else {
                 return Ok(Answer::Differs);
             };
-            let held = before.zip(self.hold(node)?).map(|(before, now)| now.since(&before));
+            let held = before
+                .zip(self.hold(node)?)
+                .map(|(before, now)| now.since(&before));
             if held.as_ref().is_some_and(|held| held.slots.is_empty()) {
                 break;
             }
@@ -141,9 +150,17 @@ impl Job {
     }
 
     fn while_building(&self, stats: Stats, progress: f64) -> Answer {
-        let documents = if self.search.sees_all() { stats.documents } else { 0 };
+        let documents = if self.search.sees_all() {
+            stats.documents
+        } else {
+            0
+        };
         Answer::Done {
-            part: Part::Info { stats: Box::new(stats), progress, documents },
+            part: Part::Info {
+                stats: Box::new(stats),
+                progress,
+                documents,
+            },
             left: SlotSet::new(),
             referrals: Vec::new(),
         }
@@ -158,7 +175,10 @@ impl Job {
         check_up(node, &topology)?;
         let mut slots = holdings::owned(&topology, topology.myself(), &share.slots);
         if share.answered_keys.is_some() {
-            let imported = share.slots.iter().filter(|slot| topology.importing_from(*slot).is_some());
+            let imported = share
+                .slots
+                .iter()
+                .filter(|slot| topology.importing_from(*slot).is_some());
             slots.union_with(&imported.collect());
         }
         slots.subtract(topology.hidden());
@@ -206,9 +226,18 @@ struct Attempt<'a> {
 impl Attempt<'_> {
     /// `None` if keys have changed or moved, and the job must run again.
     fn run(&self, stats: Option<&Stats>, is_last_try: bool) -> Result<Option<Answer>, Stop> {
-        let Job { search, step, share, is_whole } = self.job;
-        let answered = share.as_ref().and_then(|share| share.answered_keys.as_ref());
-        let may_read = |key: &[u8]| search.order.allows(key) && !answered.is_some_and(|keys| keys.contains(key));
+        let Job {
+            search,
+            step,
+            share,
+            is_whole,
+        } = self.job;
+        let answered = share
+            .as_ref()
+            .and_then(|share| share.answered_keys.as_ref());
+        let may_read = |key: &[u8]| {
+            search.order.allows(key) && !answered.is_some_and(|keys| keys.contains(key))
+        };
         let slots = self.held.as_ref().map(|held| for_index(&held.slots));
         let scope = Scope {
             now_ms: self.opened.now_ms(),
@@ -216,7 +245,10 @@ impl Attempt<'_> {
             may_read: (!search.sees_all() || answered.is_some()).then_some(&may_read),
             deadline: self.deadline,
         };
-        let mut left = share.as_ref().map(|share| share.slots.clone()).unwrap_or_default();
+        let mut left = share
+            .as_ref()
+            .map(|share| share.slots.clone())
+            .unwrap_or_default();
         self.held.iter().for_each(|held| left.subtract(&held.slots));
         let referrals = self.referrals(&scope)?;
         let index = self.opened.index();
@@ -245,31 +277,52 @@ impl Attempt<'_> {
                 Part::Deleted
             }
         };
-        Ok(Some(Answer::Done { part, left, referrals }))
+        Ok(Some(Answer::Done {
+            part,
+            left,
+            referrals,
+        }))
     }
 
     /// A key that has left the source is at the target already. So the target answers later, for all keys but the source's.
     fn referrals(&self, scope: &Scope<'_>) -> Result<Vec<(Vec<u8>, Share)>, Stop> {
-        let Some((Held { slots, topology }, share)) = self.held.as_ref().zip(self.job.share.as_ref()) else {
+        let Some((Held { slots, topology }, share)) =
+            self.held.as_ref().zip(self.job.share.as_ref())
+        else {
             return Ok(Vec::new());
         };
         let mut by_target: BTreeMap<_, SlotSet> = BTreeMap::new();
-        for (slot, target) in holdings::migrating(topology).filter(|(slot, _)| slots.contains(*slot)) {
+        for (slot, target) in
+            holdings::migrating(topology).filter(|(slot, _)| slots.contains(*slot))
+        {
             by_target.entry(target).or_default().insert(slot);
         }
         let (mut referrals, mut bytes) = (Vec::new(), 0);
         for (target, slots) in by_target {
-            let (mut keys, moving) = (share.answered_keys.clone().unwrap_or_default(), for_index(&slots));
+            let (mut keys, moving) = (
+                share.answered_keys.clone().unwrap_or_default(),
+                for_index(&slots),
+            );
             if !matches!(self.job.step, Step::Delete) {
-                each_key(self.opened.index(), &Scope { slots: Some(&moving), ..*scope }, |key| {
-                    bytes += key.len() + size_of::<Vec<u8>>();
-                    keys.extend((bytes <= REFERRED_BYTES_MAX).then(|| key.to_vec()));
-                })?;
+                each_key(
+                    self.opened.index(),
+                    &Scope {
+                        slots: Some(&moving),
+                        ..*scope
+                    },
+                    |key| {
+                        bytes += key.len() + size_of::<Vec<u8>>();
+                        keys.extend((bytes <= REFERRED_BYTES_MAX).then(|| key.to_vec()));
+                    },
+                )?;
             }
             if bytes > REFERRED_BYTES_MAX {
                 return Err(CommandError::new(TRY_AGAIN).into());
             }
-            let share = Share { slots, answered_keys: Some(keys) };
+            let share = Share {
+                slots,
+                answered_keys: Some(keys),
+            };
             referrals.push((topology.node(target).id.as_bytes().to_vec(), share));
         }
         Ok(referrals)
@@ -298,12 +351,31 @@ pub(super) fn for_index(slots: &SlotSet) -> Slots {
 }
 
 /// Visits the key of each document in the scope.
-pub(super) fn each_key(index: &Index, scope: &Scope<'_>, mut visit: impl FnMut(&[u8])) -> Result<(), CommandError> {
-    EACH
+pub(super) fn each_key(
+    index: &Index,
+    scope: &Scope<'_>,
+    mut visit: impl FnMut(&[u8]),
+) -> Result<(), CommandError> {
+    let mut on_hit = |hit: &Hit<'_>| {
+        visit(hit.key());
+        Ok(true)
+    };
+    index
+        .search(&everything(index)?, scope, &Wanted::default(), &mut on_hit)
+        .map_err(error)
 }
 
 fn count(index: &Index, scope: &Scope<'_>) -> Result<u64, CommandError> {
-    let mut count = 0;
-    each_key(index, scope, |_| count += 1)?;
-    Ok(count)
+    let top = index.top(
+        &everything(index)?,
+        scope,
+        &Wanted::default(),
+        Order::Score,
+        0,
+    );
+    Ok(top.map_err(error)?.total)
+}
+
+fn everything(index: &Index) -> Result<Query, CommandError> {
+    Query::parse(b"*", index.schema(), &Default::default()).map_err(error)
 }

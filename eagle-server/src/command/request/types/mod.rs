@@ -156,11 +156,11 @@ impl DataType {
 
 /// The names of all ACL categories, by bit position.
 pub(in crate::command) fn category_names() -> &'static [&'static str] {
-    static NAMES: LazyLock<Vec<&str>> =
-        LazyLock::new(|| {
-let mut names = extended(Categories::NAMES, |of| Some(of.category));
-names.push(modules::SEARCH.0);
-names });
+    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        let mut names = extended(Categories::NAMES, |of| Some(of.category));
+        names.push(modules::SEARCH.0);
+        names
+    });
     &NAMES
 }
 
@@ -168,7 +168,9 @@ names });
 pub(in crate::command) fn categories_of(name: &str, row: &Command) -> Categories {
     // The commands for administrators and nodes are left out, so that `+@search` does not allow them.
     if modules::is_search(row) && !row.categories().has(Categories::ADMIN) {
-        return row.categories().with(Categories(1 << (category_names().len() - 1)));
+        return row
+            .categories()
+            .with(Categories(1 << (category_names().len() - 1)));
     }
     let adds_category =
         |of: &&&DataType| !Categories::NAMES.contains(&of.category) && of.has_command(name);

@@ -1,9 +1,9 @@
 //! The modules that this server reports: those whose types are in the table.
 
+use crate::command::request::spec::Command;
 use crate::command::request::table::TYPES;
 use eagle_base::config::Config;
 use eagle_rdb::module_type::{Coding, Module};
-use crate::command::request::spec::Command;
 
 /// Whether the commands of modules behave as those of Valkey's modules do.
 pub(in crate::command) fn is_valkey(config: &Config) -> bool {
@@ -38,6 +38,9 @@ pub(in crate::command) fn is_search(row: &Command) -> bool {
 
 /// Whether a Redis or Valkey replica that reads this RDB version takes definitions of indexes. Valkey lacks their commands.
 pub(in crate::command) fn replica_has_search(version: u16) -> bool {
-    let module = Module { in_redis: SEARCH, in_valkey: SEARCH };
+    let module = Module {
+        in_redis: SEARCH,
+        in_valkey: SEARCH,
+    };
     version != eagle_rdb::VERSION_VALKEY && module.is_at_replicas()
 }

@@ -45,14 +45,22 @@ pub(in crate::command) fn may_be_at(id: u64, node: &NodeId) -> bool {
 }
 
 /// Returns the reply with the first rows, and keeps the cursor if it has more.
-pub(in crate::command) fn open(node: &Node, owner: Owner, cursor: Cursor, resp3: bool) -> Result<Vec<u8>, CommandError> {
+pub(in crate::command) fn open(
+    node: &Node,
+    owner: Owner,
+    cursor: Cursor,
+    resp3: bool,
+) -> Result<Vec<u8>, CommandError> {
     let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
     let tag = topology.map_or(0, |topology| tag_of(&topology.node(topology.myself()).id));
     let limits = node.config.added().load().search.clone();
     let id = {
         let mut open = OPEN.lock();
-        let mut ids = std::iter::repeat_with(|| tag << RANDOM_BITS | rand::random_range(1..1 << RANDOM_BITS));
-        let id = ids.find(|id| !open.contains_key(id)).expect("the IDs never end");
+        let mut ids =
+            std::iter::repeat_with(|| tag << RANDOM_BITS | rand::random_range(1..1 << RANDOM_BITS));
+        let id = ids
+            .find(|id| !open.contains_key(id))
+            .expect("the IDs never end");
         let entry = Open {
             owner,
             cursor: None,
@@ -62,7 +70,9 @@ pub(in crate::command) fn open(node: &Node, owner: Owner, cursor: Cursor, resp3:
         };
         let used: usize = open.values().map(|open| open.bytes).sum();
         if (used + entry.bytes) as u64 > limits.search_cursor_max_memory {
-            return Err(CommandError::new("ERR The open cursors would need more than search-cursor-max-memory"));
+            return Err(CommandError::new(
+                "ERR The open cursors would need more than search-cursor-max-memory",
+            ));
         }
         open.insert(id, entry);
         id
@@ -71,8 +81,18 @@ pub(in crate::command) fn open(node: &Node, owner: Owner, cursor: Cursor, resp3:
 }
 
 /// Returns the reply with the next rows; `None` if this owner has no such cursor here.
-pub(in crate::command) fn read(id: u64, owner: &Owner, count: Option<usize>, resp3: bool) -> Option<Vec<u8>> {
-    let cursor = OPEN.lock().get_mut(&id).filter(|open| open.is_for(owner))?.cursor.take()?;
+pub(in crate::command) fn read(
+    id: u64,
+    owner: &Owner,
+    count: Option<usize>,
+    resp3: bool,
+) -> Option<Vec<u8>> {
+    let cursor = OPEN
+        .lock()
+        .get_mut(&id)
+        .filter(|open| open.is_for(owner))?
+        .cursor
+        .take()?;
     Some(next_rows(id, cursor, count, resp3))
 }
 
@@ -91,13 +111,19 @@ fn next_rows(id: u64, mut cursor: Cursor, count: Option<usize>, resp3: bool) -> 
 
 /// Returns whether this owner had such a cursor here.
 pub(in crate::command) fn delete(id: u64, owner: &Owner) -> bool {
-    let removed = OPEN.lock().extract_if(id..=id, |_, open| open.is_for(owner)).next();
+    let removed = OPEN
+        .lock()
+        .extract_if(id..=id, |_, open| open.is_for(owner))
+        .next();
     removed.is_some()
 }
 
 /// Removes the cursors that have been idle for too long.
 pub(super) fn expire() {
-    let expired: Vec<_> = OPEN.lock().extract_if(.., |_, open| open.has_expired()).collect();
+    let expired: Vec<_> = OPEN
+        .lock()
+        .extract_if(.., |_, open| open.has_expired())
+        .collect();
     // Their rows are freed without the lock.
     drop(expired);
 }

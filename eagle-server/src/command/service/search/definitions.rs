@@ -25,11 +25,19 @@ pub(in crate::command) struct Edit {
 impl Edit {
     pub fn define(db: u8, schema: impl Into<Arc<Schema>>) -> Edit {
         let schema = schema.into();
-        Edit { db, name: schema.name.clone(), schema: Some(schema) }
+        Edit {
+            db,
+            name: schema.name.clone(),
+            schema: Some(schema),
+        }
     }
 
     pub fn drop(db: u8, schema: &Schema) -> Edit {
-        Edit { db, name: schema.name.clone(), schema: None }
+        Edit {
+            db,
+            name: schema.name.clone(),
+            schema: None,
+        }
     }
 }
 
@@ -45,13 +53,20 @@ pub(in crate::command) fn home(schema: &Schema) -> Option<u16> {
 }
 
 /// The index that clients know by this name or alias.
-pub(in crate::command) fn find(node: &Node, view: &View<'_>, db: u8, name: &[u8]) -> Option<Arc<Schema>> {
+pub(in crate::command) fn find(
+    node: &Node,
+    view: &View<'_>,
+    db: u8,
+    name: &[u8],
+) -> Option<Arc<Schema>> {
     let in_pool = || node.indexes().schema(view, db, name);
     if node.cluster.is_none() {
         return in_pool();
     }
     let shared = SHARED.read().find(db, name);
-    shared.or_else(|| in_pool().filter(|schema| SHARED.read().catalogue.get(db, &schema.name).is_none()))
+    shared.or_else(|| {
+        in_pool().filter(|schema| SHARED.read().catalogue.get(db, &schema.name).is_none())
+    })
 }
 
 /// All indexes that clients know in a database.
@@ -67,15 +82,26 @@ pub(in crate::command) fn all(view: &View<'_>, db: u8) -> Vec<Arc<Schema>> {
 pub(in crate::command) fn apply(
     node: &Node,
     view: &mut View<'_>,
-    Edit { db, name, schema: new }: &Edit,
+    Edit {
+        db,
+        name,
+        schema: new,
+    }: &Edit,
     mut replicate: impl FnMut(u8, &[&[u8]]),
 ) -> Result<(), StoreError> {
-    let old = node.indexes().schema(view, *db, name).filter(|old| old.name == *name);
+    let old = node
+        .indexes()
+        .schema(view, *db, name)
+        .filter(|old| old.name == *name);
     match new {
         Some(new) => indexing::define(view, *db, new)?,
         None => drop(indexing::undefine(view, *db, name)?),
     }
-    let kept = old.as_ref().filter(|old| new.as_ref().is_some_and(|new| new.indexes_like(old)));
+    // No command removes fields or synonyms, so the stream has such an index dropped and created again.
+    let kept = old.as_ref().filter(|old| {
+        new.as_ref()
+            .is_some_and(|new| new.indexes_like(old) && added_synonyms(Some(new), old).is_empty())
+    });
     if old.is_some() && kept.is_none() {
         replicate(*db, &[b"FT._DROPINDEXIFX", name]);
     }
@@ -89,6 +115,9 @@ pub(in crate::command) fn apply(
         replicate(*db, &request);
         warn_of_replicas(node, name);
     }
+    for words in added_synonyms(kept.map(Arc::as_ref), new) {
+        replicate(*db, &[&[&b"FT.SYNUPDATE"[..], name], &words[..]].concat());
+    }
     let before = kept.map_or(&[][..], |old| &old.aliases);
     for alias in before.iter().filter(|alias| !new.aliases.contains(alias)) {
         replicate(*db, &[b"FT._ALIASDELIFX", alias]);
@@ -99,9 +128,29 @@ pub(in crate::command) fn apply(
     Ok(())
 }
 
+/// The synonyms that only `new` has. Each list has a group, followed by terms.
+fn added_synonyms<'s>(old: Option<&Schema>, new: &'s Schema) -> Vec<Vec<&'s [u8]>> {
+    let known: BTreeMap<_, _> = old.iter().flat_map(|old| old.synonyms.groups()).collect();
+    let lists = new.synonyms.groups().map(|(group, terms)| {
+        let added = terms
+            .iter()
+            .filter(|term| known.get(group).is_none_or(|old| !old.contains(*term)));
+        [group]
+            .into_iter()
+            .chain(added)
+            .map(Vec::as_slice)
+            .collect::<Vec<_>>()
+    });
+    lists.filter(|words| words.len() > 1).collect()
+}
+
 fn warn_of_replicas(node: &Node, name: &[u8]) {
     for replica in node.replicas.all() {
-        if replica.offer.limit.is_some_and(|version| !modules::replica_has_search(version)) {
+        if replica
+            .offer
+            .limit
+            .is_some_and(|version| !modules::replica_has_search(version))
+        {
             tracing::warn!(
                 "Replica {} does not get the search index '{}': only EagleDB does, and Redis if repl-modules names search",
                 replica.name(),
@@ -128,7 +177,11 @@ pub(in crate::command) fn apply_aside(
     plan: impl FnOnce(&View<'_>) -> Vec<Edit>,
 ) -> Result<bool, CommandError> {
     let keyspace = &node.keyspace;
-    if !takes_writes(node) || keyspace.try_lock(Access::All, 10 * SLOTS_WAIT_MAX).is_none() {
+    if !takes_writes(node)
+        || keyspace
+            .try_lock(Access::All, 10 * SLOTS_WAIT_MAX)
+            .is_none()
+    {
         return Ok(false);
     }
     let (guard, mut worker) = (keyspace.pin(), keyspace.worker());
@@ -175,9 +228,15 @@ impl Differences {
                 Some(_) => {}
             }
         }
-        let by_name: BTreeMap<_, _> = in_pool.iter().map(|schema| (&schema.name, schema)).collect();
-        let outdated = shared.of_db(db).filter(|schema| by_name.get(&schema.name) != Some(schema));
-        self.missing.extend(outdated.map(|schema| Edit::define(db, schema.clone())));
+        let by_name: BTreeMap<_, _> = in_pool
+            .iter()
+            .map(|schema| (&schema.name, schema))
+            .collect();
+        let outdated = shared
+            .of_db(db)
+            .filter(|schema| by_name.get(&schema.name) != Some(schema));
+        self.missing
+            .extend(outdated.map(|schema| Edit::define(db, schema.clone())));
     }
 }
 
@@ -188,7 +247,10 @@ pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
     };
     let found = {
         let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
-        differences(node, &node.keyspace.view(&mut worker, &guard, Access::LockFree, 0))
+        differences(
+            node,
+            &node.keyspace.view(&mut worker, &guard, Access::LockFree, 0),
+        )
     };
     if found.missing.is_empty() && found.unrecorded.is_empty() {
         return Ok(true);
@@ -196,7 +258,9 @@ pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
     apply_aside(node, |view| {
         let mut found = differences(node, view);
         let mut shared = SHARED.write();
-        found.unrecorded.retain(|edit| shared.catalogue.get(edit.db, &edit.name).is_none());
+        found
+            .unrecorded
+            .retain(|edit| shared.catalogue.get(edit.db, &edit.name).is_none());
         // With time 0 they lose against any change that another node knows of.
         shared.record(cluster, &found.unrecorded, 0);
         found.missing

@@ -71,7 +71,11 @@ pub(in crate::command) async fn ask<T: DeserializeOwned>(
     if host.is_empty() || port == 0 {
         return Err(away(&"its address is not known yet"));
     }
-    let dialect = Dialect { protocol: Protocol::Resp2, db, namespace: None };
+    let dialect = Dialect {
+        protocol: Protocol::Resp2,
+        db,
+        namespace: None,
+    };
     let link = pool.take_link(Peer { host, port }, dialect, usize::MAX, until.into());
     let mut link = link.await.map_err(|error| away(&error))?;
     let request = encode(&[command.as_bytes(), VERSION, &pack(message)]);
@@ -102,7 +106,9 @@ fn failure_of(text: &[u8]) -> Failure {
 }
 
 /// Runs the futures at the same time, and returns their results in order.
-pub(in crate::command) async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
+pub(in crate::command) async fn join_all<F: Future>(
+    futures: impl Iterator<Item = F>,
+) -> Vec<F::Output> {
     let mut all: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
     std::future::poll_fn(|context| {
         let mut state = Poll::Ready(());

@@ -50,15 +50,21 @@ impl Shared {
             self.set((edit.db, edit.name.clone()), edit.schema.clone());
         }
         let value = |edit: &Edit| edit.schema.as_ref().map(|schema| schema.encode().into());
-        let changes = edits.iter().map(|edit| (edit.db, &edit.name[..], value(edit)));
+        let changes = edits
+            .iter()
+            .map(|edit| (edit.db, &edit.name[..], value(edit)));
         let topology = cluster.topology();
-        self.catalogue.change(changes, topology.node(topology.myself()).id, now_ms)
+        self.catalogue
+            .change(changes, topology.node(topology.myself()).id, now_ms)
     }
 
     /// Takes the entries of another node that are newer.
     pub(super) fn merge(&mut self, entries: &[u8]) -> Result<(), CommandError> {
         for (db, name) in self.catalogue.merge(entries).ok_or(MALFORMED)? {
-            let value = self.catalogue.get(db, &name).and_then(|entry| entry.value.as_deref());
+            let value = self
+                .catalogue
+                .get(db, &name)
+                .and_then(|entry| entry.value.as_deref());
             match value.map(Schema::decode).transpose() {
                 Ok(schema) if schema.as_ref().is_none_or(|schema| schema.name == name) => {
                     self.set((db, name), schema.map(Arc::new));
@@ -123,7 +129,9 @@ pub(in crate::command) fn store() -> Result<(), CommandError> {
         sync_folder(path)
     };
     write().map_err(|error| {
-        CommandError::owned(format!("ERR The definitions of indexes have changed, but their file cannot be written: {error}"))
+        CommandError::owned(format!(
+            "ERR The definitions of indexes have changed, but their file cannot be written: {error}"
+        ))
     })?;
     *stored = digest;
     Ok(())

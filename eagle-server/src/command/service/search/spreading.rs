@@ -63,26 +63,46 @@ pub(in crate::command) async fn settle(node: &Arc<Node>) -> Result<(), CommandEr
 }
 
 /// Answers FT._SYNC. The reply has all entries if the catalogues still differ.
-pub(in crate::command) async fn receive(node: &Arc<Node>, offer: Offer) -> Result<Offer, CommandError> {
+pub(in crate::command) async fn receive(
+    node: &Arc<Node>,
+    offer: Offer,
+) -> Result<Offer, CommandError> {
     SHARED.write().merge(&offer.entries)?;
     settle(node).await?;
     let catalogue = &SHARED.read().catalogue;
     let digest = catalogue.digest();
-    let entries = if digest == offer.digest { Vec::new() } else { catalogue.entries() };
+    let entries = if digest == offer.digest {
+        Vec::new()
+    } else {
+        catalogue.entries()
+    };
     Ok(Offer { digest, entries })
 }
 
 /// Merges the catalogues of this node and `peer`. `entries` are those that the peer is known to lack.
-pub(in crate::command) async fn exchange(pool: &Pool, peer: &TopologyNode, entries: &[u8]) -> Result<(), Failure> {
+pub(in crate::command) async fn exchange(
+    pool: &Pool,
+    peer: &TopologyNode,
+    entries: &[u8],
+) -> Result<(), Failure> {
     let until = Instant::now() + EXCHANGE_MAX;
     let offer = async |entries| {
-        let own = Offer { digest: shared::digest(), entries };
+        let own = Offer {
+            digest: shared::digest(),
+            entries,
+        };
         let theirs: Offer = peers::ask(pool, (peer, 0), "FT._SYNC", &own, until).await?;
-        SHARED.write().merge(&theirs.entries).map_err(Failure::Refused)?;
+        SHARED
+            .write()
+            .merge(&theirs.entries)
+            .map_err(Failure::Refused)?;
         Ok(theirs.digest)
     };
     let mut outcome = offer(entries.to_vec()).await;
-    if outcome.as_ref().is_ok_and(|digest| *digest != shared::digest()) {
+    if outcome
+        .as_ref()
+        .is_ok_and(|digest| *digest != shared::digest())
+    {
         let all = SHARED.read().catalogue.entries();
         outcome = offer(all).await;
     }
@@ -98,12 +118,17 @@ pub(in crate::command) async fn exchange(pool: &Pool, peer: &TopologyNode, entri
 /// The other nodes that are not known to have failed.
 fn others(topology: &Topology) -> impl Iterator<Item = &TopologyNode> {
     let gone = NodeFlags::FAIL.with(NodeFlags::NOADDR);
-    let nodes = topology.nodes().filter(move |(index, node)| *index != topology.myself() && !node.flags.intersects(gone));
+    let nodes = topology
+        .nodes()
+        .filter(move |(index, node)| *index != topology.myself() && !node.flags.intersects(gone));
     nodes.map(|(_, node)| node)
 }
 
 /// Stores new entries, and sends them to all nodes. A node that does not answer gets them later.
-pub(in crate::command) async fn spread(thread: &Thread, entries: &[u8]) -> Result<(), CommandError> {
+pub(in crate::command) async fn spread(
+    thread: &Thread,
+    entries: &[u8],
+) -> Result<(), CommandError> {
     let Some(cluster) = thread.node.cluster.as_ref().filter(|_| !entries.is_empty()) else {
         return Ok(());
     };
@@ -116,7 +141,11 @@ pub(in crate::command) async fn spread(thread: &Thread, entries: &[u8]) -> Resul
 /// has restarted does not answer from an old catalogue. Starts the exchanges.
 pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> bool {
     let (mut contacts, mut waits) = (CONTACTS.lock(), false);
-    for index in topology.serving().into_iter().filter(|index| *index != topology.myself()) {
+    for index in topology
+        .serving()
+        .into_iter()
+        .filter(|index| *index != topology.myself())
+    {
         let peer = topology.node(index);
         match contacts.get(&peer.id) {
             Some((Contact::Awaited, at)) => waits |= at.elapsed() < EXCHANGE_MAX,
@@ -135,8 +164,12 @@ pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> boo
 /// Fails if a primary is known to have no search.
 pub(in crate::command) fn require_eagledb(topology: &Topology) -> Result<(), CommandError> {
     let contacts = CONTACTS.lock();
-    let mut primaries = topology.serving().into_iter().map(|index| topology.node(index));
-    let foreign = primaries.find(|node| matches!(contacts.get(&node.id), Some((Contact::Foreign, _))));
+    let mut primaries = topology
+        .serving()
+        .into_iter()
+        .map(|index| topology.node(index));
+    let foreign =
+        primaries.find(|node| matches!(contacts.get(&node.id), Some((Contact::Foreign, _))));
     foreign.map_or(Ok(()), |node| Err(Failure::Foreign.into_error(node)))
 }
 
@@ -153,7 +186,12 @@ fn due(topology: &Topology) -> Vec<&TopologyNode> {
     let is_due = |node: &&TopologyNode| {
         contacts.get(&node.id).is_none_or(|(contact, at)| {
             let is_settled = [Contact::Foreign, Contact::Digest(digest)].contains(contact);
-            at.elapsed() >= if is_settled { CONTACT_AGE_MAX } else { RETRY_PAUSE }
+            at.elapsed()
+                >= if is_settled {
+                    CONTACT_AGE_MAX
+                } else {
+                    RETRY_PAUSE
+                }
         })
     };
     others(topology).filter(is_due).collect()
@@ -197,15 +235,24 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
             checked = inputs.filter(|_| outcome == Ok(true));
             let error = outcome.err();
             if let Some(new) = error.as_ref().filter(|_| error != logged) {
-                tracing::warn!("The cluster's indexes are not up to date here: {}", new.text());
+                tracing::warn!(
+                    "The cluster's indexes are not up to date here: {}",
+                    new.text()
+                );
             }
             logged = error;
         }
         let topology = Arc::clone(&cluster.topology());
         let peers = due(&topology);
-        if !peers.is_empty() && let Some(caller) = Caller::new(node.clone()) {
+        if !peers.is_empty()
+            && let Some(caller) = Caller::new(node.clone())
+        {
             caller.call(&peers);
         }
-        std::thread::park_timeout(if logged.is_some() { RETRY_PAUSE } else { PERIOD });
+        std::thread::park_timeout(if logged.is_some() {
+            RETRY_PAUSE
+        } else {
+            PERIOD
+        });
     }
 }
