@@ -201,12 +201,13 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 7] = [
+        let jobs: [(&str, Job); 8] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
             ("moves", moves::watch),
             ("sharing", crate::command::sharing::watch),
+            ("definitions", crate::command::search::watch),
             ("rebalancing", super::rebalancing::run),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
