@@ -129,7 +129,7 @@ fn any_node_answers_as_a_single_server_does() {
     }
 
     let mut reader = Reader::new(&[], &[]);
-    ["7001", "7002", "7003"]
+    ["7000", "7001", "7002"]
         .into_iter()
         .zip(nodes)
         .for_each(|(port, node)| reader.replace(port, node.port()));
