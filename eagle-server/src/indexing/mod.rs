@@ -190,6 +190,12 @@ impl Indexes {
         named.or_else(aliased).cloned()
     }
 
+    /// The figures of each index, and the share of it that is built, without catching up.
+    pub(crate) fn figures(&self, keyspace: &Keyspace) -> Vec<(Stats, f64)> {
+        let of = |live: &Arc<Live>| (live.index.stats(), live.progress());
+        self.state(keyspace).indexes.iter().map(of).collect()
+    }
+
     /// Has the indexes catch up and be stored soon.
     pub(crate) fn hurry(&self) {
         self.keeper.ring();

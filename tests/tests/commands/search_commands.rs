@@ -130,6 +130,7 @@ fn cursors_belong_to_their_user_and_are_limited() {
         &format!(
             "
         ACL SETUSER ann on nopass +@all ~* => OK
+        INFO search => search_global_total_user:1
         FT.CURSOR READ i {id} => :{id}
         AUTH ann x => OK
         FT.CURSOR READ i {id} => Cursor not found

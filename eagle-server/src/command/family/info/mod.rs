@@ -10,6 +10,7 @@ mod health;
 mod key_sizes;
 mod later;
 pub(super) mod process;
+mod search;
 mod tls;
 
 use crate::command::request::args::Args;
@@ -139,6 +140,7 @@ const SECTIONS: &[Section] = &[
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
     section(KEY_SIZES, "Keysizes", Width::Named, key_sizes::key_sizes),
     section("hotkeys", "Hotkeys", Width::Named, activity::hot_keys),
+    section("search", "Search", Width::Named, search::search),
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
     section("tls", "TLS", Width::Everything, tls::tls),

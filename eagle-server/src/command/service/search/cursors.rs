@@ -118,6 +118,12 @@ pub(in crate::command) fn delete(id: u64, owner: &Owner) -> bool {
     removed.is_some()
 }
 
+/// The number of open cursors, and their bytes.
+pub(in crate::command) fn usage() -> (usize, usize) {
+    let open = OPEN.lock();
+    (open.len(), open.values().map(|open| open.bytes).sum())
+}
+
 /// Removes the cursors that have been idle for too long.
 pub(super) fn expire() {
     let expired: Vec<_> = OPEN
