@@ -61,6 +61,8 @@ impl Traits {
     pub const ONLY_LOOKS: Traits = Traits(1 << 21);
     /// Uses search indexes. In a cluster it asks the other nodes itself, in either routing mode.
     pub(in crate::command) const SEARCHES: Traits = Traits(1 << 22);
+    /// Only describes search indexes. As in Redis, `+@read` does not allow it.
+    pub(in crate::command) const DESCRIBES_INDEXES: Traits = Traits(1 << 23);
 
     /// May use the keys that the rules of a time series join with its own.
     pub(in crate::command) const FOLLOWS_RULES: Traits = Traits(1 << 26);

@@ -16,14 +16,15 @@ pub(in crate::command::family) const FAMILY: Family = Family {
         &ALIASUPDATE,
         &ALIASDEL,
         &SYNUPDATE,
-        &reader(
+        &describer(
             "ft.syndump",
             2,
             define::synonyms,
             docs("List the synonyms of an index", "index:string"),
         ),
-        &reader("ft._list", 1, define::list, docs("List the indexes", "")),
-        &reader(
+        &describer("ft._list", 1, define::list, docs("List the indexes", ""))
+            .family(Categories::ADMIN),
+        &describer(
             "ft.info",
             2,
             query::info,
@@ -73,8 +74,9 @@ pub(in crate::command::family) const FAMILY: Family = Family {
             3,
             query::query,
             docs("List the values of a tag field", "index:string field"),
-        ),
-        &reader(
+        )
+        .family(Categories::DANGEROUS),
+        &describer(
             "ft.explain",
             -3,
             query::explain,
@@ -83,7 +85,7 @@ pub(in crate::command::family) const FAMILY: Family = Family {
                 "index:string query [option [option ...]]",
             ),
         ),
-        &reader(
+        &describer(
             "ft.explaincli",
             -3,
             query::explain,
@@ -280,6 +282,10 @@ const fn reader(name: &'static str, arity: i16, handler: Handler, docs: Docs) ->
         .flags(&[Flags::READONLY])
         .is(Traits::SEARCHES)
         .tips(&["dont_cache"])
+}
+
+const fn describer(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
+    reader(name, arity, handler, docs).is(Traits::DESCRIBES_INDEXES)
 }
 
 const fn writer(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {

@@ -11,7 +11,7 @@ pub(in crate::command) mod pieces;
 use self::digest::Digest;
 use self::pieces::Pieces;
 use super::context::Context;
-use super::spec::{Categories, Command, Family};
+use super::spec::{Categories, Command, Family, Flags, Traits};
 use super::table::{TYPES, table};
 use crate::repl::{self, Rule, Rules};
 use eagle_base::config::{EventClasses, Manners};
@@ -167,10 +167,12 @@ pub(in crate::command) fn category_names() -> &'static [&'static str] {
 /// All ACL categories of `row`, which is the command that is declared as `name`, or one of its subcommands.
 pub(in crate::command) fn categories_of(name: &str, row: &Command) -> Categories {
     // The commands for administrators and nodes are left out, so that `+@search` does not allow them.
-    if modules::is_search(row) && !row.categories().has(Categories::ADMIN) {
-        return row
-            .categories()
-            .with(Categories(1 << (category_names().len() - 1)));
+    if modules::is_search(row) && !row.flags.has(Flags::ADMIN) {
+        let own = match row.traits.any(Traits::DESCRIBES_INDEXES) {
+            true => row.family.with(Categories::SLOW),
+            false => row.categories(),
+        };
+        return own.with(Categories(1 << (category_names().len() - 1)));
     }
     let adds_category =
         |of: &&&DataType| !Categories::NAMES.contains(&of.category) && of.has_command(name);
