@@ -100,7 +100,6 @@ impl Job {
     fn answer(&self, node: &Node, view: Option<&View<'_>>) -> Result<Answer, Stop> {
         let Search { order, schema, .. } = &*self.search;
         let (indexes, db, name) = (node.indexes(), order.db, &schema.name[..]);
-        let mut stats = None;
         if let Step::Info = self.step {
             let status = match view {
                 Some(view) => indexes.status_within(view, db, name),
@@ -108,7 +107,8 @@ impl Job {
             };
             match status {
                 None => return Ok(Answer::Differs),
-                Some((found, 1.0..)) => stats = Some(found),
+                // A built index that lacks recent writes has this progress. Clients expect those writes to be counted.
+                Some((_, 0.99..)) => {}
                 Some((found, progress)) => return Ok(self.while_building(found, progress)),
             }
         }
@@ -142,7 +142,7 @@ impl Job {
                 deadline: *deadline.get_or_insert_with(|| after(self.search.timeout())),
                 has_lost_key: Cell::new(false),
             };
-            if let Some(answer) = attempt.run(stats.as_ref(), tries_left == 0)? {
+            if let Some(answer) = attempt.run(tries_left == 0)? {
                 return Ok(answer);
             }
         }
@@ -225,7 +225,7 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// `None` if keys have changed or moved, and the job must run again.
-    fn run(&self, stats: Option<&Stats>, is_last_try: bool) -> Result<Option<Answer>, Stop> {
+    fn run(&self, is_last_try: bool) -> Result<Option<Answer>, Stop> {
         let Job {
             search,
             step,
@@ -267,7 +267,7 @@ impl Attempt<'_> {
                 _ => return Ok(None),
             },
             Step::Info => Part::Info {
-                stats: Box::new(stats.cloned().unwrap_or_default()),
+                stats: Box::new(index.stats()),
                 progress: 1.0,
                 documents: count(index, &scope)?,
             },
