@@ -140,7 +140,7 @@ const SECTIONS: &[Section] = &[
     section("keyspace", "Keyspace", Width::Default, data::keyspace),
     section(KEY_SIZES, "Keysizes", Width::Named, key_sizes::key_sizes),
     section("hotkeys", "Hotkeys", Width::Named, activity::hot_keys),
-    section("search", "Search", Width::Named, search::search),
+    section("search", "Search", Width::Everything, search::search),
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
     section("tls", "TLS", Width::Everything, tls::tls),
