@@ -208,7 +208,7 @@ impl Progress {
             }
             Ok(answer)
         };
-        let answers = join_all(shares.iter().map(|share| ask(share))).await;
+        let answers = join_all(shares.iter().map(ask)).await;
         for ((node, share), answer) in shares.into_iter().zip(answers) {
             let node = topology.node(node);
             match answer {
