@@ -45,6 +45,7 @@ pub const CHECKED_PAGES: &[Page] = &[
     Page("paging.md"),
     Page("production.md"),
     Page("resharding.md"),
+    Page("search-syntax.md"),
     Page("security.md"),
     Page("sharing.md"),
     Page("streams.md"),

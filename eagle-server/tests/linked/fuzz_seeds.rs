@@ -88,6 +88,7 @@ fn every_fuzz_target_has_seeds() {
     add_tls_clients(&mut seeds);
     add_vector_filters(&mut seeds);
     add_json(&mut seeds);
+    add_search(&mut seeds);
     add_sketches(&mut seeds);
     let folder = tempfile::tempdir().expect("a folder can be made");
     let asked = std::env::var_os("EAGLEDB_FUZZ_SEEDS").map(PathBuf::from);
@@ -133,6 +134,27 @@ fn add_json(seeds: &mut Seeds) {
             "json_request",
             [&[number as u8], arguments.as_bytes()].concat(),
         );
+    }
+}
+
+/// The recorded queries, and a schema for each type of field with a hash and a JSON document.
+fn add_search(seeds: &mut Seeds) {
+    let cases = std::fs::read_to_string(workspace().join("tests/cases/search-queries"))
+        .expect("the cases are there");
+    for line in cases.lines() {
+        let words: Vec<String> = serde_json::from_str(line).expect("a case");
+        seeds.add("search_query", words[1].clone().into_bytes());
+    }
+    seeds.add(
+        "search_query",
+        b"@v:[VECTOR_RANGE 1 $v]=>[KNN $n @v $v AS d]".into(),
+    );
+    let vector = "VECTOR HNSW 6 TYPE INT8 DIM 3 DISTANCE_METRIC L2";
+    for kind in ["TEXT WEIGHT 2", "TAG SORTABLE", "NUMERIC", "GEO", vector] {
+        for rule in ["FILTER @a!=1 LANGUAGE_FIELD b", "ON JSON"] {
+            let seed = format!("i {rule} SCHEMA a {kind}\na=1,2&b=german\n{{\"a\":[1,2,3]}}");
+            seeds.add("search_schema", seed.into_bytes());
+        }
     }
 }
 

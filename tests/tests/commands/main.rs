@@ -40,6 +40,7 @@ mod script_dialects;
 mod script_threads;
 mod scripting;
 mod search_commands;
+mod search_syntax;
 mod secrets;
 mod series;
 mod server_commands;

@@ -48,6 +48,7 @@ mod role_changes;
 mod room;
 mod safe_endings;
 mod search_indexes;
+mod search_moving;
 mod service_manager;
 mod shared_blocks;
 mod shared_folder;

@@ -10,6 +10,7 @@ use super::waiting;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::store::key_slot;
 use eagle_core::text::human_bytes::human_bytes;
+use eagle_persist::index_notes::IndexNotes;
 use eagle_persist::load::LoadError;
 use eagle_persist::member_expiry;
 use eagle_persist::transfer::{AS_VALKEY, Length};
@@ -33,6 +34,7 @@ pub struct Contents {
     pub value_bytes_max: u64,
     /// The code of each function library.
     pub functions: Vec<Vec<u8>>,
+    pub indexes: IndexNotes,
     pub bytes: u64,
     /// The SHA-256 of the whole file, in hex.
     pub sha256: String,
@@ -290,7 +292,12 @@ impl Surveyor {
                     None => {}
                 }
             }
-            AnyRecord::Note(..) => {}
+            AnyRecord::Note(name, value) => {
+                contents.indexes.take(&name, &value)?;
+                if let Some((db, _)) = contents.indexes.schemas.last() {
+                    contents.last_db = contents.last_db.max(*db);
+                }
+            }
         }
         Ok(false)
     }

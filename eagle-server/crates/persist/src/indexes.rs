@@ -94,6 +94,11 @@ pub(crate) fn creating_requests(definitions: &[(u8, IndexDefinition)]) -> Vec<u8
         for alias in &schema.aliases {
             request(&mut out, &[b"FT._ALIASADDIFNX", alias, &schema.name]);
         }
+        for (group, terms) in schema.synonyms.groups() {
+            let mut update: Vec<&[u8]> = vec![b"FT.SYNUPDATE", &schema.name, group];
+            update.extend(terms.iter().map(Vec::as_slice));
+            request(&mut out, &update);
+        }
     }
     if !out.is_empty() {
         requests::select(&mut out, 0);

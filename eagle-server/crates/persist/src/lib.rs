@@ -6,6 +6,7 @@ pub mod aof;
 mod backlog;
 pub mod encoder;
 pub mod failure_note;
+pub mod index_notes;
 pub mod indexes;
 mod large_key;
 pub mod lineage;

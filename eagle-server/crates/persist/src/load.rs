@@ -1,5 +1,6 @@
 //! Loading an RDB file into the keyspace.
 
+use crate::index_notes::IndexNotes;
 use crate::indexes;
 use crate::large_key::LargeValue;
 use crate::loading::LoadGuard;
@@ -74,6 +75,9 @@ impl fmt::Display for LoadError {
 impl LoadError {
     /// Whether the file is sound, but has something that this server cannot hold. Then reading it again does not help.
     pub fn is_unsupported(&self) -> bool {
+        if let LoadError::Read(ReadError::Io(error)) = self {
+            return error.kind() == io::ErrorKind::Unsupported;
+        }
         matches!(
             self,
             LoadError::Read(
@@ -92,6 +96,9 @@ impl LoadError {
             }
             LoadError::MemberExpiry { .. } => {
                 "A member of a set or sorted set expires (KeyDB's EXPIREMEMBER)".to_owned()
+            }
+            LoadError::Read(ReadError::Io(_)) if self.is_unsupported() => {
+                "A search index cannot be loaded".to_owned()
             }
             LoadError::Duplicate(_) => "RDB has a duplicated key".to_owned(),
             LoadError::Read(_)
@@ -180,6 +187,7 @@ pub fn load_from(
     let mut loaded = Loaded::default();
     let mut worker = keyspace.worker();
     let mut members = MemberExpiry::default();
+    let mut index_notes = IndexNotes::default();
     let mut rested = 0;
     let mut report = |position| match load_guard.has_read(position) {
         true => beat().map_err(LoadError::from),
@@ -193,7 +201,8 @@ pub fn load_from(
                 load_guard.note_used(parse_u64(value).unwrap_or(0));
             }
             if let Record::Note(name, value) = &record
-                && members.take(keyspace, &mut worker, (name, value), options)?
+                && (index_notes.take(name, value)?
+                    || members.take(keyspace, &mut worker, (name, value), options)?)
             {
                 return Ok(());
             }
@@ -240,7 +249,7 @@ pub fn load_from(
             }
         }
     }
-    define_indexes(keyspace, &mut worker, &loaded, options)?;
+    define_indexes(keyspace, &mut worker, index_notes, options)?;
     loaded.bytes = reader.position();
     Ok(loaded)
 }
@@ -249,20 +258,15 @@ pub fn load_from(
 fn define_indexes(
     keyspace: &Keyspace,
     worker: &mut Worker,
-    loaded: &Loaded,
+    notes: IndexNotes,
     options: &Options,
 ) -> Result<(), LoadError> {
     let mut schemas = BTreeMap::<u8, Vec<_>>::new();
-    for (name, value) in &loaded.notes {
-        if name == indexes::INDEX_NOTE.as_bytes() {
-            let (db, schema) = indexes::read_note(value).map_err(|error| {
-                io::Error::other(format!("A search index cannot be loaded: {error}"))
-            })?;
-            schemas
-                .entry(options.database(db.into())?)
-                .or_default()
-                .push(schema);
-        }
+    for (db, schema) in notes.schemas {
+        schemas
+            .entry(options.database(db)?)
+            .or_default()
+            .push(schema);
     }
     for (db, schemas) in schemas {
         let guard = keyspace.pin();

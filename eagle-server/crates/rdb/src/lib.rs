@@ -43,6 +43,7 @@ pub mod pieces;
 pub mod producers;
 pub mod read_error;
 pub mod reader;
+pub mod search_record;
 pub mod stream;
 pub mod stream_reader;
 pub mod string;

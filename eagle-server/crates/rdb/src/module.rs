@@ -48,6 +48,8 @@ pub(super) fn explained(name: &str) -> &'static str {
     match name {
         "vectorset" => " (vector sets)",
         "ReJSON-RL" => " (JSON)",
+        "scdtype00" => " (spelling dictionaries of search)",
+        "trietype0" => " (suggestions of search)",
         "ft_index0" | "ft_invidx" | "ft_tagidx" | "Vk-Search" => " (search)",
         "MBbloom--" | "bloomfltr" => " (Bloom filters)",
         "MBbloomCF" => " (cuckoo filters)",

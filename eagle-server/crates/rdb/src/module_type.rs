@@ -102,14 +102,18 @@ impl Module {
     }
 }
 
-/// The modules of the registered types.
+/// The modules of the registered types, and search, which has no type.
 pub fn modules() -> Vec<Module> {
     let mut modules: Vec<_> = registered().iter().map(|of| of.codec.module).collect();
     modules.dedup();
+    modules.push(Module {
+        in_redis: ("search", 80800),
+        in_valkey: ("search", 80800),
+    });
     modules
 }
 
-/// Whether a registered type belongs to the module of this name.
+/// Whether the module of this name is built in.
 pub fn has_module(name: &str) -> bool {
     modules().iter().any(|module| module.is_called(name))
 }

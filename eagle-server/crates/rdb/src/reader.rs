@@ -11,8 +11,8 @@ use super::timed_hash::HASH_TIMED_VALKEY;
 use super::value::Value;
 use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
 use super::{
-    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, piece_reader, stream,
-    string,
+    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, piece_reader,
+    search_record, stream, string,
 };
 
 /// Valkey has its own signature for its own version numbers.
@@ -151,6 +151,7 @@ pub struct Reader<R> {
     is_checked: bool,
     db: u64,
     writer: FileAuthor,
+    is_in_search_record: bool,
 }
 
 impl<R: Read> Reader<R> {
@@ -177,6 +178,7 @@ impl<R: Read> Reader<R> {
             is_checked,
             db: 0,
             writer: FileAuthor::default(),
+            is_in_search_record: false,
         };
         reader.fill()?;
         let unlike = || ReadError::Signature(read_error::guess(&reader.window));
@@ -247,7 +249,10 @@ impl<R: Read> Reader<R> {
             let bytes = &self.window[self.passed..];
             let mut cursor = Cursor::partial(bytes, self.behind);
             let mut db = self.db;
-            let parsed = parse(&mut cursor, &mut db, self.version, mode);
+            let parsed = match self.is_in_search_record {
+                true => search_record::next(&mut cursor).map(Parsed::Search),
+                false => parse(&mut cursor, &mut db, self.version, mode),
+            };
             let len = bytes.len() - cursor.remaining();
             let at = self.window_at + self.passed as u64;
             match parsed {
@@ -257,6 +262,12 @@ impl<R: Read> Reader<R> {
                     }
                     let taken = take(record);
                     self.db = db;
+                    self.pass(len);
+                    return Ok(Next::Taken(taken));
+                }
+                Ok(Parsed::Search((name, value))) => {
+                    let taken = take(AnyRecord::Note(name.into(), value));
+                    self.is_in_search_record = search_record::goes_on(name);
                     self.pass(len);
                     return Ok(Next::Taken(taken));
                 }
@@ -387,6 +398,7 @@ impl<R: Read> Reader<R> {
 enum Parsed<'a> {
     Record(AnyRecord<'a>),
     Large(LargeKey),
+    Search(search_record::Note<'a>),
     /// A record that can be ignored.
     Hint,
     End,
@@ -457,8 +469,14 @@ fn parse<'a>(
                 ));
             }
             module::AUX => {
-                *cursor = behind_opcode;
-                return module::skip_empty_aux(cursor).map(|()| Parsed::Hint);
+                *cursor = behind_opcode.clone();
+                return match module::skip_empty_aux(cursor) {
+                    Err(DecodeError::Module(_)) => {
+                        *cursor = behind_opcode;
+                        search_record::begin(cursor).map(Parsed::Search)
+                    }
+                    skipped => skipped.map(|()| Parsed::Hint),
+                };
             }
             SLOT_IMPORT if is_of_valkey => {
                 *cursor = behind_opcode;

@@ -7,6 +7,7 @@ mod cut;
 mod feed;
 mod fit;
 mod folder;
+mod indexes;
 mod manifest;
 mod restore;
 mod sources;

@@ -1,8 +1,8 @@
 //! `eagledb restore`: checks the backup and the servers, and only then changes anything.
 
 use super::feed::{Feed, Mode, Target};
-use super::fit;
 use super::stored::Stored;
+use super::{fit, indexes};
 use crate::access::{Access, LongHelp};
 use crate::address::Address;
 use crate::layout::Layout;
@@ -142,6 +142,7 @@ impl Restore {
             for (name, code) in libraries {
                 fit::check_library(peer, name, code)?;
             }
+            indexes::check(peer, stored)?;
         }
         let now_ms = now_ms(&mut targets[0].peer)?;
         // Empty servers have no data to lose, so the slow rehearsal is skipped.
@@ -260,6 +261,7 @@ impl Restore {
         let mut feed = Feed::new(targets, mode, now_ms);
         feed.run(stored)?;
         let counts = (feed.sent, feed.expired);
+        indexes::create(targets, stored, self.merge)?;
         // A reconnect may have hidden a restart or failover, so check that each server is still the one that took the
         // keys.
         for Target { peer, run_id, .. } in targets.iter_mut() {

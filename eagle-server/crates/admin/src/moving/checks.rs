@@ -47,6 +47,10 @@ impl Findings {
         self.check_replication(old)?;
         self.check_commands(old, new)?;
         self.check_users(old, new)?;
+        if Release::of(&old_info) == Release::EagleDb && Release::of(&new_info) != Release::EagleDb
+        {
+            self.check_indexes(old, &old_info)?;
+        }
         // Both must match, because each server replicates from the other at some stage.
         for name in ["tls-replication", "tls-cluster"] {
             if old.is_on(name)? != new.is_on(name)? {
@@ -156,6 +160,32 @@ impl Findings {
                     names.join(", ")
                 ));
             }
+        }
+        Ok(())
+    }
+
+    /// Redis and Valkey do not read the index definitions in a snapshot of EagleDB.
+    fn check_indexes(&mut self, old: &mut Peer<'_>, info: &Info) -> Result<(), Failure> {
+        let mut names = Vec::new();
+        // Database 0 comes last, so that it stays selected.
+        let others = info.numbered("db").map(|(db, _)| db).filter(|db| *db != 0);
+        for db in others.chain([0]) {
+            if (old.try_call(&["SELECT", &db.to_string()])?.is_ok() || db == 0)
+                && let Ok(listed) = old.try_call(&["FT._LIST"])?
+            {
+                names.extend(
+                    items_of(&listed)
+                        .iter()
+                        .map(|name| text_of(name).escape_debug().to_string()),
+                );
+            }
+        }
+        if !names.is_empty() {
+            self.warning(format!(
+                "search indexes are not moved to Redis or Valkey, though their keys are. After the handover, use FT.CREATE \
+                 for those that FT._LIST of the new server lacks: {}.",
+                names.join(", ")
+            ));
         }
         Ok(())
     }

@@ -127,7 +127,11 @@ impl<'a> Parser<'a> {
     }
 
     fn unexpected(&self) -> Error {
-        error_at("Syntax error", self.lexer.token)
+        let error = error_at("Syntax error", self.lexer.token);
+        match self.is_dialect_1() && !self.params.is_empty() {
+            true => error + " (parameters and vectors need DIALECT 2)",
+            false => error,
+        }
     }
 
     fn take(&mut self, kind: Kind) -> bool {

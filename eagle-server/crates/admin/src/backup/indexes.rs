@@ -1,0 +1,128 @@
+//! Restores the search indexes of a backup. It has their definitions, and the servers build them.
+
+use super::feed::Target;
+use super::stored::Stored;
+use crate::outcome::{Failure, fail, warn};
+use crate::peer::{Peer, items_of};
+use eagle_core::resp::Reply;
+use eagle_search::schema::Schema;
+use std::collections::BTreeMap;
+
+/// Fails unless the server has search, and lets the user create indexes. It changes nothing.
+pub fn check(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
+    let Some((_, first)) = stored
+        .contents()
+        .find_map(|contents| contents.indexes.schemas.first())
+    else {
+        return Ok(());
+    };
+    call(peer, first, &[b"FT._LIST"])?;
+    // Servers check permissions before they find that the schema is missing.
+    match peer.try_call(&[&b"FT.CREATE"[..], &first.name, b"ON", b"HASH", b"REHEARSAL"])? {
+        Err(refusal) if refusal.starts_with("NOPERM") => refused(peer, first, &refusal),
+        _ => Ok(()),
+    }
+}
+
+/// Creates all indexes. One that exists already is kept, unless `overwrites`.
+pub fn create(
+    targets: &mut [Target<'_>],
+    stored: &Stored,
+    overwrites: bool,
+) -> Result<(), Failure> {
+    // Every shard has its own copy of each definition.
+    let mut seen = BTreeMap::new();
+    for (db, schema) in stored
+        .contents()
+        .flat_map(|contents| &contents.indexes.schemas)
+    {
+        match seen.insert((db, &schema.name), schema) {
+            None => create_one(targets, *db, schema, overwrites)?,
+            Some(other) if other == schema => {}
+            Some(_) => warn(&format!(
+                "the shards define the index {} differently; the first definition is restored.",
+                schema.name.escape_ascii()
+            )),
+        }
+    }
+    Ok(())
+}
+
+/// Asks each primary in turn, since only some products pass a definition on to the others.
+fn create_one(
+    targets: &mut [Target<'_>],
+    db: u64,
+    schema: &Schema,
+    overwrites: bool,
+) -> Result<(), Failure> {
+    for Target { peer, .. } in targets.iter_mut() {
+        if !exists(peer, db, schema)? {
+            continue;
+        }
+        if overwrites {
+            call(peer, schema, &[b"FT.DROPINDEX", &schema.name])?;
+        } else {
+            warn(&format!(
+                "{} has an index {} already, and keeps its definition.",
+                peer.address,
+                schema.name.escape_ascii()
+            ));
+        }
+    }
+    for Target { peer, .. } in targets {
+        if !exists(peer, db, schema)? {
+            define(peer, schema)?;
+        }
+    }
+    Ok(())
+}
+
+/// Selects the database, and looks for the index in it.
+fn exists(peer: &mut Peer<'_>, db: u64, schema: &Schema) -> Result<bool, Failure> {
+    // A user who may not select has never left database 0.
+    if let Err(refusal) = peer.try_call(&["SELECT", &db.to_string()])?
+        && db != 0
+    {
+        return refused(peer, schema, &refusal);
+    }
+    let name = String::from_utf8_lossy(&schema.name);
+    let listed = call(peer, schema, &[b"FT._LIST"])?;
+    Ok(items_of(&listed).iter().any(|other| match other {
+        Reply::Bulk(other) => other[..] == schema.name,
+        other => crate::peer::text_of(other) == name,
+    }))
+}
+
+fn define(peer: &mut Peer<'_>, schema: &Schema) -> Result<(), Failure> {
+    // The keys are there already, and must be indexed.
+    let words = Schema {
+        skips_scan: false,
+        ..schema.clone()
+    }
+    .words();
+    let mut create: Vec<&[u8]> = vec![b"FT.CREATE"];
+    create.extend(words.iter().map(Vec::as_slice));
+    call(peer, schema, &create)?;
+    for alias in &schema.aliases {
+        call(peer, schema, &[b"FT.ALIASUPDATE", alias, &schema.name])?;
+    }
+    for (group, terms) in schema.synonyms.groups() {
+        let mut update: Vec<&[u8]> = vec![b"FT.SYNUPDATE", &schema.name, group];
+        update.extend(terms.iter().map(Vec::as_slice));
+        call(peer, schema, &update)?;
+    }
+    Ok(())
+}
+
+fn call(peer: &mut Peer<'_>, schema: &Schema, words: &[&[u8]]) -> Result<Reply, Failure> {
+    peer.try_call(words)?
+        .or_else(|refusal| refused(peer, schema, &refusal))
+}
+
+fn refused<T>(peer: &Peer<'_>, schema: &Schema, refusal: &str) -> Result<T, Failure> {
+    fail(format!(
+        "{} refuses the search index {}: {refusal}",
+        peer.address,
+        schema.name.escape_ascii()
+    ))
+}

@@ -1,0 +1,91 @@
+//! Collecting the index definitions of a snapshot: EagleDB's own, and those of Redis and Valkey.
+
+use crate::indexes::{INDEX_NOTE, read_note};
+use eagle_rdb::search_record::Part;
+use eagle_search::Error;
+use eagle_search::foreign::{Item, ValkeyRecord, redis_indexes};
+use eagle_search::schema::Schema;
+use std::io;
+
+/// The most memory for the values of Redis's record, which has only definitions.
+const RECORD_BYTES_MAX: usize = 256 << 20;
+
+/// The definitions in the notes that have been read so far.
+#[derive(Default)]
+pub struct IndexNotes {
+    /// Each with its database.
+    pub schemas: Vec<(u64, Schema)>,
+    record: Option<Record>,
+}
+
+enum Record {
+    Redis {
+        version: u16,
+        items: Vec<Item>,
+        bytes: usize,
+    },
+    Valkey(ValkeyRecord),
+}
+
+impl IndexNotes {
+    /// Returns whether the note is about indexes. An error has the kind [`io::ErrorKind::Unsupported`].
+    pub fn take(&mut self, name: &[u8], value: &[u8]) -> io::Result<bool> {
+        let taken = match Part::of_note(name, value) {
+            Some(part) => self.take_part(part),
+            None if name == INDEX_NOTE.as_bytes() => {
+                read_note(value).map(|(db, schema)| self.schemas.push((db.into(), schema)))
+            }
+            None => return Ok(false),
+        };
+        taken.map(|()| true).map_err(|error| {
+            let text = format!("A search index cannot be loaded: {error}. Drop it at the source (FT.DROPINDEX keeps the keys), and save again");
+            io::Error::new(io::ErrorKind::Unsupported, text)
+        })
+    }
+
+    fn take_part(&mut self, part: Part<'_>) -> Result<(), Error> {
+        match (part, &mut self.record) {
+            (Part::Redis { version }, _) => {
+                self.record = Some(Record::Redis {
+                    version,
+                    items: Vec::new(),
+                    bytes: 0,
+                })
+            }
+            (Part::Valkey, _) => self.record = Some(Record::Valkey(ValkeyRecord::default())),
+            (Part::End, _) => self.end_record()?,
+            (Part::String(string), Some(Record::Valkey(record))) => {
+                self.schemas.extend(record.take(string)?)
+            }
+            (Part::String(string), _) => self.keep(Item::String(string.to_vec()), string.len())?,
+            (Part::Number(number), _) => self.keep(Item::Number(number), 0)?,
+            (Part::Double(number), _) => self.keep(Item::Double(number), 0)?,
+        }
+        Ok(())
+    }
+
+    /// Keeps a value of Redis's record. The only numbers in Valkey's are a release and the count of sections.
+    fn keep(&mut self, item: Item, len: usize) -> Result<(), Error> {
+        if let Some(Record::Redis { items, bytes, .. }) = &mut self.record {
+            items.push(item);
+            *bytes += size_of::<Item>() + len;
+            if *bytes > RECORD_BYTES_MAX {
+                return Err("the record ft_index0 is too large".into());
+            }
+        }
+        Ok(())
+    }
+
+    fn end_record(&mut self) -> Result<(), Error> {
+        match self.record.take() {
+            Some(Record::Redis { version, items, .. }) => {
+                let schemas = redis_indexes(version, &items)?;
+                self.schemas
+                    .extend(schemas.into_iter().map(|schema| (0, schema)));
+                Ok(())
+            }
+            Some(Record::Valkey(record)) => record.finish(),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Search indexes in the files of Redis and Valkey, in backups, and in `eagledb move`.
+
+use eagledb_tests::tool::Finished;
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, admin};
+use std::path::Path;
+use tempfile::TempDir;
+
+fn call(client: &mut Client, line: &str) -> Reply {
+    let reply = client.call(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(reply.error(), None, "{line}");
+    reply
+}
+
+fn count(client: &mut Client, index_and_query: &str) -> i64 {
+    call(client, &format!("FT.SEARCH {index_and_query}")).items()[0].int()
+}
+
+fn run(command: &str, server: &Server, path: &Path, options: &[&str]) -> Finished {
+    let port = server.port().to_string();
+    admin::run(&[&[command, "-p", &port, path.to_str().unwrap()], options].concat())
+}
+
+fn number(number: u32) -> Vec<u8> {
+    [&[2, 0x80][..], &number.to_be_bytes()].concat()
+}
+
+fn string(bytes: &[u8]) -> Vec<u8> {
+    [&[5, 0x80][..], &(bytes.len() as u32).to_be_bytes(), bytes].concat()
+}
+
+/// A snapshot with the record of a module, and a hash whose field `n` is 7.
+fn snapshot(name: &str, version: u64, values: &[Vec<u8>]) -> Vec<u8> {
+    const LETTERS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let name = name.chars().fold(0, |id, letter| {
+        id << 6 | LETTERS.find(letter).unwrap() as u64
+    });
+    let (head, id) = (b"REDIS0009\xf7\x81", (name << 10 | version).to_be_bytes());
+    [
+        &head[..],
+        &id,
+        &number(1),
+        &values.concat(),
+        b"\0\x04\x01k\x01\x01n\x017\xff",
+        &[0; 8],
+    ]
+    .concat()
+}
+
+/// The index `shop` of Redis 8.8, with the alias `store` and the field `n` of this type.
+fn of_redis(field_type: u32) -> Vec<u8> {
+    let value = |word: &str| match word {
+        "1.0" => [&[4][..], &1f64.to_le_bytes()].concat(),
+        _ => word
+            .parse()
+            .map_or_else(|_| string(format!("{word}\0").as_bytes()), number),
+    };
+    let record = format!("1 shop 83 1 n 0 {field_type} 0 0 HASH 1 k 0 0 0 0 1.0 0 0 0 1 store");
+    snapshot(
+        "ft_index0",
+        26,
+        &Vec::from_iter(record.split(' ').map(value)),
+    )
+}
+
+/// The index `store` with the numeric field `n`, and a supplement that is longer than the reader's buffer.
+fn of_valkey() -> Vec<u8> {
+    let section =
+        b"\x08\x01\x10\x01\x1a\x15\x0a\x05store\x18\x01\x32\x0a\x0a\x01n\x12\x01n\x1a\x02\x12\x00";
+    let chunks = string(&[7; 1000]).repeat(600);
+    snapshot(
+        "Vk-Search",
+        1,
+        &[
+            number(0x1_0000),
+            number(1),
+            string(section),
+            string(b"\x08\x01"),
+            chunks,
+            string(b""),
+        ],
+    )
+}
+
+fn started_with(file: &[u8]) -> Server {
+    let mut server = Launch::eagledb().settle();
+    std::fs::write(server.dir().join("dump.rdb"), file).unwrap();
+    server.spawn();
+    server
+}
+
+#[test]
+fn the_indexes_in_a_file_of_redis_or_valkey_are_built() {
+    for file in [of_redis(2), of_valkey()] {
+        let mut server = started_with(&file);
+        assert!(server.wait_ready_or_end().is_ok(), "{}", server.log());
+        assert_eq!(count(&mut server.client(), "store @n>6 DIALECT 2"), 1);
+        let other = Launch::eagledb().start();
+        run("restore", &other, &server.dir().join("dump.rdb"), &[]).success();
+        assert_eq!(count(&mut other.client(), "store @n>6 DIALECT 2"), 1);
+    }
+}
+
+#[test]
+fn a_file_with_an_unsupported_index_is_refused_by_name() {
+    const REASON: &str = "index 'shop': GEOSHAPE is not supported";
+    let mut server = started_with(&of_redis(32));
+    assert!(server.wait_ready_or_end().is_err());
+    assert!(server.log().contains(REASON), "{}", server.log());
+    let said = run(
+        "restore",
+        &Launch::eagledb().start(),
+        &server.dir().join("dump.rdb"),
+        &[],
+    )
+    .failure();
+    assert!(
+        said.contains(REASON) && said.contains("Nothing was changed"),
+        "{said}"
+    );
+}
+
+/// A server with an index, an alias and synonyms in database `db`, and its backup.
+fn backed_up(db: u8) -> (Server, TempDir) {
+    let server = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let (mut client, backup) = (server.client(), TempDir::new().unwrap());
+    call(&mut client, &format!("SELECT {db}"));
+    for line in [
+        "FT.CREATE shop SCHEMA t TEXT",
+        "FT.ALIASADD store shop",
+        "FT.SYNUPDATE shop 1 car auto",
+        "HSET a t car",
+        "HSET b t car",
+        "HSET c t car",
+    ] {
+        call(&mut client, line);
+    }
+    run("backup", &server, backup.path(), &[]).success();
+    (server, backup)
+}
+
+#[test]
+fn a_backup_restores_indexes_into_their_database() {
+    let ((_, backup), target) = (backed_up(3), Launch::eagledb().start());
+    let mut client = target.client();
+    call(&mut client, "SELECT 3");
+    call(&mut client, "FT.CREATE shop SCHEMA other TEXT");
+    let said = run("restore", &target, backup.path(), &[]).success();
+    assert_eq!(count(&mut client, "shop car"), 0, "{said}");
+    for option in ["--merge", "--replace"] {
+        run("restore", &target, backup.path(), &[option]).success();
+        assert_eq!(count(&mut client, "store auto"), 3);
+    }
+}
+
+#[test]
+fn a_backup_restores_indexes_into_a_cluster() {
+    let ((_, backup), cluster) = (backed_up(0), Cluster::forwarding());
+    for options in [&[][..], &["--merge"], &["--replace"]] {
+        run("restore", &cluster.nodes[0], backup.path(), options).success();
+        for node in &cluster.nodes {
+            assert_eq!(count(&mut node.client(), "store auto"), 3, "{options:?}");
+        }
+    }
+}
+
+#[test]
+fn indexes_that_redis_will_not_get_are_named() {
+    let ((source, backup), redis) = (backed_up(3), Launch::redis().start());
+    let said = run("restore", &redis, backup.path(), &[]).failure();
+    assert!(
+        said.contains("search index shop") && said.contains("Nothing was changed"),
+        "{said}"
+    );
+    call(&mut source.client(), "CONFIG RESETSTAT");
+    let said = admin::run(&[
+        "move",
+        "--from",
+        &source.address(),
+        "--to",
+        &redis.address(),
+        "--check",
+    ])
+    .success();
+    assert!(said.contains("the new server lacks: shop."), "{said}");
+}
