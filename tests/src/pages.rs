@@ -46,6 +46,7 @@ pub const CHECKED_PAGES: &[Page] = &[
     Page("production.md"),
     Page("resharding.md"),
     Page("search-syntax.md"),
+    Page("search.md"),
     Page("security.md"),
     Page("sharing.md"),
     Page("streams.md"),

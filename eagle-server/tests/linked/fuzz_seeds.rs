@@ -85,6 +85,7 @@ fn every_fuzz_target_has_seeds() {
         .for_each(|payload| seeds.add_dump(payload));
     add_frames(&mut seeds);
     add_series_requests(&mut seeds);
+    add_search_commands(&mut seeds);
     add_tls_clients(&mut seeds);
     add_vector_filters(&mut seeds);
     add_json(&mut seeds);
@@ -118,6 +119,28 @@ fn add_vector_filters(seeds: &mut Seeds) {
                 format!("{first} or {second}\0{attributes}").into_bytes(),
             );
         }
+    }
+}
+
+/// The cases of the unit tests of search commands and of their expressions.
+fn add_search_commands(seeds: &mut Seeds) {
+    let cases = |module: &str| {
+        std::fs::read_to_string(
+            workspace().join(format!("eagle-server/crates/search/src/{module}/cases.txt")),
+        )
+        .expect("the cases are there")
+    };
+    for line in cases("expression").lines() {
+        seeds.add("search_expression", line.replace(" => ", "\0").into_bytes());
+    }
+    for line in cases("command")
+        .lines()
+        .filter(|line| line.starts_with("FT."))
+    {
+        seeds.add(
+            "search_request",
+            eagle_search::command::fuzzing::split(line).join(&0),
+        );
     }
 }
 

@@ -14,7 +14,13 @@ from redis.commands.search import reducers
 from redis.commands.search.aggregation import AggregateRequest
 from redisvl.extensions.cache.llm import SemanticCache
 from redisvl.index import SearchIndex
-from redisvl.query import CountQuery, HybridQuery, TextQuery, VectorQuery, VectorRangeQuery
+from redisvl.query import (
+    CountQuery,
+    HybridQuery,
+    TextQuery,
+    VectorQuery,
+    VectorRangeQuery,
+)
 from redisvl.query.filter import Num, Tag
 from redisvl.utils.vectorize import CustomVectorizer
 

@@ -41,6 +41,7 @@ mod script_threads;
 mod scripting;
 mod search_commands;
 mod search_syntax;
+mod search_page;
 mod secrets;
 mod series;
 mod server_commands;
