@@ -229,6 +229,13 @@ impl Findings {
             else {
                 continue;
             };
+            if name.eq_ignore_ascii_case("vadd") && Release::of(&old.info()?) != Release::EagleDb {
+                self.warning(
+                    "clients use VADD, and Redis does not replicate a VADD that replaces the vector of an element. \
+                     Stop such updates during the move, or repeat them afterwards."
+                        .to_owned(),
+                );
+            }
             if !matches!(flags_of(new, name)?, Known::No) {
                 continue;
             }
