@@ -174,6 +174,13 @@ struct Keeper<'n> {
     build_steps: usize,
 }
 
+/// Writers must not wait for a keeper that has ended, as by a panic.
+impl Drop for Keeper<'_> {
+    fn drop(&mut self) {
+        self.jobs.keyspace.journal_limit(None);
+    }
+}
+
 impl<'n> Keeper<'n> {
     /// Failures after which the pool counts as full, and not just as waiting for eviction.
     const FAILURES_MAX: u32 = 5;

@@ -347,6 +347,7 @@ fn files_and_replicas_carry_the_definitions() {
 fn a_full_pool_is_searched_and_emptied() {
     let rng = &mut StdRng::seed_from_u64(3);
     let mut server = launch().option("pool-size", "16mb").start();
+    let pool = server.pool_path().expect("a pool");
     let client = &mut server.client();
     create(client);
     client.pipeline(&writes(rng, 2000, 2000));
@@ -361,7 +362,7 @@ fn a_full_pool_is_searched_and_emptied() {
     call(client, "DEL doc:f1");
     assert_like_scan(&server, rng);
     server.kill9();
-    check_pool(&server.pool_path().expect("a pool"));
+    check_pool(&pool);
     server.start();
     assert_like_scan(&server, rng);
     let client = &mut server.client();
@@ -372,10 +373,13 @@ fn a_full_pool_is_searched_and_emptied() {
     wait_until("keys are evicted", LONG, || {
         call(client, "DBSIZE").int() < 3000
     });
-    call(client, "CONFIG SET maxmemory-policy noeviction maxmemory 0");
+    // The restart also ends the eviction.
+    server.kill9();
+    server.start();
+    let client = &mut server.client();
     assert_like_scan(&server, rng);
     call(client, "FT.DROPINDEX documents");
     call(client, "FLUSHALL");
     assert!(server.stop().success());
-    check_pool(&server.pool_path().expect("a pool"));
+    check_pool(&pool);
 }
