@@ -31,6 +31,7 @@ mod loading;
 mod log_ring;
 mod long_transfers;
 mod memory_figures;
+mod module_types;
 mod move_command;
 mod moving;
 mod one_history;
