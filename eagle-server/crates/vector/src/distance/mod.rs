@@ -7,16 +7,24 @@
 mod avx2;
 pub(crate) mod portable;
 
+/// Makes a closure implement only `FnOnce`. Any other closure is called through a shim, which may be compiled in another codegen
+/// unit without AVX2. Each vector instruction then becomes a call.
+#[cfg(target_arch = "x86_64")]
+#[inline(always)]
+fn once<T, F: FnOnce() -> T>(kernel: F) -> F {
+    kernel
+}
+
 /// Evaluates the first expression with AVX2 if the processor has it, and otherwise the second. A single expression serves as both.
 macro_rules! dispatch {
     (|$simd:ident| $wide:expr, $portable:expr) => {
         'chosen: {
             #[cfg(target_arch = "x86_64")]
             if let Some($simd) = pulp::x86::V3::try_new() {
-                break 'chosen $simd.vectorize(
+                break 'chosen $simd.vectorize(once(
                     #[inline(always)]
                     move || $wide,
-                );
+                ));
             }
             break 'chosen $portable;
         }
