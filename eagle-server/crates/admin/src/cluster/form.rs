@@ -47,17 +47,21 @@ pub fn form(settings: &Settings, manifest: &Manifest) -> Result<(), Failure> {
     }
     for replica in replicas() {
         let mut replica = settings.peer(replica);
-        wait_for("the replicas", READY_TIMEOUT, || {
-            match replica.section("replication")?.is_linked() {
-                true => Ok(()),
-                false => fail(format!(
-                    "{} does not reach its primary; its log says why",
-                    replica.address
-                )),
-            }
-        })?;
+        wait_for("the replicas", READY_TIMEOUT, || check_link(&mut replica))?;
     }
     Ok(())
+}
+
+/// Fails if the node is a replica without a link to its primary.
+pub(super) fn check_link(node: &mut Peer<'_>) -> Result<(), Failure> {
+    let is_replica = Layout::of(node)?.myself().line.primary.is_some();
+    match !is_replica || node.section("replication")?.is_linked() {
+        true => Ok(()),
+        false => fail(format!(
+            "{} does not reach its primary; its log says why",
+            node.address
+        )),
+    }
 }
 
 fn deal_out(node: &mut Peer<'_>, index: u32, count: u32) -> Result<(), Failure> {

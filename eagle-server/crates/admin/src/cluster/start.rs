@@ -126,6 +126,15 @@ impl Start {
                         form::check_ok(&mut node, manifest)
                     })?;
                 }
+                let linked = wait_for("the replicas", READY_TIMEOUT, || {
+                    supervisor.look_after_nodes()?;
+                    (ports.iter()).try_for_each(|port| form::check_link(&mut settings.peer(*port)))
+                });
+                match linked {
+                    // The primaries serve, so a slow replica must not stop them.
+                    Err(failure) if !failure.is_interrupted() => warn(&failure.to_string()),
+                    linked => linked?,
+                }
                 "The cluster is ready: cluster_state:ok".to_owned()
             }
             count => format!(
