@@ -31,6 +31,10 @@ const GROWTH_MAX: f64 = 15.0;
 /// Steps that are ignored, because the server also does other work.
 const NOISE: u64 = 50_000;
 
+/// How often the second run may be counted. A count includes background threads, such as those of search indexes, so it is only an
+/// upper bound of the command's steps. The least count is the best bound.
+const COUNTS_MAX: usize = 3;
+
 /// Servers that are measured at the same time. Reading a count is mostly waiting.
 const SERVERS: usize = 4;
 
@@ -126,8 +130,15 @@ fn steps(counted: &Counted, way: Way, case: &Case, n: usize) -> Option<u64> {
 /// The measured growth, if it is too large.
 fn steepness(counted: &Counted, way: Way, case: &Case, few: usize) -> Option<String> {
     let small = steps(counted, way, case, few)?;
-    let large = steps(counted, way, case, few * TIMES)?;
-    let growth = large.saturating_sub(NOISE) as f64 / small as f64;
+    let growth_to = |large: u64| large.saturating_sub(NOISE) as f64 / small as f64;
+    let mut large = u64::MAX;
+    for _ in 0..COUNTS_MAX {
+        large = large.min(steps(counted, way, case, few * TIMES)?);
+        if growth_to(large) <= GROWTH_MAX {
+            break;
+        }
+    }
+    let growth = growth_to(large);
     let line = format!("{growth:5.1} ({small}, {large}) {way:?}: {}", case.text);
     println!("{line}");
     (growth > GROWTH_MAX).then_some(line)
