@@ -218,6 +218,22 @@ fn a_long_search_holds_up_no_writer() {
 }
 
 #[test]
+fn a_search_on_another_thread_is_in_the_slow_log() {
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    fill(&mut client, "k", 0..150);
+    must(&mut client, "CONFIG SET slowlog-log-slower-than 1");
+    must(&mut client, "SLOWLOG RESET");
+    let filter = format!("'{}'", "x".repeat(500_000));
+    client.call(&["VSIM", "k", "ELE", "1", "TRUTH", "FILTER", &filter]);
+    let log = must(&mut client, "SLOWLOG GET 2");
+    // One entry is for the attempt on the client's thread.
+    for entry in log.items() {
+        assert_eq!(entry.items()[3].items()[0].text(), "VSIM");
+    }
+}
+
+#[test]
 fn a_transaction_searches_its_own_changes() {
     let server = Launch::eagledb().start();
     let mut client = server.client();

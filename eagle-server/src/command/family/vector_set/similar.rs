@@ -4,6 +4,7 @@
 //! turns out to be long starts again on a thread of its own, and locks the slot only to look up hits that may have changed.
 
 use super::words::{self, option, reply_empty, write_attributes, write_score};
+use crate::command::notify::account::LateAccount;
 use crate::command::request::args::Args;
 use crate::command::request::context::{
     Again, Context, Flow, Outcome, SLOTS_WAIT_MAX, reply_error,
@@ -66,7 +67,7 @@ pub(super) fn vsim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 fn search(cx: &mut Context<'_>, key: &[u8], set: &VectorSetRef<'_>, mut args: Args<'_>) -> Outcome {
-    let form = Form::of(set);
+    let (form, argv) = (Form::of(set), args.argv());
     let values = if args.accept("ele") {
         match values_of_element(cx, key, set, args.word()?) {
             Some(values) => values?,
@@ -97,7 +98,7 @@ fn search(cx: &mut Context<'_>, key: &[u8], set: &VectorSetRef<'_>, mut args: Ar
         true => query.run(set, count, &|work| work > SHORT_WORK_MAX),
     };
     let Some(hits) = hits else {
-        return Ok(request.later(cx, key.to_vec()));
+        return Ok(request.later(cx, argv, key.to_vec()));
     };
     match cx
         .view
@@ -242,7 +243,8 @@ impl Request {
     }
 
     /// Searches on another thread, until the reply is there or the client is killed.
-    fn later(self, cx: &Context<'_>, key: Vec<u8>) -> Flow {
+    fn later(self, cx: &Context<'_>, argv: &[&[u8]], key: Vec<u8>) -> Flow {
+        let account = LateAccount::begin(cx, argv);
         let (thread, db, protocol) = (cx.thread.clone(), cx.db(), cx.out.protocol());
         Flow::Later(Box::pin(async move {
             let (permit, node, waiter) =
@@ -259,6 +261,7 @@ impl Request {
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 Err(_) => return Vec::new(),
             };
+            account.end(&thread, outcome.is_err());
             if let Err(error) = outcome {
                 reply_error(&thread, &mut out, &error);
             }
