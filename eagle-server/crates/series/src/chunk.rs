@@ -7,8 +7,8 @@ use crate::Sample;
 use crate::wire::{put_words, take_words};
 
 /// The bytes of a piece before its bits: the first value, and the state of the coder.
-pub const HEADER_BYTES: usize = 40;
-pub const STATE_AT: usize = 8;
+const HEADER_BYTES: usize = 40;
+const STATE_AT: usize = 8;
 
 /// With the length that the store puts before a piece, these sizes fill a block. Scaled chunks are shorter because they are denser,
 /// and a read decodes from the start of a chunk.
@@ -24,6 +24,7 @@ pub const UNSCALED: u8 = 7;
 /// The bits of a change of the step, by the number of ones before it.
 const STEP_BITS: [u32; 7] = [0, 5, 8, 11, 15, 32, 64];
 
+#[inline]
 fn factor(scale: u8) -> f64 {
     FACTORS[usize::from(scale & 7)]
 }
@@ -54,9 +55,9 @@ pub struct Coder {
     pub scale: u8,
 }
 
-/// The bytes that a sample changes, from the one that holds its first bit.
+/// Bytes that a sample changes: its bits from the byte that holds the first one, or the state of the coder.
 pub struct Code {
-    pub at: usize,
+    at: usize,
     words: [[u8; 8]; 4],
     bits: usize,
 }
@@ -69,8 +70,11 @@ impl Code {
         self.words[index + 1] = ((wide >> 64) as u64).to_le_bytes();
         self.bits += bits as usize;
     }
+}
 
-    pub fn bytes(&self) -> &[u8] {
+impl AsRef<[u8]> for Code {
+    #[inline]
+    fn as_ref(&self) -> &[u8] {
         &self.words.as_flattened()[..self.bits.div_ceil(8)]
     }
 }
@@ -98,7 +102,8 @@ impl Coder {
         }
     }
 
-    pub fn words(&self) -> [u64; 4] {
+    #[inline]
+    fn words(&self) -> [u64; 4] {
         let small = u64::from(self.leading | self.trailing << 8 | u32::from(self.scale) << 16);
         [
             self.time,
@@ -248,6 +253,19 @@ impl<'p> Chunk<&'p [u8]> {
         })
     }
 
+    /// The parts of the piece that a later sample changes; `None` if it does not fit.
+    #[inline]
+    pub fn patches(&self, sample: Sample) -> Option<[(usize, Code); 2]> {
+        let (coder, code) = self.coder.then(self.data, sample)?;
+        let state = Code {
+            at: STATE_AT,
+            words: coder.words().map(u64::to_le_bytes),
+            bits: 8 * (HEADER_BYTES - STATE_AT),
+        };
+        (coder.bits <= 8 * self.data.len())
+            .then_some([(state.at, state), (HEADER_BYTES + code.at, code)])
+    }
+
     pub fn to_draft(&self) -> Draft {
         let data = self.data[..self.coder.bits.div_ceil(8)].to_vec();
         Chunk {
@@ -302,7 +320,7 @@ impl Draft {
 
     fn accept(&mut self, (coder, code): (Coder, Code)) {
         self.data.truncate(code.at);
-        self.data.extend_from_slice(code.bytes());
+        self.data.extend_from_slice(code.as_ref());
         self.coder = coder;
     }
 

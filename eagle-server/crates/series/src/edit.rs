@@ -1,6 +1,7 @@
 //! Adding and deleting the samples of one series, without regard to its rules.
 
-use crate::chunk::{Draft, HEADER_BYTES, STATE_AT, repack};
+use crate::chunk::{Draft, repack};
+use crate::series::chunk;
 use crate::{Error, FIRST_CHUNK, HEAD, Head, Keys, Policy, Result, Sample, Series, refusal};
 use std::collections::BTreeMap;
 
@@ -67,6 +68,30 @@ pub fn put(
     sample: Sample,
     policy: Option<Policy>,
 ) -> Result<Put> {
+    let mut appended = None;
+    keys.patch_end(key, |head, last| {
+        let (head, tail) = (Head::read(head)?, chunk(last)?);
+        if sample.time <= tail.coder.time + head.settings.ignored_time {
+            return None;
+        }
+        let patches = tail.patches(sample)?;
+        appended = Some(head);
+        Some(patches)
+    })?;
+    match appended {
+        Some(head) => Ok(Put::Appended(head)),
+        None => put_anywhere(keys, key, sample, policy),
+    }
+}
+
+/// Stores a sample that may be late, may be ignored, or may need a new piece.
+#[inline(never)]
+fn put_anywhere(
+    keys: &mut impl Keys,
+    key: &[u8],
+    sample: Sample,
+    policy: Option<Policy>,
+) -> Result<Put> {
     let Some(pieces) = keys.get(key)? else {
         return Ok(Put::NoKey);
     };
@@ -96,23 +121,10 @@ pub fn put(
             drop(pieces);
             return edit.store(keys, key).map(|()| Put::Inserted(head));
         }
-        if let Some((coder, code)) = tail.coder.then(tail.data, sample)
-            && coder.bits <= 8 * tail.data.len()
-        {
-            let (number, head, state) = (
-                FIRST_CHUNK + tail.first_time,
-                series.head,
-                coder.words().map(u64::to_le_bytes),
-            );
+        if let Some(patches) = tail.patches(sample) {
+            let head = series.head;
             drop(pieces);
-            keys.patch(
-                key,
-                number,
-                &[
-                    (STATE_AT, state.as_flattened()),
-                    (HEADER_BYTES + code.at, code.bytes()),
-                ],
-            )?;
+            keys.patch_end(key, |_, _| Some(patches))?;
             return Ok(Put::Appended(head));
         }
     }

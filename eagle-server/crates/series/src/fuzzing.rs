@@ -56,6 +56,28 @@ impl Keys for Memory {
         Ok(())
     }
 
+    fn patch_end<Part: AsRef<[u8]>>(
+        &mut self,
+        key: &[u8],
+        decide: impl FnOnce(&[u8], (u64, &[u8])) -> Option<[(usize, Part); 2]>,
+    ) -> Result<()> {
+        if let Some(value) = self.0.get(key)
+            && let Some((&number, last)) = value.last_key_value()
+            && let Some(parts) = decide(&value[&crate::HEAD], (number, last))
+        {
+            self.patch(
+                key,
+                number,
+                &parts.each_ref().map(|(at, part)| (*at, part.as_ref())),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn may_be_elsewhere(&self, _: &[u8]) -> bool {
+        false
+    }
+
     fn reach(&mut self, _: &[u8], _: &[u8]) -> Result<bool> {
         Ok(true)
     }

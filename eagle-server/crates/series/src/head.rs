@@ -33,6 +33,7 @@ impl Policy {
         )
     }
 
+    #[inline]
     pub(crate) fn numbered(number: u64) -> Option<Policy> {
         Some(POLICIES.get(number.checked_sub(1)? as usize)?.0)
     }

@@ -44,6 +44,8 @@ pub enum Error {
     Store(StoreError),
     /// Another client holds a key at the other end of a rule.
     Held,
+    /// The key at the other end of a rule may be on another node.
+    Apart,
 }
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -101,8 +103,16 @@ pub trait Keys {
     fn write(&mut self, key: &[u8], pieces: &[(u64, Option<&[u8]>)]) -> Result<()>;
     /// Overwrites parts of one piece.
     fn patch(&mut self, key: &[u8], number: u64, parts: &[(usize, &[u8])]) -> Result<()>;
+    /// Overwrites the parts of the last piece that `decide` returns. That gets the head and the last piece, unless the key is missing.
+    fn patch_end<Part: AsRef<[u8]>>(
+        &mut self,
+        key: &[u8],
+        decide: impl FnOnce(&[u8], (u64, &[u8])) -> Option<[(usize, Part); 2]>,
+    ) -> Result<()>;
     /// Locks `other`, which the command need not have named. Returns false if no rule may join it with `key`.
     fn reach(&mut self, key: &[u8], other: &[u8]) -> Result<bool>;
+    /// Whether a write must be refused because this key is missing, and may be on another node.
+    fn may_be_elsewhere(&self, key: &[u8]) -> bool;
     fn memory_usage(&self, key: &[u8]) -> u64;
     /// The name by which the client knows a key.
     fn shown<'k>(&self, key: &'k [u8]) -> &'k [u8];

@@ -12,11 +12,13 @@ pub fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
+#[inline]
 pub fn position(words: Words<'_>, name: &str) -> Option<usize> {
     words.iter().position(|word| is(word, name))
 }
 
 /// The words after the first occurrence of an option.
+#[inline]
 pub fn after<'w>(words: Words<'w>, name: &str) -> Option<Words<'w>> {
     Some(&words[position(words, name)? + 1..])
 }
@@ -30,7 +32,35 @@ pub fn timestamp(word: &[u8]) -> Option<u64> {
 }
 
 /// The value of a sample: a finite number in JSON's syntax, or NaN.
+#[inline]
 pub fn sample_value(word: &[u8]) -> Option<f64> {
+    match word {
+        [b'-', unsigned @ ..] => short_decimal(unsigned).map(|value| -value),
+        _ => short_decimal(word),
+    }
+    .or_else(|| any_value(word))
+}
+
+/// A double holds 15 digits and their power of ten exactly, so one division rounds correctly.
+#[inline]
+fn short_decimal(word: &[u8]) -> Option<f64> {
+    if word.len() > f64::DIGITS as usize
+        || matches!(word, [] | [b'.', ..] | [.., b'.'] | [b'0', b'0'..=b'9', ..])
+    {
+        return None;
+    }
+    let (mut digits, mut divisor) = (0i64, 0i64);
+    for byte in word {
+        match byte {
+            b'0'..=b'9' => (digits, divisor) = (10 * digits + i64::from(byte - b'0'), 10 * divisor),
+            b'.' if divisor == 0 => divisor = 1,
+            _ => return None,
+        }
+    }
+    Some(digits as f64 / divisor.max(1) as f64)
+}
+
+pub fn any_value(word: &[u8]) -> Option<f64> {
     let value: f64 = str::from_utf8(word).ok()?.parse().ok()?;
     let unsigned = word.strip_prefix(b"-").unwrap_or(word);
     let digits = unsigned
@@ -45,6 +75,7 @@ pub fn sample_value(word: &[u8]) -> Option<f64> {
     (value.is_nan() || is_strict && value.is_finite()).then_some(value)
 }
 
+#[inline]
 pub fn policy(words: Words<'_>, name: &str) -> Result<Option<Policy>> {
     let parse = |rest: Words<'_>| {
         let word = rest

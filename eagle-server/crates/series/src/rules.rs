@@ -11,6 +11,9 @@ use crate::{Error, HEAD, Head, Keys, Policy, Result, Sample, Series, TIME_MAX, r
 /// The head of `other`, if that is a series which a rule may join with `key`.
 fn other_head(keys: &mut impl Keys, key: &[u8], other: &[u8]) -> Result<Option<Head>> {
     let is_reached = key != other && keys.reach(key, other)?;
+    if is_reached && keys.may_be_elsewhere(other) {
+        return Err(Error::Apart);
+    }
     Ok(is_reached.then(|| edit::head(keys, other).ok()).flatten())
 }
 
@@ -70,21 +73,33 @@ pub(crate) fn create(
             "CROSSSLOT Keys in request don't hash to the same slot",
         ));
     }
-    let mut head = edit::head(keys, source)?;
-    if feeding(keys, source, &head)?.is_some() {
+    // The target of a slot migration may still have an outdated copy of a key that the source has deleted.
+    let is_checked = keys.is_following();
+    let head = edit::head(keys, source)?;
+    if !is_checked && feeding(keys, source, &head)?.is_some() {
         return Err(refusal!("the source key already has a source rule"));
     }
     let mut target_head = live(keys, target, edit::head(keys, target)?)?;
-    if !target_head.rules.is_empty() {
+    if is_checked {
+        target_head.rules.clear();
+    } else if !target_head.rules.is_empty() {
         return Err(refusal!("the destination key already has a dst rule"));
     } else if target_head.source.is_some() {
         return Err(refusal!("the destination key already has a src rule"));
     }
-    let before = head.rules.len();
-    head = live(keys, source, head)?;
+    let had_rules = !head.rules.is_empty();
+    let mut head = live(
+        keys,
+        source,
+        Head {
+            source: None,
+            ..head
+        },
+    )?;
+    head.rules.retain(|rule| rule.target != target);
     if head.rules.len() >= RULES_MAX {
         return Err(refusal!("a series may have at most 1024 rules"));
-    } else if before > 0 {
+    } else if had_rules {
         note_relinked(keys, source);
     }
     head.rules.push(Rule {
@@ -261,7 +276,10 @@ pub(crate) fn delete_samples(
         )
     })?;
     for rule in &head.rules {
-        if rule.grid.bucket(from).start < horizon && is_live(keys, key, &rule.target)? {
+        if rule.grid.bucket(from).start < horizon
+            && !keys.is_following()
+            && is_live(keys, key, &rule.target)?
+        {
             return Err(refusal!(
                 "When a series has compactions, deleting samples or compaction buckets beyond the series retention period is not possible"
             ));

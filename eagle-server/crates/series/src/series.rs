@@ -22,7 +22,7 @@ pub struct Series<'p> {
 }
 
 #[inline]
-fn chunk((number, piece): (u64, &[u8])) -> Option<Chunk<&[u8]>> {
+pub(crate) fn chunk((number, piece): (u64, &[u8])) -> Option<Chunk<&[u8]>> {
     Chunk::read(number.checked_sub(FIRST_CHUNK)?, piece)
 }
 

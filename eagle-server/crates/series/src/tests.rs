@@ -3,6 +3,7 @@
 use crate::aggregate::AGGREGATORS;
 use crate::chunk::repack;
 use crate::fuzzing::{Memory, requests};
+use crate::options::{any_value, sample_value};
 use crate::{Keys, Sample, reply};
 use eagle_core::resp::{Protocol, Writer};
 use proptest::collection::vec;
@@ -70,6 +71,12 @@ fn extreme_request() -> impl Strategy<Value = String> {
 }
 
 proptest! {
+    #[test]
+    fn short_values_are_read_as_all_others(word in "-?[0-9]{0,9}[.]{0,2}[0-9]{0,9}") {
+        let [found, due] = [sample_value, any_value].map(|parse| parse(word.as_bytes()).map(f64::to_bits));
+        assert_eq!(found, due);
+    }
+
     #[test]
     fn chunks_and_replies_keep_every_bit(steps in vec((any::<u64>(), 8..64u32, value()), 1..60), size in 48..400u32) {
         let (mut time, mut samples) = (0u64, Vec::new());

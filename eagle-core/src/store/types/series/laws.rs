@@ -57,7 +57,15 @@ impl PlainOp for Fill {
         let bytes = self.1.map(|byte| vec![byte; PIECE_BYTES]);
         for number in self.0.clone() {
             let (found, _) = view.series(db, key)?.unwrap().piece_up_to(number).unwrap();
+            let is_last = view
+                .series(db, key)?
+                .unwrap()
+                .piece_from(number + 1)
+                .is_none();
             match &bytes {
+                Some(bytes) if found == number && is_last => {
+                    view.patch_series_end(db, key, |_, _| Some([(PATCHED.start, &bytes[PATCHED])]))?
+                }
                 Some(bytes) if found == number => {
                     view.patch_series(db, key, number, &[(PATCHED.start, &bytes[PATCHED])])?
                 }

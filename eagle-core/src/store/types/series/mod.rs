@@ -11,6 +11,8 @@ use super::Type;
 use super::extended::Body;
 use super::json::{self, LENGTH_BYTES, length, read, tree};
 use crate::store::blocks::Reader;
+use crate::store::btree::LeafEntry;
+use crate::store::change::Change;
 use crate::store::entry::ValueType;
 use crate::store::error::StoreError;
 use crate::store::view::View;
@@ -41,9 +43,7 @@ impl<'v> SeriesRef<'v> {
         match self.body {
             Body::Packed(root) => (number == 0).then_some((0, root)),
             Body::Apart(header) => {
-                let entry = tree(header)
-                    .seek_key(&self.reader, number, |_| false)
-                    .entry(&self.reader)?;
+                let entry = entry_from(&self.reader, header, number)?;
                 Some((entry.a, read(&self.reader, entry.b)))
             }
         }
@@ -54,13 +54,59 @@ impl<'v> SeriesRef<'v> {
         let Body::Apart(header) = self.body else {
             return self.piece_from(0);
         };
-        let mut cursor = match number.checked_add(1) {
-            Some(next) => tree(header).seek_key(&self.reader, next, |_| false),
-            None => tree(header).end(&self.reader),
-        };
-        cursor.prev(&self.reader);
-        let entry = cursor.entry(&self.reader)?;
+        let entry = entry_up_to(&self.reader, header, number)?;
         Some((entry.a, read(&self.reader, entry.b)))
+    }
+}
+
+#[inline]
+fn entry_from(reader: &Reader<'_>, header: u64, number: u64) -> Option<LeafEntry> {
+    match number {
+        // The root always exists, so these need no search.
+        0 | 1 => tree(header).seek_weight(reader, number).0.entry(reader),
+        _ => tree(header)
+            .seek_key(reader, number, |_| false)
+            .entry(reader),
+    }
+}
+
+#[inline]
+fn entry_up_to(reader: &Reader<'_>, header: u64, number: u64) -> Option<LeafEntry> {
+    let mut cursor = match number.checked_add(1) {
+        Some(next) => tree(header).seek_key(reader, next, |_| false),
+        None => tree(header).end(reader),
+    };
+    cursor.prev(reader);
+    cursor.entry(reader)
+}
+
+impl Change<'_, '_> {
+    /// The header of the series at `key`; `None` if the key is missing or has only a root.
+    fn series_header(&self, db: u8, key: &[u8]) -> Result<Option<u64>, StoreError> {
+        let (place, reader) = (self.place(db, key), self.writer.reader());
+        let body = place
+            .live()
+            .map(|here| Body::read(&reader, &here.blob, ValueType::SERIES));
+        Ok(match body.transpose()? {
+            Some(Body::Apart(header)) => Some(header),
+            _ => None,
+        })
+    }
+
+    #[inline]
+    fn patch_piece(
+        &mut self,
+        block: u64,
+        len: usize,
+        parts: &[(usize, impl AsRef<[u8]>)],
+    ) -> Result<(), StoreError> {
+        for (at, bytes) in parts {
+            let bytes = bytes.as_ref();
+            assert!(at + bytes.len() <= len, "a part lies outside its piece");
+            self.writer
+                .overwrite(block + (LENGTH_BYTES + at) as u64, bytes)?;
+        }
+        Ok(())
     }
 }
 
@@ -98,30 +144,41 @@ impl View<'_> {
         parts: &[(usize, &[u8])],
     ) -> Result<(), StoreError> {
         self.change(|change| {
-            let (place, reader) = (change.place(db, key), change.writer.reader());
-            let body = place
-                .live()
-                .map(|here| Body::read(&reader, &here.blob, ValueType::SERIES));
-            let Some(Body::Apart(header)) = body.transpose()? else {
-                return Err(StoreError::WrongType);
-            };
-            let entry = tree(header)
-                .seek_key(&reader, number, |_| false)
-                .entry(&reader);
-            let block = entry
+            let header = change
+                .series_header(db, key)?
+                .ok_or(StoreError::WrongType)?;
+            let reader = change.writer.reader();
+            let block = entry_from(&reader, header, number)
                 .filter(|entry| entry.a == number && number != 0)
                 .expect("the piece exists")
                 .b;
-            for (at, bytes) in parts {
-                assert!(
-                    at + bytes.len() <= length(&reader, block),
-                    "a part lies outside its piece"
-                );
-                change
-                    .writer
-                    .overwrite(block + (LENGTH_BYTES + at) as u64, bytes)?;
-            }
+            change.patch_piece(block, length(&reader, block), parts)?;
             change.note_change(db, key);
+            Ok(())
+        })
+    }
+
+    /// Reads and patches the last piece with one lookup of the key. `decide` gets the first piece after the root, and the last piece with
+    /// its number; it returns the parts to overwrite. It is not called if the key is missing or has only a root.
+    #[inline]
+    pub fn patch_series_end<Part: AsRef<[u8]>, const N: usize>(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        decide: impl FnOnce(&[u8], (u64, &[u8])) -> Option<[(usize, Part); N]>,
+    ) -> Result<(), StoreError> {
+        self.change(|change| {
+            let reader = change.writer.reader();
+            if let Some(header) = change.series_header(db, key)?
+                && let Some(first) = entry_from(&reader, header, 1)
+                && let Some(last) = entry_up_to(&reader, header, u64::MAX)
+            {
+                let piece = read(&reader, last.b);
+                if let Some(parts) = decide(read(&reader, first.b), (last.a, piece)) {
+                    change.patch_piece(last.b, piece.len(), &parts)?;
+                    change.note_change(db, key);
+                }
+            }
             Ok(())
         })
     }

@@ -117,7 +117,12 @@ fn find(
     let (mut found, mut gone) = (Vec::new(), 0);
     for key in &candidates {
         match query.read(keys, key)? {
-            Some(series) => found.push(series),
+            Some(series) => {
+                if entry.command.name != "ts.queryindex" {
+                    keys.note_use(key);
+                }
+                found.push(series);
+            }
             None => gone += usize::from(keys.cx.view.find(keys.cx.db(), key).is_none()),
         }
     }

@@ -35,7 +35,8 @@ pub(in crate::command) const TYPE: DataType = DataType {
         lack: |_| (!CODEC.module.is_at_replicas()).then_some(LACK),
         is_affected: |_, _, _| true,
         rule: |name, _| match name {
-            "ts.piece" => Rule::LeaveOut(Some(LACK)),
+            // The module has no such request, so the replica gets a snapshot.
+            "ts.piece" => Rule::Replace(|_| None),
             _ => Rule::Pass,
         },
     },

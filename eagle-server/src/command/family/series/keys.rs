@@ -1,16 +1,19 @@
 //! Runs the commands of `eagle_series` on the keys of the client's database.
 
+use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::command::run::linked_keys;
-use eagle_base::config::EventClasses;
+use crate::session::Observer;
 use eagle_base::config::added::series::{ChunkEncoding, compaction_rules};
 use eagle_base::config::kind::Choice;
+use eagle_base::config::{EventClasses, EvictionPolicy};
 use eagle_core::resp::Writer;
 use eagle_core::store::{StoreError, ValueType, key_slot};
 use eagle_series::{DefaultRule, Error, Keys, Pieces, Policy, Result, Settings, rules};
 use std::collections::HashSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) struct Database<'c, 'a> {
     pub cx: &'c mut Context<'a>,
@@ -37,6 +40,15 @@ impl Keys for Database<'_, '_> {
             .patch_series(self.cx.db(), key, number, parts)?)
     }
 
+    #[inline]
+    fn patch_end<Part: AsRef<[u8]>>(
+        &mut self,
+        key: &[u8],
+        decide: impl FnOnce(&[u8], (u64, &[u8])) -> Option<[(usize, Part); 2]>,
+    ) -> Result<()> {
+        Ok(self.cx.view.patch_series_end(self.cx.db(), key, decide)?)
+    }
+
     fn reach(&mut self, key: &[u8], other: &[u8]) -> Result<bool> {
         let (cx, slot) = (&mut *self.cx, key_slot(other));
         let is_foreign = cx
@@ -52,7 +64,17 @@ impl Keys for Database<'_, '_> {
         if cx.entry.has(Flags::WRITE) && cx.view.find(cx.db(), other).is_none() {
             cx.view.remove(cx.db(), other)?;
         }
+        self.note_use(other);
         Ok(true)
+    }
+
+    fn may_be_elsewhere(&self, key: &[u8]) -> bool {
+        let cx = &*self.cx;
+        let cluster = cx.node.cluster.as_ref();
+        cx.entry.has(Flags::WRITE)
+            && !self.is_following()
+            && cluster.is_some_and(|cluster| cluster.topology().is_open(key_slot(key)))
+            && cx.view.find(cx.db(), key).is_none()
     }
 
     fn memory_usage(&self, key: &[u8]) -> u64 {
@@ -142,6 +164,9 @@ pub(super) fn refusal(error: Error, name: &str) -> CommandError {
             "ERR WRONGTYPE Operation against a key holding the wrong kind of value",
         ),
         Error::Store(error) => error.into(),
+        Error::Apart => CommandError::new(
+            "TRYAGAIN TSDB: the slot is being moved, and this node lacks the other key of a rule",
+        ),
         Error::Held => CommandError::new(
             "TRYAGAIN Another client holds a time series that the transaction did not name",
         ),
@@ -149,6 +174,20 @@ pub(super) fn refusal(error: Error, name: &str) -> CommandError {
 }
 
 impl Database<'_, '_> {
+    /// Updates the eviction clock of a key that the command has not named.
+    pub(super) fn note_use(&self, key: &[u8]) {
+        let (cx, policy) = (&*self.cx, self.cx.config.memory.maxmemory_policy);
+        let is_lru = matches!(
+            policy,
+            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru
+        );
+        if cx.entry.has(Flags::WRITE) && cx.node.monitors.is_on(Observer::Modifications) {
+            cx.view.note_uses(cx.db(), [key], |_| lru_clock(cx.now_ms));
+        } else if (is_lru || policy.is_lfu()) && !cx.session.info.no_touch.load(Relaxed) {
+            cx.note_uses([key]);
+        }
+    }
+
     fn report(&mut self) {
         for (event, key) in &self.events {
             let is_generic = matches!(*event, "ts.incrby" | "ts.decrby");
