@@ -11,8 +11,8 @@ trap 'rm -rf "$work"' EXIT
 
 mkdir "$work/src"
 cp "$docs/book.toml" "$work"
-sed -e "s#](#]($docs/#" -e "s#$docs/\.\./\.\./##" "$docs/SUMMARY.md" >"$work/src/SUMMARY.md"
+sed -e "s#](#]($docs/#" -e "s#$docs/\.\./\.\./##" -e 's#docs/\.\./##' "$docs/SUMMARY.md" >"$work/src/SUMMARY.md"
 mapfile -t pages < <(sed -n 's/.*](\(.*\))$/\1/p' "$work/src/SUMMARY.md")
-cp --parents "${pages[@]}" "$docs"/*.png "$work/src"
+cp --parents --recursive "${pages[@]}" "$docs"/*.png redis-tests/skip "$work/src"
 mdbook build "$work" --dest-dir "$PWD/target/book"
 echo "$PWD/target/book/index.html"
