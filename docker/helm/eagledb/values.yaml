@@ -9,6 +9,9 @@ replicas: 1
 # A Secret whose key `password` is the password of clients and replicas. Without it, whoever reaches a pod has all rights.
 passwordSecret: ""
 
+# A Secret whose key `bus` is the secret of the cluster bus, of 16 bytes or more. Without it, whoever reaches a pod can join the cluster.
+busSecret: ""
+
 # The field of the pod that is its availability zone. A replica avoids the zone of its primary.
 # Where pods have the label, use metadata.labels['topology.kubernetes.io/zone'].
 zoneField: spec.nodeName

@@ -13,7 +13,7 @@ from pathlib import Path
 
 PODS = range(6)
 KEYS = ["bar", "world", "foo"]
-ENVIRONMENT = {**os.environ, "REDISCLI_AUTH": "word", "EAGLEDB_DEFAULTS": "protected-mode no"}
+ENVIRONMENT = {**os.environ, "REDISCLI_AUTH": "word", "BUS_SECRET": "a-secret-for-the-bus", "EAGLEDB_DEFAULTS": "protected-mode no"}
 
 
 def run(line: str) -> None:

@@ -8,7 +8,7 @@ if ! command -v helm >/dev/null; then
   [[ -x target/helm/bin/helm ]] || micromamba create --yes --quiet --prefix "$PWD/target/helm" --channel conda-forge kubernetes-helm
   PATH=$PWD/target/helm/bin:$PATH
 fi
-options=(docker/helm/eagledb --set passwordSecret=secret --set-json 'extraArgs=["--cluster-node-timeout", 3000]')
+options=(docker/helm/eagledb --set passwordSecret=secret --set busSecret=secret --set-json 'extraArgs=["--cluster-node-timeout", 3000]')
 helm lint --strict "${options[@]}"
 # The network, the mounts and all processes end with these namespaces.
 helm template db "${options[@]}" | unshare --net --mount --pid --fork --kill-child --mount-proc python3 tests/lab/chart/pods.py "$server"

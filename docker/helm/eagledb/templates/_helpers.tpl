@@ -29,5 +29,8 @@ founded without it. The service's name would list only the pods that exist.
 {{- if .Values.passwordSecret -}}
 {{- $args = concat $args (list "--requirepass" "$(REDISCLI_AUTH)" "--masterauth" "$(REDISCLI_AUTH)") -}}
 {{- end -}}
+{{- if .Values.busSecret -}}
+{{- $args = concat $args (list "--cluster-bus-secret" "$(BUS_SECRET)") -}}
+{{- end -}}
 {{- concat $args .Values.extraArgs | toStrings | toJson -}}
 {{- end -}}

@@ -40,6 +40,9 @@ spec:
             {{- with .Values.passwordSecret }}
             - {name: REDISCLI_AUTH, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
             {{- end }}
+            {{- with .Values.busSecret }}
+            - {name: BUS_SECRET, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: bus}}}
+            {{- end }}
           ports:
             - {name: client, containerPort: 6379}
             - {name: bus, containerPort: 16379}
