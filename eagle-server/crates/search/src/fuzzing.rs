@@ -2,6 +2,7 @@
 
 use crate::document::Document;
 use crate::examples;
+use crate::index::{Change, Index, Order, Scope, Wanted};
 use crate::query::{Options, Query};
 use crate::schema::Schema;
 use std::sync::LazyLock;
@@ -13,12 +14,17 @@ fn check_error(error: &str) {
     );
 }
 
-/// The input is a query. It is parsed, explained and evaluated in both grammars.
+/// The input is a query. It is parsed, explained and evaluated in both grammars, with an index and without.
 pub fn query(input: &[u8]) {
     static SCHEMA: LazyLock<Schema> = LazyLock::new(examples::every_type);
     static DOCUMENT: LazyLock<Document> = LazyLock::new(|| {
         let document = examples::hash(&SCHEMA, "t=red cars été&u=&g=x,y z&c=X&n=1&p=1,1&v=ab");
         document.ok().flatten().expect("the document is valid")
+    });
+    static INDEX: LazyLock<Index> = LazyLock::new(|| {
+        let mut index = Index::new(SCHEMA.clone().into());
+        index.apply(vec![Change::Put(DOCUMENT.clone())]);
+        index
     });
     let params: [(&[u8], &[u8]); 3] = [(b"v", b"aa"), (b"n", b"1"), (b"q", input)];
     for (dialect, slop) in [(1, None), (2, None), (3, Some(1))] {
@@ -30,8 +36,20 @@ pub fn query(input: &[u8]) {
         };
         match Query::parse(input, &SCHEMA, &options) {
             Ok(query) => {
-                assert!(query.explain(&SCHEMA).ends_with('\n'));
-                query.matches(&SCHEMA, &DOCUMENT);
+                let text = query.explain(&SCHEMA);
+                assert!(text.ends_with('\n'));
+                let is_match = query.matches(&SCHEMA, &DOCUMENT);
+                match INDEX.top(
+                    &query,
+                    &Scope::default(),
+                    &Wanted::default(),
+                    Order::Score,
+                    0,
+                ) {
+                    // The index rounds a radius, and knows the `k` of KNN.
+                    Ok(top) => assert!(top.total == u64::from(is_match) || text.contains("VECTOR")),
+                    Err(error) => check_error(&error),
+                }
             }
             Err(error) => check_error(&error),
         }

@@ -1,9 +1,10 @@
 //! A reply as a tree, which can be written in RESP2 or RESP3.
 
-/// A reply. RESP2 has no maps, sets or doubles: it gets flat arrays and strings in their place.
+/// A reply. RESP2 has no maps, sets, doubles or booleans: it gets flat arrays, strings and integers in their place.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     Null,
+    Boolean(bool),
     Integer(i64),
     Double(f64),
     /// A simple string. Users' text belongs in [`Reply::Bulk`].
@@ -39,6 +40,8 @@ impl Reply {
         match self {
             Reply::Null if resp3 => line(b'_', b"", out),
             Reply::Null => header(b'$', -1, out),
+            Reply::Boolean(is_true) if resp3 => line(b'#', if *is_true { b"t" } else { b"f" }, out),
+            Reply::Boolean(is_true) => header(b':', u8::from(*is_true), out),
             Reply::Integer(number) => header(b':', *number, out),
             Reply::Double(number) if resp3 => line(b',', double_text(*number).as_bytes(), out),
             Reply::Double(number) => bulk(double_text(*number).as_bytes(), out),

@@ -87,6 +87,22 @@ impl Memory {
         shard
     }
 
+    pub fn json_sample() -> Memory {
+        let mut shard = Memory::new(
+            "idx ON JSON SCHEMA $name AS name TEXT SORTABLE $.kind[*] AS kind TAG $.price AS price NUMERIC \
+            $.place AS place GEO $.v AS v VECTOR HNSW 6 TYPE UINT8 DIM 2 DISTANCE_METRIC COSINE",
+        );
+        shard.put(
+            "a",
+            r#"{"name":"Red apples","kind":["fruit","x"],"price":3,"v":[1,2],"ripe":true}"#,
+        );
+        shard.put(
+            "b",
+            r#"{"name":["apple","pie"],"price":[1.5,9],"v":[[0,0],[7,1]],"place":null}"#,
+        );
+        shard
+    }
+
     pub fn put(&mut self, key: &str, value: &str) {
         self.values.insert(key.into(), value.into());
         let mut document = Ok(None);
@@ -171,13 +187,21 @@ pub fn expression(input: &[u8]) {
     );
 }
 
-/// The arguments of a command, with zero bytes between them.
+/// The arguments of a command, with zero bytes between them. It runs on one shard, on two with changed keys, and on JSON.
 pub fn request(input: &[u8]) {
-    static SHARDS: LazyLock<[Memory; 1]> = LazyLock::new(|| [Memory::sample()]);
+    static SHARDS: LazyLock<[Memory; 3]> = LazyLock::new(|| {
+        let mut changed = Memory::sample();
+        changed.values.remove(&b"c"[..]);
+        changed.values.insert("a".into(), "name apple v zz".into());
+        [Memory::sample(), changed, Memory::json_sample()]
+    });
     let args: Vec<_> = input.split(|byte| *byte == 0).collect();
-    let settings = Settings {
-        memory_max: 1 << 20,
-        ..Settings::default()
-    };
-    assert_one_line(ask(&*SHARDS, &args, &settings, Deadline(None)));
+    for (shards, resp3) in [(0..1, false), (0..2, false), (2..3, true)] {
+        let settings = Settings {
+            resp3,
+            memory_max: 1 << 20,
+            ..Settings::default()
+        };
+        assert_one_line(ask(&SHARDS[shards], &args, &settings, Deadline(None)));
+    }
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use super::Request;
 use super::plan::Origin;
 use super::row::{Budget, Row};
-use super::{Request, leaves};
 use crate::Error;
 use crate::document::STEM_MARK;
 use crate::expression::Value;
@@ -46,6 +46,10 @@ struct Match {
 }
 
 impl Highlights {
+    pub fn is_empty(&self) -> bool {
+        self.tags.is_empty() && self.summaries.is_empty()
+    }
+
     /// Rewrites the text fields of a row.
     pub fn apply(
         &self,
@@ -53,7 +57,7 @@ impl Highlights {
         row: &mut Row,
         budget: &mut Budget,
     ) -> Result<(), Error> {
-        if self.tags.is_empty() && self.summaries.is_empty() {
+        if self.is_empty() {
             return Ok(());
         }
         let columns = request
@@ -187,6 +191,20 @@ impl Summary {
             .min((self.fragments * self.words + 1) * WORD_BYTES);
         squeezed(text[..last_word_end(text, 0..length)].to_vec())
     }
+}
+
+/// The conditions of a query that are not negated.
+fn leaves(root: &Node) -> impl Iterator<Item = &Node> {
+    let mut open = vec![root];
+    std::iter::from_fn(move || {
+        loop {
+            match open.pop()? {
+                Node::Not(_) => {}
+                node if node.children().is_empty() => return Some(node),
+                node => open.extend(node.children()),
+            }
+        }
+    })
 }
 
 /// The last end of a word or of the text within a range, or else the range's start.

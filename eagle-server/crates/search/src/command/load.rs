@@ -4,12 +4,14 @@ use eagle_json::read::{Node, Typed, print_array};
 
 use super::plan::Origin;
 use super::row::{Budget, Row};
-use super::{Request, Scoring};
-use crate::document::{self, Document, SortValue, Values};
+use super::scan::indexed_value;
+use super::{Request, Scoring, Shard};
+use crate::document::{self, Document};
 use crate::expression::{Selection, Value};
+use crate::index::{Change, Index, Scope, Wanted};
 use crate::query::Query;
-use crate::schema::{FieldKind, Source};
-use crate::{Error, Keys, Record};
+use crate::schema::Source;
+use crate::{Deadline, Error, Record};
 
 /// The state of a key, compared with its document in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,23 +75,20 @@ impl<'a> Loader<'a> {
         &self,
         row: &mut Row,
         query: &Query,
-        keys: &dyn Keys,
+        shard: &Shard,
         budget: &mut Budget,
     ) -> Result<Loaded, Error> {
         if self.stored.is_empty() && !self.loads_all {
             return Ok(Loaded::Same);
         }
         let key = std::mem::take(&mut row.key);
-        let mut result = Ok(Loaded::Gone);
-        keys.read(&key, &mut |record, may_differ| {
-            let differs =
-                may_differ && document::digest(&self.request.schema, &record) != row.digest;
-            let loaded = if differs {
-                self.recheck(row, query, &record)
-            } else {
-                Loaded::Same
-            };
-            result = self.fill(row, &record, budget).map(|()| loaded);
+        let schema = &self.request.schema;
+        let (mut result, mut changed) = (Ok(Loaded::Gone), None);
+        shard.keys.read(&key, &mut |record, may_differ| {
+            if may_differ && document::digest(schema, &record) != row.digest {
+                changed = Some(Document::extract(schema, &record));
+            }
+            result = self.fill(row, &record, budget).map(|()| Loaded::Same);
         })?;
         row.key = key;
         if let Scoring::Hamming(wanted) = &self.request.scoring
@@ -101,57 +100,42 @@ impl<'a> Loader<'a> {
             let value = &mut row.values[score.column];
             *value = Value::Number(hamming_score(value.as_text().unwrap_or_default(), wanted));
         }
-        result
+        match (result?, changed) {
+            (loaded, None) => Ok(loaded),
+            (_, Some(Ok(Some(document)))) => {
+                self.recheck(row, query, document, shard.scope.deadline)
+            }
+            _ => Ok(Loaded::Gone),
+        }
     }
 
     /// Tests a changed key against the query, and renews the values that the index gave to its row.
-    fn recheck(&self, row: &mut Row, query: &Query, record: &Record) -> Loaded {
-        let schema = &self.request.schema;
-        let document = Document::extract(schema, record).ok().flatten();
-        let Some(document) = document.filter(|document| query.matches(schema, document)) else {
-            return Loaded::Gone;
+    ///
+    /// The test searches an index of this one document, so it has the limits of any query. No writer waits for it.
+    fn recheck(
+        &self,
+        row: &mut Row,
+        query: &Query,
+        document: Document,
+        deadline: Deadline,
+    ) -> Result<Loaded, Error> {
+        let mut index = Index::new(self.request.schema.clone());
+        index.apply(vec![Change::Put(document)]);
+        let scope = Scope {
+            deadline,
+            ..Scope::default()
         };
-        for (origin, value) in self.request.plan.columns.iter().zip(&mut row.values) {
-            match *origin {
-                Origin::Index(field) => {
-                    *value = match document.fields[field].sort {
-                        Some(SortValue::Number(number)) => Value::Number(number),
-                        Some(SortValue::Text(span)) => Value::text(document.text(span)),
-                        None => Value::Missing,
-                    }
+        let mut loaded = Loaded::Gone;
+        index.search(query, &scope, &Wanted::default(), &mut |hit| {
+            for (origin, value) in self.request.plan.columns.iter().zip(&mut row.values) {
+                if let Some(renewed) = indexed_value(origin, hit) {
+                    *value = renewed;
                 }
-                Origin::Distance(at) if !value.is_missing() => {
-                    match self.distance(query, at, &document) {
-                        Some(distance) => *value = Value::Number(distance),
-                        None => return Loaded::Gone,
-                    }
-                }
-                _ => {}
             }
-        }
-        Loaded::Changed
-    }
-
-    fn distance(&self, query: &Query, at: usize, document: &Document) -> Option<f64> {
-        let knn = query.knn.as_ref().filter(|knn| knn.distance == at);
-        let (field, target) = knn.map(|knn| (knn.field, &knn.vector)).or_else(|| {
-            super::leaves(&query.root).find_map(|leaf| match leaf {
-                crate::query::Node::VectorRange(range) if range.distance == Some(at) => {
-                    Some((range.field, &range.vector))
-                }
-                _ => None,
-            })
+            loaded = Loaded::Changed;
+            Ok(false)
         })?;
-        match (
-            self.request.schema.fields[field].kind,
-            &document.fields[field].values,
-        ) {
-            (FieldKind::Vector(kind), Values::Vectors(vectors)) => vectors
-                .chunks_exact(kind.bytes())
-                .map(|vector| kind.distance(vector, target))
-                .reduce(f64::min),
-            _ => None,
-        }
+        Ok(loaded)
     }
 
     fn fill(&self, row: &mut Row, record: &Record, budget: &mut Budget) -> Result<(), Error> {

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::index::{Frequencies, Index, Scope, Scorer};
-use crate::query::{Node, Query};
+use crate::query::Query;
 use crate::schema::{FieldId, Schema, Source};
 use crate::{Error, Keys, Reply};
 use plan::{Origin, Plan};
@@ -195,18 +195,4 @@ impl Request {
     pub fn frequencies(&self, shard: &Shard) -> Result<Frequencies, Error> {
         shard.index.frequencies(&self.query, shard.scope)
     }
-}
-
-/// The conditions of a query that are not negated.
-fn leaves(root: &Node) -> impl Iterator<Item = &Node> {
-    let mut open = vec![root];
-    std::iter::from_fn(move || {
-        loop {
-            match open.pop()? {
-                Node::Not(_) => {}
-                node if node.children().is_empty() => return Some(node),
-                node => open.extend(node.children()),
-            }
-        }
-    })
 }

@@ -120,7 +120,7 @@ fn sort_key(value: &Value) -> Reply {
 fn expanded(node: Node) -> Reply {
     match node.typed() {
         Typed::Null => Reply::Null,
-        Typed::Boolean(is_true) => Reply::Integer(is_true.into()),
+        Typed::Boolean(is_true) => Reply::Boolean(is_true),
         Typed::Integer(number) => Reply::Integer(number),
         Typed::Float(number) => Reply::Double(number),
         Typed::String(text) => Reply::bulk(text),

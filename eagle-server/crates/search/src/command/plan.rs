@@ -8,6 +8,8 @@ use crate::schema::{FieldId, FieldKind, KeyType, Schema, Source};
 use crate::text::shown;
 
 const COLUMNS_MAX: usize = 4096;
+/// Each use of a name searches the columns, and planning has no deadline.
+const USES_MAX: usize = 2 * COLUMNS_MAX;
 
 /// The source of a column of documents.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,9 +115,22 @@ pub(super) struct Plan {
     pub steps: Vec<Step>,
     /// The properties that rows have after the last step, in the order of the reply.
     pub properties: Vec<Property>,
+    /// The names that steps have read, loaded or defined so far.
+    uses: usize,
 }
 
 impl Plan {
+    fn count_use(&mut self) -> Result<(), Error> {
+        self.uses += 1;
+        match self.uses > USES_MAX {
+            true => Err(format!(
+                "SEARCH_LIMIT_OVER Steps may name properties {USES_MAX} times at most"
+            )
+            .into()),
+            false => Ok(()),
+        }
+    }
+
     pub fn is_grouped(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Group(_)))
     }
@@ -175,6 +190,7 @@ impl Plan {
 
     /// Adds a property whose name must be new.
     pub fn add_new(&mut self, name: &[u8], origin: Origin) -> Result<usize, Error> {
+        self.count_use()?;
         match self.find(name) {
             Some(_) => Err(format!(
                 "SEARCH_FIELD_DUP Property `{}` specified more than once",
@@ -187,6 +203,7 @@ impl Plan {
 
     /// The column of a property that a step reads. The schema's fields need no LOAD.
     pub fn resolve(&mut self, name: &[u8], schema: &Schema) -> Result<usize, Error> {
+        self.count_use()?;
         if let Some(column) = self.find(name) {
             return Ok(column);
         }
@@ -211,6 +228,7 @@ impl Plan {
 
     /// Loads a field or a path under a name. A score, a distance or the result of APPLY is not replaced.
     pub fn load(&mut self, path: &[u8], name: &[u8], schema: &Schema) -> Result<(), Error> {
+        self.count_use()?;
         let is_of_query = |column: &usize| {
             matches!(
                 self.columns[*column],
@@ -289,9 +307,7 @@ fn stored(name: &[u8], schema: &Schema) -> Origin {
         return Origin::Key;
     }
     let is_path = schema.on == KeyType::Json && name.starts_with(b"$");
-    let path = is_path
-        .then(|| eagle_json::read::Path::parse(name).ok())
-        .flatten();
+    let path = is_path.then(|| Source::parse_path(name).ok()).flatten();
     Origin::Stored {
         source: Source {
             text: name.to_vec(),

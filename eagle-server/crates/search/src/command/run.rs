@@ -153,7 +153,7 @@ impl<'a> Run<'a> {
         (part.matches, part.total) = (0, 0);
         scan.each(|row| {
             part.matches += 1;
-            if loader.load(row, scan.query, self.shard.keys, budget)? != Loaded::Gone
+            if loader.load(row, scan.query, self.shard, budget)? != Loaded::Gone
                 && map_row(self.steps, row, budget)?
             {
                 part.total += 1;
@@ -272,7 +272,7 @@ impl<'a> Run<'a> {
     fn complete(&mut self, row: &mut Row, query: &Query, loader: &Loader) -> Result<Loaded, Error> {
         let budget = &mut self.budget;
         budget.release(row.bytes());
-        let loaded = loader.load(row, query, self.shard.keys, budget)?;
+        let loaded = loader.load(row, query, self.shard, budget)?;
         let passes = loaded != Loaded::Gone && map_row(self.steps, row, budget)?;
         budget.hold(row.bytes())?;
         Ok(if passes { loaded } else { Loaded::Gone })

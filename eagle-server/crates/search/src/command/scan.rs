@@ -87,16 +87,21 @@ impl<'a> Scan<'a> {
                             .unwrap_or(key),
                     ),
                     Origin::Score if self.is_scored => Value::Number(hit.score()),
-                    Origin::Distance(at) if at < self.query.distances.len() => {
-                        hit.distance(at).map_or(Value::Missing, Value::Number)
-                    }
-                    Origin::Index(field) => match hit.sort_value(field) {
-                        Some(Sorted::Number(number)) => Value::Number(number),
-                        Some(Sorted::Text(text)) => Value::text(text),
-                        None => Value::Missing,
-                    },
-                    _ => Value::Missing,
+                    _ => indexed_value(origin, hit).unwrap_or_default(),
                 }
             }));
     }
+}
+
+/// The value of a column of distances or of sort values. `None` for other columns.
+pub(super) fn indexed_value(origin: &Origin, hit: &Hit) -> Option<Value> {
+    Some(match *origin {
+        Origin::Distance(at) => hit.distance(at).map_or(Value::Missing, Value::Number),
+        Origin::Index(field) => match hit.sort_value(field) {
+            Some(Sorted::Number(number)) => Value::Number(number),
+            Some(Sorted::Text(text)) => Value::text(text),
+            None => Value::Missing,
+        },
+        _ => return None,
+    })
 }

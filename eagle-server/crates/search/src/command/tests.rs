@@ -9,6 +9,7 @@ use crate::Deadline;
 fn text(reply: &Reply) -> String {
     match reply {
         Reply::Null => "nil".into(),
+        Reply::Boolean(is_true) => is_true.to_string(),
         Reply::Integer(number) => number.to_string(),
         Reply::Double(number) => number.to_string(),
         Reply::Simple(text) => (*text).into(),
@@ -98,6 +99,26 @@ fn json_values_follow_the_dialect_and_the_format() {
 }
 
 #[test]
+fn an_option_for_json_has_its_effect_or_is_refused() {
+    let shards = [Memory::json_sample()];
+    let settings = Settings {
+        resp3: true,
+        ..Settings::default()
+    };
+    for (options, expected) in [
+        ("RETURN 2 kind $price", "{kind:fruit, $price:3}"),
+        ("RETURN 1 $.ripe FORMAT EXPAND", "{$.ripe:[true]}"),
+        ("HIGHLIGHT RETURN 1 name", "{name:<b>Red</b> apples}"),
+        ("HIGHLIGHT", "needs RETURN"),
+        ("SUMMARIZE RETURN 1 name DIALECT 3", "needs RETURN"),
+        ("HIGHLIGHT RETURN 1 name FORMAT EXPAND", "needs RETURN"),
+    ] {
+        let found = reply_with(&shards, &format!("FT.SEARCH idx red {options}"), &settings);
+        assert!(found.contains(expected), "{options}: {found}");
+    }
+}
+
+#[test]
 fn a_profile_shows_the_steps_of_shards_and_of_the_merge() {
     assert_eq!(
         reply(
@@ -156,12 +177,14 @@ fn a_limit_is_an_error_and_only_kept_rows_count() {
         aggregate_results_max: 2,
         ..Settings::default()
     };
+    let loads = format!("LOAD 100 {}", "kind ".repeat(100)).repeat(100);
     let doubling = "APPLY format('%s%s',@kind,@kind) AS kind ".repeat(60);
     for (steps, expected) in [
         ("LOAD * WITHCURSOR", "!SEARCH_OOM"),
         ("GROUPBY 1 @price LIMIT 0 1", "!SEARCH_OOM"),
         ("GROUPBY 0 REDUCE QUANTILE 2 @price 1", "!SEARCH_OOM"),
         (&doubling, "!SEARCH_OOM"),
+        (&loads, "!SEARCH_LIMIT_OVER Steps may name"),
         ("GROUPBY 1 @kind", "!SEARCH_LIMIT_OVER"),
         ("GROUPBY 0 REDUCE TOLIST 1 @kind AS l", "[1 {l:[k0 k1 k2]}]"),
         (
@@ -189,6 +212,19 @@ fn the_deadline_ends_a_long_step() {
         deadline,
     )
     .err();
+    assert!(error.unwrap().contains("Timeout limit was reached"));
+}
+
+#[test]
+fn the_deadline_ends_the_test_of_a_changed_key() {
+    let mut shards = [Memory::sample()];
+    let words = String::from_iter((0..20_000).map(|n| format!("{n} ")));
+    shards[0]
+        .values
+        .insert("d".into(), format!("name `{words}`"));
+    let line = format!("FT.AGGREGATE idx pear{} LOAD 1 name", "|*zz*".repeat(2000));
+    let deadline = Deadline(Some(Instant::now() + Duration::from_millis(50)));
+    let error = ask(&shards, &split(&line), &Settings::default(), deadline).err();
     assert!(error.unwrap().contains("Timeout limit was reached"));
 }
 

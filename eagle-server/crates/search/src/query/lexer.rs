@@ -39,6 +39,8 @@ pub(super) struct Token<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Lexer<'a> {
     pub token: Token<'a>,
+    /// The token after it. Every open operator may look at it, so it is read only once.
+    next: Token<'a>,
     query: &'a [u8],
     at: usize,
     is_dialect_1: bool,
@@ -56,37 +58,41 @@ impl<'a> Lexer<'a> {
         };
         let mut lexer = Lexer {
             token,
+            next: token,
             query,
             at: 0,
             is_dialect_1,
         };
+        lexer.next = lexer.read();
         lexer.advance();
         lexer
     }
 
     /// Returns the current token, and reads the next one.
     pub fn advance(&mut self) -> Token<'a> {
-        let current = self.token;
-        while self.at < self.query.len() {
-            if let Some((kind, text, len)) = self.scan(&self.query[self.at..]) {
-                self.token = Token {
-                    kind,
-                    text,
-                    offset: self.at,
-                };
-                self.at += len;
-                return current;
-            }
-            self.at += 1;
-        }
-        self.token.kind = Kind::End;
+        let current = std::mem::replace(&mut self.token, self.next);
+        self.next = self.read();
         current
     }
 
     /// The kind of the token after the current one.
-    pub fn peek(mut self) -> Kind {
-        self.advance();
-        self.token.kind
+    pub fn peek(&self) -> Kind {
+        self.next.kind
+    }
+
+    fn read(&mut self) -> Token<'a> {
+        while self.at < self.query.len() {
+            let offset = self.at;
+            if let Some((kind, text, len)) = self.scan(&self.query[offset..]) {
+                self.at += len;
+                return Token { kind, text, offset };
+            }
+            self.at += 1;
+        }
+        Token {
+            kind: Kind::End,
+            ..self.token
+        }
     }
 
     fn scan(&self, rest: &'a [u8]) -> Option<Scanned<'a>> {

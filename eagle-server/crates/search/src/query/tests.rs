@@ -149,6 +149,7 @@ fn errors_name_the_place() {
         ("$no", "not found `no`"),
         ("@n:[$w 1]", "(Red) for parameter `w`"),
         ("@g:{''}", "INDEXEMPTY"),
+        ("@t:''", "INDEXEMPTY"),
         ("ismissing(@n)", "INDEXMISSING"),
         ("x=>{$size:1}", "Invalid attribute size"),
         ("*=>[KNN 1 @v $w]", "blob size (3)"),
@@ -175,6 +176,12 @@ fn depth_and_size_are_limited() {
             .unwrap_err()
             .contains("limited")
     );
+}
+
+#[test]
+fn a_query_without_parentheses_stays_flat() {
+    let text = "x".to_owned() + &"|y|z ismissing".repeat(100);
+    assert_eq!(parse(&text, 2).unwrap().root.children().len(), 201);
 }
 
 #[test]

@@ -15,8 +15,10 @@ pub use field::{
 pub(crate) use stored::Words;
 pub use synonyms::Synonyms;
 
+use crate::Error;
 use crate::expression::Expression;
-use crate::text::{Language, StopWords};
+use crate::text::{Language, StopWords, is_word_byte};
+use eagle_json::read::Path;
 
 /// The type of the keys that an index covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +41,19 @@ impl KeyType {
 pub struct Source {
     pub text: Vec<u8>,
     /// Present in an index of JSON documents.
-    pub path: Option<eagle_json::read::Path>,
+    pub path: Option<Path>,
+}
+
+impl Source {
+    /// In search, `$name` stands for `$.name`. The JSON commands read it as a member that begins with `$`.
+    pub(crate) fn parse_path(text: &[u8]) -> Result<Path, Error> {
+        match text {
+            [b'$', rest @ ..] if rest.first().copied().is_some_and(is_word_byte) => {
+                Path::parse(&[b"$.", rest].concat())
+            }
+            _ => Path::parse(text),
+        }
+    }
 }
 
 /// The condition on the keys of an index.

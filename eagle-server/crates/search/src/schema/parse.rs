@@ -8,7 +8,6 @@ use crate::Error;
 use crate::arguments::{Arguments, bad_arguments};
 use crate::expression::Expression;
 use crate::text::{Language, StopWords, parse_number, shown};
-use eagle_json::read::Path;
 
 const FIELDS_MAX: usize = 1024;
 const DIMENSION_MAX: usize = 32_768;
@@ -188,7 +187,7 @@ impl Schema {
                 "SEARCH_PATH_BAD Invalid JSONPath '{path}' in attribute '{attribute}' in index '{index}'"
             )
         };
-        let path = (self.on == KeyType::Json).then(|| Path::parse(text));
+        let path = (self.on == KeyType::Json).then(|| Source::parse_path(text));
         Ok(Source {
             text: text.to_vec(),
             path: path.transpose().map_err(invalid)?,

@@ -81,6 +81,9 @@ impl<'a> Similarity<'a> {
             clause.filter = Some(words.word("FILTER")?);
             clause.options(words, "FILTER")?;
         }
+        if clause.radius.is_some() && clause.policy.is_some() {
+            return Err(invalid("POLICY is not allowed with RANGE"));
+        }
         clause.name = words.value_of(YIELD)?;
         Ok(clause)
     }
@@ -305,6 +308,9 @@ impl<'a> Parser<'a> {
         score: usize,
         is_sorted: bool,
     ) -> Result<(), Error> {
+        if !is_sorted && clauses.sorts() {
+            return Err(invalid("NOSORT is not allowed with SORTBY"));
+        }
         let plan = &mut self.plan;
         plan.combined_score = Some(score);
         if !clauses.load_first() {

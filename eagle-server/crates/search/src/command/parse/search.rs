@@ -11,7 +11,7 @@ use crate::command::plan::{Origin, Page};
 use crate::command::row::{Order, SortKey};
 use crate::document::Point;
 use crate::query::{Node, NumberRange, Query, meters_per};
-use crate::schema::{FieldId, FieldKind};
+use crate::schema::{FieldId, FieldKind, KeyType};
 use crate::text::{parse_number, shown};
 
 /// The most FILTER and GEOFILTER options.
@@ -61,6 +61,14 @@ impl Parser<'_> {
                 name if self.query_option(name)? || self.general_option(name)? => {}
                 _ => return Err(unknown(word, "FT.SEARCH")),
             }
+        }
+        // A whole document, or the array of a path's values, is no text of a field.
+        let returns_json =
+            search.returns.is_none() || self.dialect() >= 3 || self.layout.is_expanded;
+        if self.schema.on == KeyType::Json && returns_json && !highlights.is_empty() {
+            return Err(invalid(
+                "HIGHLIGHT/SUMMARIZE on JSON needs RETURN, FORMAT STRING and dialect 1 or 2",
+            ));
         }
         let query = self.query(text)?;
         self.add_distances(&query)?;

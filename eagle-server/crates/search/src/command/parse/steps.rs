@@ -112,6 +112,12 @@ impl<'a> Clauses<'a> {
         }
     }
 
+    pub fn sorts(&self) -> bool {
+        self.0
+            .iter()
+            .any(|clause| matches!(clause, Clause::Sort(..)))
+    }
+
     /// Moves all LOAD steps to the front. Returns whether there is one.
     pub fn load_first(&mut self) -> bool {
         self.0

@@ -108,13 +108,14 @@ impl Parser<'_> {
             if matches!(self.kind(), Kind::Affix { .. } | Kind::Wildcard) {
                 patterns.extend(self.pattern(keeps_case)?);
             } else {
+                let is_quoted = self.kind() == Kind::Quoted;
                 let mut tag = normalize(self.value()?, keeps_case);
                 while self.is_at_value() {
                     self.spend(1, 0)?;
                     tag.push(b' ');
                     tag.extend(normalize(self.value()?, keeps_case));
                 }
-                if tag.is_empty() && !allows_empty {
+                if tag.is_empty() && is_quoted && !allows_empty {
                     return Err(NEEDS_INDEX_EMPTY.into());
                 }
                 patterns.push(Pattern::Exact(tag));

@@ -151,6 +151,13 @@ impl<'a> Parser<'a> {
                 .eq_ignore_ascii_case(keyword.as_bytes())
     }
 
+    /// Without a parenthesis, `ismissing` is a word like any other.
+    fn is_at_missing(&self) -> bool {
+        !self.is_dialect_1()
+            && self.is_keyword("ismissing")
+            && self.lexer.peek() == Kind::Sign(b'(')
+    }
+
     fn expect(&mut self, kind: Kind) -> Result<Token<'a>, Error> {
         if self.kind() == kind {
             Ok(self.lexer.advance())
@@ -264,7 +271,7 @@ impl<'a> Parser<'a> {
                 false,
             ) => within != And,
             (Kind::Field, false) => within == Or,
-            (_, false) => within == Or || within == TextOr && !self.is_keyword("ismissing"),
+            (_, false) => within == Or || within == TextOr && !self.is_at_missing(),
         }
     }
 
@@ -319,10 +326,7 @@ impl<'a> Parser<'a> {
         } else if self.kind() == Kind::Field && (self.is_dialect_1() || !self.is_in_field) {
             self.field_clauses += 1;
             self.field_clause()
-        } else if !self.is_dialect_1()
-            && self.is_keyword("ismissing")
-            && self.lexer.peek() == Kind::Sign(b'(')
-        {
+        } else if self.is_at_missing() {
             self.field_clauses += 1;
             self.missing()
         } else {

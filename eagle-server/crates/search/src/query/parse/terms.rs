@@ -83,7 +83,9 @@ impl Parser<'_> {
                 .text_fields()
                 .filter(|(_, text)| searched & text.bit() != 0)
         };
-        if word.is_empty() && !fields().any(|(field, _)| field.indexes_empty) {
+        // An empty parameter may be a user's input, so it is no error.
+        let names_empty = word.is_empty() && kind == Kind::Quoted && self.is_in_field;
+        if names_empty && !fields().any(|(field, _)| field.indexes_empty) {
             return Err(NEEDS_INDEX_EMPTY.into());
         }
         if kind == Kind::Word && self.is_stop_word(&word) {
