@@ -1,8 +1,9 @@
 //! Time series in a cluster: queries by label, and rules whose slot moves.
 
-use super::move_pair::{Pair, run};
+use super::move_pair::{PATIENCE, Pair, SLOT, run};
+use eagledb_tests::replicas::{follow, number, wait_online};
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Cluster, Launch};
+use eagledb_tests::{Cluster, Launch, wait_until};
 
 #[test]
 fn each_node_answers_as_one_server_or_fails() {
@@ -189,4 +190,75 @@ fn rules_and_queries_work_while_their_slot_moves() {
             "{target}"
         );
     }
+}
+
+#[test]
+fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
+    let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);
+    let migrate = |key| format!("MIGRATE 127.0.0.1 {} {key} 0 60000", pair.0.nodes[1].port());
+    let [mut source, mut target] = [0, 1].map(|node| pair.client(node));
+    must(
+        &mut target,
+        &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", pair.0.id(0)),
+    );
+    for line in [
+        "TS.CREATE {b}s",
+        "TS.CREATE {b}t",
+        "TS.CREATERULE {b}s {b}t AGGREGATION sum 10",
+        &format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", pair.0.id(1)),
+        &migrate("{b}t"),
+        "TS.ADD {b}s 1 2",
+    ] {
+        must(&mut source, line);
+    }
+    for line in [
+        "TS.ADD {b}s 10 1",
+        "TS.MADD {b}s 2 1 {b}s 10 1",
+        "TS.DEL {b}s 0 5",
+    ] {
+        assert!(
+            run(&mut source, line)
+                .expect_error()
+                .starts_with("TRYAGAIN")
+        );
+    }
+    must(&mut source, &migrate("{b}s"));
+    for line in ["ASKING", "TS.ADD {b}s 10 1", "ASKING"] {
+        must(&mut target, line);
+    }
+    assert_eq!(
+        format!("{:?}", must(&mut target, "TS.GET {b}t")),
+        "[:0, +2]"
+    );
+}
+
+/// Moves the large value that `lines` make to a node whose Redis replica is taken to have the module.
+pub fn assert_pieces_cause_a_snapshot(module: &str, lines: &[&str]) {
+    let launch = Launch::eagledb()
+        .option("repl-modules", module)
+        .option("repl-diskless-sync-delay", "0");
+    let (pair, redis) = (
+        Pair::of([Launch::eagledb(), launch]),
+        Launch::redis().start(),
+    );
+    let [mut source, mut target] = [0, 1].map(|node| pair.client(node));
+    follow(&redis, &pair.0.nodes[1]);
+    wait_online(&pair.0.nodes[1]);
+    // This Redis could not load the snapshot.
+    must(&mut target, "CONFIG SET repl-diskless-sync-delay 300");
+    for line in lines {
+        must(&mut source, line);
+    }
+    pair.begin(0);
+    wait_until("a second snapshot", PATIENCE, || {
+        number(&mut target, "sync_full") > 1
+    });
+}
+
+#[test]
+fn a_redis_replica_gets_a_snapshot_for_a_series_in_pieces() {
+    let samples = (0..10_000).fold("TS.MADD".to_owned(), |line, time| {
+        line + &format!(" {{b}}k {time} {}", f64::from(time).sin())
+    });
+    assert_pieces_cause_a_snapshot("timeseries", &["TS.CREATE {b}k", &samples]);
 }

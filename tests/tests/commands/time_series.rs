@@ -144,3 +144,30 @@ fn rules_that_cross_lose_no_bucket() {
         }
     });
 }
+
+#[test]
+fn rules_and_queries_by_label_keep_series_from_eviction() {
+    let server = Launch::eagledb()
+        .option("maxmemory-policy", "allkeys-lfu")
+        .start();
+    let mut client = server.client();
+    must(&mut client, "CONFIG SET lfu-log-factor 0 lfu-decay-time 0");
+    run(
+        &mut client,
+        "TS.CREATE s; TS.CREATE t LABELS a b; TS.CREATERULE s t AGGREGATION sum 5; TS.MADD s 0 1 s 5 1",
+    );
+    for (line, is_use) in [
+        ("TS.ADD s 10 1", true),
+        ("TS.MGET FILTER a=b", true),
+        ("TS.MRANGE - + FILTER a=b", true),
+        ("TS.QUERYINDEX a=b", false),
+    ] {
+        let before = must(&mut client, "OBJECT FREQ t").int();
+        must(&mut client, line);
+        assert_eq!(
+            must(&mut client, "OBJECT FREQ t").int() > before,
+            is_use,
+            "{line}"
+        );
+    }
+}

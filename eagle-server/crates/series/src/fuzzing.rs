@@ -123,7 +123,7 @@ impl Keys for Memory {
     }
 }
 
-struct Loading(std::vec::IntoIter<Field>, Value);
+pub(crate) struct Loading(pub std::vec::IntoIter<Field>, pub Value);
 
 impl Input for Loading {
     type Fault = Error;

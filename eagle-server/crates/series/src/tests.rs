@@ -2,9 +2,10 @@
 
 use crate::aggregate::AGGREGATORS;
 use crate::chunk::repack;
-use crate::fuzzing::{Memory, requests};
+use crate::files::{self, Field};
+use crate::fuzzing::{Loading, Memory, requests};
 use crate::options::{any_value, sample_value};
-use crate::{Keys, Sample, reply};
+use crate::{Keys, Sample, Series, reply};
 use eagle_core::resp::{Protocol, Writer};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -172,4 +173,47 @@ fn empty_buckets_have_a_limit() {
         ask(&mut keys, "range k - + COUNT 2 AGGREGATION sum 1 EMPTY"),
         [0.0, 1.0, 1.0, 0.0]
     );
+}
+
+/// Each rule has the samples 3 and 5 in its open bucket.
+#[test]
+fn older_formats_keep_their_open_buckets() {
+    for version in 2..=files::VERSION {
+        let only = |versions: std::ops::Range<u16>, text| {
+            if versions.contains(&version) {
+                text
+            } else {
+                ""
+            }
+        };
+        for (aggregator, state, due) in [
+            (1, format!("5.0 3.0 {}", only(0..6, "x")), 3.0),
+            (3, format!("8.0 {}", only(3..7, "0")), 8.0),
+            (4, format!("8.0 2.0 {}", only(4..10, "0")), 4.0),
+            (5, format!("2.0 {}", only(3..7, "0")), 2.0),
+            (6, format!("3.0 {}", only(3..10, "0")), 3.0),
+            (12, "8.0 34.0 2".to_owned(), 2.0),
+        ] {
+            let (policy, ignore) = (only(3..10, "2"), only(8..10, "0 0.0"));
+            let (alignment, has_samples) = (only(6..10, "0"), only(9..10, "1"));
+            let text = format!(
+                "k 0 4096 1 0 0.0 0 {policy} 0 {ignore} 0 1 t 100 {alignment} {aggregator} 100 {has_samples} {state} 0"
+            );
+            let fields = text
+                .split_whitespace()
+                .map(|word| match (word.parse(), word.parse()) {
+                    (Ok(number), _) => Field::Number(number),
+                    (_, Ok(number)) => Field::Double(number),
+                    _ => Field::Text(word.into()),
+                });
+            let mut loading = Loading(Vec::from_iter(fields).into_iter(), BTreeMap::new());
+            files::load(&mut loading, version).expect(&text);
+            let result = Series::new(&&loading.1).head.rules[0].state.result();
+            assert_eq!(
+                (result, loading.0.len()),
+                (Some(due), 0),
+                "{version}: {text}"
+            );
+        }
+    }
 }
