@@ -122,3 +122,8 @@ fn a_namespace_prefixes_all_keys_of_a_merge() {
     }
     assert_eq!(must(&mut outside, "CMS.QUERY a x").items()[0].int(), 0);
 }
+
+#[test]
+fn a_redis_replica_gets_a_snapshot_for_a_filter_in_pieces() {
+    super::time_series::assert_pieces_cause_a_snapshot("bf", &["BF.RESERVE {b}k 0.01 200000"]);
+}

@@ -179,6 +179,35 @@ fn bf_load_makes_the_filter_that_its_items_make() {
     assert!(key.ask("BF.LOAD x").contains("BUSYKEY"));
 }
 
+/// Drafts of Valkey's module have the same version number, but put the bitmap before the counts.
+#[test]
+fn valkeys_bitmap_in_another_place_is_refused() {
+    for items in ["a", "a b c d e f g h"] {
+        let fields = Key::after(&format!(
+            "BF.INSERT CAPACITY 2 TIGHTENING 0.5 ITEMS {items}"
+        ))
+        .fields();
+        assert!(Key::load(Kind::ValkeyBloom, fields.clone()).is_some());
+        for at in 0..fields.len() - 1 {
+            let mut moved = fields.clone();
+            moved[at..].rotate_right(1);
+            assert!(Key::load(Kind::ValkeyBloom, moved).is_none(), "{at}");
+        }
+    }
+}
+
+#[test]
+fn valkeys_family_has_the_numbers_and_sizes_of_its_module() {
+    let mut key = Key {
+        value: None,
+        is_valkey: true,
+    };
+    assert!(key.ask("BF.RESERVE nan 1").contains("range"));
+    assert_eq!(key.ask("BF.RESERVE 0.01 +1 EXPANSION 02"), "+OK");
+    assert_eq!(key.ask("BF.MADD a b"), "*2 :1 :1");
+    assert_eq!(key.ask("BF.INFO SIZE"), ":501");
+}
+
 fn words(prefix: &str, numbers: std::ops::Range<usize>) -> String {
     numbers
         .map(|number| format!(" {prefix}{number}"))

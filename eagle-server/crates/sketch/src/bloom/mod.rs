@@ -345,7 +345,7 @@ impl Chain {
         match (self.valkey, count) {
             (None, _) => 32 + 64 * count + bytes,
             (Some(_), 1) => 264 + bytes,
-            (Some(_), _) => 56 + 8 * count.next_power_of_two().max(4) + 200 * count + bytes,
+            (Some(_), _) => 48 + 8 * count.next_power_of_two().max(4) + 208 * count + bytes,
         }
     }
 

@@ -174,12 +174,18 @@ impl Options {
     }
 
     fn set_valkey(&mut self, keyword: &[u8], value: &[u8]) -> Result<(), Error> {
-        let capacity = || match integer_in(value, 0..=u64::MAX, "ERR bad capacity")? {
-            0 => Err(Error::Text(VALKEY_CAPACITY_RANGE)),
-            capacity => Ok(capacity),
+        // Valkey reads numbers as Rust does: a plus sign and leading zeros are allowed.
+        let text = str::from_utf8(value).unwrap_or_default();
+        let capacity = || match text.parse::<i64>() {
+            Ok(0) => Err(VALKEY_CAPACITY_RANGE),
+            Ok(capacity @ 1..) => Ok(capacity as u64),
+            _ => Err("ERR bad capacity"),
         };
-        let ratio =
-            |unreadable, outside| double(value, unreadable).and_then(|_| fraction(value, outside));
+        let ratio = |unreadable: &'static str, outside| match text.parse() {
+            Ok(ratio) if is_fraction(ratio) => Ok(ratio),
+            Ok(_) => Err(outside),
+            Err(_) => Err(unreadable),
+        };
         match keyword.to_ascii_uppercase().as_slice() {
             b"CAPACITY" => self.capacity = capacity()?,
             b"VALIDATESCALETO" => self.scales_to = Some(capacity()?),
@@ -192,7 +198,8 @@ impl Options {
             }
             b"SEED" => self.seed = Some(value.try_into().map_err(|_| "ERR invalid seed")?),
             _ => {
-                self.expansion = integer_in(value, 1..=u32::MAX.into(), "ERR bad expansion")?;
+                let expansion = text.parse::<u32>().ok().filter(|factor| *factor > 0);
+                self.expansion = expansion.ok_or("ERR bad expansion")?.into();
                 self.scales = true;
             }
         }

@@ -113,9 +113,20 @@ fn rule(kind: Kind, name: &str, _: Format) -> Rule {
             Rule::LeaveOut(Some(BLOOM_FILTERS))
         }
         (Kind::Bloom, "bf.insert") => Rule::Replace(without_seed),
-        _ if name.ends_with(".piece") => Rule::LeaveOut(Some(name_of(kind))),
+        (Kind::Bloom, "bf.piece") => Rule::Replace(|words| without_piece(Kind::ValkeyBloom, words)),
+        (Kind::ValkeyBloom, "bf.piece") => Rule::Replace(|words| without_piece(Kind::Bloom, words)),
+        // The module has no such request, so the replica gets a snapshot.
+        _ if name.ends_with(".piece") => Rule::Replace(|_| None),
         _ => Rule::Pass,
     }
+}
+
+/// Leaves out a piece of the family that the replica lacks. For its own family, the replica gets a snapshot.
+fn without_piece<'w>(lacked: Kind, words: &[&'w [u8]]) -> Option<Replacement<'w>> {
+    (*words.get(2)? == id_of(lacked).name().as_bytes()).then(|| Replacement {
+        words: vec![b"DEL", words[1]],
+        lack: Some(BLOOM_FILTERS),
+    })
 }
 
 /// Redis cannot create a filter of Valkey's family.
