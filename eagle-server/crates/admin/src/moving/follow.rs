@@ -4,8 +4,9 @@ use super::checks;
 use crate::access::Access;
 use crate::address::Address;
 use crate::full_copy::{Verdict, wait_for_offset};
-use crate::outcome::{Failure, Progress, fail, percent, warn};
+use crate::outcome::{Failure, Progress, counted, fail, percent, warn};
 use crate::peer::{Info, Peer, part};
+use crate::release::Release;
 use crate::waiting::{self, wait_for};
 use eagle_base::config::Secret;
 use eagle_core::text::human_bytes::human_bytes;
@@ -190,14 +191,40 @@ fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fail
     check_nothing_refused(new)
 }
 
-/// Waits until `new` has all data of `old`, and is only a moment behind. Fails if something was left out at either end.
+/// Waits until `new` has built its search indexes, as searches fail before that. Returns whether it had to wait.
+fn wait_for_indexes(new: &mut Peer<'_>) -> Result<bool, Failure> {
+    // In Redis, the figure also counts indexes that are being written to.
+    if Release::of(&new.section("server")?) != Release::EagleDb {
+        return Ok(false);
+    }
+    let (mut has_waited, mut progress) = (false, Progress::begin());
+    loop {
+        let search = new.section("search")?;
+        if search.number("search_number_of_active_indexes_indexing") == 0 {
+            return Ok(has_waited);
+        }
+        let keys = counted(search.number("search_total_num_docs_in_indexes"), "key");
+        progress.show(|| format!("{} builds its search indexes: {keys} so far", new.address));
+        waiting::pause()?;
+        has_waited = true;
+    }
+}
+
+/// Waits until `new` has all data of `old` and its search indexes, and is only a moment behind. Fails if something was left
+/// out at either end.
 pub fn wait_until_whole(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     let (mut is_checked_again, mut progress) = (false, Progress::begin());
     let mut shown_at = Instant::now();
     loop {
         wait_until_linked(old, new)?;
         match Verdict::ask(old, new) {
-            Ok(Verdict::Whole) => return wait_until_in_step(old, new),
+            Ok(Verdict::Whole) => {
+                wait_until_in_step(old, new)?;
+                if !wait_for_indexes(new)? {
+                    return Ok(());
+                }
+                shown_at = Instant::now();
+            }
             Ok(Verdict::Checking) => shown_at = Instant::now(),
             Ok(Verdict::Incomplete { reason, .. }) if is_checked_again => return fail(reason),
             Ok(Verdict::Incomplete { client_id, reason }) => {
