@@ -3,16 +3,25 @@
 //! A checkpoint's last part is its *list*, which names the others by their serial numbers. So a checkpoint counts from the
 //! moment its list is stored, and the newest list counts. `eagle-core/FORMAT.md` specifies the words.
 
-use super::state::{Live, State, Walk};
+use super::live::{Live, Walk};
+use super::state::State;
 use bytes::Bytes;
 use eagle_core::store::{IndexPart, Keyspace, OutOfSpace, SLOTS, Worker};
 use eagle_search::index::Index;
 use hashbrown::HashMap;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
-// The tags of parts.
+// The kinds of parts: the lowest bit of a tag. The other bits are those of a checksum.
 const DATA: u64 = 0;
 const LIST: u64 = 1;
+
+/// Parts up to this size are checked before their first use. The first search does not wait for the check of larger ones.
+const CHECKED_AT_ONCE_BYTES: usize = 256 << 10;
+
+pub(super) fn is_intact(part: &IndexPart) -> bool {
+    part.tag() & !LIST == xxh3_64(part.as_ref()) & !LIST
+}
 
 /// An index in a checkpoint.
 #[derive(Clone)]
@@ -25,6 +34,10 @@ pub(super) struct SavedIndex {
 }
 
 impl SavedIndex {
+    pub fn life(&self) -> u64 {
+        self.of.0
+    }
+
     /// The index as it was saved, or the `empty` one if this program cannot read the parts.
     pub fn open(&self, empty: Live) -> Live {
         let schema = empty.index.schema().clone();
@@ -32,7 +45,12 @@ impl SavedIndex {
             .parts
             .iter()
             .map(|(number, part)| (*number, Bytes::from_owner(part.clone())));
-        match Index::open(schema.clone(), self.manifest.as_ref(), parts.collect()) {
+        let is_small = |part: &&IndexPart| part.as_ref().len() <= CHECKED_AT_ONCE_BYTES;
+        let opened = match self.parts.values().filter(is_small).all(is_intact) {
+            true => Index::open(schema.clone(), self.manifest.as_ref(), parts.collect()),
+            false => Err("A part of the index is damaged".into()),
+        };
+        match opened {
             Ok(index) => Live {
                 life: self.of.0,
                 index,
@@ -101,7 +119,10 @@ impl Checkpoint {
     /// Finds the newest checkpoint, and the state that it stands for.
     pub fn read(keyspace: &Keyspace) -> (Checkpoint, State) {
         let all = keyspace.index_parts();
-        let list = all.iter().rfind(|part| part.tag() == LIST).cloned();
+        let mut list = all.iter().rfind(|part| part.tag() & LIST != 0).cloned();
+        if list.take_if(|list| !is_intact(list)).is_some() {
+            tracing::warn!("The search indexes are built anew: the list of their parts is damaged");
+        }
         let (words, _) = list.as_ref().map_or(&[][..], IndexPart::as_ref).as_chunks();
         let words: Vec<_> = words.iter().copied().map(u64::from_le_bytes).collect();
         let (mut words, mut indexes) = (&words[..], HashMap::new());
@@ -120,6 +141,18 @@ impl Checkpoint {
             },
             state,
         )
+    }
+
+    /// Each part with the life of its index.
+    pub fn parts(&self) -> Vec<(u64, IndexPart)> {
+        let all = self.indexes.values();
+        all.flat_map(|saved| {
+            saved
+                .parts
+                .values()
+                .map(|part| (saved.life(), part.clone()))
+        })
+        .collect()
     }
 
     /// The saved index, if it equals the live one.
@@ -230,14 +263,14 @@ impl Live {
 fn store(
     keyspace: &Keyspace,
     worker: &mut Worker,
-    tag: u64,
+    kind: u64,
     bytes: &[u8],
 ) -> Result<IndexPart, usize> {
     if keyspace.disk().lacks_room() {
         return Err(bytes.len());
     }
     keyspace
-        .store_index_part(worker, tag, bytes)
+        .store_index_part(worker, (xxh3_64(bytes) & !LIST) | kind, bytes)
         .map_err(|OutOfSpace| bytes.len())
 }
 

@@ -1,15 +1,17 @@
 //! The background work on indexes. The *keeper* catches up, builds, stores checkpoints and merges small segments. The *merger*
-//! merges large segments and builds their graphs, which may take minutes.
+//! merges large segments and builds their graphs, which may take minutes. It also checks the stored parts.
 
-use super::checkpoint::store_parts;
+use super::checkpoint::{is_intact, store_parts};
+use super::live::Live;
 use super::source::{Interrupt, Source};
-use super::state::{CORES, Goal, Live, State};
+use super::state::{CORES, Goal, State};
 use super::{Indexes, after};
 use crate::memory::pressure::Pressure;
 use eagle_base::clock::unix_ms;
-use eagle_core::store::{Keyspace, Worker};
+use eagle_core::store::{IndexPart, Keyspace, Worker};
 use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -31,6 +33,9 @@ const WAIT_MAX: Duration = Duration::from_millis(200);
 /// The rest between two rounds, while keys change and otherwise.
 const BUSY_REST: Duration = Duration::from_millis(10);
 const IDLE_REST: Duration = Duration::from_millis(100);
+
+/// The pause of a job after a panic.
+const PANIC_PAUSE: Duration = Duration::from_secs(1);
 
 /// Ends the rest of a thread.
 #[derive(Default)]
@@ -72,21 +77,55 @@ impl Jobs<'_> {
             }
             std::thread::park_timeout(IDLE_REST);
         }
+        // Taken before the keeper merges any of them, which would hide their damage.
+        let found = self.stored_parts();
+        let merge = move || {
+            self.check(found);
+            self.outlast_panics(|| self.merge_large());
+        };
         std::thread::scope(|scope| {
             let merger = std::thread::Builder::new().name("merger".to_owned());
-            if let Err(error) = merger.spawn_scoped(scope, || self.merge_large()) {
+            if let Err(error) = merger.spawn_scoped(scope, merge) {
                 tracing::warn!("Can't start the thread that merges search indexes: {error}");
             }
-            Keeper::new(self).run();
+            self.outlast_panics(|| Keeper::new(self).run());
             self.indexes.merger.ring();
         });
+    }
+
+    /// Runs a job again after a panic, whose cause may be a damaged part.
+    fn outlast_panics(self, job: impl Fn()) {
+        while catch_unwind(AssertUnwindSafe(&job)).is_err() && !self.stop.load(Relaxed) {
+            self.check(self.stored_parts());
+            std::thread::park_timeout(PANIC_PAUSE);
+        }
+    }
+
+    fn stored_parts(self) -> Vec<(u64, IndexPart)> {
+        self.indexes.published(self.keyspace);
+        self.indexes.checkpoint.lock().parts()
+    }
+
+    /// Has each index built anew that has a damaged part.
+    fn check(self, parts: Vec<(u64, IndexPart)>) {
+        for (life, part) in parts.into_iter().take_while(|_| !self.stop.load(Relaxed)) {
+            if !is_intact(&part) {
+                self.change(|state| state.discard(life));
+                tracing::warn!("A search index is built anew: a part of it is damaged");
+                self.indexes.hurry();
+            }
+        }
     }
 
     fn update(
         self,
         change: impl FnOnce(&mut State, Source<'_>) -> Result<(), Interrupt>,
     ) -> Result<Arc<State>, Interrupt> {
-        let source = || Source::new(self.keyspace, unix_ms(), after(WAIT_MAX));
+        // A step that gave up at a busy slot would lose its work, and might never end amid slow scripts.
+        let source = || Source {
+            stop: Some(self.stop),
+            ..Source::new(self.keyspace, unix_ms(), after(WAIT_MAX))
+        };
         self.indexes
             .update(self.keyspace, after(WAIT_MAX), |state| {
                 change(state, source())
@@ -113,6 +152,9 @@ impl Jobs<'_> {
         // Indexes take turns.
         let mut first = 0;
         while !self.stop.load(Relaxed) {
+            if self.indexes.is_suspect.swap(false, Relaxed) {
+                self.check(self.stored_parts());
+            }
             let state = self.indexes.state(self.keyspace);
             let since = |live: &Arc<Live>| {
                 let same = seen

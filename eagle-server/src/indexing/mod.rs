@@ -11,6 +11,7 @@
 
 mod checkpoint;
 pub(crate) mod jobs;
+mod live;
 mod opened;
 mod source;
 mod state;
@@ -27,15 +28,19 @@ use eagle_search::index::Stats;
 use eagle_search::schema::Schema;
 use eagle_search::{Deadline, Error};
 use jobs::Bell;
+use live::Live;
 use parking_lot::{Mutex, MutexGuard};
 use source::{Interrupt, Source};
-use state::{Live, State};
-use std::sync::atomic::AtomicBool;
+use state::State;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How long FT.INFO helps to catch up and to build before it reports the progress.
 const STATUS_WAIT: Duration = Duration::from_millis(500);
+
+/// The most steps of building for a query in a transaction. All writers wait meanwhile, and the work is not kept.
+const LOCKED_BUILD_STEPS_MAX: usize = 2;
 
 /// The search indexes of all databases.
 #[derive(Default)]
@@ -50,6 +55,8 @@ pub(crate) struct Indexes {
     merger: Bell,
     /// The life of the index in the last large merge, and the flag that cancels that merge.
     merging: Mutex<Option<(u64, Arc<AtomicBool>)>>,
+    /// The stored parts are to be checked.
+    is_suspect: AtomicBool,
 }
 
 impl Indexes {
@@ -90,8 +97,25 @@ impl Indexes {
         let keyspace = source.keyspace;
         let goal = state::Goal::present(keyspace);
         let mut state = self.state(keyspace);
+        let unbuilt = state.find(db, name).filter(|live| live.build.is_some());
+        let helper = unbuilt
+            .filter(|_| source.view.is_none())
+            .map(|live| live.helper.clone());
+        let help = helper.as_ref().map(|helper| helper.try_lock());
+        if let Some(None) = help {
+            return (state, false);
+        }
+        let mut build_steps = 0;
         while !state.is_ready(goal, db, name, source.now_ms) {
-            if source.deadline.check().is_err() {
+            let builds = state.has_reached(goal)
+                && state
+                    .find(db, name)
+                    .is_some_and(|live| live.build.is_some());
+            build_steps += usize::from(builds);
+            let is_bounded = source.view.is_some() && source.deadline.0.is_some();
+            if source.deadline.check().is_err()
+                || (is_bounded && build_steps > LOCKED_BUILD_STEPS_MAX)
+            {
                 return (state, false);
             }
             let step = |state: &mut State| state.step_for(source, goal, db, name);
@@ -135,7 +159,8 @@ impl Indexes {
         self.open_from(Source::new(keyspace, unix_ms(), deadline), db, name)
     }
 
-    /// Like [`Indexes::open`] for a view that has all slots locked. The index has that view's own changes too.
+    /// Like [`Indexes::open`] for a view that has all slots locked. The index has that view's own changes too. With a
+    /// deadline, it fails if much of the index is still to be built.
     pub(crate) fn open_within<'s>(
         &self,
         view: &'s View<'_>,
@@ -192,8 +217,26 @@ impl Indexes {
 
     /// The figures of each index, and the share of it that is built, without catching up.
     pub(crate) fn figures(&self, keyspace: &Keyspace) -> Vec<(Stats, f64)> {
-        let of = |live: &Arc<Live>| (live.index.stats(), live.progress());
-        self.state(keyspace).indexes.iter().map(of).collect()
+        let state = self.state(keyspace);
+        // Until the definitions are read, any index may be a new one, and none counts as built.
+        let is_known = state.version == Some(keyspace.definitions_version());
+        let of = |live: &Arc<Live>| {
+            (
+                live.index.stats(),
+                if is_known { live.progress() } else { 0.0 },
+            )
+        };
+        let mut figures: Vec<_> = state.indexes.iter().map(of).collect();
+        if !is_known && figures.is_empty() && keyspace.journal_is_on() {
+            figures.push(Default::default());
+        }
+        figures
+    }
+
+    /// Has the stored parts checked, after a query has panicked.
+    pub(crate) fn suspect(&self) {
+        self.is_suspect.store(true, Relaxed);
+        self.merger.ring();
     }
 
     /// Has the indexes catch up and be stored soon.

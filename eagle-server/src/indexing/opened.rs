@@ -1,7 +1,8 @@
 //! An index as one query sees it, and the way from its hits to their keys.
 
+use super::live::Live;
 use super::source::Source;
-use super::state::{Live, State};
+use super::state::State;
 use eagle_core::store::View;
 use eagle_search::index::Index;
 use eagle_search::{Error, Keys, Record};
@@ -13,7 +14,7 @@ pub(crate) struct Opened<'s> {
     source: Source<'s>,
     live: Arc<Live>,
     position: u64,
-    /// The last version of the definitions in which the index was seen.
+    /// The last version of the definitions in which the index was seen; `None` once it was missed.
     version: Cell<Option<u64>>,
 }
 
@@ -36,12 +37,18 @@ impl<'s> Opened<'s> {
         self.source.now_ms
     }
 
+    /// Whether a key could not be read, because the index has been dropped or replaced.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.version.get().is_none()
+    }
+
     /// Whether the index still belongs to its database.
     fn is_defined(&self, view: &View<'_>) -> bool {
         let version = Some(self.source.keyspace.definitions_version());
         let definitions = || view.index_definitions(self.live.db);
-        if self.version.get() != version && definitions().iter().any(|one| one.id == self.live.id) {
-            self.version.set(version);
+        if self.version.get() != version {
+            let is_there = definitions().iter().any(|one| one.id == self.live.id);
+            self.version.set(version.filter(|_| is_there));
         }
         self.version.get() == version
     }

@@ -1,10 +1,14 @@
 //! Reads keys for search: each under the lock of its slot, or through the view of a transaction.
 
 use eagle_core::store::types::json::JsonRef;
-use eagle_core::store::{Access, Guard, Keyspace, View, key_slot};
+use eagle_core::store::{Access, Keyspace, Locks, SLOTS, View, key_slot};
 use eagle_search::{Deadline, Error, Record, Value};
 use smallvec::SmallVec;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+
+/// How long a slot is waited for between two looks at the deadline.
+const WAIT: Duration = Duration::from_millis(10);
 
 /// The pieces of a JSON document in the pool.
 pub(crate) struct StoredJson<'a>(pub JsonRef<'a>);
@@ -64,6 +68,8 @@ pub(super) struct Source<'s> {
     pub now_ms: u64,
     /// The end of all waits for slots.
     pub deadline: Deadline,
+    /// If present, the deadline counts only once this flag is set.
+    pub stop: Option<&'s AtomicBool>,
 }
 
 impl<'s> Source<'s> {
@@ -73,6 +79,7 @@ impl<'s> Source<'s> {
             view: None,
             now_ms,
             deadline,
+            stop: None,
         }
     }
 
@@ -83,20 +90,31 @@ impl<'s> Source<'s> {
         }
     }
 
-    fn lock<'g>(&'g self, guard: &'g Guard, slot: u16) -> Result<View<'g>, Interrupt> {
-        const WAIT: Duration = Duration::from_millis(10);
+    /// Pin only afterwards: the holder of the slot may be waiting for freed blocks.
+    fn lock(&self, slot: u16) -> Result<Locks<'s>, Interrupt> {
         loop {
             if let Some(locks) = self.keyspace.try_lock(Access::Slots(&[slot]), WAIT) {
-                return Ok(self.keyspace.look_with(locks, guard, 0, WAIT));
+                return Ok(locks);
             }
-            self.deadline.check().or(Err(Interrupt::Timeout))?;
+            if self.stop.is_none_or(|stop| stop.load(Relaxed)) {
+                self.deadline.check().or(Err(Interrupt::Timeout))?;
+            }
+        }
+    }
+
+    /// Waits for the end of the transactions that other threads have begun.
+    pub fn await_writers(&self) -> Result<(), Interrupt> {
+        match self.view {
+            Some(_) => Ok(()),
+            None => (0..SLOTS as u16).try_for_each(|slot| self.lock(slot).map(drop)),
         }
     }
 
     /// Calls `look` with `slot` locked.
     pub fn look<T>(&self, slot: u16, mut look: impl FnMut(&View<'_>) -> T) -> Result<T, Interrupt> {
         let Some(view) = self.view else {
-            return Ok(look(&self.lock(&self.keyspace.pin(), slot)?));
+            let (locks, guard) = (self.lock(slot)?, self.keyspace.pin());
+            return Ok(look(&self.keyspace.look_with(locks, &guard, 0, WAIT)));
         };
         let mut result = None;
         view.show(&mut |view| result = Some(look(view)));
@@ -118,8 +136,8 @@ impl<'s> Source<'s> {
                 }
             });
         }
-        let guard = self.keyspace.pin();
-        let view = self.lock(&guard, slot)?;
+        let (locks, guard) = (self.lock(slot)?, self.keyspace.pin());
+        let view = self.keyspace.look_with(locks, &guard, 0, WAIT);
         if !is_defined(&view) {
             return Err(Interrupt::Redefined);
         }

@@ -1,13 +1,13 @@
 //! All indexes at one position of the journal, and the bounded steps that advance them.
 
 use super::checkpoint::SavedIndex;
+use super::live::{Live, Walk};
 use super::source::{Interrupt, Source};
-use eagle_core::store::{DATABASES_MAX, IndexPart, JournalNote, Keyspace, SLOTS, View};
+use eagle_core::store::{DATABASES_MAX, JournalNote, Keyspace, SLOTS, View};
 use eagle_persist::indexes::schema_of;
 use eagle_search::Slots;
 use eagle_search::document::Document;
-use eagle_search::index::{Change, Index};
-use eagle_search::schema::Schema;
+use eagle_search::index::Change;
 use hashbrown::{HashMap, HashSet};
 use std::panic::resume_unwind;
 use std::sync::{Arc, LazyLock};
@@ -22,60 +22,6 @@ pub(super) static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
 type Key = Arc<[u8]>;
-
-/// The place at which the walk through the keys of a new index continues.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Walk {
-    pub slot: u16,
-    pub position: u64,
-    /// The keys passed so far, and those of the database at the last step.
-    pub passed: u64,
-    pub total: u64,
-}
-
-/// One index.
-#[derive(Clone)]
-pub(super) struct Live {
-    /// The id of the definition.
-    pub id: u64,
-    pub db: u8,
-    /// Differs if the index was begun anew for the same definition. The numbers of parts count within one life.
-    pub life: u64,
-    /// Rises with each change.
-    pub revision: u64,
-    pub index: Index,
-    /// `None` once the index is built.
-    pub build: Option<Walk>,
-    /// The parts that the pool has, by the index's numbers.
-    pub stored: Arc<HashMap<u64, IndexPart>>,
-}
-
-impl Live {
-    pub fn new(id: u64, db: u8, schema: Arc<Schema>) -> Live {
-        Live {
-            id,
-            db,
-            life: rand::random(),
-            revision: 0,
-            index: Index::new(schema),
-            build: Some(Walk::default()),
-            stored: Arc::default(),
-        }
-    }
-
-    /// The index, for a change.
-    pub fn revise(live: &mut Arc<Live>) -> &mut Live {
-        let live = Arc::make_mut(live);
-        live.revision += 1;
-        live
-    }
-
-    /// The share that is built; 1 only when all is.
-    pub fn progress(&self) -> f64 {
-        let share = |walk: Walk| (walk.passed as f64 / walk.total.max(1) as f64).min(0.99);
-        self.build.map_or(1.0, share)
-    }
-}
 
 /// The changes that a state must have.
 #[derive(Clone, Copy)]
@@ -171,6 +117,14 @@ impl State {
         self.indexes.iter_mut().find(|live| live.life == life)
     }
 
+    /// Has the index with this life built anew.
+    pub fn discard(&mut self, life: u64) {
+        Arc::make_mut(&mut self.saved).retain(|_, saved| saved.life() != life);
+        if let Some(live) = self.living(life) {
+            *live = live.anew();
+        }
+    }
+
     pub fn has_reached(&self, goal: Goal) -> bool {
         self.version >= Some(goal.version) && self.position >= goal.position
     }
@@ -245,6 +199,10 @@ impl State {
                 self.indexes.push(Arc::new(live));
             }
         }
+        // Without a checkpoint, the state begins at the journal's head, as in `begin_anew`.
+        if self.version.is_none() && saved.is_empty() && !self.indexes.is_empty() {
+            source.await_writers()?;
+        }
         self.lookup = Arc::new(Lookup::of(&self.indexes));
         self.version = Some(version);
         Ok(())
@@ -252,9 +210,10 @@ impl State {
 
     fn read_notes(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
         let Some((notes, end)) = source.keyspace.journal_since(self.position, STEP_KEYS) else {
-            self.begin_anew(source.keyspace);
-            return Ok(());
+            return self.begin_anew(source);
         };
+        // A newer index needs these notes too.
+        self.check_version(source)?;
         // Only the last note of a key counts, so that documents are in the order of their last change.
         let mut seen = HashSet::with_capacity(notes.len());
         let last: Vec<_> = notes
@@ -285,16 +244,19 @@ impl State {
     }
 
     /// Empties all indexes, because the journal has lost notes.
-    fn begin_anew(&mut self, keyspace: &Keyspace) {
+    fn begin_anew(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
+        self.position = source.keyspace.journal_skip();
+        // The walk passes over empty slots, so the keys of the skipped notes must be in place.
+        source.await_writers()?;
         if self.indexes.iter().any(|live| live.progress() > 0.0) {
             tracing::warn!(
                 "The search indexes are built anew: more keys have changed since they were stored than the journal holds"
             );
         }
-        self.position = keyspace.journal_skip();
         for live in &mut self.indexes {
-            *live = Arc::new(Live::new(live.id, live.db, live.index.schema().clone()));
+            *live = live.anew();
         }
+        Ok(())
     }
 
     /// Replaces the documents of flushed slots by the keys that these slots have now.
@@ -403,9 +365,14 @@ impl State {
                 keyspace,
                 now_ms,
                 deadline,
+                stop,
                 ..
             } = source;
-            let read = |keys| self.changes(Source::new(keyspace, now_ms, deadline), at, keys);
+            let source = || Source {
+                stop,
+                ..Source::new(keyspace, now_ms, deadline)
+            };
+            let read = |keys| self.changes(source(), at, keys);
             let (own, others) = keys.split_at(keys.len().div_ceil(threads));
             std::thread::scope(|scope| {
                 let spawn = |keys| {

@@ -3,12 +3,46 @@
 use super::move_pair::{PATIENCE, Pair, SLOT, run};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_for, wait_until};
+use std::time::{Duration, Instant};
 
 const CREATE: &str = "FT.CREATE docs SCHEMA n NUMERIC SORTABLE tag TAG text TEXT";
 
 fn at(node: &Server, line: &str) -> Reply {
     run(&mut node.client(), line)
+}
+
+/// Lifts the time limits that a busy machine could reach, also for nodes that restart.
+pub(super) fn patient(mut cluster: Cluster) -> Cluster {
+    for node in &mut cluster.nodes {
+        for name in [
+            "cluster-node-timeout",
+            "cluster-proxy-timeout",
+            "search-timeout",
+        ] {
+            at(node, &format!("CONFIG SET {name} 60000")).ok();
+            node.set_option(name, "60000");
+        }
+    }
+    cluster.wait_agreed();
+    cluster
+}
+
+/// Sends a request after which all nodes have the same definitions. If it has taken so long that a slow node may have been
+/// left behind, this waits for that node.
+pub(super) fn spread(nodes: &[Server], client: &mut Client, line: &str) {
+    let begun = Instant::now();
+    assert_eq!(run(client, line).error(), None, "{line}");
+    if begun.elapsed() >= Duration::from_secs(2) {
+        wait_same_definitions(nodes);
+    }
+}
+
+fn wait_same_definitions(nodes: &[Server]) {
+    let file = |node: &Server| std::fs::read(node.dir().join("nodes.conf.indexes")).ok();
+    wait_until("the definitions to spread", PATIENCE, || {
+        nodes.iter().all(|node| file(node) == file(&nodes[0]))
+    });
 }
 
 fn count(client: &mut Client, index: &str) -> i64 {
@@ -51,12 +85,13 @@ fn fill(client: &mut Client) {
 
 #[test]
 fn any_node_answers_as_a_single_server_does() {
-    let mut cluster = Cluster::forwarding().without_failures();
+    let mut cluster = patient(Cluster::forwarding());
     cluster.add_replica(Launch::eagledb(), 0);
+    let cluster = patient(cluster);
     let (nodes, single) = (&cluster.nodes, Launch::eagledb().start());
     for server in [&nodes[0], &single] {
-        at(server, CREATE).ok();
-        at(server, "FT.ALIASADD other docs").ok();
+        spread(nodes, &mut server.client(), CREATE);
+        spread(nodes, &mut server.client(), "FT.ALIASADD other docs");
         fill(&mut server.client());
     }
     for line in [
@@ -111,18 +146,18 @@ fn any_node_answers_as_a_single_server_does() {
         (22, "22")
     );
     assert!(
-        run(&mut user, "FT._SHARD 1 x")
+        run(&mut user, "FT._SHARD 2 x")
             .expect_error()
             .starts_with("NOPERM")
     );
-    run(&mut user, "FT.DROPINDEX docs DD").ok();
+    spread(nodes, &mut user, "FT.DROPINDEX docs DD");
     assert_eq!(at(&nodes[0], "DBSIZE").int(), 49);
     nodes
         .iter()
         .for_each(|node| assert!(listed(&mut node.client()).is_empty()));
     for command in ["FT._SYNC", "FT._SHARD", "FT._SHARDDEL", "FT._CURSOR"] {
         assert!(
-            at(&nodes[0], &format!("{command} 1 {}", "~".repeat(40)))
+            at(&nodes[0], &format!("{command} 2 {}", "~".repeat(40)))
                 .expect_error()
                 .contains("malformed")
         );
@@ -138,10 +173,10 @@ fn any_node_answers_as_a_single_server_does() {
 
 #[test]
 fn definitions_reach_nodes_that_were_away_or_are_new() {
-    let mut cluster = Cluster::forwarding().without_failures();
+    let mut cluster = patient(Cluster::forwarding());
     let mut client = cluster.nodes[0].client();
-    run(&mut client, CREATE).ok();
-    run(&mut client, "FT.CREATE old SCHEMA n TAG").ok();
+    spread(&cluster.nodes, &mut client, CREATE);
+    spread(&cluster.nodes, &mut client, "FT.CREATE old SCHEMA n TAG");
     assert_eq!(
         at(&cluster.nodes[2], CREATE).expect_error(),
         "Index already exists"
@@ -163,13 +198,14 @@ fn definitions_reach_nodes_that_were_away_or_are_new() {
         run(&mut client, line).ok();
     }
     cluster.nodes[2].start();
+    spread(&cluster.nodes, &mut cluster.nodes[2].client(), "FT._LIST");
     assert_eq!(listed(&mut cluster.nodes[2].client()), ["docs", "new"]);
     cluster.wait_agreed();
     cluster.add_master(Launch::eagledb());
-    let file = cluster.nodes[3].dir().join("nodes.conf.indexes");
-    wait_until("the new node to be told", PATIENCE, || file.exists());
+    let cluster = patient(cluster);
+    wait_same_definitions(&cluster.nodes);
     // A node without slots holds no part of an index.
-    at(&cluster.nodes[3], "FLUSHALL").ok();
+    spread(&cluster.nodes, &mut cluster.nodes[3].client(), "FLUSHALL");
     cluster.move_slot(key_slot(b"k2"), 0, 3);
     for mut client in cluster.nodes.iter().map(Server::client) {
         assert_eq!(listed(&mut client), ["docs", "new"]);
@@ -178,14 +214,14 @@ fn definitions_reach_nodes_that_were_away_or_are_new() {
             (60, 60)
         );
     }
-    at(&cluster.nodes[3], "FLUSHALL").ok();
+    spread(&cluster.nodes, &mut cluster.nodes[3].client(), "FLUSHALL");
     cluster
         .nodes
         .iter()
         .for_each(|node| assert!(listed(&mut node.client()).is_empty()));
     for node in &cluster.nodes[..3] {
-        run(&mut client, "FLUSHALL").ok();
-        at(node, CREATE).ok();
+        spread(&cluster.nodes, &mut client, "FLUSHALL");
+        spread(&cluster.nodes, &mut node.client(), CREATE);
         fill(&mut client);
     }
 }
@@ -193,7 +229,8 @@ fn definitions_reach_nodes_that_were_away_or_are_new() {
 #[test]
 fn a_key_that_is_on_two_nodes_counts_once() {
     let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);
-    pair.at(0, CREATE).ok();
+    let pair = Pair(patient(pair.0));
+    spread(&pair.0.nodes, &mut pair.client(0), CREATE);
     for n in 0..5 {
         pair.at(0, &format!("HSET {{b}}{n} n {n}")).int();
     }
@@ -235,17 +272,21 @@ fn a_key_that_is_on_two_nodes_counts_once() {
 
 #[test]
 fn namespaces_have_their_own_indexes() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = patient(Cluster::forwarding());
     let inside = |node: usize, name: &str| {
         let mut client = cluster.nodes[node].client();
         client.call(&["CLIENT", "NAMESPACE", name]).ok();
         client
     };
     for name in ["bar", "foo"] {
-        run(&mut inside(1, name), CREATE).ok();
+        spread(&cluster.nodes, &mut inside(1, name), CREATE);
         fill(&mut inside(1, name));
     }
-    at(&cluster.nodes[0], "FT.CREATE {bar}:wide SCHEMA n TAG").ok();
+    spread(
+        &cluster.nodes,
+        &mut cluster.nodes[0].client(),
+        "FT.CREATE {bar}:wide SCHEMA n TAG",
+    );
     for moves in [false, true] {
         if moves {
             cluster.move_slot(key_slot(b"bar"), 0, 1);
@@ -268,7 +309,7 @@ fn namespaces_have_their_own_indexes() {
             assert_eq!(run(&mut client, script).int(), 60);
         }
     }
-    run(&mut inside(0, "bar"), "FLUSHDB").ok();
+    spread(&cluster.nodes, &mut inside(0, "bar"), "FLUSHDB");
     assert_eq!(
         listed(&mut cluster.nodes[2].client()),
         ["{bar}:wide", "{foo}:docs"]
@@ -280,7 +321,11 @@ fn namespaces_have_their_own_indexes() {
 fn a_redis_primary_is_refused_by_name() {
     let cluster = Cluster::create(vec![Launch::eagledb(), Launch::eagledb(), Launch::redis()])
         .without_failures();
-    let error = at(&cluster.nodes[0], CREATE).expect_error();
+    // A node that is slow to answer is not known to be Redis.
+    let error = wait_for("the refusal", PATIENCE, || {
+        at(&cluster.nodes[0], "FT._DROPINDEXIFX docs").ok();
+        at(&cluster.nodes[0], CREATE).error()
+    });
     assert!(
         error.contains(&format!("{} is Redis", cluster.nodes[2].address())),
         "{error}"
@@ -295,9 +340,21 @@ fn a_redis_primary_is_refused_by_name() {
         "FT.CREATE theirs PREFIX 1 {foo} SCHEMA n TAG",
     )
     .ok();
+    wait_same_definitions(&cluster.nodes[..2]);
     assert_eq!(count(&mut cluster.nodes[1].client(), "ours"), 0);
     assert_eq!(
         at(&cluster.nodes[1], "FT.SEARCH theirs *").expect_error(),
         error
     );
+}
+
+#[test]
+fn a_node_that_was_reset_shares_no_indexes_with_its_former_cluster() {
+    let cluster = patient(Pair::of([Launch::eagledb(), Launch::eagledb()]).0);
+    let (stays, leaves) = (&cluster.nodes[0], &cluster.nodes[1]);
+    at(stays, CREATE).ok();
+    wait_same_definitions(&cluster.nodes);
+    at(leaves, "CLUSTER RESET SOFT").ok();
+    at(stays, "FT.CREATE later SCHEMA n TAG").ok();
+    assert_eq!(listed(&mut leaves.client()), [""; 0]);
 }

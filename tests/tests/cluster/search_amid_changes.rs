@@ -1,6 +1,7 @@
 //! Generated queries at any node equal a plain scan of a model, while clients write, slots move and nodes fail.
 
 use super::move_pair::{PATIENCE, run};
+use super::search::{patient, spread};
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::{
     Client, Cluster, Launch, Reply, RoutedClient, Seeds, Server, moves, wait_for, wait_until,
@@ -343,14 +344,14 @@ fn queries_equal_a_plain_scan() {
     let mut cluster = Cluster::create(vec![Launch::eagledb(); 3]);
     cluster.add_replica(Launch::eagledb(), 0);
     if !seeds.is_long() {
-        cluster = cluster.without_failures();
+        cluster = patient(cluster);
     }
     let schema = "n NUMERIC tag TAG text TEXT spin NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
-    run(
+    spread(
+        &cluster.nodes,
         &mut cluster.nodes[1].client(),
         &format!("FT.CREATE docs PREFIX 1 doc: SCHEMA {schema}"),
-    )
-    .ok();
+    );
     let ports: Vec<u16> = cluster.nodes.iter().map(Server::port).collect();
     let mut user = User::new(&ports, seeds.first());
     (0..KEYS).for_each(|at| user.write(at));

@@ -1,6 +1,6 @@
 //! The FT commands on one server: definitions, order, users, cursors and replicas.
 
-use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+use eagledb_tests::{Client, Launch, Peer, Reply, Server, admin, wait_until};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -184,7 +184,101 @@ fn definitions_reach_the_append_only_file_and_replicas_that_have_search() {
         "FT.SYNDUMP i => [boy, [g]] \n FT._LIST => [i] \n FT.SEARCH n @u:{x} NOCONTENT => [:1, a]";
     expect(&mut replicas[0].client(), checks);
     expect(&mut replicas[1].client(), "KEYS * => [a]");
-    assert!(primary.log().contains("does not get the search index 'i'"));
+    wait_until("the warning", PATIENCE, || {
+        primary.log().contains("does not get the search index 'i'")
+    });
     call(&mut primary.client(), "DEBUG LOADAOF").ok();
     expect(&mut primary.client(), checks);
+}
+
+/// A server with 10,000 hashes and no index.
+fn with_many_keys() -> (Server, Client) {
+    const SCRIPT: &str = "for i = 1, 10000 do redis.call('HSET', 'k' .. i, 't', 'w' .. i) end";
+    let server = Launch::eagledb()
+        .option("search-timeout", "0")
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let mut client = server.client();
+    assert!(client.call(&["EVAL", SCRIPT, "0"]).is_nil());
+    (server, client)
+}
+
+#[test]
+fn a_transaction_does_not_hold_up_writers_to_build_an_index() {
+    let (server, mut client) = with_many_keys();
+    expect(
+        &mut client,
+        "
+        MULTI => OK
+        FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG => QUEUED
+        FT.SEARCH i * LIMIT 0 0 => QUEUED
+        EXEC => TRYAGAIN
+        FT.SEARCH i * LIMIT 0 0 => [:10000]",
+    );
+    wait_until("the warning", PATIENCE, || {
+        server.log().contains("SKIPINITIALSCAN has no effect")
+    });
+}
+
+#[test]
+fn a_query_follows_its_alias_when_the_former_index_is_dropped() {
+    let (server, mut client) = with_many_keys();
+    expect(
+        &mut client,
+        "FT.CREATE new PREFIX 1 k777 SCHEMA t TAG => OK",
+    );
+    let mut reader = server.client();
+    expect(
+        &mut reader,
+        "FT.CREATE old SCHEMA t TAG => OK \n FT.ALIASADD n old => OK",
+    );
+    reader.send(&["FT.SEARCH", "n", "@t:{w777}"]).unwrap();
+    reader.flush().unwrap();
+    wait_until("the query to begin", PATIENCE, || {
+        call(&mut client, "INFO commandstats")
+            .text()
+            .contains("ft.search")
+    });
+    expect(
+        &mut client,
+        "FT.ALIASUPDATE n new => OK \n FT.DROPINDEX old => OK",
+    );
+    assert_eq!(reader.receive().unwrap().items()[0].int(), 1);
+}
+
+fn move_to(old: &Server, new: &Server, option: &str) -> String {
+    admin::run(&[
+        "move",
+        "--from",
+        &old.address(),
+        "--to",
+        &new.address(),
+        option,
+    ])
+    .success()
+}
+
+#[test]
+fn a_move_hands_over_when_the_indexes_are_built() {
+    let ((old, mut client), new) = (with_many_keys(), Launch::eagledb().start());
+    expect(&mut client, "FT.CREATE i SCHEMA t TEXT => OK");
+    move_to(&old, &new, "--yes");
+    expect(
+        &mut new.client(),
+        "INFO search => num_docs_in_indexes:10000",
+    );
+}
+
+#[test]
+fn a_move_warns_that_redis_does_not_replicate_every_vadd() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    let new = Launch::eagledb().start();
+    for (old, warns) in [(redis, true), (Launch::eagledb(), false)] {
+        let old = old.option("repl-diskless-sync-delay", "0").start();
+        expect(&mut old.client(), "VADD v VALUES 2 1 2 x => :1");
+        let said = move_to(&old, &new, "--check");
+        assert_eq!(said.contains("clients use VADD"), warns, "{said}");
+    }
 }

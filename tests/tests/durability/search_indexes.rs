@@ -6,6 +6,7 @@ use eagledb_tests::{Client, Launch, Reply, Seeds, Server, wait_until};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const REBUILT: &str = "built anew";
@@ -307,6 +308,7 @@ fn files_and_replicas_carry_the_definitions() {
         .start();
     create(&mut primary.client());
     call(&mut primary.client(), "FT.ALIASADD alias hashes");
+    call(&mut primary.client(), "FT.SYNUPDATE hashes group all every");
     for preamble in [None, Some("yes"), Some("no")] {
         let client = &mut primary.client();
         client.pipeline(&writes(rng, 100, 200));
@@ -324,6 +326,7 @@ fn files_and_replicas_carry_the_definitions() {
         assert!(primary.stop().success());
         primary.start();
         assert!(assert_like_scan(&primary, rng) > 0);
+        assert!(!search(&mut primary.client(), "alias", "every").is_empty());
     }
     call(&mut primary.client(), "DEBUG RELOAD");
     let mut replica = launch().start();
@@ -382,4 +385,55 @@ fn a_full_pool_is_searched_and_emptied() {
     call(client, "FLUSHALL");
     assert!(server.stop().success());
     check_pool(&pool);
+}
+
+#[test]
+fn an_index_with_a_damaged_part_is_built_anew() {
+    // A small part is checked before its first use, and a large one in the background.
+    for padding in [0, 300_000] {
+        let mut server = launch().option("pool-size", "16mb").start();
+        let (pool, client) = (server.pool_path().expect("a pool"), &mut server.client());
+        call(
+            client,
+            "FT.CREATE i SCHEMA tag TAG long TAG SORTABLE NOINDEX",
+        );
+        call(
+            client,
+            &format!("HSET k tag NEEDLE long x{}", "x".repeat(padding)),
+        );
+        assert_eq!(count(client, "i"), 1);
+        assert!(server.stop().success());
+        // Only the index has the tag in lower case.
+        let bytes = std::fs::read(&pool).unwrap();
+        let file = std::fs::File::options().write(true).open(&pool).unwrap();
+        for at in memchr::memmem::find_iter(&bytes, b"needle") {
+            file.write_all_at(b"noodle", at as u64).unwrap();
+        }
+        server.start();
+        wait_until("the damage is found", LONG, || {
+            server.log().contains(REBUILT)
+        });
+        assert_eq!(search(&mut server.client(), "i", "@tag:{needle}").len(), 1);
+    }
+}
+
+#[test]
+fn a_definition_that_redis_has_imported_with_slots_is_taken() {
+    let value = |word: &str| match word.parse::<u8>() {
+        Ok(number) => vec![2, 0x40, number],
+        _ if word == "1.0" => [&[4][..], &1f64.to_le_bytes()].concat(),
+        _ => [&[5, word.len() as u8 + 1], word.as_bytes(), &[0]].concat(),
+    };
+    let values = "shop 83 1 n 0 2 0 0 HASH 1 k 0 0 0 0 1.0 0 0 0 1 store".split(' ');
+    let definition: Vec<u8> = values.flat_map(value).collect();
+    let head = format!(
+        "*4\r\n$16\r\n_FT._RESTOREIFNX\r\n$6\r\nSCHEMA\r\n$2\r\n26\r\n${}\r\n",
+        definition.len()
+    );
+    let request = [head.as_bytes(), &definition, b"\r\n"].concat();
+    let mut server = launch().option("appendonly", "yes").settle();
+    std::fs::write(server.dir().join("appendonly.aof"), request.repeat(2)).unwrap();
+    server.start();
+    call(&mut server.client(), "HSET k n 7");
+    assert_eq!(search(&mut server.client(), "store", "@n>6").len(), 1);
 }

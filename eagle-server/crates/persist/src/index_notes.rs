@@ -1,7 +1,9 @@
 //! Collecting the index definitions of a snapshot: EagleDB's own, and those of Redis and Valkey.
 
 use crate::indexes::{INDEX_NOTE, read_note};
+use eagle_rdb::cursor::Cursor;
 use eagle_rdb::search_record::Part;
+use eagle_rdb::{length, string};
 use eagle_search::Error;
 use eagle_search::foreign::{Item, ValkeyRecord, redis_indexes};
 use eagle_search::schema::Schema;
@@ -88,4 +90,25 @@ impl IndexNotes {
             None => Ok(()),
         }
     }
+}
+
+/// The definition in Redis's FT._RESTOREIFNX: the tagged values of one index, as its record has them.
+pub fn redis_definition(version: u16, bytes: &[u8]) -> Result<Schema, Error> {
+    const DAMAGED: &str = "the definition is damaged";
+    let (mut cursor, mut items) = (Cursor::new(bytes), vec![Item::Number(1)]);
+    while !cursor.is_empty() {
+        items.push(read_item(&mut cursor).ok_or(DAMAGED)?);
+    }
+    Ok(redis_indexes(version, &items)?.pop().ok_or(DAMAGED)?)
+}
+
+/// [`eagle_rdb::module_fields`] lists the tags.
+fn read_item(cursor: &mut Cursor<'_>) -> Option<Item> {
+    Some(match length::read_plain(cursor).ok()? {
+        1 | 2 => Item::Number(length::read_number(cursor).ok()?),
+        3 => Item::Double(f32::from_le_bytes(cursor.array().ok()?).into()),
+        4 => Item::Double(f64::from_le_bytes(cursor.array().ok()?)),
+        5 => Item::String(string::read(cursor).ok()?.into_owned()),
+        _ => return None,
+    })
 }

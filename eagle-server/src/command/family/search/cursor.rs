@@ -93,8 +93,9 @@ pub(super) fn cursor(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         while reply.is_none()
             && let Some(node) = others.next()
         {
+            let sender = peers::Sender::of(&thread);
             let answer = peers::ask(
-                &thread.proxy,
+                &sender,
                 (node, wanted.owner.db),
                 "FT._CURSOR",
                 &wanted,
@@ -122,7 +123,7 @@ fn other_holders(cx: &Context<'_>, id: u64) -> Vec<TopologyNode> {
 /// FT._CURSOR: another node uses a cursor of this one.
 pub(super) fn for_other_node(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     query::require_node(cx, args.argv())?;
-    let wanted: Use = peers::message(args.rest())?;
+    let wanted: Use = peers::message(cx.node, args.rest())?;
     if wanted.owner.db != cx.db() {
         return Err(peers::MALFORMED);
     }

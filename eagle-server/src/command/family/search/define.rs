@@ -8,10 +8,12 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::search::definitions::{self, Edit};
-use crate::command::service::search::{peers, spreading, threads};
+use crate::command::service::search::{spreading, threads};
 use crate::node::Thread;
+use eagle_base::log::user_data;
 use eagle_cluster::route::DOWN;
 use eagle_core::resp::Protocol;
+use eagle_persist::index_notes::redis_definition;
 use eagle_search::schema::Schema;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +72,35 @@ fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> Outcome {
 }
 
 pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let schema = Schema::parse(args.rest()).map_err(error)?;
+    create_from(cx, args, Schema::parse(args.rest()).map_err(error)?)
+}
+
+/// FT._RESTOREIFNX SCHEMA version definition: a Redis primary has got an index with slots that it imports.
+pub(super) fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    if !cx.session.is_primary {
+        return Err(CommandError::new(
+            "ERR Only a primary may send FT._RESTOREIFNX",
+        ));
+    }
+    if !args.accept("SCHEMA") {
+        return Err(errors::SYNTAX);
+    }
+    let version = u16::try_from(args.integer()?).or(Err(errors::SYNTAX))?;
+    let schema = redis_definition(version, args.word()?).map_err(error)?;
+    create_from(cx, args, schema)
+}
+
+/// Nodes, replicas and restarts could not agree on the keys that SKIPINITIALSCAN leaves out.
+fn warn_of_scan(cx: &Context<'_>, schema: &Schema) {
+    if !cx.session.is_primary {
+        tracing::warn!(
+            "SKIPINITIALSCAN has no effect: the search index '{}' also covers the keys that exist already",
+            user_data(schema.name.escape_ascii())
+        );
+    }
+}
+
+fn create_from(cx: &mut Context<'_>, args: Args<'_>, schema: Schema) -> Outcome {
     let schema = names::translate(schema, |name| names::stored(cx, name));
     // The stored names must be within the limits too.
     Schema::decode(&schema.encode()).map_err(error)?;
@@ -83,13 +113,21 @@ pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             "ERR A database can have at most {INDEXES_MAX} indexes"
         )));
     }
+    if schema.skips_scan {
+        warn_of_scan(cx, &schema);
+    }
     change(cx, &args, &[Edit::define(cx.db(), schema)])
 }
 
 pub(super) fn alter(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let schema = names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?;
     match schema.alter(args.rest()) {
-        Ok(altered) => change(cx, &args, &[Edit::define(cx.db(), altered)]),
+        Ok(altered) => {
+            if args.accept("SKIPINITIALSCAN") {
+                warn_of_scan(cx, &altered);
+            }
+            change(cx, &args, &[Edit::define(cx.db(), altered)])
+        }
         Err(text) if text.contains("Duplicate field") => redundant(cx, error(text)),
         Err(text) => Err(error(text)),
     }
@@ -259,8 +297,8 @@ pub(super) fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 /// FT._SYNC: another node offers its definitions.
 pub(super) fn sync(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     query::require_node(cx, args.argv())?;
-    let offer = peers::message(args.rest())?;
+    let offered = spreading::receive(cx.node, args.rest())?;
     later(cx, &args.argv()[..1], async move |thread| {
-        Ok(for_node(&spreading::receive(&thread.node, offer).await?))
+        Ok(for_node(&spreading::answer(&thread.node, offered).await?))
     })
 }

@@ -13,6 +13,7 @@ use eagle_base::config::special::EventClasses;
 use eagle_cluster::route::TRY_AGAIN;
 use eagle_cluster::{SlotSet, Topology};
 use eagle_core::store::{StoreError, ValueType, View, key_slot};
+use eagle_search::Deadline;
 use eagle_search::index::{Index, Scope};
 use eagle_search::schema::KeyType;
 
@@ -89,7 +90,11 @@ pub(super) fn aside(
 pub(super) fn in_place(cx: &mut Context<'_>, search: &Search) -> Result<(), CommandError> {
     let slots = gather::own_share(cx, search)?.map(|share| for_index(&share.slots));
     let keys = {
-        let deadline = after(search.catch_up_max());
+        // A request of the primary must not fail, however much of the index is still to be built.
+        let deadline = match cx.session.is_primary {
+            true => Deadline::default(),
+            false => after(search.catch_up_max()),
+        };
         let opened =
             cx.node
                 .indexes()

@@ -1,11 +1,11 @@
 //! Asking the shards until each slot has been answered for exactly once.
 
 use super::message::{Answer, Ask, Part, Search, Share, Step, identity};
-use super::names::NOT_FOUND;
+use super::names::{NOT_FOUND, is_visible};
 use super::shard::{Job, check_up};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
-use crate::command::service::search::peers::{self, Failure, join_all};
+use crate::command::service::search::peers::{self, Failure, Sender, join_all};
 use crate::command::service::search::shared::SHARED;
 use crate::command::service::search::{definitions, spreading, threads};
 use crate::node::{Node, Thread};
@@ -84,9 +84,14 @@ pub(super) async fn gather(
         }
         if std::mem::take(&mut progress.differs) {
             let schema = present_schema(&thread.node, search).await?;
+            if !is_visible(&search.order.settings.key_prefix, &schema) {
+                return Err(NOT_FOUND);
+            }
             if schema != search.schema {
                 // The client has not asked to delete the keys of another index of that name.
-                if matches!(step, Step::Delete) && !schema.indexes_like(&search.schema) {
+                let is_same =
+                    schema.name == search.schema.name && schema.indexes_like(&search.schema);
+                if matches!(step, Step::Delete) && !is_same {
                     return Err(UNSETTLED);
                 }
                 progress = Progress::new(&schema);
@@ -103,6 +108,7 @@ pub(super) async fn gather(
     }
 }
 
+/// The index that the request names now. An alias may have moved on from an index that was dropped.
 async fn present_schema(
     node: &Arc<Node>,
     search: &Arc<Search>,
@@ -111,14 +117,14 @@ async fn present_schema(
         spreading::settle(node).await?;
         return SHARED
             .read()
-            .find(search.order.db, &search.schema.name)
+            .find(search.order.db, &search.order.name)
             .ok_or(NOT_FOUND);
     }
     let (node, search) = (node.clone(), search.clone());
     let work = move || {
         let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
         let view = node.keyspace.view(&mut worker, &guard, Access::LockFree, 0);
-        definitions::find(&node, &view, search.order.db, &search.schema.name).ok_or(NOT_FOUND)
+        definitions::find(&node, &view, search.order.db, &search.order.name).ok_or(NOT_FOUND)
     };
     threads::run(work).await
 }
@@ -173,6 +179,7 @@ impl Progress {
         check_up(&thread.node, &topology)?;
         let shares = self.assign(&topology)?;
         let is_whole = self.parts.is_empty() && shares.len() == 1;
+        let sender = Sender::of(thread);
         let ask = async |(node, share): &(NodeIndex, Share)| {
             let (step, share) = (step.clone(), share.clone());
             if *node == topology.myself() {
@@ -200,11 +207,11 @@ impl Progress {
             };
             let until = Instant::now() + 2 * search.catch_up_max() + search.timeout();
             let answer = tokio::select! {
-                answer = peers::ask(&thread.proxy, (peer, order.db), command, &ask, until) => answer?,
+                answer = peers::ask(&sender, (peer, order.db), command, &ask, until) => answer?,
                 () = failure_of(cluster, peer.id) => return Err(Failure::Away("it has failed".into())),
             };
             if let Answer::Differs = answer {
-                spreading::exchange(&thread.proxy, peer, &[]).await?;
+                spreading::exchange(&sender, peer, &[]).await?;
             }
             Ok(answer)
         };

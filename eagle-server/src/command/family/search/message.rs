@@ -1,6 +1,6 @@
 //! A search, the requests that it makes of shards, and their answers. Between nodes they are encoded with bincode.
 
-use super::{config, error};
+use super::{config, error, names};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
 use crate::command::request::permission;
@@ -26,6 +26,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Order {
     pub db: u8,
+    /// The stored form of the name or alias in the request.
+    pub name: Vec<u8>,
     /// The words of a query. FT.INFO and FT.DROPINDEX have none.
     words: Vec<Vec<u8>>,
     pub settings: Settings,
@@ -66,6 +68,7 @@ impl Search {
     fn order(cx: &Context<'_>, argv: &[&[u8]], words: Vec<Vec<u8>>) -> Order {
         Order {
             db: cx.db(),
+            name: names::stored(cx, argv[1]),
             words,
             settings: config::settings(cx),
             timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),

@@ -25,9 +25,9 @@ pub(super) fn stored(cx: &Context<'_>, name: &[u8]) -> Vec<u8> {
 }
 
 /// A client outside a namespace may give an index the namespace's name, and keys outside it.
-fn is_visible(cx: &Context<'_>, schema: &Schema) -> bool {
+pub(super) fn is_visible(prefix: &[u8], schema: &Schema) -> bool {
     let mut names = schema.prefixes.iter().chain([&schema.name]);
-    names.all(|name| name.starts_with(prefix(cx)))
+    names.all(|name| name.starts_with(prefix))
 }
 
 /// The index with this stored name or alias, visible or not. The requests of a primary concern only the pool.
@@ -40,7 +40,7 @@ pub(super) fn holder(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
 
 /// The index that the client calls `name`.
 pub(super) fn find(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
-    holder(cx, &stored(cx, name)).filter(|schema| is_visible(cx, schema))
+    holder(cx, &stored(cx, name)).filter(|schema| is_visible(prefix(cx), schema))
 }
 
 /// The indexes that the client sees in a database.
@@ -49,7 +49,7 @@ pub(super) fn all(cx: &Context<'_>, db: u8) -> Vec<Arc<Schema>> {
         true => indexing::definitions(&cx.view, db),
         false => definitions::all(&cx.view, db),
     };
-    all.retain(|schema| is_visible(cx, schema));
+    all.retain(|schema| is_visible(prefix(cx), schema));
     all
 }
 

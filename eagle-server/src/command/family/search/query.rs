@@ -175,6 +175,9 @@ fn describe(search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
             .unwrap_or(name)
             .to_vec()
     };
+    if let Some((key, _)) = &mut sum.last_failure {
+        *key = said(key);
+    }
     let schema = names::translate(Schema::clone(&search.schema), said);
     Ok(written(
         search,
@@ -198,7 +201,7 @@ pub(super) fn require_node(cx: &Context<'_>, argv: &[&[u8]]) -> Result<(), Comma
 /// FT._SHARD and FT._SHARDDEL: another node asks for a step of its search.
 pub(super) fn shard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     require_node(cx, args.argv())?;
-    let ask: Ask = peers::message(args.rest())?;
+    let ask: Ask = peers::message(cx.node, args.rest())?;
     if matches!(ask.step, Step::Delete) != cx.entry.has(Flags::WRITE) || ask.order.db != cx.db() {
         return Err(MALFORMED);
     }

@@ -171,6 +171,11 @@ pub(in crate::command::family) const FAMILY: Family = Family {
             name: "_ft.synupdate",
             ..SYNUPDATE
         },
+        &RESTORE,
+        &Command {
+            name: "_ft._restoreifnx",
+            ..RESTORE
+        },
         &grower(
             "ft.internal_update",
             4,
@@ -214,6 +219,15 @@ const CREATE: Command = grower(
     docs(
         "Create an index",
         "index:string [option [option ...]] SCHEMA field [field ...]",
+    ),
+);
+const RESTORE: Command = grower(
+    "ft._restoreifnx",
+    4,
+    define::restore,
+    docs(
+        "Take a definition from a primary of a Redis cluster",
+        "SCHEMA version definition",
     ),
 );
 const ALTER: Command = grower(

@@ -5,7 +5,7 @@
 
 use super::message::{Answer, Part, Search, Share, Step, after};
 use super::{erase, error};
-use crate::command::request::errors::CommandError;
+use crate::command::request::errors::{CommandError, LOADING};
 use crate::command::service::search::threads;
 use crate::indexing::Opened;
 use crate::node::Node;
@@ -18,13 +18,16 @@ use eagle_search::query::Query;
 use eagle_search::{Deadline, Error, Keys, Record, Slots};
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a query runs if keys change under it. The last run checks changed keys one by one.
 const TRIES: usize = 3;
 /// How long a query keeps its thread while its index catches up. Then the queries of other indexes get their turn.
 const CATCH_UP_SLICE: Duration = Duration::from_millis(500);
+/// The pause between two such slices.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
 /// The most bytes of key names in the referrals of an answer.
 const REFERRED_BYTES_MAX: usize = 64 << 20;
 
@@ -63,22 +66,32 @@ impl Job {
         node: &Arc<Node>,
         then: impl Fn(Answer) -> Result<T, CommandError> + Send + Sync + 'static,
     ) -> Result<T, CommandError> {
-        let until = Instant::now() + self.search.catch_up_max();
+        let until = after(self.search.catch_up_max());
         let shared = Arc::new((self, node.clone(), then));
+        let mut obstacle = None;
         loop {
             let shared = shared.clone();
             let work = move || {
+                // The wait for a thread counts, or the queries of clients that have given up would pile up without end.
+                until
+                    .check()
+                    .map_err(|late| error(obstacle.unwrap_or(late)))?;
                 let (job, node, then) = &*shared;
                 match job.answer(node, None) {
-                    Ok(answer) => then(answer).map(Some),
-                    Err(Stop::Behind(_)) if Instant::now() < until => Ok(None),
-                    Err(Stop::Behind(text)) => Err(error(text)),
+                    Ok(answer) => then(answer).map(ControlFlow::Break),
+                    Err(Stop::Behind(text)) => Ok(ControlFlow::Continue(text)),
                     Err(Stop::Failed(error)) => Err(error),
                 }
             };
-            if let Some(result) = threads::run(work).await? {
-                return Ok(result);
+            let outcome = threads::run(work).await;
+            if outcome.as_ref().err() == Some(&threads::FAILED) {
+                node.indexes().suspect();
             }
+            match outcome? {
+                ControlFlow::Break(result) => return Ok(result),
+                ControlFlow::Continue(text) => obstacle = Some(text),
+            }
+            tokio::time::sleep(CATCH_UP_PAUSE).await;
         }
     }
 
@@ -115,12 +128,14 @@ impl Job {
         let mut deadline = None;
         for tries_left in (0..TRIES).rev() {
             let before = self.hold(node)?;
+            check_loaded(node)?;
             let opened = match view {
                 Some(view) => {
                     indexes.open_within(view, db, name, after(self.search.catch_up_max()))
                 }
                 None => indexes.open(&node.keyspace, db, name, after(CATCH_UP_SLICE)),
             };
+            check_loaded(node)?;
             let is_same = |opened: &Opened<'_>| {
                 let own = opened.index().schema();
                 Arc::ptr_eq(own, schema) || own.indexes_like(schema)
@@ -142,8 +157,11 @@ impl Job {
                 deadline: *deadline.get_or_insert_with(|| after(self.search.timeout())),
                 has_lost_key: Cell::new(false),
             };
-            if let Some(answer) = attempt.run(tries_left == 0)? {
-                return Ok(answer);
+            match attempt.run(tries_left == 0) {
+                Ok(Some(answer)) => return Ok(answer),
+                Ok(None) => {}
+                Err(_) if attempt.opened.is_gone() => return Ok(Answer::Differs),
+                Err(stop) => return Err(stop),
             }
         }
         Ok(Answer::Declined)
@@ -186,6 +204,14 @@ impl Job {
             slots.clear();
         }
         Ok(Some(Held { slots, topology }))
+    }
+}
+
+/// A job may have been accepted before the node began to load a file, of which it must not see a part.
+fn check_loaded(node: &Node) -> Result<(), Stop> {
+    match node.loading.current().is_some() && !node.loading.is_aside() {
+        true => Err(Stop::Behind(LOADING.text().to_string().into())),
+        false => Ok(()),
     }
 }
 

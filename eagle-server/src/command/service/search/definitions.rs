@@ -120,7 +120,13 @@ pub(in crate::command) fn apply(
     }
     let before = kept.map_or(&[][..], |old| &old.aliases);
     for alias in before.iter().filter(|alias| !new.aliases.contains(alias)) {
-        replicate(*db, &[b"FT._ALIASDELIFX", alias]);
+        // The index to which the alias has moved may have been changed first.
+        match node.indexes().schema(view, *db, alias) {
+            Some(heir) if heir.name != *alias => {
+                replicate(*db, &[b"FT.ALIASUPDATE", alias, &heir.name])
+            }
+            _ => replicate(*db, &[b"FT._ALIASDELIFX", alias]),
+        }
     }
     for alias in new.aliases.iter().filter(|alias| !before.contains(alias)) {
         replicate(*db, &[b"FT.ALIASUPDATE", alias, name]);

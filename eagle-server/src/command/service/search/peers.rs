@@ -1,19 +1,53 @@
 //! Requests to other nodes. Each takes a link of its own, since a query would hold up the requests behind it on a lane.
 
 use crate::command::request::errors::{CommandError, one_line};
-use eagle_cluster::TopologyNode;
+use crate::node::{Node, Thread};
 use eagle_cluster::proxy::{Dialect, Peer, Pool, encode};
+use eagle_cluster::{NodeId, TopologyNode};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
 /// The first argument of each request between nodes. It changes with the encoding of any message.
-const VERSION: &[u8] = b"1";
+const VERSION: &[u8] = b"2";
 
 pub(in crate::command) const MALFORMED: CommandError =
     CommandError::new("ERR A search message between nodes is malformed");
+
+const STRANGER: CommandError =
+    CommandError::new("CLUSTERDOWN The sender is not a node of this cluster");
+
+/// This node, as the sender of requests.
+pub(in crate::command) struct Sender {
+    pub pool: Rc<Pool>,
+    pub node: Arc<Node>,
+}
+
+impl Sender {
+    pub fn of(thread: &Thread) -> Sender {
+        Sender {
+            pool: thread.proxy.clone(),
+            node: thread.node.clone(),
+        }
+    }
+
+    fn id(&self) -> Option<NodeId> {
+        let topology = self.node.cluster.as_ref()?.topology();
+        Some(topology.node(topology.myself()).id)
+    }
+}
+
+/// Fails unless `id` is a node of this cluster. Another cluster may still call this address, after CLUSTER RESET or because one
+/// of its nodes had it.
+pub(super) fn check_known(node: &Node, id: NodeId) -> Result<(), CommandError> {
+    let topology = node.cluster.as_ref().ok_or(STRANGER)?.topology();
+    let is_known = topology.nodes().any(|(_, node)| node.id == id);
+    is_known.then_some(()).ok_or(STRANGER)
+}
 
 /// Why a node has not answered.
 pub(in crate::command) enum Failure {
@@ -48,19 +82,23 @@ pub(in crate::command) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T,
     bincode::deserialize(bytes).map_err(|_| MALFORMED)
 }
 
-/// The message in the arguments of a request that [`ask`] has sent.
-pub(in crate::command) fn message<T: DeserializeOwned>(args: &[&[u8]]) -> Result<T, CommandError> {
-    match args {
-        [VERSION, bytes] => unpack(bytes),
-        _ => Err(CommandError::new(
+/// The message in the arguments of a request that [`ask`] has sent. The sender must be a known node.
+pub(in crate::command) fn message<T: DeserializeOwned>(
+    node: &Node,
+    args: &[&[u8]],
+) -> Result<T, CommandError> {
+    let [VERSION, bytes] = args else {
+        return Err(CommandError::new(
             "ERR The nodes have different versions of the search protocol",
-        )),
-    }
+        ));
+    };
+    let (sender, message): (Vec<u8>, T) = unpack(bytes)?;
+    check_known(node, NodeId::parse(&sender).ok_or(MALFORMED)?).map(|()| message)
 }
 
 /// Sends `command` with a message to a node, and returns the message in its reply.
 pub(in crate::command) async fn ask<T: DeserializeOwned>(
-    pool: &Pool,
+    sender: &Sender,
     (node, db): (&TopologyNode, u8),
     command: &str,
     message: &impl Serialize,
@@ -76,9 +114,11 @@ pub(in crate::command) async fn ask<T: DeserializeOwned>(
         db,
         namespace: None,
     };
+    let (pool, id) = (&sender.pool, sender.id().ok_or(Failure::Refused(STRANGER))?);
     let link = pool.take_link(Peer { host, port }, dialect, usize::MAX, until.into());
     let mut link = link.await.map_err(|error| away(&error))?;
-    let request = encode(&[command.as_bytes(), VERSION, &pack(message)]);
+    let message = pack(&(id.as_bytes().to_vec(), message));
+    let request = encode(&[command.as_bytes(), VERSION, &message]);
     let call = async {
         link.send(&request).await?;
         link.receive().await

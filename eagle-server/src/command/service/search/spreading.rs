@@ -4,7 +4,7 @@
 //! the digest of its present catalogue, and the two merge their entries. In a cluster that has never had an index, no node calls
 //! another.
 
-use super::peers::{self, Failure, join_all};
+use super::peers::{self, Failure, Sender, join_all};
 use super::shared::{self, SHARED};
 use super::{cursors, definitions, threads};
 use crate::command::request::errors::CommandError;
@@ -14,7 +14,6 @@ use eagle_cluster::{NodeFlags, NodeId, Topology, TopologyNode};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -62,16 +61,23 @@ pub(in crate::command) async fn settle(node: &Arc<Node>) -> Result<(), CommandEr
     spawn_blocking(work).await.unwrap_or(Err(threads::FAILED))
 }
 
-/// Answers FT._SYNC. The reply has all entries if the catalogues still differ.
-pub(in crate::command) async fn receive(
+/// Merges the offer in the arguments of FT._SYNC, and returns its digest.
+pub(in crate::command) fn receive(node: &Node, args: &[&[u8]]) -> Result<u64, CommandError> {
+    // With this lock, `forget` cannot come between the check of the sender and the merge.
+    let mut shared = SHARED.write();
+    let offer: Offer = peers::message(node, args)?;
+    shared.merge(&offer.entries).map(|()| offer.digest)
+}
+
+/// The reply to FT._SYNC. It has all entries if the catalogue still differs from the `offered` digest.
+pub(in crate::command) async fn answer(
     node: &Arc<Node>,
-    offer: Offer,
+    offered: u64,
 ) -> Result<Offer, CommandError> {
-    SHARED.write().merge(&offer.entries)?;
     settle(node).await?;
     let catalogue = &SHARED.read().catalogue;
     let digest = catalogue.digest();
-    let entries = if digest == offer.digest {
+    let entries = if digest == offered {
         Vec::new()
     } else {
         catalogue.entries()
@@ -81,7 +87,7 @@ pub(in crate::command) async fn receive(
 
 /// Merges the catalogues of this node and `peer`. `entries` are those that the peer is known to lack.
 pub(in crate::command) async fn exchange(
-    pool: &Pool,
+    sender: &Sender,
     peer: &TopologyNode,
     entries: &[u8],
 ) -> Result<(), Failure> {
@@ -91,10 +97,10 @@ pub(in crate::command) async fn exchange(
             digest: shared::digest(),
             entries,
         };
-        let theirs: Offer = peers::ask(pool, (peer, 0), "FT._SYNC", &own, until).await?;
-        SHARED
-            .write()
-            .merge(&theirs.entries)
+        let theirs: Offer = peers::ask(sender, (peer, 0), "FT._SYNC", &own, until).await?;
+        let mut shared = SHARED.write();
+        peers::check_known(&sender.node, peer.id)
+            .and_then(|()| shared.merge(&theirs.entries))
             .map_err(Failure::Refused)?;
         Ok(theirs.digest)
     };
@@ -133,7 +139,8 @@ pub(in crate::command) async fn spread(
         return Ok(());
     };
     let topology = Arc::clone(&cluster.topology());
-    let sent = join_all(others(&topology).map(|peer| exchange(&thread.proxy, peer, entries)));
+    let sender = Sender::of(thread);
+    let sent = join_all(others(&topology).map(|peer| exchange(&sender, peer, entries)));
     tokio::join!(settle(&thread.node), sent).0
 }
 
@@ -152,8 +159,8 @@ pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> boo
             Some((contact, at)) if *contact != Contact::Foreign || at.elapsed() < EXCHANGE_MAX => {}
             _ => {
                 contacts.insert(peer.id, (Contact::Awaited, Instant::now()));
-                let (pool, peer) = (thread.proxy.clone(), peer.clone());
-                spawn_local(async move { exchange(&pool, &peer, &[]).await });
+                let (sender, peer) = (Sender::of(thread), peer.clone());
+                spawn_local(async move { exchange(&sender, &peer, &[]).await });
                 waits = true;
             }
         }
@@ -199,7 +206,7 @@ fn due(topology: &Topology) -> Vec<&TopologyNode> {
 
 /// The background thread's connections to other nodes.
 struct Caller {
-    pool: Rc<Pool>,
+    sender: Sender,
     tasks: LocalSet,
     runtime: Runtime,
 }
@@ -209,12 +216,15 @@ impl Caller {
         Some(Caller {
             runtime: Builder::new_current_thread().enable_all().build().ok()?,
             tasks: LocalSet::new(),
-            pool: Pool::new(move || node.login(), Arc::default()),
+            sender: Sender {
+                node: node.clone(),
+                pool: Pool::new(move || node.login(), Arc::default()),
+            },
         })
     }
 
     fn call(&self, peers: &[&TopologyNode]) {
-        let all = join_all(peers.iter().map(|peer| exchange(&self.pool, peer, &[])));
+        let all = join_all(peers.iter().map(|peer| exchange(&self.sender, peer, &[])));
         self.tasks.block_on(&self.runtime, all);
     }
 }
