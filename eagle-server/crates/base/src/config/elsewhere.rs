@@ -55,6 +55,25 @@ const COMMANDS: &[&str] = &[
     "vsim",
 ];
 
+/// The files in which Redis and Valkey ship the modules that are built in here, without `lib` and `.so`.
+const BUILT_IN_MODULES: &[&[u8]] = &[
+    b"json",
+    b"redisbloom",
+    b"redisearch",
+    b"redistimeseries",
+    b"rejson",
+    b"search",
+    b"valkey_bloom",
+];
+
+/// Whether the path of a `loadmodule` line names a module that is built in.
+pub(super) fn is_built_in(path: &[u8]) -> bool {
+    let file = path.rsplit(|byte| *byte == b'/').next().unwrap_or(path);
+    let name = file.strip_prefix(b"lib").unwrap_or(file);
+    name.strip_suffix(b".so")
+        .is_some_and(|name| BUILT_IN_MODULES.contains(&name))
+}
+
 /// Looks up a directive of a later version by its name in lower case. Returns its name and what it means here.
 pub(super) fn directive(name: &[u8]) -> Option<(&'static str, Later)> {
     let found = DIRECTIVES.binary_search_by(|(known, _)| known.as_bytes().cmp(name));

@@ -252,7 +252,14 @@ impl Loader<'_, '_> {
             (b"include", [pattern]) => self.include(pattern),
             (b"rename-command", [old, new]) => Ok(self.rename(old, new)?),
             (b"user", [_, ..]) => Ok(self.add_user(values)?),
-            (b"loadmodule", [_, ..]) => Err(Reject::from("EagleDB does not load modules").into()),
+            (b"loadmodule", [path, ..]) if !elsewhere::is_built_in(path) => {
+                Err(Reject::from("EagleDB does not load modules").into())
+            }
+            (b"loadmodule", [_]) => Ok(()),
+            (b"loadmodule", [_, ..]) => Err(Reject::from(
+                "This module is built in and takes no arguments. Give its settings as directives",
+            )
+            .into()),
             (b"sentinel", _) => Err(Reject::from(NO_SENTINEL).into()),
             _ => Err(Reject::from("Bad directive or wrong number of arguments").into()),
         }

@@ -271,3 +271,17 @@ fn users_renames_and_directives_without_effect_are_handed_on() {
     assert_eq!(startup.renames[2], (b"fetch".to_vec(), b"get2".to_vec()));
     assert_eq!(startup.inert, ["io-threads"]);
 }
+
+#[test]
+fn a_built_in_module_may_be_named_without_arguments() {
+    let (_kept, dir) = tempdir();
+    let text = "loadmodule ./modules/redisjson/rejson.so\nloadmodule /usr/lib/valkey/libsearch.so";
+    load_text(&dir, text, &["--loadmodule", "redisbloom.so"]).unwrap();
+    for (line, reason) in [
+        ("loadmodule redisbloom.so ERROR_RATE 0.1", "no arguments"),
+        ("loadmodule rejson.so/other.so", "does not load modules"),
+    ] {
+        let error = load_text(&dir, line, &[]).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
