@@ -124,7 +124,7 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
         call(&mut client, "ACL DELUSER retired");
         call(
             &mut client,
-            "CONFIG SET maxmemory 1gb masterauth sesame requirepass sesame",
+            "CONFIG SET maxmemory 1gb masterauth sesame requirepass sesame availability-zone a",
         );
     }
     let state = |node: &Server| {
@@ -133,6 +133,7 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
         [
             "ACL USERS",
             "CONFIG GET maxmemory",
+            "CONFIG GET availability-zone",
             "CONFIG GET requirepass",
         ]
         .map(|line| call(&mut client, line))

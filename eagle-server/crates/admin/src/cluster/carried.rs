@@ -5,6 +5,7 @@
 
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of};
+use eagle_base::config::directive::{self, Flags};
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
 
@@ -122,7 +123,15 @@ impl Carried {
 }
 
 fn settings(node: &mut Peer<'_>) -> Result<Named, Failure> {
-    let words = strings(node, &["CONFIG", "GET", "*"])?;
+    let mut words = strings(node, &["CONFIG", "GET", "*"])?;
+    // A pattern may not find these. Redis before 7.0 has none of them, and refuses several names.
+    let unlisted = directive::all()
+        .filter(|directive| directive.flags.has(Flags::LATER) || directive.flags.has(Flags::HIDDEN))
+        .map(|directive| directive.name);
+    let request = Vec::from_iter(["CONFIG", "GET"].into_iter().chain(unlisted));
+    if let Ok(reply) = node.try_call(&request)? {
+        words.extend(items_of(&reply).iter().map(bytes));
+    }
     let pairs = words.chunks_exact(2);
     Ok(pairs
         .map(|pair| (pair[0].clone(), pair[1].clone()))
@@ -143,12 +152,15 @@ fn users(node: &mut Peer<'_>) -> Result<Named, Failure> {
         .collect())
 }
 
-/// The strings in a command's reply. Empty if the server lacks the command, which then cannot have changed anything.
-fn strings(node: &mut Peer<'_>, words: &[&str]) -> Result<Vec<Vec<u8>>, Failure> {
-    let bytes = |item: &Reply| match item {
+fn bytes(item: &Reply) -> Vec<u8> {
+    match item {
         Reply::Bulk(bytes) | Reply::Simple(bytes) => bytes.clone(),
         _ => Vec::new(),
-    };
+    }
+}
+
+/// The strings in a command's reply. Empty if the server lacks the command, which then cannot have changed anything.
+fn strings(node: &mut Peer<'_>, words: &[&str]) -> Result<Vec<Vec<u8>>, Failure> {
     match node.try_call(words)? {
         Ok(reply) => Ok(items_of(&reply).iter().map(bytes).collect()),
         Err(refusal) if refusal.contains("unknown command") => Ok(Vec::new()),
