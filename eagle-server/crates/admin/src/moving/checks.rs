@@ -236,7 +236,8 @@ impl Findings {
                         .to_owned(),
                 );
             }
-            if !matches!(flags_of(new, name)?, Known::No) {
+            // EagleDB's nodes send CLIENT ROUTING to each other.
+            if name == "client|routing" || !matches!(flags_of(new, name)?, Known::No) {
                 continue;
             }
             let shown = name.to_uppercase().replace('|', " ");
