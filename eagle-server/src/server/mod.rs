@@ -133,6 +133,11 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
                     String::from_utf8_lossy(&faults)
                 )
             })?;
+        if !security.requirepass.is_empty() && acl.authenticate(b"default", b"").is_some() {
+            tracing::warn!(
+                "The user 'default' has NO PASSWORD: with an aclfile, requirepass has no effect. Give the password in that file"
+            );
+        }
     }
     Ok(acl)
 }
