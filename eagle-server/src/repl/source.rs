@@ -99,7 +99,7 @@ impl Recoding {
         }
         if let Err(DoesNotFit) = outcome {
             tracing::warn!(
-                "A request in the stream is too short for the form that a replica of another version needs. That replica \
+                "A request in the stream cannot be translated for a replica of another kind or version. That replica \
                  is disconnected, and gets a snapshot"
             );
             self.barrier.0.store(ring.position(), Relaxed);

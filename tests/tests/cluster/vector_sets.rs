@@ -1,9 +1,10 @@
 //! Vector sets in a slot migration. `forwarding.rs` tries each of their commands through another node.
 
 use super::move_pair::{PATIENCE, Pair};
+use eagledb_tests::replicas::{follow, wait_online};
 use eagledb_tests::sketches::must;
 use eagledb_tests::vector_sets::{assert_searchable, changes, fill, graph, run};
-use eagledb_tests::{Launch, wait_stopped, wait_until};
+use eagledb_tests::{Launch, Peer, wait_stopped, wait_until};
 use rustix::process::Signal;
 
 #[test]
@@ -49,4 +50,23 @@ fn a_large_set_moves_in_pieces_while_it_changes() {
         pair.at(0, "DEBUG DIGEST-VALUE bar")
     );
     assert_searchable(&mut pair.client(1), "{b}large");
+}
+
+#[test]
+fn a_redis_replica_of_the_target_gets_the_set() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    let target = Launch::eagledb()
+        .option("repl-modules", "vectorset")
+        .option("repl-diskless-sync-delay", "0");
+    let (pair, redis) = (Pair::of([Launch::eagledb(), target]), redis.start());
+    follow(&redis, &pair.0.nodes[1]);
+    wait_online(&pair.0.nodes[1]);
+    fill(&mut pair.client(0), "{b}k", 0..2000);
+    pair.move_from(0);
+    wait_until("the set at the replica", PATIENCE, || {
+        let reply = redis.client().call(&["VCARD", "{b}k"]);
+        reply.error().is_none() && reply.int() == 2000
+    });
 }

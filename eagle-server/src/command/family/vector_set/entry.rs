@@ -45,7 +45,8 @@ pub(in crate::command) const TYPE: DataType = DataType {
         lack: |format| (format.version != VERSION_MAX && !MODULE.is_at_replicas()).then_some(LACK),
         is_affected: |_, _, _| true,
         rule: |name, _| match name {
-            "vset.piece" => Rule::LeaveOut(Some(LACK)),
+            // Redis has no such request, so the replica gets a snapshot.
+            "vset.piece" => Rule::Replace(|_| None),
             _ => Rule::Pass,
         },
     },
