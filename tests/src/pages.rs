@@ -15,49 +15,6 @@ use crate::port::Port;
 use crate::replicas::LONG;
 use crate::{Client, binary, tool};
 
-/// The pages in which every block of commands has such a comment.
-pub const CHECKED_PAGES: &[Page] = &[
-    Page("../../README.md"),
-    Page("applications.md"),
-    Page("architecture.md"),
-    Page("arrays.md"),
-    Page("backups.md"),
-    Page("bus.md"),
-    Page("clusters.md"),
-    Page("command-line.md"),
-    Page("commands.md"),
-    Page("configuration.md"),
-    Page("decisions.md"),
-    Page("dialects.md"),
-    Page("directives.md"),
-    Page("disk.md"),
-    Page("durability.md"),
-    Page("figures.md"),
-    Page("filters.md"),
-    Page("forming.md"),
-    Page("forwarding.md"),
-    Page("installing.md"),
-    Page("json.md"),
-    Page("lossless-protocol.md"),
-    Page("lossless.md"),
-    Page("monitoring.md"),
-    Page("moving.md"),
-    Page("paging.md"),
-    Page("production.md"),
-    Page("resharding.md"),
-    Page("search-syntax.md"),
-    Page("search.md"),
-    Page("security.md"),
-    Page("sharing.md"),
-    Page("streams.md"),
-    Page("testing.md"),
-    Page("threads.md"),
-    Page("tls.md"),
-    Page("tutorial.md"),
-    Page("types.md"),
-    Page("upgrading.md"),
-];
-
 /// An indented block that calls none of these is taken for a part of a file.
 const PROGRAMS: [&str; 6] = ["eagledb ", "redis-", "docker ", "cargo ", "sudo ", "curl "];
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::code::sources::{files_with_ending, sources};
-use eagledb_tests::pages::{CHECKED_PAGES, Mark};
+use eagledb_tests::pages::{Mark, Page};
 
 /// Folders in which a path of a document may begin: crates and their sources are left out where the context names them.
 const BASES: [&str; 13] = [
@@ -192,7 +192,9 @@ fn each_command_of_the_manual_is_run_or_marked() {
         .map(|file| read(file))
         .collect();
     let mut faults = Vec::new();
-    for page in CHECKED_PAGES {
+    let summary = include_str!("../../../eagle-server/docs/SUMMARY.md");
+    let links = summary.lines().filter_map(|line| line.split_once("]("));
+    for page in links.map(|(_, path)| Page(path.trim_end_matches(')'))) {
         for block in page.blocks() {
             let fault = match &block.mark {
                 Mark::RunAs(name) if !tests.contains(&format!(".block({name:?})")) => {
