@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""FT.SEARCH beside tantivy for text, and beside hnswlib and Redis 8.8's vector sets for KNN, each at two sizes.
+"""FT.SEARCH beside tantivy for text, and beside hnswlib and the vector sets of EagleDB and Redis 8.8 for KNN, each at two sizes.
 
     pip install numpy redis hiredis tantivy chroma-hnswlib
     tests/bench/search.py target/release/eagledb /tmp/embeddings [--only text|vectors]
@@ -7,13 +7,15 @@
 embeddings.py writes PREFIX.txt and PREFIX.f32. A text document is six random lines of the first. Queries draw their words from those
 lines, so common words are common in them too. Each asks for the best ten by BM25 and the number of all matches. Neither side has stems
 or stop words, so both must count the same. The target is at most twice the time. KNN is measured as in vector_sets.py.
+If the file has too few vectors, the rest are blends of two.
 
 Times are processor time, except after kill -9. Those of EagleDB include the protocol, and for inserts the keys and all merges. The
-libraries run in this process. The contenders take turns. The run takes about ten minutes.
+libraries run in this process. The contenders take turns. The run takes about twenty minutes.
 """
 
 import argparse
 import contextlib
+import math
 import random
 import re
 import signal
@@ -30,16 +32,19 @@ from vector_sets import (
     DIMENSIONS,
     NEAREST,
     QUERIES,
-    RECALLS,
     ROUNDS,
+    Contender,
     Library,
     VectorSet,
-    least_ef,
+    insert,
+    measure_searches,
     nearest,
+    restart,
     show,
 )
 
 LINES, TEXT_QUERIES = 6, 200
+BESIDE = ["set", "redis", "hnswlib"]
 
 # Each kind of query, as EagleDB and tantivy spell it. `a` and `b` are neighbours in a line; `c` and `long` come from other lines.
 KINDS = {
@@ -77,7 +82,7 @@ class Index(VectorSet):
 
     def settle(self) -> float:
         """Waits until the merges have ended. Returns the processor time since the index was created."""
-        before = 0.0
+        before = -math.inf
         while (now := self.server.cpu_seconds()) - before > 0.05:
             before = now
             time.sleep(3)
@@ -178,25 +183,26 @@ def measure_text(server: Server, folder: str, texts: list[str], drawn: list[dict
     ours.restart(["HSET", b"last", "t", f"{drawn[0]['long']} " * 20], [drawn[0]["long"], "VERBATIM"])
 
 
-def measure_vectors(server: Server, redis: Server, vectors: np.ndarray, queries: np.ndarray) -> None:
+def enlarged(rows: np.ndarray, count: int) -> np.ndarray:
+    """Returns `count` vectors: the rows, and then normalised sums of two random rows each."""
+    chance, parts = np.random.default_rng(1), [rows]
+    while len(parts) * len(rows) < count:
+        sums = rows + chance.permutation(rows)
+        parts.append(sums / np.linalg.norm(sums, axis=1, keepdims=True))
+    return np.vstack(parts)[:count]
+
+
+def measure_vectors(server: Server, others: list[Contender], vectors: np.ndarray, queries: np.ndarray) -> None:
     count, truth = len(vectors), nearest(vectors, queries)
     ours = Index(server, f"SCHEMA v VECTOR HNSW 10 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200")
-    contenders = [ours, VectorSet(redis, "Q8"), Library(count)]
+    contenders = [ours, *others]
     show(f"{count} vectors", [one.name for one in contenders], "")
-    # An index links vectors in the background, so each contender gets them all at its own pace.
-    seconds = []
-    for one in contenders:
-        spent = sum(one.add(first, vectors[first : first + BATCH]) for first in range(0, count, BATCH))
-        seconds.append(ours.settle() if one is ours else spent)
-    show("insert, microseconds", [spent / count * 1e6 for spent in seconds])
+    # An index links vectors in the background, so it gets them all at its own pace.
+    insert([ours], vectors)
+    show("insert, microseconds", [ours.settle() / count * 1e6, *insert(others, vectors)])
     show("bytes for a vector", [one.used_bytes() / count for one in contenders])
     show("  without its hash", [ours.index_bytes() / count])
-    for wanted in RECALLS:
-        efs, recalls = zip(*(least_ef(one, queries, truth, wanted) for one in contenders), strict=True)
-        turns = [[one.search(queries, ef)[0] for one, ef in zip(contenders, efs, strict=True)] for _ in range(ROUNDS)]
-        show(f"search for {wanted}, microseconds", np.min(turns, axis=0) / len(queries) * 1e6)
-        show("  EF", efs)
-        show("  recall", recalls, ".4f")
+    measure_searches(contenders, queries, truth)
     ours.restart(["HSET", b"last", "v", queries[0].tobytes()], knn(queries[0], 100))
 
 
@@ -218,6 +224,7 @@ def main() -> None:
     parser.add_argument("--only", choices=["text", "vectors"])
     parser.add_argument("--texts", type=int, nargs="+", default=[100_000, 1_000_000])
     parser.add_argument("--vectors", type=int, nargs="+", default=[10_000, 100_000])
+    parser.add_argument("--beside", nargs="*", choices=BESIDE, default=BESIDE, help="for KNN; `set` is a vector set of EagleDB")
     options = parser.parse_args()
     if options.only != "vectors":
         for count in options.texts:
@@ -225,10 +232,16 @@ def main() -> None:
                 measure_text(server, folder, *corpus(f"{options.prefix}.txt", count))
     if options.only != "text":
         rows = np.fromfile(f"{options.prefix}.f32", "<f4").reshape(-1, DIMENSIONS)
-        program = options.redis or redis_8_8().split("=", 1)[1]
+        programs = {"set": options.eagledb, "redis": options.redis or redis_8_8().split("=", 1)[1]}
         for count in options.vectors:
-            with running("eagledb", options.eagledb) as server, running("redis", program) as redis:
-                measure_vectors(server, redis, rows[:-QUERIES][:count], rows[-QUERIES:])
+            with running("index", options.eagledb) as server, contextlib.ExitStack() as stack:
+                others = {
+                    name: VectorSet(stack.enter_context(running(name, programs[name])), "Q8") if name in programs else Library(count)
+                    for name in options.beside
+                }
+                measure_vectors(server, [*others.values()], enlarged(rows[:-QUERIES], count), rows[-QUERIES:])
+                if "set" in others:
+                    restart(others["set"], rows[-QUERIES:])
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@
     tests/bench/vector_sets.py target/release/eagledb /tmp/embeddings.f32 [NAME=SERVER...]
 
 embeddings.py writes the vectors. The last 1,000 are the queries. All graphs have M 16 and a build EF of 200. Recall is the share of
-the ten nearest vectors, by the exact floats, that a search finds. The contenders take turns. The run takes about five minutes.
+the ten nearest vectors, by the exact floats, that a search finds. The contenders take turns. The run takes about fifteen minutes.
 """
 
 import argparse
@@ -95,12 +95,20 @@ def show(title: str, figures: list, form: str = ".0f") -> None:
     print(f"{title:36}{''.join(f'{figure:>12{form}}' for figure in figures)}", flush=True)
 
 
-def measure(contenders: list[Contender], vectors: np.ndarray, queries: np.ndarray) -> None:
-    truth = nearest(vectors, queries)
-    show(f"{len(vectors)} vectors", [one.name for one in contenders], "")
+def insert(contenders: list[Contender], vectors: np.ndarray) -> np.ndarray:
+    """Returns each contender's microseconds for a vector."""
     turns = [[one.add(first, vectors[first : first + BATCH]) for one in contenders] for first in range(0, len(vectors), BATCH)]
-    show("insert, microseconds", np.sum(turns, axis=0) / len(vectors) * 1e6)
+    return np.sum(turns, axis=0) / len(vectors) * 1e6
+
+
+def measure(contenders: list[Contender], vectors: np.ndarray, queries: np.ndarray) -> None:
+    show(f"{len(vectors)} vectors", [one.name for one in contenders], "")
+    show("insert, microseconds", insert(contenders, vectors))
     show("bytes for an element", [one.used_bytes() / len(vectors) for one in contenders])
+    measure_searches(contenders, queries, nearest(vectors, queries))
+
+
+def measure_searches(contenders: list[Contender], queries: np.ndarray, truth: np.ndarray) -> None:
     for wanted in RECALLS:
         efs, recalls = zip(*(least_ef(one, queries, truth, wanted) for one in contenders), strict=True)
         turns = [[one.search(queries, ef)[0] for one, ef in zip(contenders, efs, strict=True)] for _ in range(ROUNDS)]
@@ -116,7 +124,7 @@ def restart(ours: VectorSet, queries: np.ndarray) -> None:
     ours.server.stop(signal.SIGKILL)
     ours.server.start()
     assert ours.search(queries[:1], 100)[1] == due
-    show("kill -9 to a right search, ms", [(time.monotonic() - began) * 1e3])
+    show("kill -9 to a right VSIM, ms", [(time.monotonic() - began) * 1e3])
 
 
 def main() -> None:
