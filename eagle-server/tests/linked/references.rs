@@ -284,7 +284,13 @@ fn choices(directive: &Directive) -> Option<String> {
     let refusal = directive.assign(&mut Config::default(), &[b"?"]).err()?;
     let refusal = refusal.to_string();
     let (_, words) = refusal.split_once("must be one of the following: ")?;
-    (!directive.is_many()).then(|| listed(words.split(", ")))
+    // The error is that of Redis 7.0, which lacks these.
+    let later = ["volatile-lrm", "allkeys-lrm", "flushdb", "nothing"].into_iter();
+    let later = later.filter(|word| {
+        let taken = directive.assign(&mut Config::default(), &[word.as_bytes()]);
+        taken.is_ok() && !words.contains(word)
+    });
+    (!directive.is_many()).then(|| listed(words.split(", ").chain(later)))
 }
 
 fn table_of(columns: &[&str], rows: impl IntoIterator<Item = String>) -> String {

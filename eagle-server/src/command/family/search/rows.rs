@@ -326,8 +326,13 @@ const fn of_nodes(
     summary: &'static str,
     flag: Flags,
 ) -> Command {
-    Command::new(name, 3, handler, docs(summary, "version message"))
-        .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_MULTI, flag])
-        .scope(Scope::LockFree)
-        .is(Traits::LEAVES_NAMESPACE)
+    Command::new(
+        name,
+        3,
+        handler,
+        docs(summary, "version message").internal(),
+    )
+    .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_MULTI, flag])
+    .scope(Scope::LockFree)
+    .is(Traits::LEAVES_NAMESPACE)
 }
