@@ -1,6 +1,6 @@
 # The EagleDB image: build stage, then a small runtime with one binary and two scripts.
 #
-#   docker build --file docker/Dockerfile --tag eagledb .
+#   docker build --file docker/Dockerfile --build-arg EAGLEDB_COMMIT=$(git rev-parse HEAD) --tag eagledb .
 #
 # Where no images can be pulled, docker/base-from-debian.sh makes the stages' bases from Debian
 # packages and builds this file on them.
@@ -13,6 +13,8 @@ FROM ${RUST_IMAGE} AS build
 RUN rustup component add llvm-tools && apt-get update && apt-get install --yes --no-install-recommends libssl-dev pkg-config redis-tools
 WORKDIR /source
 COPY . .
+# The commit that --version and INFO show. The context has no .git.
+ARG EAGLEDB_COMMIT
 RUN eagle-server/package/optimise.sh \
  && install target/optimised/eagledb /usr/local/bin/eagledb
 

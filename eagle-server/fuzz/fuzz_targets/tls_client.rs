@@ -6,6 +6,7 @@
 
 use eagle_server::config::{Config, Live};
 use eagle_server::tls::{Accepted, Acceptor, Handshake, LiveTls, Records};
+use eagle_tls::{Issued, Purpose};
 use libfuzzer_sys::fuzz_target;
 
 #[path = "../../crates/tls/src/port/trial.rs"]

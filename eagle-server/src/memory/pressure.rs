@@ -56,7 +56,7 @@ impl Walk {
         const FADING_MS: u64 = 30_000;
         let time_ms = (time.as_millis() as u64).min(FADING_MS);
         let lowered = |bytes: u64| Some(bytes - (bytes * time_ms).div_ceil(FADING_MS));
-        let _ = self.lead_bytes.fetch_update(Relaxed, Relaxed, lowered);
+        let _ = self.lead_bytes.try_update(Relaxed, Relaxed, lowered);
     }
 }
 

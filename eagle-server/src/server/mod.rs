@@ -152,11 +152,15 @@ fn serve(
     let settings = config.snapshot();
     tracing::warn!("EagleDB is starting");
     tracing::warn!(
-        "EagleDB version={}, Redis compatibility={}, bits=64, pid={}",
+        "EagleDB version={}, Redis compatibility={}, bits=64, commit={}, pid={}",
         env!("CARGO_PKG_VERSION"),
         settings.manners().redis_version,
+        eagle_base::build::commit(),
         std::process::id()
     );
+    if let Some(advice) = eagle_base::build::advice() {
+        tracing::info!("{advice}");
+    }
     if config_file.is_some() {
         tracing::warn!("Configuration loaded");
     }

@@ -1,5 +1,5 @@
-//! The layers of each crate and the floors of its large modules. `tests/tests/code/layering.rs` holds the code to them,
-//! and `tests/run.sh changed` picks tests by them. A new module must be added here before others can use it.
+//! The layers of each crate and the floors of its large modules. `tests/tests/code/layering.rs` holds the code to them.
+//! A new module must be added here before others can use it.
 
 /// A crate's modules, top layer first. A module may import those beside and below it.
 #[derive(Debug)]
@@ -45,6 +45,7 @@ pub const CRATES: [Layers; 3] = [
             &["process"],
             &["config"],
             &[
+                "build",
                 "clock",
                 "log",
                 "ordered",
@@ -54,6 +55,7 @@ pub const CRATES: [Layers; 3] = [
             ],
         ],
         leaves: &[
+            "build",
             "clock",
             "log",
             "ordered",

@@ -245,6 +245,7 @@ fn keys_of_every_usual_form_are_read() {
         ("ec", "pkey -traditional -aes192"),
         ("ec", "pkcs8 -topk8 -v2 des3 -v2prf hmacWithSHA1"),
         ("ed", "pkcs8 -topk8 -v2 aes128"),
+        ("ed", "pkcs8 -topk8 -scrypt"),
     ] {
         files.openssl(&format!(
             "{form} -in {name}.key -out form.key -passout pass:sesame"
@@ -261,6 +262,12 @@ fn keys_of_every_usual_form_are_read() {
             }
         }
     }
+    let legacy = "-v1 PBE-MD5-DES -provider legacy -provider default";
+    files.openssl(&format!(
+        "pkcs8 -topk8 {legacy} -in ec.key -out form.key -passout pass:sesame"
+    ));
+    let line = set_pair(&server, &files, ["ec.crt", "form.key", "sesame"]).expect("a refusal");
+    assert!(line.contains("encrypt it again"), "{line}");
     // All in one file, with text between, as an editor of Windows saves it.
     files.openssl("ecparam -name prime256v1 -out parameters.pem");
     files.openssl("x509 -in server.crt -text -out text.crt");

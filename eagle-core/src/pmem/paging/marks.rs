@@ -137,7 +137,7 @@ impl Marks {
     #[inline]
     pub fn change(&self, page: u64, change: impl Fn(Mark) -> Mark) -> Mark {
         let changed = |old| Some(change(Mark(old)).0).filter(|new| *new != old);
-        match self.cell(page).fetch_update(Relaxed, Relaxed, changed) {
+        match self.cell(page).try_update(Relaxed, Relaxed, changed) {
             Ok(old) => {
                 self.count(Mark(old), change(Mark(old)));
                 Mark(old)

@@ -38,7 +38,7 @@ impl Keyspace {
     /// Notes that so many keys of flushed databases were freed.
     pub(in crate::store) fn note_reaped(&self, keys: u64) {
         let less = |left: u64| (keys > 0).then(|| left.saturating_sub(keys));
-        let _ = self.flushed_keys.fetch_update(Relaxed, Relaxed, less);
+        let _ = self.flushed_keys.try_update(Relaxed, Relaxed, less);
     }
 
     /// Keys of flushed databases that are still to be freed.

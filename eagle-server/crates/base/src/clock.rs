@@ -42,7 +42,7 @@ impl ExpiryClock {
         };
         let _ = self
             .0
-            .fetch_update(Ordering::Release, Ordering::Relaxed, later);
+            .try_update(Ordering::Release, Ordering::Relaxed, later);
     }
 
     /// `now_ms`, or the noted time if that is a little later.

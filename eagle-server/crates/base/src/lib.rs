@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod build;
 pub mod clock;
 pub mod config;
 pub mod log;

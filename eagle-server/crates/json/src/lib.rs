@@ -8,6 +8,7 @@ mod cbor;
 pub mod command;
 mod document;
 mod draft;
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod number;
 mod parse;

@@ -59,7 +59,7 @@ impl Tap {
     pub fn open_window(&self, requests: u16) -> Vec<KeyName> {
         let samples = std::mem::take(&mut *self.samples.lock());
         let opened = |word| Some(word & STAYS_OPEN | u32::from(requests));
-        let _ = self.word.fetch_update(Relaxed, Relaxed, opened);
+        let _ = self.word.try_update(Relaxed, Relaxed, opened);
         samples
     }
 
@@ -67,7 +67,7 @@ impl Tap {
     #[inline]
     pub fn pass(&self) -> bool {
         let counted = |word: u32| (word & !STAYS_OPEN != 0).then(|| word - 1);
-        self.word.fetch_update(Relaxed, Relaxed, counted).is_ok()
+        self.word.try_update(Relaxed, Relaxed, counted).is_ok()
     }
 
     pub fn add(&self, key: KeyName) {

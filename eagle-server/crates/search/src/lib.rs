@@ -11,6 +11,7 @@ pub mod document;
 mod examples;
 pub mod expression;
 pub mod foreign;
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod index;
 pub mod info;

@@ -10,6 +10,7 @@ mod chunk;
 pub mod commands;
 mod edit;
 pub mod files;
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod head;
 mod labels;

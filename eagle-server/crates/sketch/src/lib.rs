@@ -18,6 +18,7 @@ mod tests;
 pub mod bloom;
 pub mod count_min;
 pub mod cuckoo;
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod t_digest;
 pub mod top_k;

@@ -1,12 +1,11 @@
 //! Private keys: PKCS#8, PKCS#1 (RSA) and SEC 1 (elliptic curves), each also under a pass phrase.
 
 use super::pem::{self, Section};
-use aes::{Aes128, Aes192, Aes256};
-use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
-use des::TdesEde3;
-use md5::{Digest, Md5};
-use pkcs8::{EncryptedPrivateKeyInfoRef, pkcs5};
+use openssl::error::Error;
+use openssl::hash::MessageDigest;
+use openssl::pkcs5::bytes_to_key;
+use openssl::pkey::PKey;
+use openssl::symm::{Cipher, decrypt};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::SigningKey;
 use std::path::Path;
@@ -48,7 +47,7 @@ fn decrypted(section: &Section, pass: &[u8]) -> Result<Der, String> {
         None if section.label != "ENCRYPTED PRIVATE KEY" => return Ok(section.der.clone()),
         _ if pass.is_empty() => return Err(NO_PASS.to_owned()),
         None => decrypt_pkcs8(&section.der, pass)?,
-        Some(header) => decrypt_traditional(section.der.clone(), header, pass)?,
+        Some(header) => decrypt_traditional(&section.der, header, pass)?,
     };
     // One wrong pass phrase in 256 gives a valid padding.
     match PrivateKeyDer::try_from(&der[..]) {
@@ -58,57 +57,52 @@ fn decrypted(section: &Section, pass: &[u8]) -> Result<Der, String> {
 }
 
 fn decrypt_pkcs8(der: &[u8], pass: &[u8]) -> Result<Der, String> {
-    let unknown = || format!("the key is not encrypted by PBES2 with AES or 3DES; {OTHER_CIPHER}");
-    let info = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| unknown())?;
-    let mut bytes = Zeroizing::new(info.encrypted_data.as_bytes().to_vec());
-    let len = match info.encryption_algorithm.decrypt_in_place(pass, &mut bytes) {
-        Ok(plain) => plain.len(),
-        Err(pkcs5::Error::DecryptFailed) => return Err(WRONG_PASS.to_owned()),
-        Err(_) => return Err(unknown()),
+    // OpenSSL also cuts a pass phrase to the length of this buffer when it encrypts.
+    let give_pass = |buffer: &mut [u8]| {
+        let len = pass.len().min(buffer.len());
+        buffer[..len].copy_from_slice(&pass[..len]);
+        Ok(len)
     };
-    bytes.truncate(len);
-    Ok(bytes)
+    let lacks_cipher = |error: &Error| {
+        let reason = error.reason().unwrap_or_default();
+        reason.starts_with("unsupported") || reason.starts_with("unknown")
+    };
+    let key = PKey::private_key_from_pkcs8_callback(der, give_pass);
+    match key.and_then(|key| key.private_key_to_pkcs8()) {
+        Ok(plain) => Ok(Zeroizing::new(plain)),
+        Err(stack) if stack.errors().iter().any(lacks_cipher) => Err(format!(
+            "the key is encrypted by a cipher that OpenSSL does not offer; {OTHER_CIPHER}"
+        )),
+        Err(_) => Err(WRONG_PASS.to_owned()),
+    }
 }
 
 /// `header` names the cipher and gives its initialisation vector in hex: `AES-256-CBC,8F3A...`.
-fn decrypt_traditional(mut bytes: Der, header: &str, pass: &[u8]) -> Result<Der, String> {
-    let damaged = || "the header DEK-Info is damaged".to_owned();
-    let (cipher, hex) = header.split_once(',').ok_or_else(damaged)?;
-    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    let iv: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
-    let iv = iv.ok_or_else(damaged)?;
-    let key = derive_key(pass, iv.get(..8).ok_or_else(damaged)?);
-    let len = match cipher.to_ascii_uppercase().as_str() {
-        "AES-128-CBC" => decrypt_cbc::<Aes128>(&key[..16], &iv, &mut bytes),
-        "AES-192-CBC" => decrypt_cbc::<Aes192>(&key[..24], &iv, &mut bytes),
-        "AES-256-CBC" => decrypt_cbc::<Aes256>(&key[..], &iv, &mut bytes),
-        "DES-EDE3-CBC" => decrypt_cbc::<TdesEde3>(&key[..24], &iv, &mut bytes),
+fn decrypt_traditional(bytes: &[u8], header: &str, pass: &[u8]) -> Result<Der, String> {
+    const DAMAGED: &str = "the header DEK-Info is damaged";
+    const SALT_BYTES: usize = 8;
+    let (name, hex) = header.split_once(',').ok_or(DAMAGED)?;
+    let cipher = match name.to_ascii_uppercase().as_str() {
+        "AES-128-CBC" => Cipher::aes_128_cbc(),
+        "AES-192-CBC" => Cipher::aes_192_cbc(),
+        "AES-256-CBC" => Cipher::aes_256_cbc(),
+        "DES-EDE3-CBC" => Cipher::des_ede3_cbc(),
         other => return Err(format!("the key is encrypted by {other}; {OTHER_CIPHER}")),
     };
-    bytes.truncate(len.ok_or(WRONG_PASS)?);
-    Ok(bytes)
-}
-
-/// OpenSSL's `EVP_BytesToKey` with MD5 and one round: each block is the digest of the block before it, the pass phrase
-/// and the salt.
-fn derive_key(pass: &[u8], salt: &[u8]) -> Zeroizing<[u8; 32]> {
-    let mut key = Zeroizing::new([0; 32]);
-    for at in [0, 16] {
-        let digest = Md5::new()
-            .chain_update(&key[..at])
-            .chain_update(pass)
-            .chain_update(salt);
-        key[at..at + 16].copy_from_slice(&digest.finalize());
-    }
-    key
-}
-
-/// Decrypts in place. Returns the length without the padding.
-fn decrypt_cbc<C: BlockCipherDecrypt + KeyInit>(
-    key: &[u8],
-    iv: &[u8],
-    bytes: &mut [u8],
-) -> Option<usize> {
-    let cipher = cbc::Decryptor::<C>::new_from_slices(key, iv).ok()?;
-    Some(cipher.decrypt_padded::<Pkcs7>(bytes).ok()?.len())
+    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    let iv: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
+    let iv = iv
+        .filter(|iv| Some(iv.len()) == cipher.iv_len())
+        .ok_or(DAMAGED)?;
+    let derived = bytes_to_key(
+        cipher,
+        MessageDigest::md5(),
+        pass,
+        Some(&iv[..SALT_BYTES]),
+        1,
+    )
+    .map_err(|_| format!("the key needs MD5, which OpenSSL does not offer; {OTHER_CIPHER}"))?;
+    let key = Zeroizing::new(derived.key);
+    let plain = decrypt(cipher, &key, Some(&iv), bytes).map_err(|_| WRONG_PASS)?;
+    Ok(Zeroizing::new(plain))
 }

@@ -4,20 +4,14 @@
 
 use crate::access::TlsOptions;
 use crate::outcome::{Failure, say};
-use chrono::{Datelike, Days, Utc};
 use eagle_base::whole_file::{Draft, sync_folder};
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
-};
+use eagle_tls::{Issued, Purpose};
 use std::error::Error;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use zeroize::Zeroizing;
 
 const FOLDER: &str = "tls";
-const VALID_DAYS: u64 = 3650;
 
 /// The certificate files of a cluster's nodes, and the TLS options with which this command connects to them.
 pub struct Certificates {
@@ -80,63 +74,33 @@ impl Certificates {
 fn make(folder: &Path) -> Result<(), Box<dyn Error>> {
     let draft = folder.with_extension("partial");
     fs::create_dir_all(&draft)?;
-    let mut authority = named("EagleDB local authority", &[])?;
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let authority_key = Zeroizing::new(KeyPair::generate()?);
+    let authority = Issued::new(
+        "EagleDB local authority",
+        Purpose::Authority { depth: 0 },
+        None,
+    )?;
     write(
         &draft.join("ca.crt"),
-        &authority.self_signed(&*authority_key)?.pem(),
+        &authority.certificate.to_pem()?,
         0o644,
     )?;
-    let issuer = Issuer::from_params(&authority, &*authority_key);
-    // A node is the client of other nodes too.
-    let for_nodes = vec![
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    ];
-    let holders = [
-        ("node", &["localhost", "127.0.0.1", "::1"][..], for_nodes),
-        ("client", &[], vec![ExtendedKeyUsagePurpose::ClientAuth]),
-    ];
-    for (name, hosts, purposes) in holders {
-        let mut holder = named(name, hosts)?;
-        holder.is_ca = IsCa::ExplicitNoCa;
-        holder.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        holder.extended_key_usages = purposes;
-        // Strict verifiers, such as that of Python 3.13, require this extension.
-        holder.use_authority_key_identifier_extension = true;
-        let key = Zeroizing::new(KeyPair::generate()?);
+    for (name, purpose) in [("node", Purpose::LocalNode), ("client", Purpose::Client)] {
+        let holder = Issued::new(name, purpose, Some(&authority))?;
+        let path = draft.join(name);
         write(
-            &draft.join(format!("{name}.crt")),
-            &holder.signed_by(&*key, &issuer)?.pem(),
+            &path.with_extension("crt"),
+            &holder.certificate.to_pem()?,
             0o644,
         )?;
-        write(
-            &draft.join(format!("{name}.key")),
-            &Zeroizing::new(key.serialize_pem()),
-            0o600,
-        )?;
+        write(&path.with_extension("key"), &holder.key_pem()?, 0o600)?;
     }
     sync_folder(&draft.join("ca.crt"))?;
     fs::rename(&draft, folder)?;
     Ok(sync_folder(folder)?)
 }
 
-/// A certificate for this common name and these hosts, valid from yesterday on.
-fn named(name: &str, hosts: &[&str]) -> Result<CertificateParams, rcgen::Error> {
-    let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
-    let mut params = CertificateParams::new(hosts)?;
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-    let today = Utc::now().date_naive();
-    [params.not_before, params.not_after] = [today - Days::new(1), today + Days::new(VALID_DAYS)]
-        .map(|day| rcgen::date_time_ymd(day.year(), day.month() as u8, day.day() as u8));
-    Ok(params)
-}
-
-fn write(path: &Path, pem: &str, mode: u32) -> io::Result<()> {
+fn write(path: &Path, pem: &[u8], mode: u32) -> io::Result<()> {
     let mut draft = Draft::create(path.with_extension("tmp"), path, mode)?;
-    draft.write_all(pem.as_bytes())?;
+    draft.write_all(pem)?;
     draft.replace().map(drop)
 }

@@ -72,6 +72,9 @@ impl Start {
             .metrics_port
             .map(|first| i32::from(first) - i32::from(manifest.base_port));
         self.compare_login(&settings)?;
+        if let Some(advice) = eagle_base::build::advice() {
+            say(&advice);
+        }
         let mut supervisor = Supervisor::start(&settings, &self.dir, &manifest)?;
         let served = self
             .bring_up(&mut supervisor, &settings, &manifest, found.is_none())

@@ -132,9 +132,10 @@ pub fn version_text_of(dialect: Dialect) -> String {
         ..
     } = dialect.manners().product;
     let version = env!("CARGO_PKG_VERSION");
+    let commit = crate::build::commit();
     let bits = usize::BITS;
     format!(
-        "{title} server v={theirs} sha=00000000:0 malloc=eagledb bits={bits} build=eagledb-{version}\n\
+        "{title} server v={theirs} sha={commit}:0 malloc=eagledb bits={bits} build=eagledb-{version}\n\
          EagleDB {version}, compatible with {title} {theirs}"
     )
 }

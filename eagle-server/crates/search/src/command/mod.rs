@@ -4,6 +4,7 @@
 //! rows or the states of its groups. The node that was asked merges these parts, and runs the other steps.
 
 mod finish;
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod group;
 mod highlight;

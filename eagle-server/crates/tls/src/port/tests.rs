@@ -1,7 +1,7 @@
 //! The records of the client port against a client of rustls, with sockets that take and give any number of bytes.
 
 use super::{Accepted, Handshake, RECORD_BYTES_MAX, Records};
-use crate::{Acceptor, LiveTls};
+use crate::{Acceptor, Issued, LiveTls, Purpose};
 use eagle_base::config::{Config, Live};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,8 +1,7 @@
 //! An in-memory client that sends arbitrary input, and the invariants that must hold for any input. The property tests
 //! and the fuzz target `tls_client` share this file, so it uses only public items.
 
-use super::{Accepted, Acceptor, Config, Handshake, Live, LiveTls, Records};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use super::{Accepted, Acceptor, Config, Handshake, Issued, Live, LiveTls, Purpose, Records};
 use rustls::crypto::cipher::OutboundPlainMessage;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -23,38 +22,29 @@ struct World {
 }
 
 static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let named = |name: &str, is_ca| {
-        let mut params = CertificateParams::new([name.to_owned()]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = is_ca;
-        (params, KeyPair::generate().unwrap())
-    };
-    let [root, middle, client] = ["root", "middle", "client"]
-        .map(|name| named(name, IsCa::Ca(BasicConstraints::Unconstrained)));
-    let server = named("localhost", IsCa::NoCa);
-    let sign = |(params, key): &(CertificateParams, KeyPair), by: &(CertificateParams, KeyPair)| {
-        params
-            .signed_by(key, &Issuer::from_params(&by.0, &by.1))
-            .unwrap()
-    };
-    let (dir, authority) = (tempfile::tempdir().unwrap(), sign(&root, &root));
-    let file = |name: &str, text: String| {
+    let authority = Purpose::Authority { depth: 2 };
+    let root = Issued::new("root", authority, None).unwrap();
+    let middle = Issued::new("middle", authority, Some(&root)).unwrap();
+    let client = Issued::new("client", authority, Some(&middle)).unwrap();
+    let server = Issued::new("localhost", Purpose::LocalNode, Some(&root)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &[u8]| {
         std::fs::write(dir.path().join(name), text).unwrap();
         dir.path().join(name).display().to_string()
     };
     let mut config = Config::default();
     config.tls.tls_port = 1;
-    config.tls.tls_cert_file = file("cert", sign(&server, &root).pem());
-    config.tls.tls_key_file = file("key", server.1.serialize_pem());
-    config.tls.tls_ca_cert_file = file("ca", authority.pem());
+    config.tls.tls_cert_file = file("cert", &server.certificate.to_pem().unwrap());
+    config.tls.tls_key_file = file("key", &server.key_pem().unwrap());
+    config.tls.tls_ca_cert_file = file("ca", &root.certificate.to_pem().unwrap());
     World {
         acceptor: LiveTls::start(&Live::new(config))
             .unwrap()
             .client_acceptor()
             .unwrap(),
-        root: authority.der().to_vec(),
-        chain: [sign(&client, &middle), sign(&middle, &root)].map(|cert| cert.der().to_vec()),
-        key: client.1.serialize_der(),
+        root: root.certificate.to_der().unwrap(),
+        chain: [&client, &middle].map(|issued| issued.certificate.to_der().unwrap()),
+        key: client.key.private_key_to_pkcs8().unwrap(),
     }
 });
 

@@ -34,7 +34,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     let uptime_s = node.started.elapsed().as_secs();
     super::later::versions(report, cx);
     report.field("eagledb_version", env!("CARGO_PKG_VERSION"));
-    report.field("redis_git_sha1", "00000000");
+    report.field("redis_git_sha1", eagle_base::build::commit());
     report.field("redis_git_dirty", 0);
     report.field(
         "redis_build_id",
