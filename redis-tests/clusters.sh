@@ -23,11 +23,11 @@ run_cluster_suite() {
 
 # make_cluster_tree MODE: a copy of the suite in $tree, with the binary as its server and the tools of the suite's own version.
 make_cluster_tree() {
-  local source=.work/${version_of[${dialect_of[$1]}]} name=${1%%-*}
+  local source=.work/fetched/suite/${dialect_of[$1]} name=${1%%-*}
   rm -rf "$tree" && mkdir -p "$tree/src"
   cp -a "$source"/{runtest,tests} "$tree"
   ln -s "$PWD/.work/$1/server" "$tree/src/$name-server"
-  ln -s "$PWD/.work/peers/bin/$name"-{cli,benchmark} "$tree/src/"
+  cp -P "$source/src/$name"-{cli,benchmark} "$tree/src/"
   extend_suite "$tree"
   # These two defaults of start_cluster would override the options in the list.
   # shellcheck disable=SC2016 # variables of Tcl
@@ -56,9 +56,6 @@ run_clusters() {
   rm -rf ".work/$mode" && mkdir -p ".work/$mode/taken" ".work/log/$mode"
   # A copy, so that a build during the run does not change the server under test.
   cp "$(command -v "$binary")" ".work/$mode/server"
-  # The scripts of peers.sh pass a bare name, under which the server does not find itself for DEBUG RESTART.
-  # shellcheck disable=SC2016 # a variable of that script
-  ! is_reference || sed -i '2s/--argv0 [a-z-]*/--argv0 "$0"/' ".work/$mode/server"
   # The longest files go first.
   lines=$(sort -k 3,3nr <<<"$lines")
   for ((lane = 0; lane < cluster_lanes; lane++)); do

@@ -56,6 +56,7 @@ run_file() {
   local mode=$1 file=$2 reference=$3
   local log=.work/log/$mode/${file//\//.} list=skip/$file.txt skips=() only=() skip long stale=0
   [[ -z ${version_of[$mode]-}${dialect_of[$mode]-} ]] || list=skip/$mode/$file.txt
+  ! grep -qxF "$mode $file" .work/passed || return 0
   long=$(long_tests "$mode" "$file")
   while IFS= read -r skip; do
     [[ -z $skip ]] || skips+=(--skiptest "$skip")
@@ -77,11 +78,18 @@ run_file() {
   fi
   local ok err skipped verdict=ok
   ok=$(count ok "$log") err=$(count '\(err\|exception\|TIMEOUT\)' "$log") skipped=$(count skip "$log")
-  if ((err || stale)) || ! grep -q 'The End' "$log" || grep -Esq ' panicked at |the server died' "$log" "$log.server"; then
+  if ! grep -q 'The End' "$log" || grep -Esq ' panicked at |the server died' "$log" "$log.server"; then
     verdict=FAILED
+  elif ((err || stale)); then
+    # Another patch release may have new tests. Their failures are named, as long as the listed number of tests passes.
+    if is_other_patch "$mode" && ((ok + $(grep -c . <<<"$long") >= reference)); then
+      failures_in "$log" | cut -f 1 | sed "s|^|[new in this patch release] $mode |" >>.work/log/notes
+    else
+      verdict=FAILED
+    fi
   fi
   report_line "$mode" "$file" "$ok" "$err" "$skipped" "$reference" $verdict
-  [[ $verdict == ok ]] && return
+  [[ $verdict == ok ]] && echo "$mode $file" >>.work/passed && return
   grep -A12 '^\[\(err\|exception\|TIMEOUT\)\]' "$log" || tail -5 "$log"
   if ((stale)); then
     sed -n "/Setup start_cluster/d; s|^\[ok\]|FAILED: $mode $file: stale skip, it passes|p" "$log.skipped" | tee -a .work/log/failures
@@ -125,7 +133,7 @@ run_mode() {
   local tree=$PWD/.work/$mode$part
   mkdir -p ".work/log/$mode"
   # Each run has its own tree, as it clears that tree's temporary folder.
-  [[ -d $tree ]] || cp -a .work/redis-7.0.15 "$tree"
+  [[ -d $tree ]] || cp -a .work/fetched/suite/redis-7.0 "$tree"
   extend_suite "$tree"
   [[ $mode != internal && $mode != tls ]] || install_server "$tree"
   [[ $mode != tls ]] || make_certificates "$tree"

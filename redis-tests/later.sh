@@ -1,7 +1,7 @@
 # Sourced by run.sh: the suites of Redis 8.0 and Valkey 9.1, in external mode, against the server in the dialect of that name.
 
-# The source package of each, and its pinned version.
-declare -A version_of=([redis-8.0]=redis-8.0.6 [valkey-9.1]=valkey-9.1.2)
+# The patch release of each that the lists were made with.
+declare -A version_of=([redis-8.0]=8.0.6 [valkey-9.1]=9.1.2)
 # Behind the run's first port.
 declare -A port_of_later=([redis-8.0]=200 [valkey-9.1]=500)
 
@@ -19,21 +19,31 @@ named_later_files() {
   later_files "$1" | while read -r file rest; do ! is_named "$file" || echo "$file $rest"; done
 }
 
-# fetch_later MODE DIALECT. Debian's unstable suite moves on, so its lack fails only CI and a run that names the mode.
-# Returns 1 for such a failure, and 2 if the mode is skipped.
+# fetch_later MODE DIALECT: fails as lacks_suite does.
 fetch_later() {
-  ! ./peers.sh --suite "${version_of[$2]}" >/dev/null || return 0
-  if ((${#modes[@]} == 1)) || [[ ${CI:-} == true ]]; then
-    echo "FAILED: $1: its suite could not be fetched" >>.work/log/failures
+  ./peers.sh --suite "$2" >/dev/null || lacks_suite "$1" $?
+}
+
+# lacks_suite MODE STATUS_OF_PEERS: returns 1 for a failure, and 2 if the mode is skipped. A run that names the mode fails. So does CI,
+# unless the distribution has moved on to another series.
+lacks_suite() {
+  if ((${#modes[@]} == 1 || ${#files[@]})) || [[ ${CI:-} == true && $2 != 3 ]]; then
+    echo "FAILED: $1: its suite could not be fetched" | tee -a .work/log/failures
     return 1
   fi
-  echo "[skipped] $1: its suite could not be fetched" >>.work/log/notes
+  echo "[skipped] $1: its suite could not be fetched" | tee -a .work/log/notes
   return 2
+}
+
+# is_other_patch MODE: whether the suite is of another patch release than its lists.
+is_other_patch() {
+  local series=${1%-cluster}
+  [[ -n ${version_of[$series]-} && $(<".work/fetched/suite/$series/version") != "${version_of[$series]}" ]]
 }
 
 # run_later MODE
 run_later() {
-  local mode=$1 tree=$PWD/.work/${version_of[$1]} failed=0 lines file passed server_options
+  local mode=$1 tree=$PWD/.work/fetched/suite/$1 failed=0 lines file passed server_options
   lines=$(named_later_files "$mode")
   [[ -n $lines ]] || return 0
   fetch_later "$mode" "$mode" || return $(($? == 1))

@@ -1,112 +1,126 @@
 #!/usr/bin/env bash
-# Unpacks the Redis and the Valkey of Debian's unstable suite into redis-tests/.work (git-ignored). Prints the folder that has
-# their servers, command-line clients and benchmarks. They bring their own C library, so they run on an older Debian.
+# shellcheck source-path=SCRIPTDIR
+# Fetches the reference servers and their test suites into redis-tests/.work (git-ignored), and prints the directory. It installs
+# nothing, and needs no root. README.md says where each comes from.
 #
-# usage: redis-tests/peers.sh [--suite NAME-VERSION | --redis-8.8]
-#   --redis-8.8  Redis 8.8 of conda-forge instead, through micromamba.
-#   --suite      also the source package with the test suite, such as valkey-9.1.2. Fails if unstable offers another version.
+# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl]
+#   --SERIES   the server and the tools of redis-7.0, redis-8.0, redis-8.8 or valkey-9.1, in any patch release.
+#              Without an option, those of redis-8.0 and valkey-9.1
+#   --suite    the source tree with the test suite
+#   --tcl      Tcl 8.6 with TLS; the directory is empty if the machine has that
+#   PEERS_RELEASES  the distribution's releases to look in, in place of the usual ones
 #
-# The mirror is that of the machine's own release. Nothing is installed, and nothing outside .work changes.
+# The exit code is 3 if the releases were read, and none has the series.
 set -euo pipefail
+shopt -s inherit_errexit
 cd "$(dirname "$0")"
-work=$PWD/.work
-peers=$work/peers
-mkdir -p "$work"
-# Several runs may want them at the same time.
+source ./packages.sh
+not_offered=3
+
+# The releases that may have a series, the newest first. Those with a name keep their versions.
+declare -A releases_of=(
+  [debian/redis-7.0]=bookworm [debian/redis-8.0]='unstable testing trixie' [debian/valkey-9.1]='unstable testing stable'
+  [ubuntu/redis-7.0]=noble [ubuntu/redis-8.0]=resolute
+)
+# conda-forge keeps all versions, but has no suites.
+declare -A conda_package_of=([redis-8.8]=redis-server=8.8.0 [valkey-9.1]=valkey-server=9.1.0)
+
+# release_with SERIES
+release_with() {
+  local release status=$not_offered
+  for release in ${PEERS_RELEASES-${releases_of[$family/$1]-}}; do
+    if ! read_release "$release"; then
+      status=1
+    elif [[ $(offered_version "$release" "${1%-*}-tools") == "${1#*-}".* ]]; then
+      echo "$release"
+      return 0
+    fi
+  done
+  return $status
+}
+
+# fail SUBJECT STATUS
+fail() {
+  echo "peers.sh: $1 cannot be fetched on this machine" >&2
+  exit "$2"
+}
+
+# fetch_programs DIRECTORY SERIES. The server is the checker's file under another name, so the package with the service is not needed.
+fetch_programs() {
+  local name=${2%-*} release tool status=0
+  if [[ $2 == redis-7.0 && $(redis-check-rdb --version 2>/dev/null) == *' 7.0.15' ]]; then
+    mkdir "$1/bin"
+    ln -s "$(command -v redis-check-rdb)" "$1/bin/redis-server"
+    for tool in cli benchmark check-aof check-rdb; do
+      ln -s "$(command -v "redis-$tool")" "$1/bin/"
+    done
+    return
+  fi
+  release=$(release_with "$2") || status=$?
+  if ((status == 0)); then
+    unpack "$release" "$1" "$name-tools"
+    mkdir "$1/bin"
+    wrap "$1" "$name-server" "$name-check-rdb"
+    for tool in cli benchmark check-aof check-rdb; do
+      wrap "$1" "$name-$tool" "$name-$tool"
+    done
+  elif [[ -v conda_package_of[$2] ]] && command -v micromamba >/dev/null; then
+    # It would list the environment in the home directory.
+    HOME=$work/conda micromamba create --yes --quiet --prefix "$1/root" --channel conda-forge "${conda_package_of[$2]}" >&2
+    ln -s root/bin "$1/bin"
+  else
+    fail "$2${conda_package_of[$2]:+ (from conda-forge, by micromamba)}" $status
+  fi
+}
+
+# fetch_suite DIRECTORY SERIES
+fetch_suite() {
+  local name=${2%-*} release programs
+  release=$(release_with "$2") || fail "the suite of $2" $?
+  programs=$(fetched programs "$2")
+  unpack_source "$release" "$1" "$name"
+  offered_version "$release" "$name-tools" >"$1/version"
+  # Some files call the tools by their place in the source tree. Valkey's suite does not start without a server there.
+  ln -s "$programs/bin/$name"-{server,cli,benchmark} "$1/src/"
+}
+
+# fetch_tcl DIRECTORY
+fetch_tcl() {
+  local release
+  mkdir "$1/bin"
+  ! tclsh8.6 <<<'exit [catch {package require tls}]' 2>/dev/null || return 0
+  release=$(release_with redis-7.0) || fail Tcl $?
+  unpack "$release" "$1" tcl8.6 tcl-tls
+  wrap "$1" tclsh8.6 tclsh8.6 "TCL_LIBRARY=$1/root/usr/share/tcltk/tcl8.6" "TCLLIBPATH={$(echo "$1"/root/usr/lib/tcltk/*-linux-*)}"
+}
+
+# fetched KIND NAME: prints the directory that fetch_KIND has filled, now or earlier.
+fetched() {
+  local into=$work/fetched/$1/$2
+  # The wrappers have the directory's path, so a checkout that has moved fetches again.
+  if [[ $(cat "$into/complete" 2>/dev/null) != "$into" ]]; then
+    rm -rf "$into" && mkdir -p "$into"
+    "fetch_$1" "$into" "$2"
+    echo "$into" >"$into/complete"
+  fi
+  echo "$into"
+}
+
+mkdir -p "$work/fetched/later/bin"
+# Several tests may ask at the same time.
 exec 9>"$work/peers.lock"
 flock 9
-
-fail() {
-  echo "peers.sh: $1" >&2
-  exit 1
-}
-
-# unstable ARGUMENT...: apt-get, as on a machine that has nothing but that suite, and nothing installed.
-unstable() {
-  local apt=$work/unstable
-  apt-get -qq -o Dir::Etc::sourcelist="$apt/sources.list" -o Dir::Etc::sourceparts=/dev/null -o Dir::State::lists="$apt/lists" \
-    -o Dir::State::status="$apt/status" -o Dir::Cache="$apt/cache" -o Debug::NoLocking=1 -o APT::Sandbox::User="$(id -un)" \
-    -o Acquire::Languages=none -o Acquire::Retries=1 -o Acquire::http::Timeout=30 -o Acquire::Check-Valid-Until=false "$@" >&2
-}
-
-# update: reads what the suite offers, unless that was done in the last hour.
-update() {
-  local apt=$work/unstable release mirror type
-  [[ -z $(find "$apt/updated" -mmin -60 2>/dev/null) ]] || return 0
-  release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-  # shellcheck disable=SC2016 # apt's own variables
-  mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $release" | sed -n 1p)
-  [[ -n $mirror ]] || fail "this machine has no Debian mirror among its package sources"
-  mkdir -p "$apt"/{lists,cache/archives}/partial
-  : >"$apt/status"
-  for type in deb deb-src; do
-    echo "$type [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror sid main"
-  done >"$apt/sources.list"
-  unstable update --error-on=any || fail "Debian's unstable suite can't be reached"
-  touch "$apt/updated"
-}
-
-# wrap NAME FILE: a script that runs FILE with the unpacked libraries. The server is the checker's file under another name.
-wrap() {
-  local loader=("$peers"/root/usr/lib/*/ld-linux*.so.*)
-  printf '#!/bin/sh\nexec "%s" --argv0 %s --library-path "%s" "%s" "$@"\n' \
-    "${loader[0]}" "$1" "${loader[0]%/*}" "$peers/root/usr/bin/$2" >"$peers/bin.new/$1"
-  chmod +x "$peers/bin.new/$1"
-}
-
-fetch_programs() {
-  local package name archives=$work/unstable/cache/archives
-  update
-  unstable install --yes --download-only --no-install-recommends redis-tools valkey-tools || fail "the programs can't be fetched"
-  rm -rf "$peers"
-  mkdir -p "$peers"/{root,bin.new}
-  for package in "$archives"/{lib,zlib,redis-tools,valkey-tools}*.deb; do
-    dpkg-deb -x "$package" "$peers/root"
-  done
-  rm "$archives"/*.deb
-  for name in redis valkey; do
-    wrap $name-server $name-check-rdb
-    wrap $name-cli $name-cli
-    wrap $name-benchmark $name-benchmark
-  done
-  mv "$peers/bin.new" "$peers/bin"
-}
-
-# fetch_suite NAME VERSION
-fetch_suite() {
-  local into=$work/unstable/$1 tool offered
-  update
-  rm -rf "$into" && mkdir "$into"
-  (cd "$into" && unstable source --download-only "$1" 2>/dev/null) || fail "the source package $1 can't be fetched"
-  offered=("$into"/*.orig.tar.*z)
-  [[ ${offered[0]##*/} == "$1_$2".orig.* ]] || fail "Debian's unstable suite offers ${offered[0]##*/}, not $1 $2"
-  [[ -d $peers/bin ]] || fetch_programs
-  mkdir "$into/tree"
-  tar -xf "${offered[0]}" --strip-components 1 -C "$into/tree"
-  # Some files call the tools by their place in the source tree. Valkey's suite does not start without a server there.
-  for tool in server cli benchmark; do
-    ln -s "$peers/bin/$1-$tool" "$into/tree/src/"
-  done
-  mv "$into/tree" "$work/$1-$2"
-  rm -r "$into"
-}
-
-fetch_redis_8_8() {
-  local into=$work/redis-8.8
-  if [[ ! -e $into/complete ]]; then
-    command -v micromamba >/dev/null || fail "Redis 8.8 comes from conda-forge, and micromamba is not installed"
-    rm -rf "$into"
-    micromamba create --yes --quiet --prefix "$into" --channel conda-forge redis-server=8.8.0 >&2 || fail "Redis 8.8 can't be fetched"
-    touch "$into/complete"
-  fi
-  echo "$into/bin"
-}
-
 case ${1:-} in
-  '') ;;
-  --redis-8.8) fetch_redis_8_8; exit ;;
-  --suite) [[ -d $work/$2 ]] || fetch_suite "${2%-*}" "${2##*-}" ;;
-  *) sed -n '2,/^set/{/^#/p}' peers.sh && exit 2 ;;
+  --redis-7.0 | --redis-8.[08] | --valkey-9.1) directory=$(fetched programs "${1#--}")/bin ;;
+  --suite) directory=$(fetched suite "$2") ;;
+  --tcl) directory=$(fetched tcl 8.6)/bin ;;
+  '')
+    directory=$work/fetched/later/bin
+    for series in redis-8.0 valkey-9.1; do
+      programs=$(fetched programs $series)
+      ln -sf "$programs/bin/${series%-*}"-{server,cli,benchmark} "$directory"
+    done
+    ;;
+  *) sed -n '3,/^set/{/^#/p}' peers.sh && exit 2 ;;
 esac
-[[ -d $peers/bin ]] || fetch_programs
-echo "$peers/bin"
+echo "$directory"

@@ -2,16 +2,18 @@
 # shellcheck source-path=SCRIPTDIR
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
-# usage: redis-tests/run.sh [--all] [--tls] [--mode MODE] [--no-skip] [FILE...]
+# usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [FILE...]
 #   MODE         standalone, nodebug, cluster, namespace, internal, tls, legacy-cluster, sentinel, redis-8.0, valkey-9.1,
 #                redis-8.0-cluster or valkey-9.1-cluster (default: of each, what shows something new)
 #   --all        each file in all modes, with every test (files.txt, long.txt, redis-8.0.txt, valkey-9.1.txt)
+#   --quick      only the default files of the modes standalone and cluster
 #   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
 #   FILE         only these files, such as unit/type/string or valkey-9.1/unit/other, or units, such as 02-failover
 #   --no-skip    ignore the skip lists; with EAGLEDB_BIN=redis-server this measures the suite itself
 #   EAGLEDB_BIN  the server binary (default: target/release/eagledb)
 #   REDIS_TESTS_PORT  first of the 1500 ports the run may use (default: 10500)
 #   REDIS_TESTS_LANES how many files of the two last modes run at a time (default: 4, at most 15)
+#   REDIS_TESTS_INPUTS a digest of the sources: files and units that have passed with the same one do not run again
 #
 # Every test that is not listed in skip/FILE.txt (skip/MODE/FILE.txt for the later suites) must pass, and every listed one
 # must still fail: a skip that would pass fails the run. A line that begins with '~ ' names a test that is not run by itself: it
@@ -31,6 +33,7 @@ usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
   case $1 in
     --mode) [[ $known == *" ${2:-} "* ]] || usage && modes=("$2") whole=yes && shift ;;
+    --quick) modes=(standalone cluster) ;;
     --all) whole=yes ;;
     --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;
     --no-skip) skipping=no ;;
@@ -46,7 +49,13 @@ source ./files.sh
 source ./later.sh
 source ./clusters.sh
 source ./units.sh
-[[ ${#modes[@]} == 1 && -n ${version_of[${modes[0]}]-}${dialect_of[${modes[0]}]-} ]] || ./fetch.sh
+mkdir -p .work/log && truncate -s 0 .work/log/{totals,times,again,notes,failures}
+[[ $(head -n 1 .work/passed 2>/dev/null) == "${REDIS_TESTS_INPUTS:-none}" ]] || echo "${REDIS_TESTS_INPUTS:-}" >.work/passed
+if tcl=$(./peers.sh --tcl) && tools=$(./peers.sh --redis-7.0) && ./peers.sh --suite redis-7.0 >/dev/null; then
+  PATH=$tcl:$tools:$PATH
+else
+  lacks_suite redis-7.0 1 || exit $(($? == 1))
+fi
 
 # What runs at the same time, as MODE or MODE:PART. The short modes share lanes: more at once would only slow the long ones down.
 lanes=(internal:{0..3} standalone 'cluster namespace' 'nodebug tls redis-8.0 valkey-9.1')
@@ -103,7 +112,6 @@ repeat() {
 }
 
 printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
-mkdir -p .work/log && truncate -s 0 .work/log/{totals,times,again,notes,failures}
 jobs=() failed=0 tries_again=yes
 for lane in "${lanes[@]}"; do
   run_lane "$lane" &

@@ -35,7 +35,8 @@ selected_units() {
 run_units() {
   local mode=$1 run=$2 single=() units failed=0 unit reference
   local suite=${suite_of[$mode]} tree=$PWD/.work/$mode-$run log=$PWD/.work/log/$mode-$run
-  [[ -d $tree ]] || cp -a .work/redis-7.0.15 "$tree"
+  ! grep -qxF "$mode $run" .work/passed || return 0
+  [[ -d $tree ]] || cp -a .work/fetched/suite/redis-7.0 "$tree"
   install_server "$tree"
   extend_suite "$tree"
   prepare_instances "$tree" "$run"
@@ -54,7 +55,7 @@ run_units() {
   done <<<"$units"
   # Reports of crashes come after the last unit.
   grep -q '^GOOD! No errors' "$log" || failed=1
-  ((failed)) || return 0
+  ((failed)) || { echo "$mode $run" >>.work/passed && return 0; }
   # A suite that has not come to its count of failures has met something worse.
   if [[ $tries_again == yes ]] && grep -q '^WARNING .* test(s) failed' "$log" && has_only_timed_out "$log"; then
     cp "$log" "$log.first"
@@ -74,16 +75,16 @@ prepare_instances() {
     -e "s/^set ::sentinel_base_port .*/set ::sentinel_base_port $((first + 40))/" \
     -e 's/^set ::redis_port_count .*/set ::redis_port_count 40/' \
     -e "/puts \$cfg \"logfile log.txt\"/a puts \$cfg {bind 127.0.0.1}; if {\$type eq {redis}} {puts \$cfg [join [split {$directive} |] [format %c 10]]}" \
-    .work/redis-7.0.15/tests/instances.tcl >"$1/tests/instances.tcl"
+    .work/fetched/suite/redis-7.0/tests/instances.tcl >"$1/tests/instances.tcl"
   # Sentinels are told of a primary that is not there.
   sed "s/^\(sentinel monitor setmaster\) .*/\1 127.0.0.1 $((first + 59)) 2/" \
-    .work/redis-7.0.15/tests/sentinel/tests/includes/sentinel.conf >"$1/tests/sentinel/tests/includes/sentinel.conf"
+    .work/fetched/suite/redis-7.0/tests/sentinel/tests/includes/sentinel.conf >"$1/tests/sentinel/tests/includes/sentinel.conf"
   # Sentinels must fail over within the 15 seconds that a restarted primary loads. They all see the restart at the same moment, so
   # their votes may split, and the next election is 20 seconds later: only the first sentinel gets a quorum that it can reach. They see
   # the restart in INFO, which they ask for every 10 seconds unless an earlier unit has shortened that.
   # shellcheck disable=SC2016 # a variable of Tcl
   sed '/sentinel debug ping-period/a S $id sentinel debug info-period 1000; if {$id} {S $id sentinel set mymaster quorum 6}' \
-    .work/redis-7.0.15/tests/sentinel/tests/12-master-reboot.tcl >"$1/tests/sentinel/tests/12-master-reboot.tcl"
+    .work/fetched/suite/redis-7.0/tests/sentinel/tests/12-master-reboot.tcl >"$1/tests/sentinel/tests/12-master-reboot.tcl"
 }
 
 # report_unit MODE UNIT REFERENCE LOG: prints one line; fails when a check fails.

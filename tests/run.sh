@@ -1,264 +1,274 @@
 #!/usr/bin/env bash
-# Runs tests, after installing what they need.
+# Runs tests. It needs no root, installs nothing, and leaves nothing outside the checkout and the caches of cargo and pip.
 #
-#   tests/run.sh one NAME         the tests of tests/tests whose path has NAME: a file or a function
-#   tests/run.sh changed [BASE]   what can break by the changes since BASE (by default the branch main)
-#   tests/run.sh [PHASE...]       everything that a change has to pass, or some phases of it:
-#     code         rules for the source files
-#     api          the public Rust interface against its committed list (eagle-server/api)
-#     build        the server, in the dev profile
-#     redis        the pinned parts of the suites of Redis and Valkey (redis-tests/run.sh)
-#     integration  real processes and clients (tests/tests) against the binary
-#     unit         unit and property tests of the crates, and those that link them
-#     simulation   clusters of a hundred nodes and more, on a simulated network
-#     loom         the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
+#   tests/run.sh            the quick set: the phases code, unit, simulation, integration and redis, without their long tests
+#   tests/run.sh all        everything that a change has to pass. tests/setup.sh installs its tools; some tests need root
+#   tests/run.sh one NAME   the tests of tests/tests whose path has NAME: a file or a function. Options of `cargo test` may follow
+#   tests/run.sh PHASE...   whole phases:
+#     format         rustfmt
+#     scripts        shellcheck, ruff and mypy
+#     build          the server, in the dev profile
+#     code           rules for the source files
+#     unit           unit and property tests of the crates
+#     integration    real processes and clients against the binary (tests/tests, eagle-server/tests)
+#     redis          the pinned parts of the suites of Redis and Valkey (redis-tests/run.sh)
+#     simulation     clusters of a hundred nodes and more, on a simulated network
+#     loom           the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
+#     lints          clippy, with warnings denied
+#     documentation  rustdoc, with warnings denied
+#     api            the public Rust interface against its committed list (eagle-server/api)
 #
-# The suites of real processes wait much of their time. Meanwhile later phases are compiled, and the last two, which know no
-# clock, are run, all at a low priority.
+# A run goes on after a failure, and ends with all failures. A test that has passed on the same inputs does not run again, unless
+# the first argument is --again. Logs and the time of each test are in target/tests.
 #
-# A test that has only timed out while waiting runs once more, alone. Any other failure is final (tests/src/outcome.rs decides).
-# A run ends with the tests that were skipped or repeated, and then with the message of each failure.
-#
-# EAGLEDB_BIN replaces the binary under test; by default the workspace's own is built. EAGLEDB_TEST_THREADS is the number of
-# integration tests that run at the same time: most of them wait.
+#   EAGLEDB_BIN           the binary under test; by default the workspace's own is built
+#   EAGLEDB_TEST_THREADS  the number of integration tests that run at the same time
 set -euo pipefail
+[[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN")
 cd "$(dirname "$0")/.."
-threads=${EAGLEDB_TEST_THREADS:-8}
-programs=(--test commands --test cluster --test durability)
-phases=()
-# Tests run in other folders.
-[[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN") && export EAGLEDB_BIN
-mkdir -p target
-# For the end of the run: the files `notes` and `failures`.
-report=$(mktemp -d)
-touch "$report"/{notes,failures}
+given_binary=${EAGLEDB_BIN:-}
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+report=$target/tests
+lanes=${EAGLEDB_TEST_THREADS:-10}
+export EAGLEDB_BIN=${given_binary:-$target/debug/eagledb}
+# Property tests try the same cases in each run. Plain `cargo test` looks for new ones.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3}
 
-finish() {
-  end_jobs
-  sort -u "$report/notes"
-  cat "$report/failures"
-  rm -r "$report"
+# The phases in their order. The waiting ones leave the processors idle at times. The clockless ones cannot time out, so they run
+# beside those at the lowest priority.
+first_phases=(format scripts build code unit)
+waiting_phases=(integration redis)
+clockless_phases=(simulation loom lints documentation api)
+declare -A targets_of=(
+  [code]='--test code'
+  [unit]='--test text_golden'
+  [integration]='--test commands --test cluster --test durability --test linked'
+  [simulation]='--test cluster_sim'
+)
+
+phase_format() {
+  cargo fmt --all --check
 }
-trap finish EXIT
+
+phase_scripts() {
+  .ci/lint-scripts.sh
+}
 
 # Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
 # compiles everything anew. So all calls here name the whole workspace and a test.
-tests() {
-  cargo test --workspace --no-fail-fast "$@"
-}
-
-# outcome QUESTION <LOG
-outcome() {
-  cargo build --quiet --workspace --bin outcome --test code </dev/null >&2 && target/debug/outcome "$@"
-}
-
-# judged COMMAND... [-- TEST_OPTION...]: runs a call of `cargo test`, and once more the tests in it that may be repeated.
-judged() {
-  local log word command=() names status=0
-  log=$(mktemp -p "$report")
-  "$@" 2>&1 | tee "$log" || status=$?
-  grep -ao '\[skipped\] .*' "$log" >>"$report/notes" || true
-  ((status)) || return 0
-  if names=$(outcome repeat <"$log"); then
-    for word; do
-      [[ $word != -- ]] || break
-      command+=("$word")
-    done
-    mapfile -t names <<<"$names"
-    if "${command[@]}" -- --test-threads 1 --exact "${names[@]}" 2>&1 | tee "$log.again"; then
-      printf '[passed only by itself] %s\n' "${names[@]}" >>"$report/notes"
-      return 0
-    fi
-    log=$log.again
-  fi
-  outcome summary <"$log" >>"$report/failures"
-  return 1
-}
-
-# They are a second copy of the server, which would take longer to optimise than to run.
-unit_tests() {
-  local crate unoptimised=()
+# shellcheck disable=SC2086 # lists of options
+phase_build() {
+  local phase crate targets=${targets_of[code]} unoptimised=()
+  [[ -n $given_binary ]] || ! is_wanted build unit integration redis || targets+=' --bin eagledb'
+  for phase in "${!targets_of[@]}"; do
+    ! is_wanted "$phase" || targets+=" ${targets_of[$phase]}"
+  done
+  cargo build --workspace --locked --keep-going $targets
+  for phase in "${!targets_of[@]}"; do
+    ! is_wanted "$phase" || test_programs --workspace ${targets_of[$phase]} >"$report/$phase.json"
+  done
+  is_wanted unit || return 0
+  # The unit tests are a second copy of the server, which would take longer to optimise than to run.
   for crate in server eagle-server/crates/*; do
     unoptimised+=(--config "profile.dev.package.eagle-${crate##*/}.opt-level=0")
   done
-  tests --lib "${unoptimised[@]}" "$@"
+  echo "   Compiling the unit tests"
+  test_programs --workspace --lib --bin runner "${unoptimised[@]}" >>"$report/unit.json"
 }
 
-build() {
-  [[ -z ${EAGLEDB_BIN:-} ]] || return 0
-  # Tests that do not link the server are compiled while it is.
-  local beside=(--test code)
-  if is_wanted integration; then beside+=("${programs[@]}"); fi
-  if is_wanted unit; then beside+=(--test text_golden); fi
-  cargo build --workspace --bin eagledb "${beside[@]}"
-  export EAGLEDB_BIN=$PWD/target/debug/eagledb
+phase_code() {
+  # These tests read all sources.
+  inputs=$(all_inputs) run_tests "$(nproc)" <"$report/code.json"
 }
 
-code() {
-  judged tests --test code
+phase_unit() {
+  run_tests $((2 * $(nproc))) <"$report/unit.json"
 }
 
-linked_tests() {
-  tests --test linked --test text_golden "$@"
+phase_integration() {
+  run_tests "$lanes" <"$report/integration.json"
 }
 
-api() {
+phase_redis() {
+  local logs=redis-tests/.work/log status=0 options=() file
+  [[ $set != quick ]] || options=(--quick)
+  rm -f $logs/{notes,failures}
+  REDIS_TESTS_INPUTS=$inputs redis-tests/run.sh "${options[@]}" || status=$?
+  for file in notes failures; do
+    cat $logs/$file >>"$report/$file"
+  done
+  return $status
+}
+
+phase_simulation() {
+  run_tests "$(nproc)" <"$report/simulation.json"
+}
+
+phase_loom() {
+  # Optimising the models would take longer than it saves.
+  RUSTFLAGS="--cfg loom" CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
+    cargo test --locked --package eagle-core --lib --target-dir "$target/loom" -- models::
+}
+
+phase_lints() {
+  CARGO_INCREMENTAL=0 cargo clippy --workspace --all-targets --locked --keep-going -- -D warnings -D deprecated_in_future
+}
+
+phase_documentation() {
+  # With an example, cargo chooses the dependencies' features as for the lints, and need not check them again.
+  CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc --workspace --lib --example figures --no-deps --locked --keep-going
+}
+
+phase_api() {
   eagle-server/api/test_api.py
-  eagle-server/api/api.py check
+  CARGO_INCREMENTAL=0 eagle-server/api/api.py check
 }
 
-unit() {
-  build
-  judged unit_tests
-  judged linked_tests
+# test_programs CARGO_OPTION...: builds test programs, and describes them for run_tests.
+test_programs() {
+  cargo test --quiet --locked --no-run --message-format json-render-diagnostics "$@"
 }
 
-simulation() {
-  judged tests --test cluster_sim
+# run_tests LANES <PROGRAMS
+run_tests() {
+  "$target/debug/runner" "$set" "$1" "$report" "$inputs"
 }
 
-loom_tests() {
-  # Optimising them would take longer than it saves.
-  RUSTFLAGS="--cfg loom" LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3} CARGO_PROFILE_DEV_OPT_LEVEL=0 \
-    cargo test --package eagle-core --lib --target-dir target/loom "$@"
+# all_inputs [PATHSPEC...]: a digest of the checkout's files and of the settings. Without git it is new each time.
+all_inputs() {
+  {
+    git ls-files -z --cached --others --exclude-standard -- . "$@" | sort -zu | xargs -0 sha256sum 2>&1 || true
+    git ls-files --error-unmatch Cargo.toml || date +%s%N
+    env | grep -E '^(CI=|CARGO_|RUST|EAGLEDB_|PROPTEST_|CLUSTER_SIM_|LOOM_)' | sort
+    [[ -z $given_binary ]] || sha256sum "$(command -v "$given_binary")"
+    rustc --version
+    echo "$EUID $again"
+  } 2>/dev/null | sha256sum | cut -c -32
 }
 
-loom() {
-  judged loom_tests -- models::
+# is_wanted PHASE...: whether any of them is.
+is_wanted() {
+  local phase
+  for phase; do
+    [[ " ${phases[*]} " != *" $phase "* ]] || return 0
+  done
+  return 1
 }
 
-# The background jobs by name, each a process group, so that it can be ended as a whole.
-declare -A job_of=()
-
-# in_background NAME NICENESS COMMAND...: its output goes to target/NAME.log.
-in_background() {
-  local name=$1 niceness=$2
-  shift 2
-  set -m
-  (renice -n "$niceness" -p $BASHPID >/dev/null && "$@") </dev/null >"target/$name.log" 2>&1 &
-  set +m
-  job_of[$name]=$!
+# run_phase PHASE: notes the result in the report, and always succeeds.
+run_phase() {
+  local phase=$1 started=$SECONDS result=passed stamp=$report/$1.passed
+  if [[ $(cat "$stamp" 2>/dev/null) == "$inputs" ]]; then
+    result=unchanged
+  else
+    echo "== $phase"
+    # As a condition, the phase would run without `set -e`.
+    set +e
+    (set -e && "phase_$phase") 2>&1 </dev/null | tee "$report/$phase.log"
+    ((PIPESTATUS[0] == 0)) || result=FAILED
+    set -e
+  fi
+  # In the other phases, cargo or the runner leaves out the unchanged parts.
+  case $result:$phase in passed:loom | passed:api) echo "$inputs" >"$stamp" ;; esac
+  if [[ $result == FAILED ]] && ! grep -q '^FAILED' "$report/$phase.log"; then
+    { echo "FAILED: $phase" && tail -n 20 "$report/$phase.log" | sed 's/^/    /'; } >>"$report/failures"
+  fi
+  printf '%6d s  %-14s %s\n' $((SECONDS - started)) "$phase" $result >>"$report/phases"
 }
 
-# await NAME: waits for a job, and ends as it did. From now on it must not wait for other programs; only root may raise a priority.
-await() {
-  local job=${job_of[$1]}
-  renice -n 0 -g "$job" >/dev/null 2>&1 || true
-  wait "$job"
+# run_wanted PHASE...
+run_wanted() {
+  local phase
+  for phase; do
+    if is_wanted "$phase"; then run_phase "$phase"; fi
+  done
 }
 
-end_jobs() {
+# Puts Redis 7.0 on the PATH. Without it, the tests that need it are skipped.
+use_reference() {
+  local directory
+  if directory=$(redis-tests/peers.sh --redis-7.0); then PATH=$directory:$PATH; fi
+}
+
+count() {
+  grep -cx "$1" "$report/counts" || true
+}
+
+summarise() {
+  if [[ -s $report/times ]]; then
+    echo "== the slowest tests: seconds by the clock and of the processor"
+    sort -rn "$report/times" | sed -n 1,10p
+  fi
+  echo "== after $SECONDS s"
+  cat "$report/phases"
+  sort -u "$report/notes"
+  cat "$report/failures"
+  (($(count unchanged) == 0)) || echo "$(count unchanged) tests had passed on the same inputs, and did not run again."
+  [[ ! -s $report/times ]] || echo "$(count passed) passed, $(count failed) failed, $(count skipped) skipped"
+  if [[ $set == quick ]]; then
+    echo "Left out: $(count long) tests that take long or need root (tests/cases/long-tests), most of the suites of Redis and Valkey,"
+    echo "loom, format, lints, documentation and the interface check. To run everything: tests/run.sh all"
+  fi
+}
+
+clean_up() {
   local job
   for job in $(jobs -rp); do
     kill -- "-$job" || true
   done
+  rm -rf --one-file-system "$TMPDIR"
 }
 
-# is_wanted PHASE
-is_wanted() {
-  [[ " ${phases[*]} " == *" $1 "* ]]
-}
-
-# The phases themselves show the errors.
-compile() {
-  if is_wanted integration; then tests "${programs[@]}" --no-run || true; fi
-  if is_wanted unit; then { unit_tests --no-run && linked_tests --no-run; } || true; fi
-  if is_wanted simulation; then tests --test cluster_sim --no-run || true; fi
-}
-
-# start_beside PHASE: what can be done while a phase waits.
-start_beside() {
-  local name names
-  case $1 in
-    build) names=(loom) ;;
-    redis)
-      build
-      in_background compile 10 compile
-      names=(loom)
-      ;;
-    integration)
-      build
-      names=(loom simulation)
-      ;;
-    *) return 0 ;;
-  esac
-  for name in "${names[@]}"; do
-    if is_wanted "$name" && [[ ! -v job_of[$name] && " ${done_phases[*]} " != *" $name "* ]]; then
-      in_background "$name" 19 "$name"
-    fi
-  done
-}
-
-# Most tests wait, so several run at the same time.
-integration() {
-  one ""
-}
-
-one() {
-  build
-  judged tests "${programs[@]}" -- --test-threads "$threads" "$@"
-}
-
-# suites [FILE...]
-suites() {
-  local logs=redis-tests/.work/log status=0
-  rm -f $logs/{notes,failures}
-  redis-tests/run.sh "$@" || status=$?
-  cat $logs/notes >>"$report/notes" || true
-  cat $logs/failures >>"$report/failures" || true
-  return $status
-}
-
-redis() {
-  build
-  suites
-}
-
-changed() {
-  local kind name filter status=0
-  local base=${1:-main} plan=target/changed
-  cargo build --quiet --workspace --bin affected --test code
-  { git diff --name-only "$(git merge-base "$base" HEAD)" && git ls-files --others --exclude-standard; } |
-    target/debug/affected | sed 's/^unit [^ ]*/unit all/' | awk '!seen[$0]++' >"$plan"
-  sed 's/^/  /' "$plan"
-  # The calls have a standard input of their own.
-  while read -r kind name filter <&3; do
-    case $kind in
-      unit) judged unit_tests -- "$filter" ;;
-      program) build && judged tests --test "$name" -- --test-threads "$threads" "$filter" ;;
-      linked) build && judged tests --test linked -- "$name" ;;
-      suite) build && suites "$name" ;;
-    esac </dev/null || status=1
-  done 3<"$plan"
-  return $status
-}
-
-case ${1:-} in
-  one | changed)
-    tests/setup.sh build
-    "$@"
-    exit
+again=
+[[ ${1:-} != --again ]] || { again=$(date +%s%N) && shift; }
+set=all
+phases=("${first_phases[@]}" "${waiting_phases[@]}" "${clockless_phases[@]}")
+case ${1:-quick} in
+  quick | changed) set=quick phases=(code unit integration redis simulation) ;;
+  all | one) ;;
+  *)
+    for phase; do
+      is_wanted "$phase" || { sed -n '2,/^set/s/^# \?//p' tests/run.sh && exit 2; }
+    done
+    phases=("$@")
     ;;
 esac
-phases=("$@")
-((${#phases[@]})) || phases=(code api redis integration unit simulation loom)
-tests/setup.sh "${phases[@]}"
-times=() done_phases=()
-for phase in "${phases[@]}"; do
-  started=$SECONDS
-  echo "== $phase"
-  if [[ -v job_of[compile] ]]; then
-    await compile
-    unset 'job_of[compile]'
-  fi
-  start_beside "$phase"
-  if [[ -v job_of[$phase] ]]; then
-    await "$phase" || { cat "target/$phase.log" && false; }
-    grep '^test result:' "target/$phase.log"
+
+# /tmp may be in memory, and some tests need their pools on a disk. Some start servers as another user.
+TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")
+export TMPDIR
+chmod 1777 "$TMPDIR"
+trap clean_up EXIT
+
+if [[ ${1:-} == one ]]; then
+  use_reference
+  [[ -n $given_binary ]] || cargo build --workspace --bin eagledb --test code
+  cargo test --workspace --no-fail-fast --test commands --test cluster --test durability -- --test-threads "$lanes" "${@:2}"
+  exit
+fi
+
+mkdir -p "$report"
+truncate -s 0 "$report"/{phases,counts,times,notes,failures}
+# A change in the sources of a test shows in its program, so it makes only that program run again.
+inputs=$(all_inputs ':!tests/*.rs' ':!tests/cases/long-tests')
+run_wanted format scripts
+if is_wanted build redis "${!targets_of[@]}"; then run_phase build; fi
+if ! grep -q 'build *FAILED' "$report/phases"; then
+  ! is_wanted unit integration || use_reference
+  run_wanted code unit
+  if is_wanted "${waiting_phases[@]}"; then
+    # A process group, so that it can be ended as a whole.
+    set -m
+    (
+      renice -n 19 -p $BASHPID
+      run_wanted "${clockless_phases[@]}"
+    ) >/dev/null &
+    set +m
+    run_wanted "${waiting_phases[@]}"
+    wait $!
   else
-    "$phase"
+    run_wanted "${clockless_phases[@]}"
   fi
-  done_phases+=("$phase") times+=("== $phase passed in $((SECONDS - started)) s")
-  echo "${times[-1]}"
-done
-((${#phases[@]} == 1)) || printf '%s\n' "${times[@]}"
+fi
+summarise
+! grep -q FAILED "$report/phases"

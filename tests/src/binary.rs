@@ -1,8 +1,11 @@
 //! The programs under test.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
+
+use crate::skip::skip_rest;
 
 /// The path of the `eagledb` binary: `EAGLEDB_BIN`, or the workspace's own, which is built first so that it is never
 /// out of date.
@@ -14,18 +17,31 @@ pub fn eagledb() -> &'static Path {
     })
 }
 
-/// The reference server, from the distribution's `redis-server` package.
+/// The reference server, which `tests/run.sh` puts on the `PATH`. Without it the rest of the test is skipped.
 pub fn redis_server() -> &'static Path {
+    if !has_redis_server() {
+        skip_rest("redis-server 7.0 is not on the PATH");
+    }
     Path::new("redis-server")
 }
 
-/// What `redis-server --version` prints, if it is installed.
-pub fn redis_version() -> Option<String> {
-    let output = Command::new(redis_server())
-        .arg("--version")
-        .output()
-        .ok()?;
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+/// Whether `redis-server` is the reference. Other versions reply differently.
+pub fn has_redis_server() -> bool {
+    static FOUND: OnceLock<bool> = OnceLock::new();
+    *FOUND.get_or_init(|| {
+        let output = Command::new("redis-server").arg("--version").output();
+        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."))
+    })
+}
+
+/// Skips the rest of the test if `program` is a bare name that is not on the `PATH`.
+pub fn require(program: impl AsRef<OsStr>) {
+    let program = Path::new(&program);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_found = std::env::split_paths(&path).any(|folder| folder.join(program).exists());
+    if !is_found && program.components().count() == 1 {
+        skip_rest(format_args!("{} is not installed", program.display()));
+    }
 }
 
 /// The root of the workspace.

@@ -20,7 +20,6 @@ impl Library {
     /// redis-py; also ioredis and redis-rs if `tests/lab/libraries/run.sh` runs the test.
     pub fn all() -> Vec<Library> {
         let tests = workspace().join("tests");
-        tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", TIME_MAX).success();
         let library = |name, command: &[PathBuf]| Library {
             name,
             command: command
@@ -28,7 +27,7 @@ impl Library {
                 .map(|word| word.display().to_string())
                 .collect(),
         };
-        let python = [".venv/bin/python", "cases/clients/rounds.py"].map(|path| tests.join(path));
+        let python = [python(), tests.join("cases/clients/rounds.py")];
         let mut all = vec![library("redis-py", &python)];
         if let Some(folder) = std::env::var_os("EAGLEDB_LIBRARIES").map(PathBuf::from) {
             all.push(library(
@@ -54,4 +53,15 @@ impl Library {
         let text = tool::run(&line[0], &line[1..], "", TIME_MAX).success();
         assert_eq!(text.trim(), "ok", "{}", self.name);
     }
+}
+
+/// A Python that has redis-py. If none can be set up, the rest of the test is skipped.
+pub fn python() -> PathBuf {
+    let tests = workspace().join("tests");
+    let made = tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", TIME_MAX);
+    if made.code != 0 {
+        eprintln!("{}", made.text);
+        crate::skip::skip_rest("redis-py cannot be installed: that needs python3-venv and PyPI");
+    }
+    tests.join(".venv/bin/python")
 }

@@ -9,13 +9,13 @@ use crate::{Launch, binary, skip};
 /// A reference server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// Debian's redis-server 7.0.15.
+    /// Redis 7.0.
     Redis70,
-    /// Redis 8.0, from Debian's unstable suite.
+    /// Redis 8.0.
     Redis80,
-    /// Redis 8.8, from conda-forge.
+    /// Redis 8.8.
     Redis88,
-    /// Valkey 9.1, from Debian's unstable suite.
+    /// Valkey 9.1.
     Valkey91,
 }
 
@@ -25,18 +25,14 @@ impl Peer {
 
     /// How to start this server. `None` if it cannot be fetched on this machine: that counts as a [`skip()`].
     pub fn launch(self) -> Option<Launch> {
-        static DEBIAN: OnceLock<Option<PathBuf>> = OnceLock::new();
-        static CONDA: OnceLock<Option<PathBuf>> = OnceLock::new();
-        let (folder, program) = match self {
+        static FOLDERS: [OnceLock<Option<PathBuf>>; 4] = [const { OnceLock::new() }; 4];
+        let (option, program) = match self {
             Peer::Redis70 => return Some(Launch::redis()),
-            Peer::Redis80 => (DEBIAN.get_or_init(|| fetch(&[])), "redis-server"),
-            Peer::Valkey91 => (DEBIAN.get_or_init(|| fetch(&[])), "valkey-server"),
-            Peer::Redis88 => (
-                CONDA.get_or_init(|| fetch(&["--redis-8.8"])),
-                "redis-server",
-            ),
+            Peer::Redis80 => ("--redis-8.0", "redis-server"),
+            Peer::Redis88 => ("--redis-8.8", "redis-server"),
+            Peer::Valkey91 => ("--valkey-9.1", "valkey-server"),
         };
-        let Some(folder) = folder else {
+        let Some(folder) = FOLDERS[self as usize].get_or_init(|| fetch(option)) else {
             skip(format_args!("redis-tests/peers.sh cannot fetch {self:?}"));
             return None;
         };
@@ -54,9 +50,9 @@ impl Peer {
 }
 
 /// Runs `peers.sh`, which prints the folder of the programs.
-fn fetch(arguments: &[&str]) -> Option<PathBuf> {
+fn fetch(option: &str) -> Option<PathBuf> {
     let script = binary::workspace().join("redis-tests/peers.sh");
-    let output = Command::new(script).args(arguments).output().ok()?;
+    let output = Command::new(script).arg(option).output().ok()?;
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     let folder = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| folder.trim().into())

@@ -1,15 +1,17 @@
 //! Ports that no other test uses at the same time, in this process or another one.
 //!
-//! A port is claimed by locking a file named after it, and then checked, because other programs do not know these
-//! locks. All ports, including the bus port (`port + 10000`), are below the ephemeral range. So no outgoing
+//! A port is claimed by binding an abstract Unix socket named after it, and then checked, because other programs do not know
+//! these claims. All ports, including the bus port (`port + 10000`), are below the ephemeral range. So no outgoing
 //! connection can take one between the check and its use.
 
-use std::fs::{File, OpenOptions};
 use std::net::{Ipv4Addr, TcpStream};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-const FIRST: u16 = 11_000;
-const COUNT: u16 = 9_000;
+/// Redis's suites may run at the same time, on the ports below.
+const FIRST: u16 = 12_500;
+const COUNT: u16 = 7_500;
 /// Distance from a node's client port to its bus port.
 pub const BUS_OFFSET: u16 = 10_000;
 
@@ -17,7 +19,7 @@ pub const BUS_OFFSET: u16 = 10_000;
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    claim: File,
+    _claim: UnixDatagram,
 }
 
 impl Port {
@@ -33,7 +35,10 @@ impl Port {
                 && is_free(number)
                 && is_free(number + BUS_OFFSET)
             {
-                return Port { number, claim };
+                return Port {
+                    number,
+                    _claim: claim,
+                };
             }
         }
         panic!("no free port between {FIRST} and {}", FIRST + COUNT);
@@ -58,26 +63,9 @@ impl Port {
     }
 }
 
-impl Drop for Port {
-    fn drop(&mut self) {
-        // Closing the file is not enough: a process that another thread is just starting has it open too, until it
-        // executes its program.
-        let _ = self.claim.unlock();
-    }
-}
-
-fn lock(number: u16) -> Option<File> {
-    let dir = std::env::temp_dir().join("eagledb-test-ports");
-    std::fs::create_dir_all(&dir).expect("the temporary directory is writable");
-    let path = dir.join(number.to_string());
-    let file = OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(path)
-        .ok()?;
-    file.try_lock().ok()?;
-    Some(file)
+fn lock(number: u16) -> Option<UnixDatagram> {
+    let name = SocketAddr::from_abstract_name(format!("eagledb-test-port-{number}"));
+    UnixDatagram::bind_addr(&name.expect("a short name")).ok()
 }
 
 /// Whether nothing listens on the port. Binding the port for a moment would also tell, but a process that another
@@ -105,6 +93,10 @@ mod tests {
         let row: Vec<u16> = Port::claim_row(3).iter().map(Port::number).collect();
         assert_eq!(row, [row[0], row[0] + 1, row[0] + 2]);
         drop(ports);
-        assert!(lock(first).is_some(), "a dropped claim is free");
+        // Another test may have claimed the port meanwhile.
+        let patience = std::time::Duration::from_secs(60);
+        crate::wait_until("a dropped claim to be free", patience, || {
+            lock(first).is_some()
+        });
     }
 }

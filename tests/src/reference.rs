@@ -16,7 +16,7 @@ impl Reference {
 
     /// Starts redis-server with `text` as its `redis.conf`.
     pub fn start_with_file(text: &str) -> Option<Reference> {
-        if !binary::redis_version().is_some_and(|version| version.contains("v=7.0.15")) {
+        if !binary::has_redis_server() {
             skip("no redis-server 7.0.15 is installed to compare with");
             return None;
         }

@@ -287,6 +287,9 @@ impl Server {
             (None, Kind::EagleDb) => binary::eagledb(),
             (None, Kind::Redis) => binary::redis_server(),
         };
+        if let Some(tool) = self.launch.under.first() {
+            binary::require(tool);
+        }
         // setpriv(1) sets the parent-death signal and then becomes the server, so there is only one process.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])

@@ -4,7 +4,10 @@ use std::fmt::Display;
 use std::io::Write;
 
 /// Begins the line that names a skipped test. `tests/run.sh` collects these lines.
-const MARK: &str = "[skipped]";
+pub const MARK: &str = "[skipped]";
+
+/// The message of the panic that ends a test in [`skip_rest`].
+pub const ENDED: &str = "the test cannot go on here";
 
 /// The tests that may be skipped in CI.
 const ALLOWED: &str = include_str!("../cases/allowed-skips");
@@ -27,6 +30,13 @@ pub fn skip(reason: impl Display) {
     let line = format!("{MARK} {test}: {}\n", reason.trim().replace('\n', " "));
     // The test runner hides the output of `eprintln!` if the test passes.
     let _ = std::io::stderr().write_all(line.as_bytes());
+}
+
+/// Skips the rest of the calling test, from inside the harness. `tests/run.sh` counts the test as skipped, `cargo test` as failed.
+#[track_caller]
+pub fn skip_rest(reason: impl Display) -> ! {
+    skip(reason);
+    panic!("{ENDED}")
 }
 
 /// Whether a line of `list` has the name of the test and a reason.

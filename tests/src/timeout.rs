@@ -1,4 +1,4 @@
-//! The mark of a test that has failed only because a wait took too long. [`crate::outcome`] lets such a test run once more, and no
+//! The mark of a test that has failed only because a wait took too long. `tests/run.sh` lets such a test run once more, and no
 //! other.
 
 use std::fmt::Display;

@@ -49,6 +49,7 @@ impl Certificates {
     /// Runs `openssl` in the folder, with arguments that blanks separate. Returns what it prints.
     #[track_caller]
     pub fn openssl(&self, arguments: &str) -> String {
+        crate::binary::require("openssl");
         let output = Command::new("openssl")
             .args(arguments.split_whitespace())
             .current_dir(self.dir())

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::{crash, timed_out};
+use crate::{binary, crash, timed_out};
 
 /// The exit code of timeout(1) when the time is up.
 const TIME_IS_UP: i32 = 124;
@@ -57,6 +57,7 @@ pub fn run<S: AsRef<OsStr>>(
     input: &str,
     limit: Duration,
 ) -> Finished {
+    binary::require(&program);
     let mut child = Command::new("timeout")
         .arg("--kill-after=5")
         .arg(limit.as_secs().to_string())

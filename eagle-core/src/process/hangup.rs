@@ -61,13 +61,13 @@ mod tests {
         }
         let mut sockets: Vec<RawFd> = far.iter().map(|socket| socket.as_raw_fd()).collect();
         sockets.push(-1);
-        assert_eq!(hung_up(&sockets), []);
+        assert!(hung_up(&sockets).is_empty());
         near[2].write_all(b"PING").unwrap();
         near[3].write_all(b"PING").unwrap();
         near[4].shutdown(Shutdown::Write).unwrap();
         drop(near.remove(3));
         drop(near.remove(0));
         assert_eq!(hung_up(&sockets), [0, 3, 4]);
-        assert_eq!(hung_up(&[]), []);
+        assert!(hung_up(&[]).is_empty());
     }
 }

@@ -115,9 +115,8 @@ mod tests {
 
     #[test]
     fn each_buffer_gets_the_bytes_of_its_socket() {
-        // Where io_uring is forbidden nothing can be received by it.
         let Ok(mut receiver) = Receiver::new() else {
-            return;
+            return eagledb_tests::skip("io_uring is forbidden here");
         };
         for round in 0..3 {
             let mut pairs: Vec<_> = (0..MESSAGES_MAX)

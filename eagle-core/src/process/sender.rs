@@ -122,9 +122,8 @@ mod tests {
 
     #[test]
     fn each_socket_gets_its_message() {
-        // Where io_uring is forbidden nothing can be sent by it.
         let Ok(mut sender) = Sender::new() else {
-            return;
+            return eagledb_tests::skip("io_uring is forbidden here");
         };
         for round in 0..3 {
             let mut pairs: Vec<_> = (0..MESSAGES_MAX)
@@ -161,6 +160,6 @@ mod tests {
                 }
             }
         }
-        assert_eq!(sender.send().unwrap(), []);
+        assert!(sender.send().unwrap().is_empty());
     }
 }

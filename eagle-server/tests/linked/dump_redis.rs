@@ -20,15 +20,11 @@ type Hash = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Starts redis-server, or skips the test.
 fn redis() -> Option<Server> {
-    match binary::redis_version() {
-        Some(version) if version.contains("v=7.0.15") => Some(Launch::redis().start()),
-        other => {
-            skip(format_args!(
-                "this test compares with redis-server 7.0.15, found {other:?}"
-            ));
-            None
-        }
+    if !binary::has_redis_server() {
+        skip("redis-server 7.0 is not on the PATH");
+        return None;
     }
+    Some(Launch::redis().start())
 }
 
 /// Runs a comparison with `rdbcompression` on and off.

@@ -16,8 +16,4 @@ cd "$(dirname "$0")/../../.."
 export EAGLEDB_FAILURE_SECONDS=${1:-3600}
 
 tests/setup.sh
-if [[ -z ${EAGLEDB_BIN:-} ]]; then
-  cargo build --package eagledb
-  export EAGLEDB_BIN=$PWD/target/debug/eagledb
-fi
 exec tests/run.sh one "failures::a_${EAGLEDB_LOSSLESS:+lossless_}cluster" --nocapture

@@ -1,5 +1,4 @@
-//! The structure of the source code, for tests of it and for the choice of tests.
+//! The structure of the source code, for tests of it.
 
-pub mod affected;
 pub mod layers;
 pub mod sources;

@@ -351,16 +351,14 @@ fn a_reshard_is_invisible_to_redis_py_and_redis_cli() {
     let port = cluster.nodes[0].port().to_string();
     let tests = workspace().join("tests");
     let time = Duration::from_secs(120);
-    tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", time).success();
+    let python = eagledb_tests::libraries::python();
     let script = tests
         .join("cases/clients/plain_in_motion.py")
         .display()
         .to_string();
     std::thread::scope(|scope| {
         let line = [script.as_str(), &port, "{foo}", "{world}", "{bar}"];
-        let python = scope.spawn(move || {
-            tool::run(workspace().join("tests/.venv/bin/python"), &line, "", time).success()
-        });
+        let python = scope.spawn(move || tool::run(python, &line, "", time).success());
         let cli = scope.spawn(|| {
             let push =
                 |index: usize| cluster.nodes[1].cli(&["RPUSH", "{foo}cli", &index.to_string()]);

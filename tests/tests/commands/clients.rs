@@ -11,7 +11,6 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// Runs one of the scripts in `tests/cases/clients` against a node.
 fn python(script: &str, port: u16) {
     let tests = workspace().join("tests");
-    tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", PATIENCE).success();
     let line = [
         tests
             .join("cases/clients")
@@ -20,7 +19,7 @@ fn python(script: &str, port: u16) {
             .to_string(),
         port.to_string(),
     ];
-    let text = tool::run(tests.join(".venv/bin/python"), &line, "", PATIENCE).success();
+    let text = tool::run(eagledb_tests::libraries::python(), &line, "", PATIENCE).success();
     assert_eq!(text.trim(), "ok");
 }
 

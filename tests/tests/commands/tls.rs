@@ -410,13 +410,6 @@ fn redis_cli_and_redis_py_verify_the_server() {
     let (certificates, others) = (Certificates::make(), Certificates::make());
     let mut server = Launch::eagledb().tls(&certificates).start();
     let tests = workspace().join("tests");
-    tool::run(
-        tests.join("cases/clients/venv.sh"),
-        &[""; 0],
-        "",
-        Duration::from_secs(300),
-    )
-    .success();
     let line = [
         tests
             .join("cases/clients/encrypted.py")
@@ -426,7 +419,7 @@ fn redis_cli_and_redis_py_verify_the_server() {
         certificates.path(""),
         others.path("ca.crt"),
     ];
-    let text = tool::run(tests.join(".venv/bin/python"), &line, "", PATIENCE).success();
+    let text = tool::run(eagledb_tests::libraries::python(), &line, "", PATIENCE).success();
     assert_eq!(text.trim(), "ok");
 
     assert_eq!(server.cli(&["GET", "key:7"]).success(), "7\n");

@@ -220,7 +220,12 @@ unsafe fn unmap_pages(spans: &[libc::iovec]) {
                 0,
             )
         };
-        if done == spans.iter().map(|span| span.iov_len as libc::c_long).sum() {
+        if done
+            == spans
+                .iter()
+                .map(|span| span.iov_len as libc::c_long)
+                .sum::<libc::c_long>()
+        {
             return;
         }
         IS_REFUSED.store(done < 0, Relaxed);

@@ -76,7 +76,7 @@ fn leaf_of<O: Order, W: Words>(
     if order
         .iter()
         .enumerate()
-        .any(|(i, &place)| i != place.into())
+        .any(|(i, &place)| i != usize::from(place))
     {
         visitor.fault(format!("the order of leaf {at:#x} is {:?}", leaf.order()));
         return None;

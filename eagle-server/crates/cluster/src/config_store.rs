@@ -230,8 +230,7 @@ mod tests {
         let path = folder.path().join("nodes.conf");
         let probe = File::create(folder.path().join("probe")).unwrap();
         if fsetxattr(&probe, HEARD, &[0], XattrFlags::empty()).is_err() {
-            // This file system has no extended attributes, so the node waits after its start.
-            return;
+            return eagledb_tests::skip("the file system has no extended attributes");
         }
         let file = ClusterFile::fresh(NodeId::parse(&[b'a'; 40]).unwrap());
         let mut store = ConfigStore::open(&path).unwrap().0;

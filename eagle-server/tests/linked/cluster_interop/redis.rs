@@ -9,7 +9,9 @@ pub struct Redis(Server);
 impl Redis {
     /// Starts some servers; `None` if the program is not installed.
     pub fn start_all(count: usize, node_timeout_ms: u32) -> Option<Vec<Self>> {
-        binary::redis_version()?;
+        if !binary::has_redis_server() {
+            return None;
+        }
         let launch = Launch::redis()
             .cluster_node(node_timeout_ms)
             .option("loglevel", "debug")

@@ -1,0 +1,108 @@
+//! The list of long tests, which decides the quick set and the order of a run. The list's head describes its lines.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub const PATH: &str = "tests/cases/long-tests";
+
+/// By program, and then by the name of a test, or of a module with `::` at its end.
+pub struct LongTests(BTreeMap<String, BTreeMap<String, Listed>>);
+
+struct Listed {
+    seconds: u32,
+    is_quick: bool,
+}
+
+impl LongTests {
+    pub fn read() -> LongTests {
+        let path = eagledb_tests::binary::workspace().join(PATH);
+        LongTests::parse(&std::fs::read_to_string(path).expect("the list is readable"))
+    }
+
+    fn parse(text: &str) -> LongTests {
+        let mut list = LongTests(BTreeMap::new());
+        for line in text
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        {
+            let words: Vec<&str> = line.split_whitespace().collect();
+            let [mark @ ("+" | "-"), seconds, program, name] = words[..] else {
+                panic!("{PATH} has a wrong line: {line}");
+            };
+            let listed = Listed {
+                seconds: seconds.parse().expect("whole seconds"),
+                is_quick: mark == "+",
+            };
+            let of_program = list.0.entry(program.to_owned()).or_default();
+            of_program.insert(name.to_owned(), listed);
+        }
+        list
+    }
+
+    fn find(&self, program: &str, test: &str) -> Option<&Listed> {
+        let listed = self.0.get(program)?;
+        listed.get(test).or_else(|| listed.get(module_of(test)))
+    }
+
+    pub fn is_quick(&self, program: &str, test: &str) -> bool {
+        self.find(program, test)
+            .is_none_or(|listed| listed.is_quick)
+    }
+
+    pub fn seconds(&self, program: &str, test: &str) -> u32 {
+        self.find(program, test).map_or(0, |listed| listed.seconds)
+    }
+
+    /// The lines that name no test, and the modules that have lost their last quick test without a line of their own.
+    pub fn faults(&self, program: &str, tests: &[String]) -> Vec<String> {
+        let Some(listed) = self.0.get(program) else {
+            return Vec::new();
+        };
+        let mut modules: BTreeSet<&str> = tests.iter().map(|test| module_of(test)).collect();
+        let is_stale = |name: &&String| !tests.contains(name) && !modules.contains(name.as_str());
+        let stale = listed.keys().filter(is_stale);
+        let mut faults: Vec<_> = stale
+            .map(|name| format!("{program} has no {name}"))
+            .collect();
+        for test in tests.iter().filter(|test| self.is_quick(program, test)) {
+            modules.remove(module_of(test));
+        }
+        modules.retain(|module| !listed.contains_key(*module));
+        faults.extend(
+            modules
+                .iter()
+                .map(|module| format!("{program} {module} has no quick test")),
+        );
+        faults
+    }
+}
+
+fn module_of(test: &str) -> &str {
+    test.find("::").map_or("", |at| &test[..at + 2])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_is_quick_unless_it_or_its_module_is_left_out() {
+        let list = LongTests::parse("# head\n- 9 p a::slow\n\n- 5 p b::\n+ 7 p b::kept\n");
+        let tests = ["a::slow", "a::slower", "b::any", "b::kept"];
+        assert_eq!(
+            tests.map(|test| list.is_quick("p", test)),
+            [false, true, false, true]
+        );
+        assert_eq!(tests.map(|test| list.seconds("p", test)), [9, 0, 5, 7]);
+        assert!(list.is_quick("other", "a::slow"));
+    }
+
+    #[test]
+    fn stale_lines_and_modules_without_a_quick_test_are_faults() {
+        let list = LongTests::parse("- 9 p a::only\n- 9 p b::\n- 9 p c::gone\n");
+        let tests = ["a::only", "b::only", "c::new"].map(str::to_owned);
+        assert_eq!(
+            list.faults("p", &tests),
+            ["p has no c::gone", "p a:: has no quick test"]
+        );
+    }
+}

@@ -1,0 +1,158 @@
+//! Runs the Rust tests for `tests/run.sh`, each in a process of its own.
+//!
+//! Unlike `cargo test`, it measures each test together with its servers, starts the long ones first, repeats only timeouts, and
+//! leaves out the tests that have passed on the same inputs.
+//!
+//! ```text
+//! runner quick|all LANES REPORT INPUTS <MESSAGES
+//!   LANES     the number of tests that run at the same time
+//!   REPORT    the directory whose files `counts`, `times`, `notes` and `failures` get the results
+//!   INPUTS    a digest of all that the tests depend on, apart from their own programs
+//!   MESSAGES  the output of `cargo test --no-run --message-format json`
+//! ```
+#![forbid(unsafe_code)]
+
+mod long;
+mod outcome;
+mod program;
+
+use std::cmp::Reverse;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Mutex;
+
+use long::LongTests;
+use outcome::Verdict;
+use program::Program;
+
+struct Test<'a> {
+    program: &'a Program,
+    name: &'a str,
+}
+
+/// The results of a run, which several runners add to.
+struct Report(PathBuf);
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [set, lanes, report, inputs] = &arguments[..] else {
+        panic!("usage: runner quick|all LANES REPORT INPUTS <MESSAGES");
+    };
+    let lanes = lanes.parse().expect("a number of lanes above 0");
+    let report = Report(report.into());
+    let messages = std::io::read_to_string(std::io::stdin()).expect("cargo prints UTF-8");
+    let programs = Program::all_in(&messages, inputs);
+    assert!(!programs.is_empty(), "cargo has built no test program");
+
+    let long = LongTests::read();
+    let mut has_failed = false;
+    let mut tests = Vec::new();
+    for program in &programs {
+        for fault in long.faults(&program.name, &program.tests) {
+            report.add("failures", &format!("FAILED: {}: {fault}", long::PATH));
+            has_failed = true;
+        }
+        for name in &program.tests {
+            if program.has_passed(name) {
+                report.add("counts", "unchanged");
+            } else if set == "quick" && !long.is_quick(&program.name, name) {
+                report.add("counts", "long");
+            } else {
+                tests.push(Test { program, name });
+            }
+        }
+    }
+    tests.sort_by_key(|test| Reverse(long.seconds(&test.program.name, test.name)));
+
+    let verdicts = in_lanes(lanes, &tests, |test| test.run(&report, true));
+    has_failed |= verdicts
+        .iter()
+        .any(|(_, verdict)| *verdict == Verdict::Failed);
+    for (test, _) in verdicts
+        .iter()
+        .filter(|(_, verdict)| *verdict == Verdict::TimedOut)
+    {
+        if has_failed {
+            report.add(
+                "notes",
+                &format!("[timed out, and not repeated] {}", test.name),
+            );
+            report.add("counts", "failed");
+        } else if test.run(&report, false) == Verdict::Failed {
+            has_failed = true;
+        } else {
+            report.add("notes", &format!("[passed only by itself] {}", test.name));
+        }
+    }
+    ExitCode::from(u8::from(has_failed))
+}
+
+/// Starts the tests in their order, `lanes` at a time.
+fn in_lanes<'a>(
+    lanes: std::num::NonZeroUsize,
+    tests: &'a [Test<'a>],
+    run: impl Fn(&Test<'_>) -> Verdict + Sync,
+) -> Vec<(&'a Test<'a>, Verdict)> {
+    let waiting = Mutex::new(tests.iter());
+    let lane = || -> Vec<_> {
+        let taken = std::iter::from_fn(|| waiting.lock().expect("no lane panics").next());
+        taken.map(|test| (test, run(test))).collect()
+    };
+    std::thread::scope(|scope| {
+        let lanes: Vec<_> = (0..lanes.get()).map(|_| scope.spawn(lane)).collect();
+        let ended = lanes
+            .into_iter()
+            .map(|lane| lane.join().expect("no lane panics"));
+        ended.flatten().collect()
+    })
+}
+
+impl Test<'_> {
+    /// Runs the test once, and reports the result.
+    fn run(&self, report: &Report, may_repeat: bool) -> Verdict {
+        let run = self.program.run(self.name);
+        let outcome = outcome::Outcome::read(self.name, &run.output, run.status);
+        let title = format!("{} {}", self.program.name, self.name);
+        report.add(
+            "times",
+            &format!("{:7.1} {:7.1}  {title}", run.wall_s, run.cpu_s),
+        );
+        for line in outcome.skips() {
+            report.add("notes", line);
+        }
+        let verdict = match outcome.verdict() {
+            Verdict::TimedOut if !may_repeat => Verdict::Failed,
+            verdict => verdict,
+        };
+        match verdict {
+            Verdict::Passed => {
+                println!("ok {:5.1} s  {title}", run.wall_s);
+                self.program.note_passed(self.name);
+                report.add("counts", "passed");
+            }
+            Verdict::Skipped => report.add("counts", "skipped"),
+            Verdict::TimedOut => println!("TIMED OUT  {title}\n{}", run.output),
+            Verdict::Failed => {
+                println!("FAILED     {title}\n{}", run.output);
+                report.add("failures", &format!("FAILED: {title}{}", outcome.summary()));
+                report.add("counts", "failed");
+            }
+        }
+        verdict
+    }
+}
+
+impl Report {
+    fn add(&self, file: &str, line: &str) {
+        append(&self.0.join(file), line);
+    }
+}
+
+/// Appends a line by one write, so that the lines of other threads and processes stay apart.
+fn append(path: &Path, line: &str) {
+    let file = OpenOptions::new().create(true).append(true).open(path);
+    file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()))
+        .unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()));
+}
