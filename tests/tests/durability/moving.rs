@@ -86,9 +86,11 @@ fn by_replica() {
     let mut old = ready(ports[0]);
     fill(&mut old);
     let before = digest(&mut old);
+    let page = Page("replication.md");
+    reader.follow(&page.block("add a replica"));
     for (block, at) in [
-        (PAGE.block("by replica"), 1),
-        (PAGE.block("by replica back"), 0),
+        (page.block("swap the roles"), 1),
+        (page.block("swap back"), 0),
     ] {
         reader.follow(&block);
         let mut client = ready(ports[at]);
