@@ -1,0 +1,291 @@
+#!/usr/bin/env python3
+"""Lets a release write its data into tests/cases/released. The README there describes the files.
+
+usage: tests/lab/upgrade/record.py COMMIT
+  EAGLEDB_OLD_BIN  a binary of that commit; by default build.sh builds one
+"""
+
+import json
+import os
+import shlex
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from samples import (
+    EXPIRY,
+    FUNCTION,
+    INDEXES,
+    SEARCH_CHANGES,
+    SEARCHES,
+    SIZES,
+    documents,
+    samples,
+)
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+CASES = ROOT / "tests/cases/released"
+PATIENCE_S = 120
+# As in tests/src/port.rs.
+PORTS = range(12_500, 20_000)
+BUS_OFFSET = 10_000
+ROOT_AREA = 12_288
+
+
+class ErrorReply(Exception):
+    """An error reply of the server."""
+
+
+def wait_until(what: str, holds: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE_S
+    while not holds():
+        if time.monotonic() > deadline:
+            sys.exit(f"waited {PATIENCE_S} s in vain for {what}")
+        time.sleep(0.05)
+
+
+def is_free(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
+
+
+@contextmanager
+def claimed_port() -> Iterator[int]:
+    """Claims a port as the tests do, which may run at the same time."""
+    for port in PORTS:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as claim:
+            try:
+                claim.bind(f"\0eagledb-test-port-{port}")
+            except OSError:
+                continue
+            if is_free(port) and is_free(port + BUS_OFFSET):
+                yield port
+                return
+    sys.exit("no port is free")
+
+
+class Server:
+    """A process of the release, and a connection to it. The process ends with `stack` at the latest."""
+
+    def __init__(self, stack: ExitStack, binary: Path, folder: Path) -> None:
+        self.stack, self.binary, self.folder = stack, binary, folder
+        self.port = stack.enter_context(claimed_port())
+        folder.mkdir(parents=True)
+
+    def start(self, *options: str) -> None:
+        log = self.folder / "server.log"
+        usual = f"--port {self.port} --bind 127.0.0.1 --save '' --enable-debug-command yes --repl-diskless-sync-delay 0"
+        with log.open("w") as output:
+            line = [str(self.binary), *options, *shlex.split(usual)]
+            self.process = subprocess.Popen(line, cwd=self.folder, stdout=output, stderr=output)
+        self.stack.enter_context(self.process)
+        self.stack.callback(self.process.kill)
+        wait_until("a start", lambda: "Ready to accept" in log.read_text() or self.process.poll() is not None)
+        if self.process.poll() is not None:
+            sys.exit(log.read_text())
+        self.stream = socket.create_connection(("127.0.0.1", self.port), PATIENCE_S).makefile("rwb")
+
+    def wait_end(self) -> None:
+        if self.process.wait(PATIENCE_S) != 0:
+            sys.exit((self.folder / "server.log").read_text())
+
+    def call(self, line: str, *more: str) -> Any:
+        words = [word.encode() for word in (*shlex.split(line), *more)]
+        self.stream.write(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words))
+        self.stream.flush()
+        return self.reply(line)
+
+    def reply(self, request: str) -> Any:
+        line = self.stream.readline().decode().rstrip("\r\n")
+        kind, rest = line[:1], line[1:]
+        if line in ("$-1", "*-1"):
+            return None
+        if kind == "+":
+            return rest
+        if kind == ":":
+            return int(rest)
+        if kind == "$":
+            return self.stream.read(int(rest) + 2)[:-2].decode()
+        if kind == "*":
+            return [self.reply(request) for _ in range(int(rest))]
+        raise ErrorReply(rest or "the connection was closed", request[:100])
+
+    def knows(self, lines: list[str]) -> bool:
+        return all(self.call("COMMAND INFO", *{line.split()[0] for line in lines}))
+
+    def has(self, directive: str) -> bool:
+        return bool(self.call("CONFIG GET", directive))
+
+    def wait_says(self, request: str, *texts: str) -> None:
+        wait_until(f"{texts} in {request}", lambda: all(text in str(self.call(request)) for text in texts))
+
+    def facts(self, title: str, lines: list[str]) -> str:
+        """A section of a file of facts."""
+        pairs = (f"{json.dumps(shlex.split(line))}\t{json.dumps(self.call(line))}\n" for line in lines)
+        return f"# {title}\n" + "".join(pairs)
+
+
+def write_samples(server: Server, prefix: str) -> tuple[list[str], list[str]]:
+    """Returns the reads and the changes of the samples that this release has."""
+    reads, changes = [], []
+    for form, size in SIZES.items():
+        for sample in samples(size):
+            if server.knows(sample.writes):
+                key = f"{prefix}:{form}:{sample.name}"
+                for line in sample.writes:
+                    server.call(line.replace("%", key))
+                reads.append(sample.read.replace("%", key))
+                changes.append(sample.change.replace("%", key))
+    for line in ["SELECT 3", f"SET {prefix} elsewhere", "SELECT 0"]:
+        server.call(line)
+    return reads, changes
+
+
+def outgrow_memory(server: Server) -> None:
+    """Makes the pool keep the bitmaps of later slabs separately. Zeros take no room in the archive."""
+    keys = [f"filler:{n}" for n in range(20)]
+    server.call("CONFIG SET pool-memory 4mb")
+    for key in keys:
+        server.call("SET", key, "\0" * 1_000_000)
+    server.wait_says("INFO pool", "pool_paging:1")
+    server.call("DEL", *keys)
+
+
+def formats(folder: Path) -> str:
+    """The versions in the files, at the places that eagle-core/FORMAT.md gives."""
+    with (folder / "eagle.pool").open("rb") as pool:
+        head = pool.read(ROOT_AREA + 8)
+    superblocks = [struct.unpack_from("<IIQ", head, at + 8) for at in (0, 4096)]
+    version, _flags, _sequence = max(superblocks, key=lambda fields: fields[2])
+    (layout,) = struct.unpack_from("<Q", head, ROOT_AREA)
+    manifest = folder / "backup/backup.manifest"
+    backup = manifest.read_text().splitlines()[0].split()[-1] if manifest.exists() else "none"
+    return f"# formats\npool {version}, layout {layout}, backup {backup}\n"
+
+
+def pack(folder: Path) -> None:
+    options = "--sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner --exclude=server.log"
+    archive = CASES / f"{folder.name}.tar.xz"
+    names = sorted(path.name for path in folder.iterdir())
+    subprocess.run(["tar", "-cf", str(archive), "-I", "xz -e", *options.split(), *names], cwd=folder, check=True)
+    print(f"{archive.relative_to(ROOT)}: {archive.stat().st_size} bytes")
+
+
+def record_server(server: Server, with_indexes: bool) -> None:
+    """Writes each sample twice: for the base of the append-only files, and for the commands after it."""
+    server.call("FUNCTION LOAD", FUNCTION)
+    write_samples(server, "early")
+    for line in INDEXES + documents(range(100)) if with_indexes else []:
+        server.call(line)
+    if server.has("pool-memory"):
+        outgrow_memory(server)
+    # Release 144db84 accepts the directive, but writes no files.
+    server.call("CONFIG SET appendonly yes")
+    server.wait_says("INFO persistence", "aof_rewrite_scheduled:0", "aof_rewrite_in_progress:0")
+    reads, changes = write_samples(server, "late")
+    for line in documents(range(100, 200)) if with_indexes else []:
+        server.call(line)
+
+    totals = ["DEBUG DIGEST", "DBSIZE", "SELECT 3", "DBSIZE", "SELECT 0", "FCALL twice 0 21"]
+    if with_indexes:
+        totals += SEARCHES
+        changes += SEARCH_CHANGES
+    facts = server.facts("stored", totals + reads)
+    usage = subprocess.run([server.binary, "--help"], capture_output=True, text=True, check=False)
+    if "backup" in usage.stdout + usage.stderr:
+        subprocess.run([server.binary, "backup", "--port", str(server.port), server.folder / "backup"], check=True)
+    server.call("SAVE")
+    server.process.terminate()
+    server.wait_end()
+    pack(server.folder)
+    facts = formats(server.folder) + facts
+
+    server.start()
+    facts += server.facts("changes", changes) + server.facts("changed", totals)
+    (CASES / f"{server.folder.name}.facts").write_text(facts)
+
+
+def record_cluster(stack: ExitStack, binary: Path, folder: Path) -> None:
+    nodes = [Server(stack, binary, folder / f"node-{n}") for n in range(6)]
+    seeds = " ".join(f"127.0.0.1:{node.port}" for node in nodes[:3])
+    for node in nodes:
+        (node.folder / "redis.conf").write_text(
+            f"port {node.port}\nappendonly yes\ncluster-enabled yes\ncluster-form 3 1 {seeds}\n"
+            "cluster-lossless yes\ncluster-sharing yes\ncluster-bus-secret the-secret-of-the-bus\n"
+        )
+        node.start("redis.conf")
+    for node in nodes:
+        node.wait_says("CLUSTER INFO", "cluster_state:ok", "cluster_known_nodes:6")
+
+    def are_replicas_synchronous() -> bool:
+        return sum("cluster_lossless_state:synchronous" in node.call("CLUSTER INFO") for node in nodes) == 3
+
+    wait_until("synchronous replicas", are_replicas_synchronous)
+    primaries = {node.port: node for node in nodes if node.call("ROLE")[0] == "master"}
+    first = next(iter(primaries.values()))
+    first.call("FUNCTION LOAD", FUNCTION)
+    shared = [
+        "ACL SETUSER retired on nopass",
+        "ACL DELUSER retired",
+        "ACL SETUSER shop on >sesame ~key:* +@read (~log:* +set)",
+        "CLUSTER SHARED SET maxmemory-policy volatile-lru",
+    ]
+    for line in shared + INDEXES + documents(range(50)) + [f"SET key:{n} {n} PXAT {EXPIRY}" for n in range(100)]:
+        try:
+            first.call(line)
+        except ErrorReply as error:
+            if not error.args[0].startswith("MOVED "):
+                raise
+            primaries[int(error.args[0].split(":")[-1])].call(line)
+    for node in nodes:
+        node.wait_says("FUNCTION LIST", "twice")
+    wait_until("shared values", lambda: all(row[5] == "ok" for row in first.call("CLUSTER SHARED STATUS")))
+    wait_until("equal replicas", lambda: len({node.call("DEBUG DIGEST") for node in nodes}) == 3)
+    wait_until("synchronous replicas", are_replicas_synchronous)
+
+    own = ["CLUSTER MYID", "DEBUG DIGEST", "DBSIZE"]
+    facts = "".join(node.facts(node.folder.name, own) for node in nodes)
+    facts += first.facts("shared", ["ACL USERS", "ACL GETUSER shop", "CONFIG GET maxmemory-policy", "FCALL_RO twice 0 21"])
+    facts += first.facts("searches", SEARCHES)
+    for node in nodes:
+        node.process.terminate()
+    for node in nodes:
+        node.wait_end()
+    pack(folder)
+    (CASES / f"{folder.name}.facts").write_text(facts)
+
+
+def main() -> None:
+    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
+        sys.exit(__doc__)
+    commit = subprocess.check_output(["git", "rev-parse", "--verify", sys.argv[1] + "^{commit}"], cwd=ROOT, text=True)[:7]
+    built = os.environ.get("EAGLEDB_OLD_BIN") or subprocess.check_output([HERE / "build.sh", commit], text=True)
+    binary = Path(built.strip()).resolve()
+    (ROOT / "target").mkdir(exist_ok=True)
+    with ExitStack() as stack:
+        # /tmp may be in memory, where a pool is never paged.
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=ROOT / "target")))
+        plain = Server(stack, binary, work / f"server-{commit}")
+        plain.start()
+        record_server(plain, with_indexes=False)
+        if plain.knows(INDEXES):
+            indexed = Server(stack, binary, work / f"server-{commit}-indexes")
+            indexed.start()
+            record_server(indexed, with_indexes=True)
+        if plain.has("cluster-form"):
+            record_cluster(stack, binary, work / f"cluster-{commit}")
+
+
+if __name__ == "__main__":
+    main()

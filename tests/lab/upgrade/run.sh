@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Starts six nodes of a release, with replicas, lossless failover and shared users and settings. Upgrades them to this
+# checkout with `eagledb cluster upgrade --to-version` while clients write, and fails if an acknowledged write is lost.
+#
+# usage: tests/lab/upgrade/run.sh [COMMIT]      (2eb158e or later; by default the last release in eagle-core/FORMAT.md)
+#   EAGLEDB_OLD_BIN  a binary of the release; by default build.sh builds one from git
+#   EAGLEDB_BIN      the new binary; by default the workspace's own is built
+set -euo pipefail
+[[ -z ${EAGLEDB_OLD_BIN:-} ]] || EAGLEDB_OLD_BIN=$(realpath -e "$EAGLEDB_OLD_BIN")
+[[ -z ${EAGLEDB_BIN:-} ]] || EAGLEDB_BIN=$(realpath -e "$EAGLEDB_BIN")
+cd "$(dirname "$0")/../../.."
+
+last=$(awk '/^#/ { inside = $0 == "## Releases" } inside && /^\| / { commit = $2 } END { print commit }' eagle-core/FORMAT.md)
+EAGLEDB_OLD_BIN=${EAGLEDB_OLD_BIN:-$(tests/lab/upgrade/build.sh "${1:-$last}")}
+export EAGLEDB_OLD_BIN
+exec cargo test --workspace --test cluster released_cluster:: -- --ignored --nocapture

@@ -1,0 +1,103 @@
+//! The files of every release give the data that the release had, and that data can be changed.
+
+use eagledb_tests::binary::workspace;
+use eagledb_tests::released::Recording;
+use eagledb_tests::server::check_pool;
+use eagledb_tests::{Launch, Server, admin};
+use std::fs;
+
+/// The recordings of single servers, except those of these commits.
+fn all_but(commits: &[&str]) -> Vec<Recording> {
+    let mut all = Recording::all("server-");
+    all.retain(|one| !commits.iter().any(|commit| one.name.contains(commit)));
+    all
+}
+
+/// Starts a server on these files of the archive, or on all if none is named.
+fn start(recording: &Recording, appendonly: &str, files: &[&str]) -> Server {
+    println!("opening {}", recording.name);
+    let mut server = Launch::eagledb().option("appendonly", appendonly).settle();
+    recording.unpack(server.dir(), files);
+    server.start();
+    server
+}
+
+/// Checks the data, changes a value of each form, and checks again after kill -9. Stops the server.
+fn read_change_and_kill(recording: &Recording, server: &mut Server) {
+    recording.replay("stored", &mut server.client());
+    recording.replay("changes", &mut server.client());
+    server.kill9();
+    server.start();
+    recording.replay("changed", &mut server.client());
+    assert!(server.stop().success());
+    check_pool(&server.dir().join("eagle.pool"));
+}
+
+#[test]
+fn a_released_pool_is_served() {
+    for recording in all_but(&[]) {
+        read_change_and_kill(&recording, &mut start(&recording, "no", &["eagle.pool"]));
+    }
+}
+
+#[test]
+fn a_released_snapshot_is_loaded() {
+    for recording in all_but(&[]) {
+        read_change_and_kill(&recording, &mut start(&recording, "no", &["dump.rdb"]));
+    }
+}
+
+#[test]
+fn released_append_only_files_are_loaded() {
+    for recording in all_but(&["144db84"]) {
+        read_change_and_kill(
+            &recording,
+            &mut start(&recording, "yes", &["appendonlydir"]),
+        );
+    }
+}
+
+#[test]
+fn a_released_backup_is_restored() {
+    for recording in all_but(&["144db84", "8ddd1da"]) {
+        let mut server = start(&recording, "no", &["backup"]);
+        let backup = server.dir().join("backup").display().to_string();
+        admin::run(&["restore", "--port", &server.port().to_string(), &backup]).success();
+        read_change_and_kill(&recording, &mut server);
+    }
+}
+
+#[test]
+fn in_a_released_directory_the_append_only_files_get_the_new_writes() {
+    for recording in all_but(&["144db84"]) {
+        let mut server = start(&recording, "yes", &[]);
+        read_change_and_kill(&recording, &mut server);
+        fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+        server.start();
+        recording.replay("changed", &mut server.client());
+    }
+}
+
+#[test]
+fn each_release_in_the_specification_has_data_of_its_formats() {
+    let page = fs::read_to_string(workspace().join("eagle-core/FORMAT.md")).unwrap();
+    let (_, section) = page.split_once("\n## Releases\n").expect("the section");
+    let table = section.lines().skip_while(|line| !line.starts_with("|-"));
+    let mut unlisted = all_but(&[]);
+    for row in table.skip(1).take_while(|line| line.starts_with('|')) {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let ["", commit, _version, pool, layout, backup, ""] = cells[..] else {
+            panic!("not a row of five cells: {row}");
+        };
+        let formats = format!("pool {pool}, layout {layout}, backup {backup}");
+        let recordings = Recording::all(&format!("server-{commit}"));
+        let has_formats = |one: &Recording| one.section("formats") == [formats.as_str()];
+        assert!(
+            recordings.iter().any(has_formats),
+            "no data of {commit} has {formats}"
+        );
+        unlisted.retain(|one| !one.name.contains(commit));
+    }
+    let names: Vec<String> = unlisted.into_iter().map(|one| one.name).collect();
+    assert!(names.is_empty(), "FORMAT.md lacks the release of {names:?}");
+}
