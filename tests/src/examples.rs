@@ -362,6 +362,7 @@ pub struct Row {
     pub name: String,
     pub words: Vec<String>,
     pub arity: i64,
+    pub flags: Vec<String>,
     pub first_key: usize,
     pub has_keys: bool,
 }
@@ -386,6 +387,7 @@ fn row(info: &Reply) -> Row {
         words: name.split(' ').map(str::to_owned).collect(),
         name,
         arity: fields[1].int(),
+        flags: fields[2].items().iter().map(Reply::text).collect(),
         first_key: fields[3].int() as usize,
         has_keys: !fields[8].items().is_empty(),
     }

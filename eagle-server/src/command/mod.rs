@@ -14,9 +14,9 @@
 //! The gate reads a request once (`request/facts.rs`), and all floors below work with the result. The way of a `GET` is
 //! told in `eagle-server/docs/architecture.md`.
 //!
-//! Two things point up. The tables of commands and of data types are made of the rows and entries in `family`:
-//! `request/table.rs` is the one file that may import them. And commands start sources, which the node is given as
-//! [`SOURCES`].
+//! Three things point up. The tables of commands and of data types are made of the rows and entries in `family`:
+//! `request/table.rs` is the one file that may import them. Commands start sources, which the node is given as
+//! [`SOURCES`]. And a part of a split command that runs late passes the gates again.
 
 pub mod family;
 mod gate;

@@ -171,6 +171,8 @@ pub struct Session {
     pub is_part: bool,
 
     // The request being run.
+    /// The error of a gate of this node, for a request that goes on because its keys seemed to be elsewhere.
+    pub(crate) refusal_here: Option<Box<[u8]>>,
     /// The room in the pool that the present request waits for.
     pub demand: Option<Demand>,
     /// The room that the request has waited for, while the request runs again.
@@ -224,6 +226,7 @@ impl Session {
             imports: false,
             routing: None,
             is_part: false,
+            refusal_here: None,
             knows_cluster: Cell::new(false),
             script_slot: Cell::new(None),
             streamed_bytes: Cell::new(0),
@@ -340,6 +343,11 @@ impl Session {
     #[inline]
     pub fn in_multi(&self) -> bool {
         self.multi.is_some()
+    }
+
+    /// Whether the running request can be undone without a trace. Some transactions cannot.
+    pub(crate) fn may_repeat_request(&self) -> bool {
+        !self.in_exec || self.exec_may_repeat
     }
 
     /// Ends the open transaction, if any, and forgets the watched keys.

@@ -95,8 +95,12 @@ pub const FLOORS: &[Floors] = &[
             &["notify"],
             &["request"],
         ],
-        // The table of commands is made of the rows, whose handlers read the table.
-        upward: &[("request/table.rs", "family")],
+        upward: &[
+            // The table of commands is made of the rows, whose handlers read the table.
+            ("request/table.rs", "family"),
+            // A part that runs late passes the gates again.
+            ("route/forward/split.rs", "gate"),
+        ],
     },
     Floors {
         module: "store",

@@ -222,6 +222,18 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
                 .starts_with("TRYAGAIN")
         );
     }
+    // An error that invites a retry leaves no write behind.
+    let script = "redis.call('TS.ADD',KEYS[1],3,5)redis.pcall('TS.ADD',KEYS[1],10,1)";
+    let refusal = run(&mut source, &format!("EVAL {script} 1 {{b}}s"));
+    assert!(refusal.expect_error().starts_with("TRYAGAIN"));
+    for line in ["MULTI", "TS.ADD {b}s 4 5", "TS.ADD {b}s 10 1"] {
+        must(&mut source, line);
+    }
+    assert!(
+        run(&mut source, "EXEC")
+            .expect_error()
+            .starts_with("TRYAGAIN")
+    );
     must(&mut source, &migrate("{b}s"));
     for line in ["ASKING", "TS.ADD {b}s 10 1", "ASKING"] {
         must(&mut target, line);

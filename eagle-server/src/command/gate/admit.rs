@@ -6,6 +6,7 @@ use super::{checks, disk, headroom, lossless, young_script};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::Flags;
 use crate::command::run::batch::Batch;
 use crate::command::run::pause::pause;
@@ -18,6 +19,8 @@ use std::sync::atomic::Ordering;
 /// Why a request does not run now.
 pub(super) enum Stop {
     Refuse(CommandError),
+    /// The request may be redirected or forwarded. Whatever of it would run at this node gets this error.
+    NotHere(CommandError),
     /// Clients are paused, a script has just begun, or the data are on the disk: try the same request again later.
     Wait(Flow),
 }
@@ -31,17 +34,7 @@ pub(super) fn admit(
     // A primary has run all of its requests already. Only a pause or a full disk holds them.
     if !session.is_primary {
         pass_gates(batch, session, request).map_err(Stop::Refuse)?;
-        if let Err(error) = pass_gates_here(batch, session, request) {
-            return refuse_unless_elsewhere(batch, session, request, error);
-        }
-        if batch.thread.lossless.is_on() {
-            match lossless::admit(batch, session, request) {
-                Err(Stop::Refuse(error)) => {
-                    return refuse_unless_elsewhere(batch, session, request, error);
-                }
-                admitted => admitted?,
-            }
-        }
+        admit_here(batch, session, request)?;
         if request.has(Flags::ALLOW_BUSY)
             && let Some(flow) = young_script::wait(&batch.thread.node, session, request.entry)
         {
@@ -67,6 +60,24 @@ pub(super) fn admit(
         return Err(Stop::Wait(flow));
     }
     Ok(())
+}
+
+/// The gates that depend on the state of this node. A part of a request that runs later passes them again.
+#[inline(always)]
+pub(super) fn admit_here(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+) -> Result<(), Stop> {
+    let passed = match pass_gates_here(batch, session, request) {
+        Ok(()) if batch.thread.lossless.is_on() => lossless::admit(batch, session, request),
+        Ok(()) => return Ok(()),
+        Err(error) => Err(Stop::Refuse(error)),
+    };
+    match passed {
+        Err(Stop::Refuse(error)) => Err(refuse_unless_elsewhere(batch, session, request, error)),
+        other => other,
+    }
 }
 
 /// The gates for all requests. Order matters: a client learns only of the first reason, and must learn nothing about
@@ -137,33 +148,33 @@ fn refuse_unless_elsewhere(
     session: &Session,
     request: &Request<'_>,
     error: CommandError,
-) -> Result<(), Stop> {
+) -> Stop {
     let following = &batch.thread.node.following;
     // The cluster routes writes here already, but locked slots delay this node's promotion to primary.
     if error == errors::READ_ONLY && (following.is_recast() || !following.is_replica()) {
-        return Err(Stop::Wait(routing::WAIT));
+        return Stop::Wait(routing::WAIT);
     }
-    match is_elsewhere(batch, session, request) {
-        // This node may be elected before the request is routed, so the reply needs a ticket.
-        true if batch.thread.lossless.is_on() => match lossless::admit(batch, session, request) {
-            Err(Stop::Refuse(_)) => Ok(()),
-            admitted => admitted,
-        },
-        true => Ok(()),
-        false => Err(Stop::Refuse(error)),
+    if is_elsewhere(batch, session, request) {
+        Stop::NotHere(error)
+    } else {
+        Stop::Refuse(error)
     }
 }
 
-/// Whether the request will be redirected or forwarded.
+/// Whether the whole request will be redirected or forwarded.
 fn is_elsewhere(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
     let thread = batch.thread;
     let Some(cluster) = &thread.node.cluster else {
         return false;
     };
-    if routing::is_on(&batch.config, session)
-        && checks::allowed_among_messages(session, request).is_err()
-    {
-        return false;
+    let topology = cluster.topology();
+    if routing::is_on(&batch.config, session) {
+        let is_split = matches!(request.entry.command.forwarding(), Forwarding::Split { .. });
+        // The other parts must not run if the part of this node cannot.
+        let has_part_here = is_split && request.keys().any(|key| topology.is_settled(key.slot));
+        if has_part_here || checks::allowed_among_messages(session, request).is_err() {
+            return false;
+        }
     }
     // The requests of a section concern a slot that is served here.
     if batch.section.is_some() {
@@ -175,5 +186,5 @@ fn is_elsewhere(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> 
     };
     let keyspace = &thread.node.keyspace;
     let view = keyspace.view(&mut worker, batch.guard, Access::LockFree, batch.now_ms);
-    redirect::decide(&cluster.topology(), &batch.config, session, request, &view) != Route::Here
+    redirect::decide(&topology, &batch.config, session, request, &view) != Route::Here
 }

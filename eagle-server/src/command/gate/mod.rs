@@ -15,6 +15,7 @@ mod young_script;
 
 pub use ahead::{changes_keys, named_at, only_reads};
 pub use perform::run;
+pub(super) use perform::run_late_part;
 pub(crate) use perform::run_with;
 pub use slot_usage::follow_slot_stats;
 pub(crate) use slot_usage::take_usage;

@@ -1,13 +1,13 @@
 //! The entrance for requests, whoever sends them: clients, a primary, an append-only file. Each is read once, passes the
 //! [gates](super::admit), and is run, queued or refused.
 
-use super::admit::{Stop, admit};
+use super::admit::{Stop, admit, admit_here};
 use super::headroom::has_room;
 use super::{importing, multi, slot_usage};
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
-use crate::command::request::errors;
+use crate::command::request::errors::{self, CommandError};
 use crate::command::request::namespace as names;
 use crate::command::request::series::Series;
 use crate::command::request::spec::{Flags, Traits};
@@ -86,7 +86,7 @@ fn run_unknown(
         }
         Lookup::Unknown => (None, errors::unknown_command(argv)),
     };
-    stopped(batch, session, out, entry, Stop::Refuse(error))
+    refused(batch, session, out, entry, &error)
 }
 
 /// Looks up an unknown command of a primary or a file by its original name. Files must load whatever `rename-command`
@@ -174,8 +174,33 @@ fn perform(
         batch.end_section();
     }
     if let Err(stop) = admit(batch, session, request) {
-        return stopped(batch, session, out, Some(request.entry), stop);
+        return stopped(batch, session, out, request, stop);
     }
+    admitted(batch, session, out, request)
+}
+
+/// Runs a part of a request some time after the request has passed the gates.
+pub(in crate::command) fn run_late_part(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    session.refusal_here = match admit_here(batch, session, request) {
+        Ok(()) => None,
+        Err(Stop::Wait(flow)) => return flow,
+        Err(Stop::Refuse(error) | Stop::NotHere(error)) => Some(error.as_bytes().into()),
+    };
+    execute(batch, session, out, request)
+}
+
+#[inline(always)]
+fn admitted(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
     send_messages(batch, session, out);
     match session.reply {
         ReplyMode::On => passed(batch, session, out, request),
@@ -252,20 +277,39 @@ fn passed_silently(
     flow
 }
 
-/// Refuses a request, or has it wait.
+/// Refuses a request, has it wait, or lets it go only to other nodes.
 #[cold]
 fn stopped(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+    stop: Stop,
+) -> Flow {
+    match stop {
+        Stop::Refuse(error) => refused(batch, session, out, Some(request.entry), &error),
+        Stop::NotHere(error) => {
+            session.refusal_here = Some(error.as_bytes().into());
+            let flow = admitted(batch, session, out, request);
+            session.refusal_here = None;
+            flow
+        }
+        Stop::Wait(flow) => {
+            send_messages(batch, session, out);
+            flow
+        }
+    }
+}
+
+#[cold]
+fn refused(
     batch: &Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
     entry: Option<&'static Entry>,
-    stop: Stop,
+    error: &CommandError,
 ) -> Flow {
     send_messages(batch, session, out);
-    let error = match stop {
-        Stop::Wait(flow) => return flow,
-        Stop::Refuse(error) => error,
-    };
     let mark = out.mark();
     if entry.is_some_and(|entry| entry.has(Flags::SECRETIVE)) {
         session.hold_secrets();
@@ -274,7 +318,7 @@ fn stopped(
     lock_wait::account(batch.thread, session, &Flow::Done);
     let id = entry.map(|entry| entry.id);
     session.info.set_active(id, batch.now_ms);
-    refuse(batch, session, out, entry, &error);
+    refuse(batch, session, out, entry, error);
     use_up_modes(session, out, entry, mark, Flow::Done)
 }
 

@@ -65,6 +65,8 @@ pub enum Again {
     WithRoom,
     /// Nothing: it is a script that declares no keys, and calls for one of this slot, which another node has.
     AtOwnerOf(u16),
+    /// Nothing: a script or transaction needs a key that it has not named, and that is migrating. The client tries again.
+    AfterMove,
 }
 
 /// One command's surroundings. The fields are separate so that a reply can be written from bytes

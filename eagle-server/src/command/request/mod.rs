@@ -4,6 +4,7 @@ pub(in crate::command) mod args;
 pub mod blocking;
 mod channels;
 pub(in crate::command) mod client_line;
+pub(super) mod confirmation;
 pub(in crate::command) mod context;
 pub(in crate::command) mod databases;
 pub(in crate::command) mod deadline;

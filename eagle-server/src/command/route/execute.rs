@@ -84,6 +84,7 @@ pub(super) fn run_or_send(
             Again::Alone | Again::WithKeys => Plan::Slots(request.slots()),
             Again::WithAll => Plan::All,
             Again::WithRoom => break full_pool::wait(node, session, request.argv),
+            Again::AfterMove => break in_cluster::refuse_for_now(batch, session, out, request),
             Again::AtOwnerOf(slot) => {
                 break in_cluster::send_to_owner(batch, session, out, request, slot);
             }
@@ -149,6 +150,10 @@ fn attempt(
                 Place::Here(locked) => locked,
                 Place::Elsewhere(flow) => return Ok(flow),
             };
+        }
+        if session.refusal_here.is_some() {
+            drop(locked);
+            return Ok(in_cluster::refuse_here(batch, session, out, request));
         }
     }
     if !plan.is_lock_free() && thread.node.keyspace.snapshot_is_on() {

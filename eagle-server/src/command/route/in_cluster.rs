@@ -6,7 +6,7 @@
 use super::forward::{self, ExecOutcome};
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Flow, reply_error};
-use crate::command::request::errors::CommandError;
+use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::{Batch, refuse};
@@ -16,7 +16,7 @@ use crate::command::run::routing::{self, WAIT, dialect};
 use crate::command::service::search::spreading;
 use crate::node::Thread;
 use crate::session::Session;
-use eagle_cluster::route::{self, CROSS_NODE, Route};
+use eagle_cluster::route::{self, CROSS_NODE, Route, TRY_AGAIN};
 use eagle_cluster::{Cluster, Topology};
 use eagle_core::resp::{Mark, Writer};
 
@@ -183,6 +183,35 @@ fn sent_transaction(
     Some(Flow::Done)
 }
 
+/// Refuses a request that a gate has allowed only at other nodes, and that belongs here after all.
+#[cold]
+pub(super) fn refuse_here(
+    batch: &Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    let error = CommandError::quoting(&[session.refusal_here.as_deref().unwrap_or_default()]);
+    let following = &batch.thread.node.following;
+    // This replica has been elected meanwhile.
+    if error == errors::READ_ONLY && (following.is_recast() || !following.is_replica()) {
+        return WAIT;
+    }
+    refuse(batch, session, out, Some(request.entry), &error);
+    Flow::Done
+}
+
+/// Replies to a script or transaction that was undone, as routing does if some of the keys have migrated.
+#[cold]
+pub(super) fn refuse_for_now(
+    batch: &Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+) -> Flow {
+    redirected(batch, session, out, request, &CommandError::new(TRY_AGAIN))
+}
+
 /// Sends a script that declares no keys to the owner of `slot`, which one of its calls needs.
 #[cold]
 pub(super) fn send_to_owner(
@@ -212,19 +241,28 @@ fn send_away(
     out: &mut Writer,
     request: &Request<'_>,
 ) -> Flow {
-    let (thread, node) = (batch.thread, &batch.thread.node);
+    let thread = batch.thread;
     let sent: Result<Flow, CommandError> = match routing::is_on(&batch.config, session) {
         true => forward::forward(batch, session, out.protocol(), request, topology, decision),
         false => Err(redirect::refusal(thread, &session.info, topology, decision)),
     };
-    sent.unwrap_or_else(|error| {
-        if request.is(Traits::RUNS_QUEUE) {
-            // Clients follow a redirection of EXEC only if it is not wrapped in EXECABORT.
-            session.discard(&node.watch, node.keyspace.watchers());
-            reply_error(thread, out, &error);
-        } else {
-            refuse(batch, session, out, Some(request.entry), &error);
-        }
-        Flow::Done
-    })
+    sent.unwrap_or_else(|error| redirected(batch, session, out, request, &error))
+}
+
+fn redirected(
+    batch: &Batch<'_>,
+    session: &mut Session,
+    out: &mut Writer,
+    request: &Request<'_>,
+    error: &CommandError,
+) -> Flow {
+    let node = &batch.thread.node;
+    if request.is(Traits::RUNS_QUEUE) {
+        // Clients follow a redirection of EXEC only if it is not wrapped in EXECABORT.
+        session.discard(&node.watch, node.keyspace.watchers());
+        reply_error(batch.thread, out, error);
+    } else {
+        refuse(batch, session, out, Some(request.entry), error);
+    }
+    Flow::Done
 }

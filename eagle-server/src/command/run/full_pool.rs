@@ -36,7 +36,7 @@ pub(super) fn put_off(cx: &mut Context<'_>, entry: &Entry) {
         Some(demand) => demand.is_last,
         None => cx.node.pressure.is_exhausted(keyspace.used_bytes()) && !keyspace.has_trash(),
     };
-    if !is_futile && may_run_twice(entry) && (!cx.session.in_exec || cx.session.exec_may_repeat) {
+    if !is_futile && may_run_twice(entry) && cx.session.may_repeat_request() {
         cx.again = Some(Again::WithRoom);
     }
 }

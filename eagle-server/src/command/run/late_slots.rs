@@ -3,7 +3,7 @@
 //! A script locks such a slot if it is free. If not, the script is normally undone and begins again with all slots.
 //! Two kinds of scripts wait for the slot instead:
 //!
-//! - One inside a transaction, since a transaction does not begin again.
+//! - One inside a transaction, since not every transaction can begin again.
 //! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
 //!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and the
 //!   holder of a slot that the function needs never waits for the function in turn.
@@ -14,7 +14,7 @@ use eagle_core::store::{RightOfWay, SLOTS};
 use eagle_core::sync::waiting;
 use std::time::{Duration, Instant};
 
-/// How long a script inside a transaction waits for a slot. Then its call fails.
+/// How long a script inside a transaction waits for a slot. Then the transaction begins again, or the call fails.
 const IN_EXEC_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How long a function with variables waits for a slot. Then it begins again, with its variables as they are.

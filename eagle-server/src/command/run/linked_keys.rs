@@ -1,9 +1,10 @@
 //! Locks for the keys that a command finds in its values: the other ends of the rules of a time series.
 //!
-//! A command that cannot get such a slot runs again with all slots. A transaction cannot once it has begun, so it looks for these keys
+//! A command that cannot get such a slot runs again with all slots. Not every transaction can, so a transaction looks for these keys
 //! before its first command.
 
 use super::late_slots;
+use super::redirect::in_databases;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Traits;
 use eagle_core::store::key_slot;
@@ -34,13 +35,10 @@ pub(in crate::command) fn lock_for_queue(cx: &mut Context<'_>) -> bool {
             .with_added(|added| !added.series.ts_compaction_policy.is_empty())
     };
     let (mut slots, mut needs_all) = (Vec::new(), false);
-    for request in cx
-        .queue
-        .iter()
-        .filter(|request| request.is(Traits::FOLLOWS_RULES))
-    {
+    let queue = in_databases(&cx.config, cx.queue, cx.db());
+    for (db, request) in queue.filter(|(_, request)| request.is(Traits::FOLLOWS_RULES)) {
         for key in request.keys() {
-            match cx.view.series(cx.db(), key.name) {
+            match cx.view.series(db, key.name) {
                 Ok(Some(pieces)) => {
                     slots.extend(Series::new(&pieces).head.linked_keys().map(key_slot))
                 }

@@ -79,13 +79,13 @@ struct Placing {
 }
 
 /// The commands of a request, each with the database in which it will run. The first runs in `db`.
-fn in_databases<'q, 'r>(
+pub(super) fn in_databases<'q, 'r>(
     config: &Config,
-    request: &'q Request<'r>,
+    commands: &'q [Request<'r>],
     db: u8,
 ) -> impl Iterator<Item = (u8, &'q Request<'r>)> {
     let count = config.databases();
-    request.commands().iter().scan(db, move |db, command| {
+    commands.iter().scan(db, move |db, command| {
         if let ("select", [_, index]) = (command.entry.command.name, command.argv) {
             // A SELECT that fails changes nothing.
             *db = databases::parse(index, count).unwrap_or(*db);
@@ -149,7 +149,7 @@ fn by_slots(
         is_shard_channel: names_only_channels(request),
         allow_shard_channels_when_down: config.cluster.cluster_allow_pubsubshard_when_down,
     };
-    let commands = || in_databases(config, request, session.db);
+    let commands = || in_databases(config, request.commands(), session.db);
     let route = route_joining(topology, &command, joins_slots(config, session), || {
         let (mut missing, mut count) = (0, 0);
         for (db, command) in commands() {

@@ -17,7 +17,9 @@ use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
 use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
+use crate::session::Routing;
 use eagle_acl::DenialContext;
+use eagle_cluster::proxy::refuses_script;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_script::{
     Busy, Failure, Finished, Given, Host, Refusal, ScriptError, ScriptFlags, SlowScript,
@@ -166,6 +168,7 @@ pub(in crate::command) fn execute(
 
 /// Replies the result or error of a script that uses `protocol`, and counts its errors.
 fn reply(cx: &mut Context<'_>, finished: Finished, protocol: Protocol) {
+    let mark = cx.out.mark();
     let errors = match finished {
         Finished::Returned(returned) => returned.write(cx.out, protocol),
         Finished::Failed(Failure { text, counted }) => {
@@ -175,6 +178,12 @@ fn reply(cx: &mut Context<'_>, finished: Finished, protocol: Protocol) {
     };
     if !errors.is_empty() {
         cx.thread.stats.commands[cx.entry.id].failed.add(1);
+        // A node that has forwarded the script would take this reply for a refusal, and run the script again.
+        if cx.session.routing == Some(Routing::Redirect) && refuses_script(cx.out.since(mark)) {
+            let marked = [b"-ERR ", &cx.out.since(mark)[1..]].concat();
+            cx.out.truncate(mark);
+            cx.out.raw(&marked);
+        }
     }
     for (text, counted) in errors {
         if !counted {

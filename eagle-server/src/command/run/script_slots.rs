@@ -121,19 +121,21 @@ impl ScriptHost<'_, '_> {
             slots.into_iter().all(|slot| self.extend(Some(slot)))
         };
         if covered && let Some(slot) = moves::paused_slot(self.cx.node, call) {
-            if self.cx.session.in_exec {
-                return told(
-                    "-TRYAGAIN A key that the script did not declare is changing its node",
-                );
+            if !self.cx.session.may_repeat_request() {
+                return told("A key that the script did not declare is changing its node");
             }
-            self.cx.again = Some(Again::AtOwnerOf(slot));
+            self.cx.again = Some(if self.cx.session.in_exec {
+                Again::AfterMove
+            } else {
+                Again::AtOwnerOf(slot)
+            });
             return Err(Refusal::Stop);
         }
         if covered {
             return Ok(());
         }
-        if self.cx.session.in_exec {
-            return told("-TRYAGAIN Another client holds a key that the script did not declare");
+        if !self.cx.session.may_repeat_request() {
+            return told("Another client holds a key that the script did not declare");
         }
         self.cx.again = Some(Again::WithAll);
         Err(Refusal::Stop)

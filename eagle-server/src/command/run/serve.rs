@@ -6,7 +6,9 @@ use super::execute::in_context;
 use super::redirect::entrance;
 use crate::command::notify::account::account_served;
 use crate::command::notify::expired::remove_if_expired;
-use crate::command::request::blocking::{Abroad, Served, Task, fail, reads_from_replicas};
+use crate::command::request::blocking::{
+    Abroad, Served, Task, fail, new_ticket, reads_from_replicas,
+};
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::CommandError;
@@ -15,6 +17,7 @@ use crate::node::Thread;
 use crate::session::{Answer, ReadyKey, Session, Waiter, has_hung_up};
 use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::Topology;
+use eagle_cluster::lossless::Ticket;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, Kind, Section, key_slot};
@@ -133,7 +136,7 @@ fn serve_key(
         let view = || view;
         let ((served, left), deferred) =
             in_context(batch, &mut session, &mut out, task.entry, view, |cx| {
-                let served = run_task(cx, task, &words, key);
+                let served = run_task(cx, &waiter, task, &words, key);
                 (
                     served,
                     cx.view
@@ -164,14 +167,27 @@ fn serve_key(
 }
 
 /// Runs one client's `serve`; an error is its reply.
-fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Served {
+fn run_task(
+    cx: &mut Context<'_>,
+    waiter: &Waiter,
+    task: &Task,
+    argv: &[&[u8]],
+    key: &[u8],
+) -> Served {
     // Serving takes elements out of a key, and cannot wait for room.
     cx.view.use_reserve(true);
     let savepoint = cx.view.savepoint();
     let mark = cx.out.mark();
     let events = cx.events.begin(mark);
     // The user may have lost the permission while the client waited.
-    let outcome = permission::require(cx, task.entry, argv).and_then(|()| (task.serve)(cx, key));
+    let outcome = permission::require(cx, task.entry, argv).and_then(|()| {
+        let ticket = lossless_ticket(cx.thread, waiter, task)?;
+        let served = (task.serve)(cx, key)?;
+        if ticket.is_some() && served == Served::Done {
+            *task.ticket.lock() = ticket;
+        }
+        Ok(served)
+    });
     let failed = outcome.is_err();
     let served = outcome.unwrap_or_else(|error| {
         cx.view.rollback_to(savepoint);
@@ -188,6 +204,20 @@ fn run_task(cx: &mut Context<'_>, task: &Task, argv: &[&[u8]], key: &[u8]) -> Se
         Served::Waits => cx.effects.none(),
     }
     served
+}
+
+/// The gate of lossless failover, for a waiter that is about to be served.
+fn lossless_ticket(
+    thread: &Thread,
+    waiter: &Waiter,
+    task: &Task,
+) -> Result<Option<Ticket>, CommandError> {
+    let Some(cluster) = thread.node.cluster.as_ref().filter(|_| task.is_lossless) else {
+        return Ok(None);
+    };
+    // The ticket is taken before the waiter is routed: a replaced primary confirms new tickets as a replica does.
+    let ticket = new_ticket(thread)?;
+    refusal(&cluster.topology(), waiter).map_or(Ok(Some(ticket)), Err)
 }
 
 /// Serves the keys that other threads, and this one, could not serve at once; and sends away the clients whose slots

@@ -11,7 +11,7 @@ use crate::session::Multi;
 use eagle_acl::DenialContext;
 use eagle_core::store::{HashedKey, View};
 
-/// Runs a transaction, and ends it and the client's watches. If it must wait for room instead, both stay for the next
+/// Runs a transaction, and ends it and the client's watches. If it is undone to run again, both stay for the next
 /// EXEC.
 pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
     if !super::linked_keys::lock_for_queue(cx) {
@@ -27,7 +27,7 @@ pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) {
     cx.session.exec_may_repeat = true;
     run_queue(cx, queue, View::know);
     cx.session.exec_may_repeat = false;
-    if cx.again == Some(Again::WithRoom) {
+    if cx.again.is_some() {
         cx.stream.rewind(&stream);
         cx.session.select(db);
         cx.session.multi = Some(multi);
@@ -68,7 +68,7 @@ pub(in crate::command) fn run_queue<'a, 'r>(
             let error = CommandError::new("ERR Command not allowed inside a transaction");
             reply_error(cx.thread, cx.out, &error);
         }
-        if cx.again == Some(Again::WithRoom) {
+        if cx.again.is_some() {
             break;
         }
         if entry.has(Flags::ADMIN) {

@@ -119,7 +119,9 @@ impl Connection {
             };
             self.thread.node.slot_stats.add(slot, usage);
         }
-        self.queue_late_reply(answer.reply.into());
+        // The node that has served the client has confirmed the answer.
+        self.queue_replies();
+        self.replies.push_message(answer.reply.into());
         self.note_written();
         self.session.closing |= answer.closing;
         Next::Turn

@@ -32,6 +32,8 @@ pub struct ForwardedRequest {
     pub(super) answers: usize,
     /// The script that the request names by its SHA1. The node must have it first.
     pub(super) script: Option<NamedScript>,
+    /// The reply may be any error, even after writes.
+    pub(super) runs_script: bool,
     pub(super) redirections_left: u8,
     /// The request may be sent again, once, if the connection breaks and resending is safe.
     pub(super) may_resend: bool,
@@ -82,6 +84,7 @@ impl ForwardedRequest {
             lane,
             answers: 1,
             script: None,
+            runs_script: false,
             redirections_left: REDIRECTIONS_MAX,
             may_resend: true,
             ticket,
@@ -119,6 +122,14 @@ impl ForwardedRequest {
     pub(super) fn fail(self, peer: &str, fate: Fate, why: &str) {
         let is_read = self.is_read;
         self.answer(failure(peer, fate, is_read, why));
+    }
+}
+
+/// Marks a request as one that runs a script or function.
+pub fn as_script(request: ForwardedRequest) -> ForwardedRequest {
+    ForwardedRequest {
+        runs_script: true,
+        ..request
     }
 }
 

@@ -58,7 +58,7 @@ const TRY_AGAIN_DELAY: Duration = Duration::from_millis(10);
 /// How many loaded scripts a connection remembers. Loading one again does no harm.
 const LOADED_MAX: usize = 1024;
 
-const NO_SCRIPT: &[u8] = b"-NOSCRIPT ";
+pub(super) const NO_SCRIPT: &[u8] = b"-NOSCRIPT ";
 pub(super) const ASKING: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
 
 /// The part of a lane that the pool sees.
@@ -385,6 +385,9 @@ impl<'a> Wire<'a> {
     /// Passes the reply to the client. If the reply is a redirection, follows it instead.
     fn deliver(&mut self, request: ForwardedRequest, answer: Bytes) {
         let mut request = self.lane.release(request);
+        if request.runs_script && !super::refuses_script(&answer) {
+            return request.answer(answer);
+        }
         if let Some(script) = &request.script
             && answer.starts_with(NO_SCRIPT)
         {

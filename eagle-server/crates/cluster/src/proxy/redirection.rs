@@ -1,5 +1,8 @@
 //! Redirections: MOVED, ASK and TRYAGAIN.
 
+use super::lane::NO_SCRIPT;
+use crate::route::TRY_AGAIN;
+
 /// A redirection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirection {
@@ -45,6 +48,15 @@ impl Redirection {
         } else {
             Redirection::Moved { host, port }
         })
+    }
+}
+
+/// Whether a reply is one with which a node refuses to begin a script. Any other TRYAGAIN is the script's own reply.
+pub fn refuses_script(reply: &[u8]) -> bool {
+    match Redirection::parse(reply) {
+        Some(Redirection::TryAgain) => reply[1..].trim_ascii_end() == TRY_AGAIN.as_bytes(),
+        Some(_) => true,
+        None => reply.starts_with(NO_SCRIPT),
     }
 }
 

@@ -43,7 +43,8 @@
 //!   that was admitted before the change may queue its client after the first look.
 //!
 //! Serving is a write like others: CLIENT PAUSE and a slot in transfer hold it up. The keys are then posted, and a task
-//! of the worker threads serves them when that is over.
+//! of the worker threads serves them when that is over. With lossless failover, a waiter passes that gate when it is served:
+//! the shard may have stalled and recovered since it blocked.
 
 mod abroad;
 mod role;
@@ -54,6 +55,7 @@ pub(in crate::command) use role::reads_from_replicas;
 pub use role::{disconnect_all, redirection, wait_refusal};
 pub use timeout::{milliseconds, seconds, seconds_in};
 
+use super::confirmation::Confirmation;
 use super::context::{Context, Flow, Outcome};
 use super::errors::CommandError;
 use super::table::Entry;
@@ -62,10 +64,13 @@ use crate::session::{Answer, Arrival, Awaited, ReadyKey, Waiter, timed_out};
 use eagle_acl::Identity;
 use eagle_base::clock::until_after;
 use eagle_cluster::Namespace;
+use eagle_cluster::lossless::{Admission, Ticket};
 use eagle_core::store::{Committed, key_slot};
+use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::future::Future;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -109,6 +114,20 @@ pub(in crate::command) struct Task {
     pub(in crate::command) argv: Vec<Box<[u8]>>,
     also_locked: SmallVec<[u16; 1]>,
     pub(in crate::command) serve: Serve,
+    /// Whether the answer waits for lossless failover.
+    pub(in crate::command) is_lossless: bool,
+    /// Set when such a client is served.
+    pub(in crate::command) ticket: Mutex<Option<Ticket>>,
+}
+
+/// The ticket of lossless failover for an answer that is made now, or the shard's refusal.
+pub(in crate::command) fn new_ticket(thread: &Thread) -> Result<Ticket, CommandError> {
+    let ticket = thread.lossless.ticket();
+    match thread.lossless.admit(|| None) {
+        Admission::Refuse(reason) => Err(CommandError::owned(format!("CLUSTERDOWN {reason}"))),
+        // A slot whose owner is being decided is in transfer, and serves no waiter.
+        Admission::Run | Admission::Wait => Ok(ticket),
+    }
 }
 
 impl Task {
@@ -148,6 +167,8 @@ impl Context<'_> {
             argv: boxed(argv),
             also_locked: block.also_locked.iter().map(|key| key_slot(key)).collect(),
             serve: block.serve,
+            is_lossless: self.session.ticket.get().is_some(),
+            ticket: Mutex::default(),
         };
         let arrival = Arrival {
             client: self.session.info.clone(),
@@ -160,7 +181,7 @@ impl Context<'_> {
         };
         let (waiter, answer) = self.node.blocked.add(self.node.keyspace.awaited(), arrival);
         let wait = WaitHere {
-            node: self.thread.node.clone(),
+            thread: self.thread.clone(),
             waiter,
             answer,
         };
@@ -235,7 +256,7 @@ enum Wait {
 
 /// A wait for keys of this node.
 struct WaitHere {
-    node: Arc<Node>,
+    thread: Rc<Thread>,
     waiter: Arc<Waiter>,
     answer: oneshot::Receiver<Answer>,
 }
@@ -277,21 +298,38 @@ impl WaitHere {
                     biased;
                     answer = &mut self.answer => answer,
                     () = tokio::time::sleep(until_after(deadline_ms)) => {
-                        give_up(&self.node, &self.waiter);
+                        give_up(&self.thread.node, &self.waiter);
                         // Whoever was first has answered.
                         (&mut self.answer).await
                     }
                 }
             }
         };
-        answer.unwrap_or_else(|_| timed_out(self.waiter.protocol))
+        let answer = answer.unwrap_or_else(|_| timed_out(self.waiter.protocol));
+        let task = self.waiter.task.downcast_ref::<Task>();
+        // An error shows no data. It may be the redirection after a failover.
+        let Some(task) = task.filter(|task| task.is_lossless && !answer.reply.starts_with(b"-"))
+        else {
+            return answer;
+        };
+        let served_with = *task.ticket.lock();
+        match served_with.map_or_else(|| new_ticket(&self.thread), Ok) {
+            Ok(ticket) => {
+                Confirmation::new(&self.thread, &self.waiter.client, Some(ticket))
+                    .given()
+                    .await
+            }
+            Err(error) => return error_answer(&self.waiter, &error, false),
+        }
+        answer
     }
 }
 
 impl Drop for WaitHere {
     fn drop(&mut self) {
         if let Some(claim) = self.waiter.claim() {
-            claim.leave(&self.node.blocked, self.node.keyspace.awaited());
+            let node = &self.thread.node;
+            claim.leave(&node.blocked, node.keyspace.awaited());
         }
     }
 }

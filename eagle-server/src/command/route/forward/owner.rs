@@ -14,7 +14,7 @@ use crate::command::run::redirect;
 use crate::command::run::routing::{WAIT, dialect, is_on};
 use crate::node::Node;
 use crate::session::Session;
-use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, encode};
+use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, as_script, encode};
 use eagle_cluster::route::{Route, TRY_AGAIN};
 use eagle_cluster::{Cluster, Namespace, Topology};
 use eagle_core::resp::Protocol;
@@ -151,7 +151,13 @@ pub(in crate::command) fn forward(
     }
     let script = named_script(&batch.thread.node, request);
     let is_read = entry.has(Flags::READONLY);
-    let shape = |sent: ForwardedRequest| sent.script(script);
+    let shape = |sent: ForwardedRequest| {
+        if runs_script {
+            as_script(sent).script(script)
+        } else {
+            sent
+        }
+    };
     let lane = Lane {
         peer: target.peer(),
         asking: target.asking,

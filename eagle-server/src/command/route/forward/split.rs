@@ -10,7 +10,9 @@
 
 use super::flows::alone;
 use super::merge::merge_all;
+use crate::command::gate::run_late_part;
 use crate::command::request::Request;
+use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::Merge;
 use crate::command::request::spec::Flags;
@@ -31,7 +33,6 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::task::JoinHandle;
 
 /// How long a command waits for the keys of a slot to be on one node, before it runs key by key.
 const MOVE_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -120,12 +121,17 @@ fn run_parts(
     let keys: Vec<Vec<usize>> = parts.iter().map(|part| part.keys.clone()).collect();
     let mut replies: Vec<Pending> = Vec::new();
     let mut is_ready = true;
+    let mut has_own_part = false;
     let mut scratch = Writer::new(protocol);
     let mut parts = parts.into_iter();
     let mut late = Vec::new();
     session.order.split(true);
     for part in parts.by_ref() {
-        match run_part(batch, session, &mut scratch, entry, &part.argv) {
+        let words = by_ref(&part.argv);
+        let request = Request::read(&batch.thread.node, &mut batch.known, entry, &words);
+        let flow = execute(batch, session, &mut scratch, &request);
+        has_own_part |= matches!(flow, Flow::Done | Flow::Later(_));
+        match flow {
             Flow::Done => replies.push(Box::pin(std::future::ready(scratch.take()))),
             Flow::Forwarded(reply) => {
                 is_ready = false;
@@ -163,6 +169,7 @@ fn run_parts(
         return Flow::Done;
     }
     let late = (!late.is_empty()).then(|| run_late(batch, session, protocol, entry, late));
+    let own = has_own_part.then(|| Confirmation::of(batch.thread, session));
     let flow = Flow::Forwarded(Box::pin(async move {
         let mut done = Vec::with_capacity(replies.len());
         for reply in replies {
@@ -171,25 +178,15 @@ fn run_parts(
         if let Some(late) = late {
             done.extend(late.await);
         }
+        if let Some(own) = own {
+            own.given().await;
+        }
         merged(&done)
     }));
     match entry.has(Flags::WRITE) {
         true => alone(flow),
         false => flow,
     }
-}
-
-/// Runs a part like any request that has passed the gates.
-fn run_part(
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[Bytes],
-) -> Flow {
-    let words = by_ref(argv);
-    let request = Request::read(&batch.thread.node, &mut batch.known, entry, &words);
-    execute(batch, session, out, &request)
 }
 
 pub(super) fn by_ref(words: &[Bytes]) -> Vec<&[u8]> {
@@ -262,38 +259,44 @@ fn run_late(
         }
         replies
     });
-    Box::pin(async { replies.await.unwrap_or_else(|_| vec![BROKEN_OFF]) })
+    Box::pin(async { replies.await.unwrap_or_else(|| vec![BROKEN_OFF]) })
 }
 
-/// Runs `work` after the client's earlier requests, and before its later ones.
+/// Runs `work` after the client's earlier requests, and before its later ones. The result is `None` if the task was ended.
 fn run_aside<T: 'static>(
     batch: &Batch<'_>,
     session: &Session,
     protocol: Protocol,
     work: impl AsyncFnOnce(&Rc<Thread>, &mut Session) -> T + 'static,
-) -> JoinHandle<T> {
+) -> Pin<Box<dyn Future<Output = Option<T>>>> {
     let thread: Rc<Thread> = batch.thread.clone();
     let order: Arc<Order> = session.order.clone();
     let ticket = order.ticket(0, dialect(session, protocol));
     ticket.disturb();
     // A separate session: the client's own stays in use, and its requests wait for the ticket.
-    let db = session.db;
-    let mut session = Session::new(session.info.clone(), &session.user);
-    session.db = db;
+    let client = session;
+    let mut session = Session::new(client.info.clone(), &client.user);
+    session.db = client.db;
+    session.lossless = client.lossless;
     session.authenticated = true;
     session.routing = Some(Routing::Proxy);
     session.is_part = true;
-    tokio::task::spawn_local(async move {
+    let task = tokio::task::spawn_local(async move {
         while order.under_way() > 1 {
             tokio::time::sleep(Duration::from_millis(WAIT_MILLIS)).await;
         }
         let done = work(&thread, &mut session).await;
         drop(ticket);
-        done
+        (done, Confirmation::of(&thread, &session))
+    });
+    Box::pin(async {
+        let (done, confirmation) = task.await.ok()?;
+        confirmation.given().await;
+        Some(done)
     })
 }
 
-/// Runs a command in a separate session, and retries it while it is paused.
+/// Runs a command in a separate session, and retries it while it is paused. The caller must await the session's [`Confirmation`].
 pub(super) async fn run_alone(
     thread: &Rc<Thread>,
     session: &mut Session,
@@ -303,12 +306,19 @@ pub(super) async fn run_alone(
 ) -> Bytes {
     loop {
         let mut out = Writer::new(protocol);
+        let earlier_ticket = session.ticket.get();
         // The pin of the epoch must not outlast a wait.
         let flow = {
             let guard = thread.node.keyspace.pin();
             let mut batch = Batch::new(thread, &guard);
-            run_part(&mut batch, session, &mut out, entry, argv)
+            let words = by_ref(argv);
+            let request = Request::read(&thread.node, &mut batch.known, entry, &words);
+            run_late_part(&mut batch, session, &mut out, &request)
         };
+        if !matches!(flow, Flow::Done | Flow::Later(_)) {
+            // The command has read nothing here, or its answer is confirmed when it is served.
+            session.ticket.set(earlier_ticket);
+        }
         match flow {
             Flow::Done => return out.take(),
             Flow::Forwarded(reply) => return reply.await,

@@ -20,6 +20,7 @@ use super::owner::TRY_AGAIN_DELAY;
 use super::split::{by_ref, run_alone};
 use crate::command::request::Request;
 use crate::command::request::blocking::{self, Blocked};
+use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::namespace;
@@ -210,7 +211,10 @@ impl Waiting {
         let (protocol, argv) = (self.dialect.protocol, self.words());
         let reply = run_alone(&self.thread, &mut session, protocol, self.entry, &argv).await;
         match Redirection::parse(&reply) {
-            None => StayOutcome::Reply(reply),
+            None => {
+                Confirmation::of(&self.thread, &session).given().await;
+                StayOutcome::Reply(reply)
+            }
             Some(Redirection::TryAgain) => StayOutcome::Sent(target.clone(), reply),
             Some(_) => StayOutcome::Sent(self.next().unwrap_or_else(|| target.clone()), reply),
         }

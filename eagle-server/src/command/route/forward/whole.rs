@@ -18,6 +18,7 @@ use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
 use crate::command::family::series::by_label::merger;
 use crate::command::request::Request;
+use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::{Gather, Merge};
@@ -290,6 +291,14 @@ impl Asker<'_, '_> {
                 }
                 flow => return Ok(NodeReplies::Paused(flow)),
             }
+        }
+        if !are_ready && let Some(own) = replies.pop() {
+            let confirmation = Confirmation::of(self.batch.thread, self.session);
+            replies.push(Box::pin(async {
+                let reply = own.await;
+                confirmation.given().await;
+                reply
+            }));
         }
         self.session.order.split(true);
         for lane in &lanes {

@@ -1,0 +1,52 @@
+//! The wait of a reply for the synchronous replicas (`cluster-lossless`) and for the disk (`appendfsync always`).
+//!
+//! A connection holds the replies that it builds itself. This wait is for data of this node that reach a client in another way:
+//! merged with the replies of other nodes, or as the answer to a blocking command.
+
+use crate::node::Thread;
+use crate::session::{ClientInfo, Session};
+use eagle_cluster::lossless::Ticket;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub(in crate::command) struct Confirmation {
+    thread: Rc<Thread>,
+    client: Arc<ClientInfo>,
+    ticket: Option<Ticket>,
+}
+
+impl Confirmation {
+    pub fn new(
+        thread: &Rc<Thread>,
+        client: &Arc<ClientInfo>,
+        ticket: Option<Ticket>,
+    ) -> Confirmation {
+        Confirmation {
+            thread: thread.clone(),
+            client: client.clone(),
+            ticket,
+        }
+    }
+
+    /// For the request that has just run in `session`.
+    pub fn of(thread: &Rc<Thread>, session: &Session) -> Confirmation {
+        Confirmation::new(thread, &session.info, session.ticket.get())
+    }
+
+    /// Call it when the reply is made. Completes when the reply may be sent. If the reply may show writes that will be undone,
+    /// closes the connection and never completes: the next reply must not take its place.
+    pub async fn given(self) {
+        let position = self.thread.node.keyspace.ring_head();
+        if let Some(ticket) = self.ticket {
+            self.thread.send_stream();
+            if !self.thread.lossless.confirmed(ticket, position).await {
+                self.client.kill();
+                std::future::pending::<()>().await;
+            }
+        }
+        let durable = &self.thread.node.append_log.durable;
+        if durable.is_awaited() {
+            durable.until(position).await;
+        }
+    }
+}

@@ -1,0 +1,330 @@
+//! Laws over the command table: however a command reaches the keys of a node, the node's gates refuse or hold it.
+//!
+//! The commands and their flags come from COMMAND, so a new one is covered without a new test.
+
+use crate::lossless::served;
+use eagledb_tests::examples::{self, LIBRARY, SCRIPT};
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
+use rustix::process::Signal;
+use std::time::Duration;
+
+/// The node whose gate is closed, the primary of another shard, and the replica of the first.
+const GATED: usize = 0;
+const OTHER: usize = 2;
+const REPLICA: usize = 3;
+const GATED_TAG: &str = "{bar}";
+const OTHER_TAG: &str = "{foo}";
+
+const CALLING_SCRIPT: &str = "return redis.call(unpack(ARGV))";
+
+/// Commands without keys that gather the data of all shards.
+const GATHERING: [&str; 7] = [
+    "DBSIZE",
+    "KEYS *",
+    "RANDOMKEY",
+    "FLUSHALL",
+    "TS.MGET FILTER a=1",
+    "TS.MRANGE - + FILTER a=1",
+    "TS.QUERYINDEX a=1",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Way {
+    Alone,
+    Pipeline,
+    Transaction,
+    Script,
+    /// Only the first key is at the gated node.
+    Split,
+}
+
+/// Requests whose last reply shows the outcome.
+struct Case {
+    way: Way,
+    requests: Vec<Vec<String>>,
+}
+
+fn call(node: &Server, line: &str) -> Reply {
+    node.client().call(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn cluster(lossless: &str) -> Cluster {
+    let launch = (Launch::eagledb().option("cluster-routing", "proxy"))
+        .option("cluster-proxy-timeout", "600000")
+        .option("cluster-proxy-dedicated-connections", "1000")
+        .option("cluster-lossless", lossless)
+        .option("cluster-lossless-timeout", "600000")
+        .option("repl-diskless-sync-delay", "0");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]).without_failures();
+    for node in &cluster.nodes {
+        node.client().call(&["SCRIPT", "LOAD", SCRIPT]).text();
+        served(node, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
+    }
+    if lossless == "yes" {
+        cluster.add_replica(launch, GATED);
+        wait_until("the replica to be synchronous", LONG, || {
+            cluster.nodes[GATED]
+                .client()
+                .cluster_info("cluster_lossless_copies")
+                == "2"
+        });
+    }
+    cluster.without_failures()
+}
+
+/// The commands that have one of `flags`, as far as they can take this way.
+fn cases(node: &Server, flags: &[&str], way: Way) -> Vec<Case> {
+    let forwarding = examples::document();
+    let mut cases = Vec::new();
+    for row in examples::rows(&mut node.client()) {
+        let has = |flag: &&str| row.flags.iter().any(|own| own == flag);
+        let fits = match way {
+            // It is routed by a cursor, not by a key.
+            _ if row.name == "clusterscan" => false,
+            Way::Script => row.has_keys && !has(&"noscript"),
+            Way::Transaction => row.has_keys,
+            Way::Split => forwarding[&row.name] == "split",
+            Way::Alone | Way::Pipeline => true,
+        };
+        let is_named = |line: &&str| line.split(' ').next() == Some(&row.name.to_uppercase());
+        let gathering = GATHERING.into_iter().find(is_named).map(str::to_owned);
+        let example = gathering.or(examples::examples(&row).pop());
+        let Some(example) = example.filter(|_| fits && flags.iter().any(has)) else {
+            continue;
+        };
+        let line = example.rsplit("; ").next().unwrap();
+        let tag = |key: &str| {
+            if way == Way::Split && key != "a" {
+                OTHER_TAG
+            } else {
+                GATED_TAG
+            }
+        };
+        let command = examples::words(line, |key| tag(key).to_owned());
+        let script = ["EVAL", CALLING_SCRIPT, "1", GATED_TAG].map(str::to_owned);
+        let requests = match way {
+            Way::Alone | Way::Split => vec![command],
+            Way::Pipeline => vec![command; 3],
+            Way::Transaction => vec![vec!["MULTI".to_owned()], command, vec!["EXEC".to_owned()]],
+            Way::Script => vec![[&script[..], &command].concat()],
+        };
+        cases.push(Case { way, requests });
+    }
+    assert!(cases.len() >= 3, "{way:?} has only {} cases", cases.len());
+    cases
+}
+
+/// Each way, at the gated node and through a node that forwards.
+fn all_ways() -> impl Iterator<Item = (usize, Way)> {
+    let ways = [
+        Way::Alone,
+        Way::Pipeline,
+        Way::Transaction,
+        Way::Script,
+        Way::Split,
+    ];
+    ways.into_iter()
+        .flat_map(|way| [(GATED, way), (OTHER, way)])
+}
+
+fn assert_refused(cluster: &Cluster, flags: &[&str], code: &str) {
+    let mut passed = Vec::new();
+    for (entrance, way) in all_ways() {
+        let mut client = cluster.nodes[entrance].client();
+        for case in cases(&cluster.nodes[OTHER], flags, way) {
+            let replies = client.pipeline(&case.requests);
+            let errors: Vec<_> = replies.iter().map(Reply::error).collect();
+            let last = errors.last().unwrap().as_deref().unwrap_or_default();
+            if ![code, "EXECABORT", "MOVED"]
+                .iter()
+                .any(|word| last.contains(word))
+            {
+                passed.push(format!("at {entrance}: {:?}: {replies:?}", case.requests));
+            }
+        }
+    }
+    assert!(passed.is_empty(), "not refused:\n{}", passed.join("\n"));
+    assert_eq!(gated_keys(cluster), 0);
+}
+
+fn gated_keys(cluster: &Cluster) -> i64 {
+    call(&cluster.nodes[GATED], "CLUSTER COUNTKEYSINSLOT 5061").int()
+}
+
+/// `set_closed` closes and opens the gate.
+fn assert_held(cluster: &Cluster, flags: &[&str], set_closed: impl Fn(bool)) {
+    let mut passed = Vec::new();
+    for (entrance, way) in all_ways() {
+        let cases = cases(&cluster.nodes[OTHER], flags, way);
+        set_closed(true);
+        let send = |case: &Case| {
+            let mut client = cluster.nodes[entrance].client();
+            let queued = if case.way == Way::Transaction { 2 } else { 0 };
+            client.pipeline(&case.requests[..queued]);
+            case.requests[queued..]
+                .iter()
+                .for_each(|request| client.send(request).unwrap());
+            client.flush().unwrap();
+            client
+        };
+        let mut clients: Vec<Client> = cases.iter().map(send).collect();
+        let mut patience = Duration::from_millis(200);
+        for (client, case) in clients.iter_mut().zip(&cases) {
+            let has_reply = client
+                .has_reply_within(std::mem::replace(&mut patience, Duration::from_micros(1)))
+                .unwrap();
+            // An error shows no data.
+            if has_reply && client.receive().unwrap().error().is_none() {
+                passed.push(format!("at {entrance}: {:?}", case.requests));
+            }
+        }
+        drop(clients);
+        set_closed(false);
+        served(&cluster.nodes[entrance], &["DEL", GATED_TAG]);
+    }
+    assert!(passed.is_empty(), "not held:\n{}", passed.join("\n"));
+}
+
+#[test]
+fn above_maxmemory_no_command_that_needs_memory_runs() {
+    let cluster = cluster("no");
+    call(&cluster.nodes[GATED], "CONFIG SET maxmemory 1").ok();
+    assert_refused(&cluster, &["denyoom"], "OOM");
+}
+
+#[test]
+fn with_too_few_replicas_no_write_runs() {
+    let cluster = cluster("no");
+    call(&cluster.nodes[GATED], "CONFIG SET min-replicas-to-write 1").ok();
+    assert_refused(&cluster, &["write"], "NOREPLICAS");
+}
+
+#[test]
+fn a_pause_holds_every_write() {
+    let cluster = cluster("no");
+    assert_held(&cluster, &["write"], |is_closed| {
+        let line = if is_closed {
+            "CLIENT PAUSE 600000 WRITE"
+        } else {
+            "CLIENT UNPAUSE"
+        };
+        call(&cluster.nodes[GATED], line).ok();
+    });
+}
+
+#[test]
+fn a_lossless_shard_that_cannot_confirm_refuses_every_read_and_write() {
+    let cluster = cluster("yes");
+    stall(&cluster);
+    assert_refused(&cluster, &["readonly", "write"], "CLUSTERDOWN");
+}
+
+#[test]
+fn every_read_and_write_waits_for_the_synchronous_replica() {
+    let cluster = cluster("yes");
+    assert_held(&cluster, &["readonly", "write"], |is_closed| {
+        cluster.nodes[REPLICA].signal(if is_closed {
+            Signal::STOP
+        } else {
+            Signal::CONT
+        });
+        // A write that the replica lacks, so that reads have to wait.
+        let mut exempt = cluster.nodes[GATED].client();
+        exempt.call(&["CLIENT", "LOSSLESS", "OFF"]).ok();
+        exempt.call(&["SET", GATED_TAG, "new"]).ok();
+    });
+}
+
+/// Stops a replica that the gated node cannot do without.
+fn stall(cluster: &Cluster) {
+    let needed =
+        "CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 600 cluster-lossless-timeout 300";
+    call(&cluster.nodes[GATED], needed).ok();
+    cluster.nodes[REPLICA].signal(Signal::STOP);
+    wait_until("the shard to refuse", LONG, || {
+        cluster.nodes[GATED]
+            .client()
+            .cluster_info("cluster_lossless_state")
+            == "refusing"
+    });
+}
+
+/// Five clients of the gated node wait for jobs during `event`, and get those that are pushed after it.
+fn assert_jobs_arrive(cluster: &Cluster, queue: &str, owner: usize, event: impl FnOnce()) {
+    let mut workers = [(); 5].map(|()| cluster.nodes[GATED].client());
+    for worker in &mut workers {
+        worker.send(&["BLPOP", queue, "0"]).unwrap();
+        worker.flush().unwrap();
+    }
+    wait_until("the workers to block", LONG, || {
+        cluster.nodes[owner].client().info("blocked_clients") == "5"
+    });
+    event();
+    served(
+        &cluster.nodes[owner],
+        &["RPUSH", queue, "1", "2", "3", "4", "5"],
+    );
+    let mut jobs = workers.map(|mut worker| worker.receive().expect("a job").items()[1].text());
+    jobs.sort();
+    assert_eq!(jobs, ["1", "2", "3", "4", "5"]);
+}
+
+#[test]
+fn workers_get_their_jobs_after_a_failover_of_the_node_that_forwards_for_them() {
+    let cluster = cluster("yes");
+    assert_jobs_arrive(&cluster, OTHER_TAG, OTHER, || {
+        served(&cluster.nodes[REPLICA], &["CLUSTER", "FAILOVER"]);
+        wait_until("the failover", LONG, || {
+            cluster.nodes[GATED].client().info("role") == "slave"
+        });
+    });
+}
+
+#[test]
+fn workers_get_their_jobs_after_their_shard_has_stalled_and_recovered() {
+    let cluster = cluster("yes");
+    let primary = &cluster.nodes[GATED];
+    assert_jobs_arrive(&cluster, GATED_TAG, GATED, || {
+        cluster.nodes[REPLICA].signal(Signal::STOP);
+        let mut writer = primary.client();
+        writer.send(&["INCR", "{bar}count"]).unwrap();
+        writer.flush().unwrap();
+        wait_until("the write to run", LONG, || gated_keys(&cluster) == 1);
+        stall(&cluster);
+        call(primary, "CONFIG SET cluster-node-timeout 5000").ok();
+        assert!(
+            writer.rest().is_empty(),
+            "the shard gives up its held replies"
+        );
+        call(
+            primary,
+            "CONFIG SET cluster-node-timeout 60000 cluster-lossless-timeout 600000",
+        )
+        .ok();
+        cluster.nodes[REPLICA].signal(Signal::CONT);
+    });
+}
+
+#[test]
+fn a_forwarded_script_runs_once_whatever_error_it_returns() {
+    let cluster = Cluster::forwarding().without_failures();
+    let mut client = cluster.nodes[GATED].client();
+    let script = "redis.call('INCR', KEYS[1]) return redis.error_reply(ARGV[1])";
+    let sha = client.call(&["SCRIPT", "LOAD", script]).text();
+    let owner = cluster.nodes[OTHER].address();
+    for (prefix, error) in [
+        ("", "TRYAGAIN later"),
+        (
+            "ERR ",
+            "TRYAGAIN Multiple keys request during rehashing of slot",
+        ),
+        ("ERR ", "NOSCRIPT No matching script"),
+        ("ERR ", &format!("MOVED 12182 {owner}")),
+        ("ERR ", &format!("ASK 12182 {owner}")),
+    ] {
+        let reply = client.call(&["EVALSHA", &sha, "1", OTHER_TAG, error]);
+        assert_eq!(client.call(&["GETDEL", OTHER_TAG]).text(), "1", "{error}");
+        assert_eq!(reply.expect_error(), format!("{prefix}{error}"));
+    }
+}
