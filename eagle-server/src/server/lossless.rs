@@ -74,7 +74,8 @@ pub(super) fn start(
     cluster: &Arc<Cluster>,
     source: DataSource,
 ) -> impl Future<Output = ()> + use<> {
-    cluster.act(|state, _| state.note_data_source(source));
+    let pool = u128::from_be_bytes(node.keyspace.pool_id());
+    cluster.act(|state, _| state.note_data_source(source, pool));
     let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
     async move {
         let mut is_fsynced = false;

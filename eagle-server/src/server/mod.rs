@@ -231,9 +231,10 @@ fn serve(
         cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node), served)));
     }
     follow_config(&node);
-    lossless::configure(&node)?;
     append_log::watch(&node);
     command::sharing::restore(&node)?;
+    // After the shared settings: a node that starts without lossless failover no longer counts as complete.
+    lossless::configure(&node)?;
     command::search::restore(&node)?;
     command::follow::start(&node);
     command::moves::restore(&node);

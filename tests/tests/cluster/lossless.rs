@@ -21,7 +21,11 @@ fn shard_with_witness(mode: &str) -> Vec<Server> {
 
 /// `adapt` gives the primary and the replica more options.
 fn shard_of(mode: &str, adapt: impl Fn(usize, Launch) -> Launch) -> Vec<Server> {
-    let launch = Launch::eagledb().cluster_node(NEVER_MS);
+    shard_from(Launch::eagledb(), mode, adapt)
+}
+
+fn shard_from(launch: Launch, mode: &str, adapt: impl Fn(usize, Launch) -> Launch) -> Vec<Server> {
+    let launch = launch.cluster_node(NEVER_MS);
     let holds_data = (launch.clone().option("cluster-lossless", mode))
         .option("cluster-lossless-timeout", &NEVER_MS.to_string())
         .option("repl-diskless-sync-delay", "0");
@@ -219,15 +223,115 @@ fn a_replica_that_missed_writes_is_not_elected_until_it_takes_over_by_force() {
 fn a_primary_that_has_lost_its_data_hands_over_to_its_replica() {
     let mut nodes = shard_with_witness("yes");
     served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    lose_pool_of_primary(&mut nodes);
+    assert_primary_hands_over(&mut nodes);
+}
+
+fn lose_pool_of_primary(nodes: &mut [Server]) {
     // Otherwise the replica might be elected before the primary is back.
     let no_failover = ["CONFIG", "SET", "cluster-replica-no-failover", "yes"];
     nodes[REPLICA].client().call(&no_failover).ok();
+    nodes[REPLICA].set_option("cluster-replica-no-failover", "yes");
     let pool = nodes[PRIMARY].pool_path().unwrap();
     nodes[PRIMARY].kill9();
     std::fs::remove_file(pool).unwrap();
+}
+
+fn assert_primary_hands_over(nodes: &mut [Server]) {
     nodes[PRIMARY].start();
-    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "value");
+    let mut value = None;
+    wait_until("a node to serve", LONG, || {
+        let replies = [PRIMARY, REPLICA].map(|node| nodes[node].client().try_call(&["GET", "key"]));
+        value = replies
+            .into_iter()
+            .flatten()
+            .find(|reply| reply.error().is_none());
+        value.is_some()
+    });
+    assert_eq!(value.unwrap().text(), "value");
     assert!(nodes[PRIMARY].log().contains("did not keep its data"));
+}
+
+#[test]
+fn the_empty_pool_of_a_failed_start_does_not_count_as_the_data() {
+    let mut nodes = shard_with_witness("yes");
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    lose_pool_of_primary(&mut nodes);
+    let bus_port = nodes[PRIMARY].port() + eagledb_tests::port::BUS_OFFSET;
+    let taken = std::net::TcpListener::bind(("127.0.0.1", bus_port)).unwrap();
+    nodes[PRIMARY].spawn();
+    assert!(nodes[PRIMARY].wait_ready_or_end().is_err());
+    drop(taken);
+    assert_primary_hands_over(&mut nodes);
+}
+
+#[test]
+fn a_replica_stays_complete_through_a_restart_if_the_directive_is_shared() {
+    let sharing = (Launch::eagledb().option("cluster-bus-secret", "the-secret-of-the-bus"))
+        .option("cluster-sharing", "yes");
+    let mut nodes = shard_from(sharing, "yes", |_, launch| launch);
+    served(
+        &nodes[REPLICA],
+        &["CLUSTER", "SHARED", "SET", "cluster-lossless", "yes"],
+    );
+    nodes[REPLICA].set_option("cluster-lossless", "no");
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    lose_pool_of_primary(&mut nodes);
+    assert!(nodes[REPLICA].stop().success());
+    nodes[REPLICA].start();
+    assert_primary_hands_over(&mut nodes);
+}
+
+#[test]
+fn a_replica_that_has_left_its_shard_and_returned_empty_is_not_elected() {
+    let nodes = shard_of("yes", |_, launch| launch.option("dialect", "valkey-9.1"));
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    let id = nodes[PRIMARY].client().call(&["CLUSTER", "MYID"]).text();
+    nodes[PRIMARY].signal(Signal::STOP);
+    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", "NO", "ONE"]);
+    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", &id]);
+    assert_eq!(state(&nodes[REPLICA]), "asynchronous");
+    let reply = nodes[REPLICA]
+        .client()
+        .call(&["CLUSTER", "FAILOVER", "FORCE"]);
+    assert!(reply.expect_error().contains("not synchronous"));
+    nodes[PRIMARY].signal(Signal::CONT);
+    wait_synchronous(&nodes, REPLICA);
+    assert_eq!(nodes[REPLICA].client().call(&["DBSIZE"]).int(), 1);
+}
+
+#[test]
+fn a_witness_remembers_through_a_reset_that_a_replica_has_missed_writes() {
+    let mut nodes = shard_with_witness("yes");
+    nodes[REPLICA].kill9();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    let meet = |node: &Server, witness: &Server| {
+        served(
+            witness,
+            &["CLUSTER", "MEET", "127.0.0.1", &node.port().to_string()],
+        );
+    };
+    served(&nodes[WITNESS], &["CLUSTER", "RESET"]);
+    meet(&nodes[PRIMARY], &nodes[WITNESS]);
+    wait_until("the witness to know the slots", LONG, || {
+        nodes[WITNESS]
+            .client()
+            .cluster_info("cluster_slots_assigned")
+            == "16384"
+    });
+    nodes[PRIMARY].kill9();
+    nodes[REPLICA].start();
+    meet(&nodes[REPLICA], &nodes[WITNESS]);
+    wait_until("the witness to refuse its vote", LONG, || {
+        let mut replica = nodes[REPLICA].client();
+        assert_eq!(replica.info("role"), "slave");
+        replica.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        nodes[WITNESS]
+            .log()
+            .contains("it is not a synchronous replica")
+    });
+    nodes[PRIMARY].start();
+    assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "value");
 }
 
 #[test]

@@ -475,6 +475,7 @@ impl ClusterState {
 
     /// Makes this replica an empty primary, in a shard of its own.
     fn leave_shard(&mut self) {
+        self.lose_completeness();
         self.become_primary(self.myself);
         let shard_id = NodeId::random(&mut self.rng);
         self.me_mut().shard_id = Some(shard_id);
@@ -511,7 +512,7 @@ impl ClusterState {
             self.remove_node(key);
         }
         self.unassign_all(self.myself);
-        self.forget_records();
+        self.reset_lossless(hard);
         if hard {
             (self.current_epoch, self.last_vote_epoch) = (0, 0);
             let id = NodeId::random(&mut self.rng);

@@ -247,7 +247,7 @@ impl World {
             state
                 .configure_lossless(guard.settings)
                 .expect("a witness gets no data");
-            state.note_data_source(guard.source);
+            state.note_data_source(guard.source, 0);
         }
     }
 

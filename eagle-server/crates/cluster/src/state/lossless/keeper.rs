@@ -13,6 +13,9 @@ use crate::state::open::ClusterState;
 /// The most shards whose records one node stores.
 const SHARDS_MAX: usize = 4096;
 
+/// The most records that a node keeps although it knows none of their nodes to be in the shard.
+const UNKNOWN_SHARDS_MAX: usize = 64;
+
 /// The time after a vote in which a voter refuses the other replicas of a lossless shard.
 const VOTE_PAUSE_MS: u64 = 300;
 
@@ -126,21 +129,27 @@ impl ClusterState {
         self.lossless.kept.get(&self.my_shard())?.record.as_ref()
     }
 
-    /// Drops the records of shards whose nodes have all been forgotten, or have joined other shards.
+    /// Drops the records of shards whose nodes have all joined other shards. A node that CLUSTER FORGET or RESET has removed
+    /// here may come back, and its shard then relies on the record.
     pub(super) fn drop_stale_records(&mut self) {
         if !self.ticks.is_multiple_of(100) {
             return;
         }
         let mut all = std::mem::take(&mut self.lossless.kept);
         let before = all.len();
+        let mut unknown = 0;
         all.retain(|shard, kept| {
             let members = kept.record.iter().flat_map(|record| &record.members);
-            let nodes = members
+            let nodes: Vec<_> = members
                 .chain(&kept.promised.primary)
-                .filter_map(|id| self.lookup(id));
-            nodes
-                .map(|key| self.node(key).shard_id)
-                .any(|id| id.is_none_or(|id| id == *shard))
+                .map(|id| self.lookup(id))
+                .collect();
+            let mut shards = nodes.iter().flatten().map(|key| self.node(*key).shard_id);
+            if shards.any(|id| id.is_none_or(|id| id == *shard)) {
+                return true;
+            }
+            unknown += usize::from(nodes.contains(&None));
+            nodes.contains(&None) && unknown <= UNKNOWN_SHARDS_MAX
         });
         if all.len() != before {
             self.save(false);
