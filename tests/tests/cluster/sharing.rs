@@ -1,5 +1,6 @@
 //! `cluster-sharing`: users, function libraries and settings that reach all nodes.
 
+use eagledb_tests::admin::Running;
 use eagledb_tests::{Cluster, Launch, Reply, Server, wait_until};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -230,4 +231,28 @@ fn what_is_not_shared_is_named() {
     wait_state("setting hz: CONFIG SET has changed it", 1);
     assert_eq!(call(&nodes[0], "CLUSTER SHARED UNSET hz timeout").int(), 1);
     wait_state("incomplete", 0);
+}
+
+#[test]
+fn an_upgrade_does_not_undo_what_is_shared_meanwhile() {
+    let mut node = launch().start_alone();
+    call(&node, "ACL SETUSER leaver on nopass").ok();
+    call(&node, "CONFIG SET maxclients 77").ok();
+    let port = node.port().to_string();
+    let mut upgrade = Running::start(&["cluster", "upgrade", "-p", &port, "--allow-gaps"]);
+    upgrade.wait_said("now");
+    assert_eq!(call(&node, "ACL DELUSER leaver").int(), 1);
+    call(&node, "ACL SETUSER joiner on nopass").ok();
+    call(&node, "CLUSTER SHARED SET timeout 1000").ok();
+    node.kill9();
+    node.start();
+    upgrade.finish().success();
+    assert_eq!(
+        ["leaver", "joiner"].map(|name| has_user(&node, name)),
+        [false, true]
+    );
+    assert_eq!(
+        ["timeout", "maxclients"].map(|name| setting(&node, name)),
+        ["1000", "77"]
+    );
 }

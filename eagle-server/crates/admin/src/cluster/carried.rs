@@ -2,10 +2,12 @@
 //!
 //! CONFIG SET and ACL SETUSER last only until a restart, unless CONFIG REWRITE or ACL SAVE has followed. From outside, such
 //! a loss looks the same as an edit of the node's files, so whatever differs after the restart is set again.
+//! Shared values are left alone: they survive the restart, and may have been changed at another node meanwhile.
 
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of};
 use eagle_base::config::directive::{self, Flags};
+use eagle_cluster::sharing::Kind;
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
 
@@ -49,7 +51,10 @@ impl Carried {
         let (mut done, mut fixed, mut refused) = (Vec::new(), Vec::new(), Vec::new());
         // One setting may depend on another, so those that were refused get a second try.
         for is_last in [false, true] {
-            let present = settings(node)?;
+            let mut present = settings(node)?;
+            for name in shared(node, Kind::Setting)? {
+                present.remove(&name);
+            }
             let differs = |(name, value): &(&Vec<u8>, &Vec<u8>)| {
                 !OF_ROLE.contains(&&name[..]) && present.get(*name).is_some_and(|now| now != *value)
             };
@@ -103,6 +108,8 @@ impl Carried {
         for name in present.keys().filter(is_deleted) {
             requests.push(vec![b"ACL", b"DELUSER", name]);
         }
+        let shared = shared(node, Kind::User)?;
+        requests.retain(|words| shared.iter().all(|name| name != words[2]));
         // Change this command's own user last, because it may lose permissions.
         let own = node.access.user.as_deref().unwrap_or("default").as_bytes();
         requests.sort_by_key(|words| words[2] == own);
@@ -150,6 +157,25 @@ fn users(node: &mut Peer<'_>) -> Result<Named, Failure> {
         .iter()
         .filter_map(user)
         .collect())
+}
+
+/// The names of the values that the cluster decides for this node. That includes deleted users.
+fn shared(node: &mut Peer<'_>, kind: Kind) -> Result<Vec<Vec<u8>>, Failure> {
+    if strings(node, &["CONFIG", "GET", "cluster-sharing"])?
+        .last()
+        .is_none_or(|value| value != b"yes")
+    {
+        return Ok(Vec::new());
+    }
+    let name_in = |entry: &Reply| {
+        let [_, of, _, name, _, _, _, removed, ..] = items_of(entry) else {
+            return None;
+        };
+        let counts = kind == Kind::User || matches!(removed, Reply::Integer(0));
+        (counts && bytes(of) == kind.word().as_bytes()).then(|| bytes(name))
+    };
+    let entries = node.call(&["CLUSTER", "SHARED", "LIST"])?;
+    Ok(items_of(&entries).iter().filter_map(name_in).collect())
 }
 
 fn bytes(item: &Reply) -> Vec<u8> {
