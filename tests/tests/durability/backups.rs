@@ -416,3 +416,17 @@ fn an_application_moves_into_its_namespace() {
         "stays"
     );
 }
+
+#[test]
+fn a_url_is_not_taken_for_a_directory() {
+    let server = Launch::eagledb().start();
+    let line = [
+        "backup",
+        "--port",
+        &server.port().to_string(),
+        "s3://bucket/x",
+    ];
+    let said = eagledb_tests::server::run_to_exit(server.dir(), &line).failure();
+    assert!(said.contains("it is a URL"), "{said}");
+    assert!(!server.dir().join("s3:").exists());
+}
