@@ -171,3 +171,39 @@ fn rules_and_queries_by_label_keep_series_from_eviction() {
         );
     }
 }
+
+#[test]
+fn a_transaction_runs_whole_although_another_client_holds_the_destination_of_a_rule() {
+    let launch = Launch::eagledb()
+        .option("worker-threads", "4")
+        .on_all_threads();
+    let server = launch.option("busy-reply-threshold", "0").start();
+    let [mut client, mut holder] = [server.client(), server.client()];
+    run(
+        &mut client,
+        "SELECT 1; TS.ADD raw 1 1; TS.CREATE sums; TS.CREATERULE raw sums AGGREGATION sum 10; TS.ADD raw 2 1; SELECT 0",
+    );
+    // It holds the slot for longer than a transaction waits.
+    let script = "redis.log(redis.LOG_WARNING, 'holding') local began = redis.call('TIME')[1]
+        repeat until redis.call('TIME')[1] - began > 2";
+    holder.send(&["EVAL", script, "1", "sums"]).unwrap();
+    holder.flush().unwrap();
+    eagledb_tests::wait_until("the script", eagledb_tests::replicas::LONG, || {
+        server.log().contains("holding")
+    });
+    assert_eq!(
+        run(
+            &mut client,
+            "MULTI; SELECT 1; INCR n; TS.ADD raw 11 1; EXEC"
+        ),
+        "[+OK, :1, :11]"
+    );
+}
+
+#[test]
+fn the_destination_of_a_rule_ignores_no_bucket() {
+    let server = Launch::eagledb().start();
+    let lines = "TS.CREATE raw; TS.CREATE sums DUPLICATE_POLICY last IGNORE 100 5; TS.CREATERULE raw sums AGGREGATION sum 10; \
+                 TS.MADD raw 1 1 raw 11 2 raw 21 3; TS.RANGE sums - +";
+    assert_eq!(run(&mut server.client(), lines), "[[:0, +1], [:10, +2]]");
+}

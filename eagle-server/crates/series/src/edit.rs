@@ -107,7 +107,9 @@ fn put_anywhere(
             .time
             .checked_sub(last.time)
             .is_some_and(|passed| passed <= settings.ignored_time);
+        // The destination of a rule keeps every bucket.
         if policy == Policy::Last
+            && series.head.source.is_none()
             && is_soon
             && (sample.value - last.value).abs() <= settings.ignored_value
         {
