@@ -6,7 +6,6 @@ use crate::net::connection::task::CREDIT_MAX;
 use crate::net::workers::group::{Cause, Place, Visit};
 use crate::net::workers::reactor::{READ_BYTES, READ_BYTES_MAX};
 use crate::session::Alert;
-use eagle_base::config::Config;
 use eagle_core::process::receive;
 use eagle_tls::{RECORD_BYTES_MAX, Records, Wire};
 use socket2::Socket;
@@ -217,7 +216,7 @@ impl Connection {
             && self.out.len() <= REPLY_BYTES_MAX
             && info.outbox.bytes() == 0
             && !info.is_killed();
-        if !is_short || self.thread.with_config(Config::client_bytes_max).is_some() {
+        if !is_short {
             return self.reply_long(socket);
         }
         if self.session.ticket.get().is_some() && !self.out.is_empty() {
@@ -227,7 +226,8 @@ impl Connection {
             self.held_for = self.replies.awaited_position();
         }
         self.note_sizes();
-        true
+        self.count_memory();
+        !self.session.info.is_killed()
     }
 
     /// Leaves short messages for the client in `out`, for the reactor to send them, and sends long ones. Returns false if the task
@@ -241,17 +241,18 @@ impl Connection {
         let is_short = self.replies.is_empty()
             && self.out.len() + info.outbox.bytes() <= REPLY_BYTES_MAX
             && !self.replies.wait_for_disk();
-        if !is_short || self.thread.with_config(Config::client_bytes_max).is_some() {
+        if !is_short {
             return self.reply_long(socket);
         }
         for message in info.outbox.take() {
             self.out.raw(&message);
         }
         self.note_sizes();
-        true
+        self.count_memory();
+        !self.session.info.is_killed()
     }
 
-    /// Does the same as `reply_now` when there are long replies, messages, or a limit on client memory.
+    /// Does the same as `reply_now` when there are long replies or messages.
     #[inline(never)]
     fn reply_long(&mut self, socket: &Socket) -> bool {
         self.collect_mail();
