@@ -16,7 +16,7 @@ needs() {
 needs cc=gcc pkg-config=pkg-config
 pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
 if [[ $* != build ]]; then
-  needs openssl=openssl ps=procps redis-cli=redis-tools
+  needs openssl=openssl ps=procps xz=xz-utils redis-cli=redis-tools
   # For Python clients, counted instructions and networks that are cut.
   needs python3=python3 valgrind=valgrind ip=iproute2 nft=nftables setpriv=util-linux
   # For disks that fail or fill up.

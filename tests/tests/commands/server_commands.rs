@@ -485,3 +485,20 @@ fn pages_tell_of_commands_pool_and_cluster() {
     assert!(!long.starts_with("HTTP/1.1 200"));
     assert!(server.stop().success());
 }
+
+#[test]
+fn info_and_the_command_line_name_the_version_and_the_commit() {
+    let server = Launch::eagledb().start();
+    let commit = server.client().info("redis_git_sha1");
+    let said = eagledb_tests::admin::run(&["--version"]).success();
+    assert!(said.contains(&format!(" sha={commit}:")), "{said}");
+    assert_eq!(
+        server.client().info("eagledb_version"),
+        env!("CARGO_PKG_VERSION")
+    );
+    let is_checkout = eagledb_tests::binary::workspace().join(".git").exists();
+    assert!(
+        commit.len() == 8 && (commit != "00000000" || !is_checkout),
+        "{commit}"
+    );
+}
