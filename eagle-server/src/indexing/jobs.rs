@@ -94,7 +94,7 @@ impl Jobs<'_> {
     }
 
     /// Runs a job again after a panic, whose cause may be a damaged part.
-    fn outlast_panics(self, job: impl Fn()) {
+    pub(super) fn outlast_panics(self, job: impl Fn()) {
         while catch_unwind(AssertUnwindSafe(&job)).is_err() && !self.stop.load(Relaxed) {
             self.check(self.stored_parts());
             std::thread::park_timeout(PANIC_PAUSE);
@@ -117,7 +117,7 @@ impl Jobs<'_> {
         }
     }
 
-    fn update(
+    pub(super) fn update(
         self,
         change: impl FnOnce(&mut State, Source<'_>) -> Result<(), Interrupt>,
     ) -> Result<Arc<State>, Interrupt> {
@@ -146,7 +146,7 @@ impl Jobs<'_> {
         }
     }
 
-    fn merge_large(self) {
+    pub(super) fn merge_large(self) {
         // For each life: the revision, and since when the index has had it.
         let mut seen = HashMap::<u64, (u64, Instant)>::new();
         // Indexes take turns.

@@ -15,6 +15,8 @@ mod live;
 mod opened;
 mod source;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use eagle_persist::indexes::{define, definitions, undefine};
 pub(crate) use opened::Opened;

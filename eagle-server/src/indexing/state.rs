@@ -208,7 +208,7 @@ impl State {
         Ok(())
     }
 
-    fn read_notes(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
+    pub(super) fn read_notes(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
         let Some((notes, end)) = source.keyspace.journal_since(self.position, STEP_KEYS) else {
             return self.begin_anew(source);
         };

@@ -2,6 +2,7 @@
 
 use super::move_pair::{PATIENCE, Pair, SLOT, run};
 use eagledb_tests::pages::{Page, Reader};
+use eagledb_tests::replicas::follow;
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_for, wait_until};
 use std::time::{Duration, Instant};
@@ -357,4 +358,25 @@ fn a_node_that_was_reset_shares_no_indexes_with_its_former_cluster() {
     at(leaves, "CLUSTER RESET SOFT").ok();
     at(stays, "FT.CREATE later SCHEMA n TAG").ok();
     assert_eq!(listed(&mut leaves.client()), [""; 0]);
+}
+
+#[test]
+fn an_alias_that_moves_at_another_node_moves_at_a_replica_too() {
+    let launch = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let nodes = patient(Pair::of([launch(), launch()]).0).nodes;
+    // A replica outside the cluster has only the definitions that its primary replicates.
+    let replica = launch().start();
+    follow(&replica, &nodes[1]);
+    let change = |line: &str| spread(&nodes, &mut nodes[0].client(), line);
+    change("FT.CREATE a SCHEMA n TAG");
+    change("FT.CREATE b SCHEMA n TAG");
+    // A node changes its indexes in the order of their names, so the alias moves in both directions.
+    for (round, index) in ["a", "b", "a"].into_iter().enumerate() {
+        change(&format!("FT.ALIASUPDATE alias {index}"));
+        change(&format!("FT.CREATE marker{round} SCHEMA n TAG"));
+        wait_until("the replica to have the changes", PATIENCE, || {
+            listed(&mut replica.client()).len() == 3 + round
+        });
+        assert_eq!(at(&replica, "FT.INFO alias").items()[1].text(), index);
+    }
 }

@@ -42,6 +42,7 @@ mod scripting;
 mod search_commands;
 mod search_page;
 mod search_syntax;
+mod search_waiting;
 mod secrets;
 mod series;
 mod server_commands;

@@ -3,15 +3,15 @@
 use eagledb_tests::{Client, Launch, Peer, Reply, Server, admin, wait_until};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-fn call(client: &mut Client, line: &str) -> Reply {
+pub(super) fn call(client: &mut Client, line: &str) -> Reply {
     client.call(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Sends the lines as one pipeline. Each has a request, ` => `, and a part of its reply.
 #[track_caller]
-fn expect(client: &mut Client, lines: &str) {
+pub(super) fn expect(client: &mut Client, lines: &str) {
     let cases: Vec<_> = lines
         .trim()
         .lines()
@@ -221,29 +221,83 @@ fn a_transaction_does_not_hold_up_writers_to_build_an_index() {
 }
 
 #[test]
-fn a_query_follows_its_alias_when_the_former_index_is_dropped() {
-    let (server, mut client) = with_many_keys();
+fn an_index_counts_as_being_built_from_the_moment_of_its_definition() {
+    let server = Launch::eagledb().start();
+    for index in ["first", "second"] {
+        let lines = format!(
+            "MULTI => OK
+            FT.CREATE {index} SCHEMA t TAG => QUEUED
+            INFO search => QUEUED
+            EXEC => active_indexes_indexing:1
+            FT.SEARCH {index} * => [:0]
+            INFO search => active_indexes_indexing:0"
+        );
+        expect(&mut server.client(), &lines);
+    }
+}
+
+#[test]
+fn altering_an_index_with_skipinitialscan_warns_that_all_keys_are_covered() {
+    let (server, mut client) = filled();
     expect(
         &mut client,
-        "FT.CREATE new PREFIX 1 k777 SCHEMA t TAG => OK",
+        "
+        FT.ALTER i SKIPINITIALSCAN SCHEMA ADD u TAG => OK
+        FT.SEARCH i @u:{z} NOCONTENT => [:1, a2]",
     );
-    let mut reader = server.client();
-    expect(
-        &mut reader,
-        "FT.CREATE old SCHEMA t TAG => OK \n FT.ALIASADD n old => OK",
-    );
-    reader.send(&["FT.SEARCH", "n", "@t:{w777}"]).unwrap();
-    reader.flush().unwrap();
-    wait_until("the query to begin", PATIENCE, || {
-        call(&mut client, "INFO commandstats")
-            .text()
-            .contains("ft.search")
+    wait_until("the warning", PATIENCE, || {
+        server.log().contains("SKIPINITIALSCAN has no effect")
     });
+}
+
+#[test]
+fn a_client_may_not_restore_a_definition() {
+    let (_server, mut client) = filled();
+    expect(&mut client, "FT._RESTOREIFNX SCHEMA 26 x => Only a primary");
+}
+
+#[test]
+fn a_key_that_was_not_indexed_is_reported_by_its_name_in_the_namespace() {
+    let server = Launch::eagledb().start();
     expect(
-        &mut client,
-        "FT.ALIASUPDATE n new => OK \n FT.DROPINDEX old => OK",
+        &mut server.client(),
+        "
+        CLIENT NAMESPACE shop => OK
+        FT.CREATE i SCHEMA n NUMERIC => OK
+        HSET book n text => :1
+        FT.SEARCH i * => [:0]
+        FT.INFO i => error key, book",
     );
-    assert_eq!(reader.receive().unwrap().items()[0].int(), 1);
+}
+
+#[test]
+fn expanded_json_has_the_booleans_of_resp3() {
+    let server = Launch::eagledb().start();
+    expect(
+        &mut server.client(),
+        r#"
+        HELLO 3 => proto
+        FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC => OK
+        JSON.SET k $ {"n":1,"flags":[true,false]} => OK
+        FT.SEARCH i * RETURN 1 $.flags FORMAT EXPAND => [#true, #false]"#,
+    );
+}
+
+#[test]
+fn open_operators_do_not_multiply_the_time_to_parse_a_query() {
+    let (_server, mut client) = filled();
+    let used = |client: &mut Client| client.info("used_cpu_user").parse::<f64>().unwrap();
+    let [flat, nested] = [1, 200].map(|depth| {
+        // Each open operator needs the token after the arrow.
+        let query = format!("{}@t:{{x}}=>{}[", "-".repeat(depth), " ".repeat(1_000_000));
+        let before = used(&mut client);
+        let error = client
+            .call(&["FT.SEARCH", "i", &query, "DIALECT", "2"])
+            .expect_error();
+        assert!(error.contains("Syntax error"), "{error}");
+        used(&mut client) - before
+    });
+    assert!(nested < 10.0 * flat + 0.2, "{nested} s against {flat} s");
 }
 
 fn move_to(old: &Server, new: &Server, option: &str) -> String {

@@ -279,3 +279,19 @@ fn servers_that_speak_only_tls_are_moved() {
         assert_same(to, from);
     }
 }
+
+#[test]
+fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
+    let old = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let mut client = old.client();
+    client.call(&["CLIENT", "ROUTING", "REDIRECT"]);
+    client.call(&["FT._LIST"]);
+    assert!(client.info("cmdstat_client|routing").starts_with("calls=1"));
+    let said = run(&old, &Launch::redis().start(), &["--check"]).success();
+    assert!(
+        said.contains("FT._LIST") && !said.contains("ROUTING"),
+        "{said}"
+    );
+}

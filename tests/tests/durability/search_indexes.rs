@@ -418,6 +418,55 @@ fn an_index_with_a_damaged_part_is_built_anew() {
 }
 
 #[test]
+fn indexes_with_a_damaged_list_of_parts_are_built_anew() {
+    let mut server = launch().option("pool-size", "16mb").start();
+    let (pool, client) = (server.pool_path().expect("a pool"), &mut server.client());
+    call(client, "FT.CREATE i SCHEMA tag TAG");
+    call(client, "HSET k tag a");
+    assert_eq!(count(client, "i"), 1);
+    assert!(server.stop().success());
+    // A list has these words for the walk of a built index. `eagle-core/FORMAT.md` has the words around them.
+    let walk = [16384u64, 0, 0, 0].map(u64::to_le_bytes);
+    let bytes = std::fs::read(&pool).unwrap();
+    let word = |at: usize| u64::from_le_bytes(*bytes[at..].first_chunk().unwrap());
+    let has_length_of_list =
+        |&at: &usize| at >= 48 && word(at - 48) == word(at + 40).wrapping_mul(16).wrapping_add(64);
+    let file = std::fs::File::options().write(true).open(&pool).unwrap();
+    for at in memchr::memmem::find_iter(&bytes, walk.as_flattened()).filter(has_length_of_list) {
+        file.write_all_at(&[1], at as u64 + 8).unwrap();
+    }
+    server.start();
+    assert_eq!(count(&mut server.client(), "i"), 1);
+    assert!(server.stop().success());
+    assert!(server.log().contains("the list of their parts is damaged"));
+}
+
+#[test]
+fn a_replayed_drop_deletes_all_keys_of_an_index_that_is_not_built_yet() {
+    let encode = |line: &str| {
+        let bulk = |word: &str| format!("${}\r\n{word}\r\n", word.len());
+        let bulks: Vec<_> = line.split(' ').map(bulk).collect();
+        format!("*{}\r\n{}", bulks.len(), bulks.concat())
+    };
+    // A client's transaction would get TRYAGAIN with this many keys.
+    let mut file: String = (0..7000)
+        .map(|n| encode(&format!("HSET k{n} t x")))
+        .collect();
+    let lines = [
+        "SET stays 1",
+        "MULTI",
+        "FT.CREATE i SCHEMA t TAG",
+        "FT.DROPINDEX i DD",
+        "EXEC",
+    ];
+    file.extend(lines.map(encode));
+    let mut server = launch().option("appendonly", "yes").settle();
+    std::fs::write(server.dir().join("appendonly.aof"), file).unwrap();
+    server.start();
+    assert_eq!(call(&mut server.client(), "DBSIZE").int(), 1);
+}
+
+#[test]
 fn a_definition_that_redis_has_imported_with_slots_is_taken() {
     let value = |word: &str| match word.parse::<u8>() {
         Ok(number) => vec![2, 0x40, number],

@@ -3,7 +3,7 @@ use proptest::sample::{Index, select};
 
 use super::fuzzing::{self, Memory, ask, split};
 use super::*;
-use crate::Deadline;
+use crate::{Deadline, Record};
 
 /// A reply on one line, without measured times.
 fn text(reply: &Reply) -> String {
@@ -226,6 +226,40 @@ fn the_deadline_ends_the_test_of_a_changed_key() {
     let deadline = Deadline(Some(Instant::now() + Duration::from_millis(50)));
     let error = ask(&shards, &split(&line), &Settings::default(), deadline).err();
     assert!(error.unwrap().contains("Timeout limit was reached"));
+}
+
+#[test]
+fn a_changed_key_is_tested_only_after_its_writers_may_go_on() {
+    /// Ends the query where the server would unlock the key's slot.
+    struct UntilUnlock<'a>(&'a Memory);
+    impl Keys for UntilUnlock<'_> {
+        fn read(&self, key: &[u8], visit: &mut dyn FnMut(Record<'_>, bool)) -> Result<(), Error> {
+            self.0.read(key, visit).and(Err("unlocked".into()))
+        }
+    }
+    // Testing each of these words against each pattern would pass the deadline.
+    let mut memory = Memory::sample();
+    let words = String::from_iter((0..200_000).map(|n| format!("{n} ")));
+    memory.values.insert("d".into(), format!("name `{words}`"));
+    let line = format!(
+        "FT.AGGREGATE idx pear{} LOAD 1 name",
+        "|*zz*".repeat(50_000)
+    );
+    let request = Request::parse(&split(&line), memory.index.schema(), &Settings::default());
+    let deadline = Deadline(Some(Instant::now() + Duration::from_secs(30)));
+    let outcome = request.unwrap().run(&Shard {
+        index: &memory.index,
+        keys: &UntilUnlock(&memory),
+        scope: &Scope {
+            deadline,
+            ..Scope::default()
+        },
+        frequencies: None,
+        is_alone: true,
+        is_last_try: true,
+    });
+    assert_eq!(outcome.err().unwrap(), "unlocked");
+    assert!(deadline.check().is_ok());
 }
 
 #[test]

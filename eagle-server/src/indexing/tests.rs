@@ -1,0 +1,215 @@
+//! Indexes at moments that a client cannot choose: amid a transaction, between two steps, and after a panic.
+
+use super::jobs::Jobs;
+use super::*;
+use crate::memory::pressure::Pressure;
+use eagle_core::store::{Access, PoolOptions, key_slot};
+use eagledb_tests::wait_until;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const KEY: &[u8] = b"key";
+
+/// A keyspace with the hash [`KEY`] and the definition of the index `i`. The jobs do not run by themselves.
+struct Fixture {
+    indexes: Indexes,
+    keyspace: Keyspace,
+    pressure: Pressure,
+    stop: AtomicBool,
+}
+
+impl Fixture {
+    fn new(path: Option<PathBuf>) -> Fixture {
+        let options = PoolOptions {
+            path,
+            ..PoolOptions::in_memory(16 << 20)
+        };
+        let fixture = Fixture {
+            indexes: Indexes::default(),
+            keyspace: Keyspace::open(&options).unwrap().0,
+            pressure: Pressure::default(),
+            stop: AtomicBool::new(false),
+        };
+        fixture.put(KEY);
+        fixture.define(b"i");
+        fixture
+    }
+
+    fn write(&self, change: impl FnOnce(&mut View<'_>)) {
+        let (guard, mut worker) = (self.keyspace.pin(), self.keyspace.worker());
+        let mut view = self.keyspace.view(&mut worker, &guard, Access::All, 0);
+        change(&mut view);
+        view.commit();
+    }
+
+    fn put(&self, key: &[u8]) {
+        self.write(|view| assert!(view.hash_set(0, key, b"t", b"NEEDLE").unwrap()));
+    }
+
+    fn define(&self, name: &[u8]) {
+        let schema = Schema::parse(&[name, b"SCHEMA", b"t", b"TAG"]).unwrap();
+        self.write(|view| define(view, 0, &schema).unwrap());
+    }
+
+    fn jobs(&self) -> Jobs<'_> {
+        Jobs {
+            indexes: &self.indexes,
+            keyspace: &self.keyspace,
+            pressure: &self.pressure,
+            stop: &self.stop,
+        }
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source::new(&self.keyspace, 0, after(PATIENCE))
+    }
+
+    fn live(&self) -> Arc<Live> {
+        self.indexes.state(&self.keyspace).indexes[0].clone()
+    }
+
+    /// The number of documents that a query finds.
+    fn count(&self) -> Result<u64, Error> {
+        let opened = self.indexes.open_from(self.source(), 0, b"i")?;
+        Ok(opened.unwrap().index().stats().documents)
+    }
+
+    /// Runs `work` while a transaction has removed [`KEY`]. The removal is undone when `work` ends, or has waited for a second.
+    fn amid_removal<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let (guard, mut worker) = (self.keyspace.pin(), self.keyspace.worker());
+        let slots = [key_slot(KEY)];
+        let mut view = (self.keyspace).view(&mut worker, &guard, Access::Slots(&slots), 0);
+        let before = view.savepoint();
+        assert!(view.remove(0, KEY).unwrap());
+        // A savepoint makes the last store of the removal.
+        let _ = view.savepoint();
+        assert_eq!(self.keyspace.slot_len(0, slots[0]), 0);
+        let (sender, outcome) = mpsc::channel();
+        std::thread::scope(|scope| {
+            scope.spawn(move || sender.send(work()));
+            let early = outcome.recv_timeout(Duration::from_secs(1));
+            view.rollback_to(before);
+            drop(view);
+            early.or_else(|_| outcome.recv()).unwrap()
+        })
+    }
+}
+
+#[test]
+fn a_build_without_a_checkpoint_has_the_keys_of_a_running_transaction() {
+    let f = Fixture::new(None);
+    f.amid_removal(|| f.count()).unwrap();
+    assert_eq!(f.count(), Ok(1));
+}
+
+#[test]
+fn a_build_after_lost_notes_has_the_keys_of_a_running_transaction() {
+    let f = Fixture::new(None);
+    assert_eq!(f.count(), Ok(1));
+    let life = f.live().life;
+    // These names overflow the journal's ring.
+    (0..300).for_each(|n| f.put(format!("{{other}}{n:4000}").as_bytes()));
+    f.keyspace.journal_release(f.keyspace.journal_head());
+    f.amid_removal(|| f.count()).unwrap();
+    assert_ne!(f.live().life, life);
+    assert_eq!(f.count(), Ok(301));
+}
+
+#[test]
+fn a_background_step_waits_for_a_busy_slot() {
+    let f = Fixture::new(None);
+    assert_eq!(f.count(), Ok(1));
+    assert!(f.amid_removal(|| f.jobs().update(State::catch_up).is_ok()));
+}
+
+#[test]
+fn notes_are_not_passed_before_a_new_definition_is_read() {
+    let f = Fixture::new(None);
+    f.write(|view| assert!(undefine(view, 0, b"i").is_ok()));
+    let mut state = State::default();
+    assert!(state.catch_up(f.source()).is_ok());
+    f.define(b"new");
+    f.put(b"other");
+    let outcome = state.read_notes(f.source());
+    assert!(matches!(outcome, Err(Interrupt::Redefined)));
+}
+
+#[test]
+fn only_one_query_at_a_time_builds_an_index() {
+    let f = Fixture::new(None);
+    assert!(f.jobs().update(State::catch_up).is_ok());
+    let live = f.live();
+    let other_query = live.helper.lock();
+    assert!(f.count().unwrap_err().starts_with("TRYAGAIN"));
+    drop(other_query);
+    assert_eq!(f.count(), Ok(1));
+}
+
+#[test]
+fn freed_blocks_are_released_while_a_query_waits_for_a_slot() {
+    let (f, slot) = (Fixture::new(None), key_slot(KEY));
+    let locks = f.keyspace.try_lock(Access::All, PATIENCE).unwrap();
+    let source = || Source::new(&f.keyspace, 0, Deadline::default());
+    std::thread::scope(|scope| {
+        scope.spawn(|| source().look(slot, |_| ()));
+        scope.spawn(|| source().read((0, KEY), |_| true, &mut |_| ()));
+        // The first rounds may end before those threads wait.
+        for _ in 0..10 {
+            let (sender, released) = mpsc::channel();
+            f.keyspace.pin().defer(move || sender.send(()));
+            wait_until("the epoch to advance", PATIENCE, || {
+                f.keyspace.pin().flush();
+                released.try_recv().is_ok()
+            });
+        }
+        drop(locks);
+    });
+}
+
+/// Builds and stores the index, and then damages a part of it in the pool's file.
+fn with_damaged_part() -> (Fixture, tempfile::TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    let pool = folder.path().join("pool");
+    let f = Fixture::new(Some(pool.clone()));
+    assert_eq!(f.count(), Ok(1));
+    // Jobs that are told to stop only store a last checkpoint.
+    let stop = &AtomicBool::new(true);
+    Jobs { stop, ..f.jobs() }.run();
+    let file = std::fs::File::options().write(true).open(&pool).unwrap();
+    // Only the index has the tag in lower case.
+    for at in memchr::memmem::find_iter(&std::fs::read(&pool).unwrap(), b"needle") {
+        file.write_all_at(b"noodle", at as u64).unwrap();
+    }
+    (f, folder)
+}
+
+#[test]
+fn a_job_that_has_panicked_runs_again_without_the_damaged_index() {
+    let (f, _folder) = with_damaged_part();
+    let (damaged, has_ended) = (f.live().life, AtomicBool::new(false));
+    let is_first = AtomicBool::new(true);
+    f.jobs().outlast_panics(|| {
+        if is_first.swap(false, Relaxed) {
+            std::panic::resume_unwind(Box::new(()));
+        }
+        has_ended.store(true, Relaxed);
+    });
+    assert!(has_ended.into_inner());
+    assert_ne!(f.live().life, damaged);
+    assert_eq!(f.count(), Ok(1));
+}
+
+#[test]
+fn a_damaged_index_is_built_anew_after_a_query_has_panicked() {
+    let (f, _folder) = with_damaged_part();
+    let (f, life) = (Arc::new(f), |f: &Fixture| f.live().life);
+    let (damaged, shared) = (life(&f), f.clone());
+    let merger = std::thread::spawn(move || shared.jobs().merge_large());
+    f.indexes.suspect();
+    wait_until("the damage to be found", PATIENCE, || life(&f) != damaged);
+    f.stop.store(true, Relaxed);
+    merger.join().unwrap();
+    assert_eq!(f.count(), Ok(1));
+}
