@@ -10,10 +10,9 @@
 //! - *equivalent* if in all scenarios it changes nothing that a crash could tell: the same lines become persistent between
 //!   the same stores (another flush covers the line, nothing was on its way at the fence);
 //! - *harmless* if it is in [`HARMLESS`], with the reason;
-//! - *open* if it is in [`OPEN`]: nobody notices it yet, and it is not yet shown to be harmless;
 //! - missed otherwise, and then this test fails.
 //!
-//! It also fails for an entry of either list that is noticed or not reached any more. `EAGLEDB_MUTATION_ONLY=string/edit.rs,reaper.rs`
+//! It also fails for an entry of that list that is noticed or not reached any more. `EAGLEDB_MUTATION_ONLY=string/edit.rs,reaper.rs`
 //! looks at the steps of some files only.
 //!
 //! Memory that is free on a fresh medium is zero, which hides that zeros were not written. So before the work all free
@@ -54,23 +53,15 @@ const LINE_BYTES: u64 = 64;
 /// Images at one point in which a single line's stores survive, or all but a single line's: at most so many of each.
 const LINES_MAX: usize = 8;
 
-/// Steps whose absence nobody notices yet, and which are not yet shown to be harmless: file, part, text of the line.
-#[rustfmt::skip]
-const OPEN: &[(&str, Part, &str)] = &[
-    // The flush matters once the reaper moves the group's cursor, which takes hundreds of consumers. No scenario has them.
-    ("stream/order.rs", Part::Flush, "writer.store_apart(self.group + PART_AT, Part::Group.code())?;"),
-    // One scenario moves a block of producers, and none of its crashes shows a block that was not freed.
-    ("stream/defrag.rs", Part::Entry, "self.writer.free(block)"),
-    // No scenario has this word in a line that nothing else flushes.
-    ("stream/remember.rs", Part::Flush, "writer.store_apart(all.at + LEN_AT, all.producer_count() + 1)?;"),
-];
-
 /// Steps that change what a crash leaves, but not what is made of it: file, part, text of the line, why.
 #[rustfmt::skip]
 const HARMLESS: &[(&str, Part, &str, &str)] = &[
     ("store/dash/bucket.rs", Part::Flush, "words.store_hidden(at, new)?;",
      "the fingerprints lie in the line of the control word (`every_group_fills_its_lines_exactly`), which is stored and \
       flushed behind them before anything commits"),
+    ("store/dash/walk.rs", Part::Flush, "words.store(cursor_at, 0)?;",
+     "the cursor of an empty table is not read. Only a root array uses it for another table, and its slot cursor lies in the \
+      same line, and is stored and flushed after it in the same step"),
     ("sketch/edit.rs", Part::Flush, "writer.store(header, len)?;",
      "the directory's offset is the next word and lies in the same line, as `resize` asserts. It is stored and flushed \
       after the length, before the commit"),
@@ -210,7 +201,7 @@ impl Scenario {
         (sim, start)
     }
 
-    /// Where to crash if something was left out at `step`: behind it, and at the end.
+    /// Where to crash if something was left out at `step`: behind it, at the end, and halfway between.
     fn points(sim: &Sim, start: usize, step: usize) -> Vec<usize> {
         let mut replay = sim.replay();
         let mut fences = Vec::new();
@@ -224,6 +215,7 @@ impl Scenario {
         let mut points = fences[behind..].to_vec();
         points.truncate(FENCES_BEHIND);
         points.extend(&fences[last.max(behind)..]);
+        points.extend(fences.get(behind.midpoint(fences.len())));
         points
     }
 
@@ -352,10 +344,10 @@ fn look_for_every_step() {
     );
     let (mut noticed, mut equivalent) = (0, Vec::new());
     let (mut missed, mut excused) = (Vec::new(), BTreeSet::new());
-    let harmless = HARMLESS
+    let excuses: Vec<_> = HARMLESS
         .iter()
-        .map(|&(file, part, line, _)| (file, part, line));
-    let excuses: Vec<_> = OPEN.iter().copied().chain(harmless).collect();
+        .map(|&(file, part, line, _)| (file, part, line))
+        .collect();
     for (number, ((part, place), scenes)) in reached.iter().enumerate() {
         if number % 50 == 0 && number > 0 {
             println!("{number} mutants, {} images", images.get());
@@ -417,10 +409,9 @@ fn look_for_every_step() {
         images.get()
     );
     println!(
-        "{noticed} noticed, {} equivalent, {} harmless, {} open, {:?}",
+        "{noticed} noticed, {} equivalent, {} harmless, {:?}",
         equivalent.len(),
         HARMLESS.len(),
-        OPEN.len(),
         started.elapsed()
     );
     equivalent

@@ -436,5 +436,46 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         &[trash, vec![slot]].concat(),
         Work::Reap(5),
     ));
+    all.extend(producers());
+    // Groups that lie side by side: in one of them, the cursor shares no line with the part word or the table's root word.
+    all.extend([0, 1, 2].map(ordered_group_reaped));
     all
+}
+
+fn producers() -> [Scenario; 2] {
+    let remember = |producer, from| {
+        stream(StreamOp::Remember {
+            producer,
+            from,
+            count: 1,
+        })
+    };
+    [
+        // A later message does not change the due time, whose flush would cover the number of producers.
+        Scenario::new(
+            "second producer",
+            &[add(1, 10), remember(0, 0)],
+            Work::Ops(vec![remember(1, 20)]),
+        ),
+        // Without messages to move, the commit comes right after the block of producers has moved.
+        Scenario::new(
+            "producers moved",
+            &[add(1, 10), stream(StreamOp::Retain { size_max: 3 })],
+            Work::Defrag,
+        ),
+    ]
+}
+
+/// The consumers need two segments, so the reaper stores its cursor in the word that was the root of the group's order. The
+/// group has no pendings, as freeing them would flush the line of its part word.
+fn ordered_group_reaped(group: u8) -> Scenario {
+    let prepare = [
+        StreamOp::CreateGroup { group: 0 },
+        StreamOp::CreateGroup { group: 1 },
+        StreamOp::CreateGroup { group: 2 },
+        StreamOp::CreateConsumers { group, count: 450 },
+        StreamOp::Order { group },
+        StreamOp::DestroyGroup { group },
+    ];
+    Scenario::new("ordered group reaped", &prepare.map(stream), Work::Reap(1))
 }

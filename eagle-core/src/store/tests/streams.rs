@@ -68,6 +68,11 @@ pub(in crate::store) enum StreamOp {
     DestroyGroup {
         group: u8,
     },
+    /// Gives a group that has no consumers this many, without pendings.
+    CreateConsumers {
+        group: u8,
+        count: u16,
+    },
     /// Makes entries pending for a consumer, who is made if need be.
     Deliver {
         group: u8,
@@ -213,6 +218,12 @@ impl StreamOp {
                 let last = stream.stream().last_id();
                 stream.create_group(&name(*group), last, Some(u64::from(*group)))?;
             }
+            StreamOp::CreateConsumers { group, count } => {
+                let group = stream.stream().group(&name(*group)).unwrap();
+                for number in 0..*count {
+                    stream.create_consumer(&group, &number.to_le_bytes(), 5)?;
+                }
+            }
             StreamOp::DestroyGroup { group } => {
                 stream.destroy_group(&name(*group))?;
             }
@@ -340,6 +351,10 @@ impl StreamOp {
                     read,
                     ..GroupModel::default()
                 });
+            }
+            StreamOp::CreateConsumers { group, count } => {
+                let consumers = (0..*count).map(|number| (number.to_le_bytes().to_vec(), 5));
+                model.groups.get_mut(&name(*group)).unwrap().consumers = consumers.collect();
             }
             StreamOp::DestroyGroup { group } => drop(model.groups.remove(&name(*group))),
             StreamOp::Deliver {
