@@ -28,6 +28,12 @@ impl<'s> Opened<'s> {
         }
     }
 
+    /// Sets how long reads may wait for a locked slot. Until then, the deadline for opening the index counts.
+    pub(crate) fn until(mut self, deadline: eagle_search::Deadline) -> Opened<'s> {
+        self.source.deadline = deadline;
+        self
+    }
+
     pub(crate) fn index(&self) -> &Index {
         &self.live.index
     }

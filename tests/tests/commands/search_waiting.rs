@@ -101,6 +101,21 @@ fn a_running_query_follows_its_alias_when_the_former_index_is_dropped() {
 }
 
 #[test]
+fn a_query_without_a_time_limit_waits_for_locked_slots() {
+    let (server, mut client) = start();
+    fill(&mut client, "i", MANY);
+    let reader = begin(&server, server.client(), &slow_count("i"));
+    // This ends with a query, which gets a thread after the slow one.
+    fill(&mut client, "other", 1);
+    // KEYS locks all slots.
+    let script = "redis.call('KEYS', 'none') local began = redis.call('TIME')[1]
+        repeat until redis.call('TIME')[1] - began > 1";
+    assert!(client.call(&["EVAL", script, "0"]).is_nil());
+    expect(&mut client, "FT.DROPINDEX i => OK");
+    assert_fails(reader, "index");
+}
+
+#[test]
 fn a_waiting_drop_deletes_no_keys_of_the_index_that_has_got_its_alias() {
     let (server, mut client) = start();
     fill(&mut client, "old", 1);

@@ -8,6 +8,7 @@
 mod arguments;
 pub mod command;
 pub mod document;
+#[cfg(any(test, feature = "fuzzing"))]
 mod examples;
 pub mod expression;
 pub mod foreign;

@@ -149,12 +149,13 @@ impl Job {
             if held.as_ref().is_some_and(|held| held.slots.is_empty()) {
                 break;
             }
+            let deadline = *deadline.get_or_insert_with(|| after(self.search.timeout()));
             let attempt = Attempt {
                 job: self,
                 node,
-                opened,
+                opened: opened.until(deadline),
                 held,
-                deadline: *deadline.get_or_insert_with(|| after(self.search.timeout())),
+                deadline,
                 has_lost_key: Cell::new(false),
             };
             match attempt.run(tries_left == 0) {
