@@ -201,12 +201,15 @@ summarise() {
   fi
   echo "== after $SECONDS s"
   cat "$report/phases"
-  sort -u "$report/notes"
+  sed '/^\[skipped\] [^ ]*::/d' "$report/notes" | sort -u
+  # Most skipped tests share a few reasons. The file names each test.
+  sort -u "$report/notes" | sed -n 's/^\[skipped\] [^ ]*::[^ ]* \([^:]*\).*/\1/p' | sort | uniq -c |
+    sed -E 's|^ *([0-9]+) (.*)|[skipped] \2: \1 (target/tests/notes)|'
   cat "$report/failures"
   (($(count unchanged) == 0)) || echo "$(count unchanged) tests had passed on the same inputs, and did not run again."
   [[ ! -s $report/times ]] || echo "$(count passed) passed, $(count failed) failed, $(count skipped) skipped"
   if [[ $set == quick ]]; then
-    echo "Left out: $(count long) tests that take long or need root (tests/cases/long-tests), most of the suites of Redis and Valkey,"
+    echo "Left out: $(count long) long tests (tests/cases/long-tests), most of the suites of Redis and Valkey,"
     echo "loom, format, lints, documentation and the interface check. To run everything: tests/run.sh all"
   fi
 }

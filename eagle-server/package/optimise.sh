@@ -33,10 +33,10 @@ build() {
   read -ra flags <<<"${RUSTFLAGS:-}"
   flags+=("$1")
   CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") cargo build --release --locked --package eagledb --target "$host" \
-    --features "${FEATURES:-}"
+    --features "${FEATURES:-}" --config profile.release.package.eagle-server.codegen-units=1
 }
 
-export CARGO_PROFILE_RELEASE_LTO=${CARGO_PROFILE_RELEASE_LTO:-fat} CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
+export CARGO_PROFILE_RELEASE_LTO=${CARGO_PROFILE_RELEASE_LTO:-fat}
 built=$target/$host/release/eagledb out=$target/optimised
 rm -rf "$out"
 mkdir -p "$out/counts"
