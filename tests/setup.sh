@@ -17,8 +17,8 @@ needs cc=gcc pkg-config=pkg-config
 pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
 if [[ $* != build ]]; then
   needs openssl=openssl ps=procps xz=xz-utils redis-cli=redis-tools
-  # For Python clients, counted instructions and networks that are cut.
-  needs python3=python3 valgrind=valgrind ip=iproute2 nft=nftables setpriv=util-linux
+  # For Python clients, counted instructions and system calls, and networks that are cut.
+  needs python3=python3 valgrind=valgrind strace=strace ip=iproute2 nft=nftables setpriv=util-linux
   # For disks that fail or fill up.
   needs mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs mkfs.btrfs=btrfs-progs losetup=mount
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)

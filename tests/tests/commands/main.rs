@@ -48,6 +48,7 @@ mod series;
 mod server_commands;
 mod sketches;
 mod subscribers;
+mod system_calls;
 mod threads;
 mod time_series;
 mod tls;
