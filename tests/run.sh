@@ -34,17 +34,17 @@ export EAGLEDB_BIN=${given_binary:-$target/debug/eagledb}
 # Property tests try the same cases in each run. Plain `cargo test` looks for new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3}
 
-# The phases in their order. The waiting ones leave the processors idle at times. The clockless ones cannot time out, so they run
-# beside those at the lowest priority.
-first_phases=(format scripts build code unit)
-waiting_phases=(integration redis)
-clockless_phases=(simulation loom lints documentation api)
 declare -A targets_of=(
   [code]='--test code'
-  [unit]='--test text_golden'
+  [unit]='--lib --bin runner --test text_golden'
   [integration]='--test commands --test cluster --test durability --test linked'
   [simulation]='--test cluster_sim'
 )
+
+# compiling CARGO_ARGUMENT...: cargo, with less optimisation for the test programs.
+compiling() {
+  EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$PWD/tests/rustc.sh cargo "$@"
+}
 
 phase_format() {
   cargo fmt --all --check
@@ -58,22 +58,18 @@ phase_scripts() {
 # compiles everything anew. So all calls here name the whole workspace and a test.
 # shellcheck disable=SC2086 # lists of options
 phase_build() {
-  local phase crate targets=${targets_of[code]} unoptimised=()
+  local phase targets=${targets_of[code]}
   [[ -n $given_binary ]] || ! is_wanted build unit integration redis || targets+=' --bin eagledb'
+  for phase in integration simulation; do
+    ! is_wanted $phase || targets+=" ${targets_of[$phase]}"
+  done
+  ! is_wanted unit || targets+=' --tests'
+  # One call keeps all cores busy. The later ones only name the programs.
+  compiling build --workspace --locked --keep-going $targets
   for phase in "${!targets_of[@]}"; do
-    ! is_wanted "$phase" || targets+=" ${targets_of[$phase]}"
+    ! is_wanted "$phase" ||
+      compiling test --workspace --locked --quiet --no-run --message-format json ${targets_of[$phase]} >"$report/$phase.json"
   done
-  cargo build --workspace --locked --keep-going $targets
-  for phase in "${!targets_of[@]}"; do
-    ! is_wanted "$phase" || test_programs --workspace ${targets_of[$phase]} >"$report/$phase.json"
-  done
-  is_wanted unit || return 0
-  # The unit tests are a second copy of the server, which would take longer to optimise than to run.
-  for crate in server eagle-server/crates/*; do
-    unoptimised+=(--config "profile.dev.package.eagle-${crate##*/}.opt-level=0")
-  done
-  echo "   Compiling the unit tests"
-  test_programs --workspace --lib --bin runner "${unoptimised[@]}" >>"$report/unit.json"
 }
 
 phase_code() {
@@ -122,11 +118,6 @@ phase_documentation() {
 phase_api() {
   eagle-server/api/test_api.py
   CARGO_INCREMENTAL=0 eagle-server/api/api.py check
-}
-
-# test_programs CARGO_OPTION...: builds test programs, and describes them for run_tests.
-test_programs() {
-  cargo test --quiet --locked --no-run --message-format json-render-diagnostics "$@"
 }
 
 # run_tests LANES <PROGRAMS
@@ -184,6 +175,24 @@ run_wanted() {
   done
 }
 
+# run_beside WAITING_PHASES COMPUTING_PHASES: the latter get the processor time that the former leave.
+# shellcheck disable=SC2086 # lists of phases
+run_beside() {
+  if ! is_wanted $1; then
+    run_wanted $2
+    return
+  fi
+  # A process group, so that it can be ended as a whole.
+  set -m
+  (
+    renice -n 19 -p $BASHPID
+    run_wanted $2
+  ) >/dev/null &
+  set +m
+  run_wanted $1
+  wait $!
+}
+
 # Puts Redis 7.0 on the PATH. Without it, the tests that need it are skipped.
 use_reference() {
   local directory
@@ -225,7 +234,7 @@ clean_up() {
 again=
 [[ ${1:-} != --again ]] || { again=$(date +%s%N) && shift; }
 set=all
-phases=("${first_phases[@]}" "${waiting_phases[@]}" "${clockless_phases[@]}")
+phases=(format scripts build code unit integration redis simulation loom lints documentation api)
 case ${1:-quick} in
   quick | changed) set=quick phases=(code unit integration redis simulation) ;;
   all | one) ;;
@@ -245,8 +254,8 @@ trap clean_up EXIT
 
 if [[ ${1:-} == one ]]; then
   use_reference
-  [[ -n $given_binary ]] || cargo build --workspace --bin eagledb --test code
-  cargo test --workspace --no-fail-fast --test commands --test cluster --test durability -- --test-threads "$lanes" "${@:2}"
+  [[ -n $given_binary ]] || compiling build --workspace --bin eagledb --test code
+  compiling test --workspace --no-fail-fast --test commands --test cluster --test durability -- --test-threads "$lanes" "${@:2}"
   exit
 fi
 
@@ -258,19 +267,14 @@ run_wanted format scripts
 if is_wanted build redis "${!targets_of[@]}"; then run_phase build; fi
 if ! grep -q 'build *FAILED' "$report/phases"; then
   ! is_wanted unit integration || use_reference
-  run_wanted code unit
-  if is_wanted "${waiting_phases[@]}"; then
-    # A process group, so that it can be ended as a whole.
-    set -m
-    (
-      renice -n 19 -p $BASHPID
-      run_wanted "${clockless_phases[@]}"
-    ) >/dev/null &
-    set +m
-    run_wanted "${waiting_phases[@]}"
-    wait $!
+  run_wanted code
+  if [[ $set == quick ]]; then
+    # The quick part of Redis's suite leaves enough processor time for tests that have time limits.
+    run_beside redis 'unit simulation'
+    run_wanted integration
   else
-    run_wanted "${clockless_phases[@]}"
+    run_wanted unit
+    run_beside 'integration redis' 'lints documentation api simulation loom'
   fi
 fi
 summarise
