@@ -71,7 +71,7 @@ wrap() {
 # unpack_source RELEASE DIRECTORY PACKAGE: the tree of the package's authors, without the distribution's patches.
 unpack_source() {
   mkdir "$2/package"
-  (cd "$2/package" && in_release "$1" apt-get source --download-only "$3" >/dev/null)
+  (cd "$2/package" && in_release "$1" apt-get source --tar-only "$3" >/dev/null)
   tar -xf "$2"/package/*.orig.tar.*z --strip-components 1 -C "$2"
   rm -r "$2/package"
 }

@@ -6,6 +6,9 @@ use std::sync::OnceLock;
 
 use crate::{Launch, binary, skip};
 
+/// Begins a line in the output of a test whose reference is not the patch release that the dialect imitates.
+pub const OTHER_PATCH: &str = "[other patch release]";
+
 /// A reference server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
@@ -25,18 +28,26 @@ impl Peer {
 
     /// How to start this server. `None` if it cannot be fetched on this machine: that counts as a [`skip()`].
     pub fn launch(self) -> Option<Launch> {
-        static FOLDERS: [OnceLock<Option<PathBuf>>; 4] = [const { OnceLock::new() }; 4];
-        let (option, program) = match self {
+        static PROGRAMS: [OnceLock<Option<PathBuf>>; 4] = [const { OnceLock::new() }; 4];
+        let (option, name, version) = match self {
             Peer::Redis70 => return Some(Launch::redis()),
-            Peer::Redis80 => ("--redis-8.0", "redis-server"),
-            Peer::Redis88 => ("--redis-8.8", "redis-server"),
-            Peer::Valkey91 => ("--valkey-9.1", "valkey-server"),
+            Peer::Redis80 => ("--redis-8.0", "redis-server", "8.0.6"),
+            Peer::Redis88 => ("--redis-8.8", "redis-server", "8.8.0"),
+            Peer::Valkey91 => ("--valkey-9.1", "valkey-server", "9.1.2"),
         };
-        let Some(folder) = FOLDERS[self as usize].get_or_init(|| fetch(option)) else {
+        let find = || {
+            let program = fetch(option)?.join(name);
+            let said = Command::new(&program).arg("--version").output().ok()?;
+            if !String::from_utf8_lossy(&said.stdout).contains(&format!(" v={version} ")) {
+                eprintln!("{OTHER_PATCH} {name} is not {version}");
+            }
+            Some(program)
+        };
+        let Some(program) = PROGRAMS[self as usize].get_or_init(find) else {
             skip(format_args!("redis-tests/peers.sh cannot fetch {self:?}"));
             return None;
         };
-        Some(Launch::redis().program(folder.join(program)))
+        Some(Launch::redis().program(program.clone()))
     }
 
     /// The `dialect` in which EagleDB is closest to this server.

@@ -133,6 +133,14 @@ impl Test<'_> {
                 report.add("counts", "passed");
             }
             Verdict::Skipped => report.add("counts", "skipped"),
+            Verdict::OtherPatch => {
+                println!("DIFFERS    {title}\n{}", run.output);
+                report.add(
+                    "notes",
+                    &format!("[differs from another patch release] {title}"),
+                );
+                report.add("counts", "skipped");
+            }
             Verdict::TimedOut => println!("TIMED OUT  {title}\n{}", run.output),
             Verdict::Failed => {
                 println!("FAILED     {title}\n{}", run.output);

@@ -4,7 +4,7 @@
 
 use std::process::ExitStatus;
 
-use eagledb_tests::{crash, skip, timeout};
+use eagledb_tests::{crash, peers, skip, timeout};
 
 /// Modules of tests that look for races, or for a cluster that does not recover. A hang is the fault that they look for, so they
 /// never run again.
@@ -52,6 +52,8 @@ pub enum Verdict {
     Passed,
     /// The test has left out some or all of its checks.
     Skipped,
+    /// Replies differ from those of a patch release that no dialect imitates.
+    OtherPatch,
     /// The test has failed, but may run once more.
     TimedOut,
     Failed,
@@ -111,9 +113,22 @@ impl<'a> Outcome<'a> {
             Verdict::Skipped
         } else if self.has_failed_only_by(timeout::MARK) && !NEVER_REPEATED.contains(&module) {
             Verdict::TimedOut
+        } else if self.compares_with_other_patch(module) {
+            Verdict::OtherPatch
         } else {
             Verdict::Failed
         }
+    }
+
+    /// Only comparisons of replies may fail for that reason. Replication and clusters must work with any patch release.
+    fn compares_with_other_patch(&self, module: &str) -> bool {
+        (module == "differential" || module.contains("dialect"))
+            && self.status.code() == Some(PANICKED)
+            && self.crashes().next().is_none()
+            && self
+                .output
+                .iter()
+                .any(|line| line.contains(peers::OTHER_PATCH))
     }
 
     /// The lines that name skipped checks.
@@ -262,6 +277,22 @@ mod tests {
             failed("a::b", &(ended + &panic(WRONG))).verdict(),
             Verdict::Failed
         );
+    }
+
+    #[test]
+    fn another_patch_release_excuses_only_different_replies() {
+        let output = format!("{}{}", peers::OTHER_PATCH, panic(WRONG));
+        assert_eq!(
+            failed("differential::b", &output).verdict(),
+            Verdict::OtherPatch
+        );
+        assert_eq!(failed("replication::b", &output).verdict(), Verdict::Failed);
+        for output in [panic(WRONG), output + crash::MARK] {
+            assert_eq!(
+                failed("differential::b", &output).verdict(),
+                Verdict::Failed
+            );
+        }
     }
 
     #[test]
