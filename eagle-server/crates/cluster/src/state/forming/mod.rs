@@ -9,7 +9,7 @@
 //! ```
 //! A *table* is the text of a member's `nodes.conf`. The founder makes the first one when all have promised (`founding.rs`).
 //! Every other node enters by copying a table (`entering.rs`). Members find nodes that have moved, admit new replicas, and
-//! forget replaced nodes (`member.rs`). `eagle-server/docs/forming.md` has the argument for safety.
+//! forget replaced nodes (`member.rs`). `eagle-server/docs/bus.md` has the argument for safety.
 //!
 //! Invariants:
 //! 1. A node consents to one attempt at a time. Its promise is saved before it is sent, and ends only when the attempt has ended.
