@@ -39,7 +39,8 @@ pub fn require(program: impl AsRef<OsStr>) {
     let program = Path::new(&program);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_found = std::env::split_paths(&path).any(|folder| folder.join(program).exists());
-    if !is_found && program.components().count() == 1 {
+    // A test that is ending may call the same program to clean up.
+    if !is_found && program.components().count() == 1 && !std::thread::panicking() {
         skip_rest(format_args!("{} is not installed", program.display()));
     }
 }

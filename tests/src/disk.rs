@@ -191,7 +191,7 @@ fn make_image(path: &Path, bytes: u64, format: &str) -> Option<String> {
     let line = format!("{format} {image}");
     let made = tool::run("sh", &["-c", &line], "", Duration::from_secs(60)).in_time();
     if made.code != 0 {
-        skip(format_args!("{line} fails: {}", made.text));
+        skip(format_args!("{format} fails: {}", made.text));
         return None;
     }
     Some(image)

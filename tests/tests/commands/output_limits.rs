@@ -85,17 +85,17 @@ fn long_replies_are_not_built() {
     {
         let mut client = server.client();
         client.call(&["PING"]);
-        // The buffer doubles each time it grows, and a script has its own copy of the elements.
-        let copied = if line.starts_with("EVAL") {
-            21 * ELEMENT_BYTES
+        // The buffer doubles each time it grows. A script has the elements twice, and the whole reply would be a third copy.
+        let bytes_max = if line.starts_with("EVAL") {
+            (3 * 21 - 1) * ELEMENT_BYTES
         } else {
-            0
+            4 * LIMIT
         };
         let growth = growth(&server, || {
             send(&mut client, &[line]);
             is_ended(&mut client);
         });
-        assert!(growth <= 4 * LIMIT + 2 * copied, "{line}: {growth}");
+        assert!(growth <= bytes_max, "{line}: {growth}");
         is_told(&server, times + 1);
     }
 }
