@@ -43,7 +43,7 @@ declare -A targets_of=(
 
 # compiling CARGO_ARGUMENT...: cargo, with less optimisation for the test programs.
 compiling() {
-  EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$PWD/tests/rustc.sh cargo "$@"
+  env "EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-}" "RUSTC_WRAPPER=$PWD/tests/rustc.sh" cargo "$@"
 }
 
 phase_format() {
