@@ -60,7 +60,7 @@ impl Client {
         work(&mut tls.lock().expect("no panic"))
     }
 
-    fn over(
+    pub(crate) fn over(
         stream: TcpStream,
         limit: Duration,
         tls: Option<Arc<ClientConfig>>,

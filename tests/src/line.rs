@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{JoinHandle, sleep, spawn};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::port::Port;
 
@@ -24,6 +24,8 @@ pub struct Line {
 struct Shared {
     /// The server's port.
     target: u16,
+    /// The time that bytes take in each direction.
+    delay: Duration,
     /// Nothing passes on new connections.
     is_cut: AtomicBool,
     connections: Mutex<Vec<Connection>>,
@@ -40,9 +42,15 @@ struct Connection {
 impl Line {
     /// Opens a line to the server with this port.
     pub fn to(target: u16) -> Line {
+        Line::delayed(target, Duration::ZERO)
+    }
+
+    /// The same over a distance: bytes take `delay` in each direction.
+    pub fn delayed(target: u16, delay: Duration) -> Line {
         let port = Port::claim();
         let shared = Arc::new(Shared {
             target,
+            delay,
             ..Shared::default()
         });
         let listener = TcpListener::bind(("127.0.0.1", port.number())).expect("the port is free");
@@ -115,9 +123,9 @@ impl Connection {
             (far, near, Arc::default()),
         ];
         let threads = ends.map(|(from, to, is_closed)| {
+            let chunks = read(from, is_closed, shared.delay);
             let (shared, is_held) = (shared.clone(), is_held.clone());
             let is_stopped = move || is_held.load(ORDER) || was_cut && shared.is_cut.load(ORDER);
-            let chunks = read(from, is_closed);
             spawn(move || pass_on(&chunks, to, is_stopped))
         });
         Some(Connection {
@@ -128,15 +136,19 @@ impl Connection {
     }
 }
 
-/// Takes all that comes off a connection, until its end.
-fn read(mut from: TcpStream, is_closed: Arc<AtomicBool>) -> Receiver<Vec<u8>> {
+/// Takes all that comes off a connection, until its end. Each chunk has the time at which it is due.
+fn read(
+    mut from: TcpStream,
+    is_closed: Arc<AtomicBool>,
+    delay: Duration,
+) -> Receiver<(Instant, Vec<u8>)> {
     let (sender, chunks) = channel();
     spawn(move || {
         let mut room = vec![0; 64 * 1024];
         // A reset is an end as well.
         while let Ok(count @ 1..) = from.read(&mut room) {
             // Nobody takes it if the other end is closed.
-            let _ = sender.send(room[..count].to_vec());
+            let _ = sender.send((Instant::now() + delay, room[..count].to_vec()));
         }
         is_closed.store(true, ORDER);
     });
@@ -144,13 +156,18 @@ fn read(mut from: TcpStream, is_closed: Arc<AtomicBool>) -> Receiver<Vec<u8>> {
 }
 
 /// Delivers one direction of a connection, and then its end.
-fn pass_on(chunks: &Receiver<Vec<u8>>, mut to: TcpStream, is_stopped: impl Fn() -> bool) {
+fn pass_on(
+    chunks: &Receiver<(Instant, Vec<u8>)>,
+    mut to: TcpStream,
+    is_stopped: impl Fn() -> bool,
+) {
     let wait = || {
         while is_stopped() {
             sleep(LOOK_EVERY);
         }
     };
-    for chunk in chunks {
+    for (due, chunk) in chunks {
+        sleep(due.saturating_duration_since(Instant::now()));
         wait();
         if to.write_all(&chunk).is_err() {
             break;

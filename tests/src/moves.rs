@@ -55,6 +55,10 @@ pub fn wait_state(server: &Server, wanted: &str) {
 
 /// Whether all migrations of a node have ended.
 pub fn are_over(server: &Server) -> bool {
-    let jobs = all(&mut server.client());
+    have_ended(&mut server.client())
+}
+
+pub(crate) fn have_ended(client: &mut Client) -> bool {
+    let jobs = all(client);
     (jobs.iter()).all(|job| ["success", "failed", "cancelled"].contains(&job["state"].as_str()))
 }

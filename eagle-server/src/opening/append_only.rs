@@ -16,6 +16,7 @@ pub struct Files {
     found: FoundFiles,
     /// The fingerprint of the snapshot file beside them, which has older data.
     snapshot: Option<[u8; 16]>,
+    pub(super) replace_pool: bool,
 }
 
 /// Looks for append-only files, if `appendonly` is on.
@@ -31,6 +32,7 @@ pub fn look(settings: &Config) -> Result<Option<Files>, String> {
     Ok((!is_empty).then_some(Files {
         found,
         snapshot: None,
+        replace_pool: false,
     }))
 }
 

@@ -56,6 +56,7 @@ pub enum Source {
 pub struct Snapshot {
     path: PathBuf,
     fingerprint: [u8; 16],
+    replaces_pool: bool,
 }
 
 /// Opens the pool and decides what to load.
@@ -151,7 +152,7 @@ fn choose(
     let is_own = found.as_ref().map(|(print, marks)| is_own(print, marks));
     let marks = found.as_ref().map(|(_, marks)| marks);
     let mut is_followed = true;
-    if let Some(files) = files {
+    if let Some(mut files) = files {
         if !is_new && files.are_held(&keyspace, &report, used_at_ns)? {
             if is_own == Some(false) {
                 // Do not mark the snapshot as known: the operator can still have it loaded, by turning `appendonly`
@@ -173,6 +174,7 @@ fn choose(
                 );
             }
             let snapshot = found.as_ref().map(|(fingerprint, _)| *fingerprint);
+            files.replace_pool = !is_new;
             source = Some(Source::Files(files.beside(snapshot)));
         }
     } else if let Some((fingerprint, _)) = &found {
@@ -195,6 +197,7 @@ fn choose(
             source = Some(Source::Snapshot(Snapshot {
                 path: path.clone(),
                 fingerprint,
+                replaces_pool: !is_new,
             }));
         }
     }
@@ -227,6 +230,14 @@ fn look_at(path: &Path, origin: &[u8; 16]) -> io::Result<Option<([u8; 16], Marks
 }
 
 impl Source {
+    /// Whether a sound pool was set aside for these data.
+    pub(crate) fn replaces_pool(&self) -> bool {
+        match self {
+            Source::Snapshot(snapshot) => snapshot.replaces_pool,
+            Source::Files(files) => files.replace_pool,
+        }
+    }
+
     /// Loads the data, before any client is served.
     pub fn load_into(&self, node: &Arc<Node>) -> Result<(), String> {
         node.keyspace

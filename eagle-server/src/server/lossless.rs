@@ -4,7 +4,8 @@ use crate::node::Node;
 use eagle_base::config::added::lossless::LosslessMode;
 use eagle_base::config::{Fsync, Settings};
 use eagle_cluster::Cluster;
-use eagle_cluster::lossless::{self, DataSource, Rules};
+use eagle_cluster::lossless::{self, DataSource, Loaded, Rules};
+use eagle_core::store::DATABASES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,9 @@ const DIRECTIVES: &[&str] = &[
 
 /// How often the append-only files are looked at.
 const PERIOD: Duration = Duration::from_millis(100);
+
+/// How often the keys are counted while lossless failover is off.
+const COUNT_PERIOD: Duration = Duration::from_secs(1);
 
 /// Applies the directives now, and whenever they change.
 pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
@@ -68,28 +72,46 @@ fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
     }
 }
 
-/// Reports the source of the data, which are loaded now. The task that it returns watches the append-only files until shutdown.
+/// Reports the source of the data, which are loaded now. `replaces_pool`: an administrator has put their file in place. The task
+/// that it returns counts the keys and watches the append-only files until shutdown.
 pub(super) fn start(
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
     source: DataSource,
+    replaces_pool: bool,
 ) -> impl Future<Output = ()> + use<> {
-    let pool = u128::from_be_bytes(node.keyspace.pool_id());
-    cluster.act(|state, _| state.note_data_source(source, pool));
     let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
+    let is_from_log = source == DataSource::AppendOnlyFiles;
+    let loaded = Loaded {
+        source,
+        pool: u128::from_be_bytes(match node.opened.0.path {
+            Some(_) => node.keyspace.pool_id(),
+            None => eagle_base::process::boot_id(),
+        }),
+        is_trusted: replaces_pool
+            || is_from_log && fsyncs_always(&node) && !node.following.is_replica(),
+        offset: if is_from_log {
+            0
+        } else {
+            node.keyspace.ring_head()
+        },
+    };
+    gate.set_keys(count_keys(&node));
+    cluster.act(|state, _| state.note_loaded(loaded));
     async move {
         let mut is_fsynced = false;
         // The end of the stream when replies began to wait for the disk.
         let mut earlier_end = None;
         loop {
             let next_look = async {
-                gate.turned_on().await;
+                let _ = tokio::time::timeout(COUNT_PERIOD, gate.turned_on()).await;
                 tokio::time::sleep(PERIOD).await;
             };
             tokio::select! {
                 _ = node.shutdown.requested() => return,
                 () = next_look => {}
             }
+            gate.set_keys(count_keys(&node));
             let durable = &node.append_log.durable;
             let waits = gate.is_on() && durable.is_awaited() && fsyncs_always(&node);
             earlier_end = earlier_end
@@ -101,6 +123,12 @@ pub(super) fn start(
             }
         }
     }
+}
+
+fn count_keys(node: &Node) -> u64 {
+    (0..DATABASES_MAX as u8)
+        .map(|db| node.keyspace.len(db))
+        .sum()
 }
 
 fn fsyncs_always(node: &Node) -> bool {

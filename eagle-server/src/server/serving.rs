@@ -42,6 +42,7 @@ pub(super) async fn serve_until_shutdown(
         Some(Source::Files(_)) => DataSource::AppendOnlyFiles,
         _ => DataSource::Other,
     };
+    let replaces_pool = source.as_ref().is_some_and(Source::replaces_pool);
     let mut loading = pin!(make_ready(node, source));
     // If the file is loaded quickly, clients get no LOADING errors: they wait to be accepted.
     let mut loaded = tokio::select! {
@@ -69,7 +70,12 @@ pub(super) async fn serve_until_shutdown(
             );
             command::moves::pause_restored(node);
             if let Some(bus) = bus {
-                tasks.spawn(super::lossless::start(node, &bus.cluster, data_source));
+                tasks.spawn(super::lossless::start(
+                    node,
+                    &bus.cluster,
+                    data_source,
+                    replaces_pool,
+                ));
                 bus.spawn();
             }
             if let Some(link) = node.following.link() {

@@ -1,19 +1,26 @@
 #!/usr/bin/env bash
-# Six nodes, three of them replicas, whose processes are killed and paused and whose network is cut, lossy and slow, while
-# clients append to lists and read them. Says what was lost, and fails if a Redis Cluster may not lose that: see README.md.
+# Clusters with drawn settings, whose processes are killed and paused and whose network is cut, lossy and slow, while clients
+# write and read. Says what was lost, and fails if the settings do not admit that: see README.md.
 #
 # usage: tests/lab/failures/run.sh [SECONDS]      (default 3600)
-#   EAGLEDB_BIN           the server binary; by default the dev profile is built
-#   EAGLEDB_LOSSLESS      if set, the nodes have `cluster-lossless yes`, and may lose nothing
-#   EAGLEDB_ARGS          more of its command line
-#   EAGLEDB_FAILURE_SEED  what goes wrong; chosen at random and printed otherwise
+#   EAGLEDB_BIN               the server binary; by default the dev profile is built
+#   EAGLEDB_ARGS              more of its command line
+#   EAGLEDB_FAILURE_SEED      the settings and faults; chosen at random and printed otherwise
+#   EAGLEDB_FAILURE_SETTINGS  the settings of all clusters, as a run prints them
+#   EAGLEDB_FAILURE_KINDS     only these kinds of rounds, such as 'PowerCut Move' (tests/src/failures/trouble.rs)
+#   EAGLEDB_FAILURE_FIXED     if set, one cluster runs only the commands and faults that any Redis Cluster takes
+#   EAGLEDB_LOSSLESS          the same with `cluster-lossless yes`
 #
 # Faults of the network take root, which makes network namespaces for them, and nft(8). For a comparison with the reference:
-#   EAGLEDB_BIN=redis-server EAGLEDB_ARGS="--appendonly yes --appendfsync no" tests/lab/failures/run.sh 600
+#   EAGLEDB_FAILURE_FIXED=1 EAGLEDB_BIN=redis-server EAGLEDB_ARGS="--appendonly yes --appendfsync no" tests/lab/failures/run.sh 600
 # (without its append-only file it would forget everything at each kill -9).
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 export EAGLEDB_FAILURE_SECONDS=${1:-3600}
 
+settings=drawn
+[[ -z ${EAGLEDB_FAILURE_FIXED:-}${EAGLEDB_LOSSLESS:-} ]] || settings=fixed
+[[ -z ${EAGLEDB_LOSSLESS:-} ]] || export EAGLEDB_FAILURE_SETTINGS=Lossless=yes
+
 tests/setup.sh
-exec tests/run.sh one "failures::a_${EAGLEDB_LOSSLESS:+lossless_}cluster" --nocapture
+exec tests/run.sh one "failures::with_${settings}_settings" --nocapture

@@ -22,7 +22,7 @@ use std::collections::HashMap;
 use super::history::{Cut, Element, History, Micros, Node, Outcome, Push, Read, Role, Sight};
 
 /// The most faults to report.
-const FAULTS_MAX: usize = 20;
+pub(super) const FAULTS_MAX: usize = 20;
 
 /// An observed node answers at least twice in this time, unless the machine is busy.
 const ANSWERS_WITHIN: Micros = 250_000;
@@ -222,15 +222,17 @@ impl<'a> Checker<'a> {
                 let shard = history.shard_of(push.list).iter().copied();
                 shard.filter(move |other| *other != node)
             };
-            let is_copied = copies >= others().count();
+            let is_direct = self.is_direct(node, push.list, push.start, push.end);
+            let is_copied = copies + 1 >= history.shard_of(push.list).len();
             let is_everywhere = is_copied
-                || self.reign(node, push.start, push.end).is_some_and(|reign| {
-                    let has_it = |other| {
-                        let offset = reached.get(&(reign.stream, other));
-                        offset.is_some_and(|offset| *offset >= reign.offset)
-                    };
-                    others().all(has_it)
-                });
+                || is_direct
+                    && self.reign(node, push.start, push.end).is_some_and(|reign| {
+                        let has_it = |other| {
+                            let offset = reached.get(&(reign.stream, other));
+                            offset.is_some_and(|offset| *offset >= reign.offset)
+                        };
+                        others().all(has_it)
+                    });
             self.findings.accepted += 1;
             self.findings.everywhere += usize::from(is_everywhere);
             self.findings.waited += usize::from(is_copied);
@@ -245,7 +247,10 @@ impl<'a> Checker<'a> {
                 (true, _) => "WAIT said that all replicas had it",
                 (_, true) => "all replicas had it",
                 _ if history.is_orderly => "its primary was to hand it over",
-                _ if !others().any(|other| self.reigned_after(other, push.start)) => {
+                _ if !is_direct && !self.may_have_failed_over(push) => {
+                    "there was no failover since"
+                }
+                _ if is_direct && !others().any(|other| self.reigned_after(other, push.start)) => {
                     "nobody else has been primary since"
                 }
                 _ => continue,
@@ -265,6 +270,7 @@ impl<'a> Checker<'a> {
         let mut told: HashMap<(&str, usize), Vec<(Micros, usize)>> = HashMap::new();
         for push in &self.history.pushes {
             if let Outcome::Accepted { node, length, .. } = push.outcome
+                && self.is_direct(node, push.list, push.start, push.end)
                 && let Some(reign) = self.reign(node, push.start, push.end)
             {
                 let lengths = told.entry((reign.stream, push.list)).or_default();
@@ -309,6 +315,7 @@ impl<'a> Checker<'a> {
                 if let Outcome::Accepted { node, .. } = push.outcome
                     && node == cut.node
                     && is_inside
+                    && self.is_direct(node, push.list, push.start, push.end)
                 {
                     let (element, at) = (push.element, push.start);
                     self.fault(format!(
@@ -332,6 +339,23 @@ impl<'a> Checker<'a> {
             }
         }
         noticed
+    }
+
+    /// Whether a node that has replied has run the request itself, in the list's own shard.
+    fn is_direct(&self, node: Node, list: usize, start: Micros, end: Micros) -> bool {
+        let history = self.history;
+        let is_owner =
+            || history.shard_of(list).contains(&node) && self.reign(node, start, end).is_some();
+        !history.has_moves && (!history.has_forwarding || is_owner())
+    }
+
+    /// Whether a shard that may have run this push has changed its primary since.
+    fn may_have_failed_over(&self, push: &Push) -> bool {
+        let history = self.history;
+        history.shards.iter().any(|shard| {
+            (history.has_moves || shard == history.shard_of(push.list))
+                && history.has_failover(shard, push.start)
+        })
     }
 
     /// The period as primary that covers the whole time, as far as known.

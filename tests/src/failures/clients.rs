@@ -1,6 +1,6 @@
 //! Clients that append to lists and read them, from different hosts.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,15 @@ use rand::{RngExt, SeedableRng};
 
 use super::history::{Element, Micros, Node, Outcome, Push, Read};
 use super::network::Host;
-use super::site::{Addresses, NODES};
+use super::settings::{Setting, Settings, USER};
+use super::shapes::{Request, SHAPES, Shape, request};
+use super::site::{Addresses, NODES, Work};
 use crate::{Client, KEYS_OF_ALL, Reply};
 
 /// Number of lists in a round, distributed evenly over the shards.
-pub const LISTS: usize = 4 * KEYS_OF_ALL.len();
+pub const LISTS: usize = SHAPES.len() * KEYS_OF_ALL.len();
 /// The timeout for a connection or a reply; then the client asks another node.
-const LIMIT: Duration = Duration::from_millis(400);
+pub const LIMIT: Duration = Duration::from_millis(400);
 /// The timeout for WAIT, shorter than that of the client.
 const WAIT_MS: &str = "200";
 const BETWEEN_PUSHES: Duration = Duration::from_millis(10);
@@ -30,18 +32,22 @@ pub fn key(round: usize, list: usize) -> String {
     format!("{{{tag}}}:{round}:{list}")
 }
 
-/// The elements in a reply; `None` if it is not a list.
-pub fn elements(reply: &Reply) -> Option<Vec<Element>> {
-    match reply {
-        Reply::Array(items) => Some(
-            items
-                .iter()
-                .map(|item| Element::read(&item.text()))
-                .collect(),
-        ),
-        _ => None,
-    }
-}
+/// The beginnings of the errors by which a cluster may say that it has not run a request.
+const REFUSALS: [&str; 10] = [
+    "MOVED",
+    "ASK",
+    "TRYAGAIN",
+    "CLUSTERDOWN",
+    "LOADING",
+    "OOM",
+    "READONLY",
+    "UNBLOCKED",
+    "EXECABORT",
+    "MASTERDOWN",
+];
+
+/// In the error of a script whose primary is replaced while it runs. No write of that script may last.
+const REPLACED: &str = "access a non local key";
 
 /// What all clients of a round share.
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +55,10 @@ pub struct Task<'a> {
     pub round: usize,
     pub begun: Instant,
     pub stop: &'a AtomicBool,
-    /// Whether clients read from replicas too.
-    pub reads_replicas: bool,
+    /// A bit for each writer, which sets it after each acknowledged push.
+    pub served: &'a AtomicU64,
+    pub settings: Settings,
+    pub work: Work,
     /// The nodes of each shard, the primary first.
     pub shards: &'a [Vec<Node>],
 }
@@ -60,6 +68,13 @@ impl Task<'_> {
         self.begun.elapsed().as_micros() as Micros
     }
 
+    pub fn shape(&self, list: usize) -> Shape {
+        match self.work {
+            Work::Lists => Shape::List,
+            Work::Everything => SHAPES[list / KEYS_OF_ALL.len()],
+        }
+    }
+
     pub fn is_over(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
@@ -67,7 +82,11 @@ impl Task<'_> {
 
 /// One client with its connections.
 pub struct Visitor<'a> {
-    task: Task<'a>,
+    pub task: Task<'a>,
+    limit: Duration,
+    reads_replicas: bool,
+    /// The user, which has the namespace of its name.
+    namespace: Option<&'static str>,
     number: u16,
     host: Host,
     addresses: Addresses,
@@ -75,58 +94,116 @@ pub struct Visitor<'a> {
     rng: SmallRng,
 }
 
-enum Answer {
+pub enum Answer {
     Told(Reply),
     /// The request was not sent.
     Unsent,
-    /// The request was sent, but there was no reply in time.
-    Silent,
+    /// The request was sent, but the client or a forwarding node had no reply in time.
+    Unknown,
 }
 
 impl<'a> Visitor<'a> {
-    pub fn new(task: Task<'a>, number: u16, host: Host, addresses: Addresses) -> Visitor<'a> {
+    pub fn new(
+        task: Task<'a>,
+        number: u16,
+        host: Host,
+        addresses: Addresses,
+        limit: Duration,
+    ) -> Visitor<'a> {
         Visitor {
             task,
+            limit,
+            reads_replicas: false,
+            namespace: None,
             number,
             host,
             addresses,
             connections: Default::default(),
-            rng: SmallRng::seed_from_u64(u64::from(number)),
+            rng: SmallRng::seed_from_u64((task.round as u64) << 16 | u64::from(number)),
         }
     }
 
-    fn ask(&mut self, node: Node, command: &[&str]) -> Answer {
-        if self.connections[node].is_none() {
-            let connect = || {
-                let mut client = self.addresses.connect(self.host, node, LIMIT)?;
-                client.try_call(&[if self.task.reads_replicas {
-                    "READONLY"
-                } else {
-                    "READWRITE"
-                }])?;
-                std::io::Result::Ok(client)
-            };
-            self.connections[node] = connect().ok();
+    fn connect(&self, node: Node) -> std::io::Result<Client> {
+        let settings = self.task.settings;
+        let user = self
+            .namespace
+            .or(settings.has(Setting::Users).then_some(USER));
+        let mut client = self.addresses.connect(self.host, node, self.limit, user)?;
+        if self.reads_replicas {
+            client.try_call(&["READONLY"])?;
         }
-        let Some(client) = &mut self.connections[node] else {
+        Ok(client)
+    }
+
+    /// Sends a command or a transaction. The answer is the last reply, or the error for which the transaction was discarded.
+    pub fn ask(&mut self, node: Node, requests: &[Request]) -> Answer {
+        let Some(mut client) = self.connections[node]
+            .take()
+            .or_else(|| self.connect(node).ok())
+        else {
             return Answer::Unsent;
         };
-        client.try_call(command).map_or_else(
-            |_| {
-                // Otherwise a push that a partition has held up may arrive while the lists are compared.
-                if let Some(client) = self.connections[node].take() {
-                    client.abort();
+        let sent = requests.iter().try_for_each(|words| client.send(words));
+        let replies: std::io::Result<Vec<Reply>> =
+            sent.and_then(|()| requests.iter().map(|_| client.receive()).collect());
+        let Ok(mut replies) = replies else {
+            // Otherwise a push that a partition has held up may arrive while the lists are compared.
+            client.abort();
+            return Answer::Unknown;
+        };
+        self.connections[node] = Some(client);
+        let last = replies.pop().expect("there are requests");
+        match last.error() {
+            Some(error) if error.contains("was executed is unknown") => Answer::Unknown,
+            Some(_) => Answer::Told(
+                replies
+                    .into_iter()
+                    .find(|reply| reply.error().is_some())
+                    .unwrap_or(last),
+            ),
+            None => Answer::Told(last),
+        }
+    }
+
+    /// Asks `node`, and follows redirections. After a failure, `node` is another one.
+    pub fn route(&mut self, node: &mut Node, requests: &[Request]) -> Answer {
+        for _ in 0..REDIRECTIONS_MAX {
+            let answer = self.ask(*node, requests);
+            if let Answer::Told(reply) = &answer {
+                let Some(error) = reply
+                    .error()
+                    .filter(|_| Shape::Retried.length(reply).is_none())
+                else {
+                    return answer;
+                };
+                assert!(
+                    REFUSALS.iter().any(|code| error.starts_with(code)) || error.contains(REPLACED),
+                    "{requests:?} at node {node}: {error}"
+                );
+                let named = error
+                    .strip_prefix("MOVED ")
+                    .and_then(|rest| rest.split_once(' '));
+                if let Some(owner) = named.and_then(|(_, to)| self.addresses.find(to)) {
+                    *node = owner;
+                    continue;
                 }
-                Answer::Silent
-            },
-            Answer::Told,
-        )
+            }
+            *node = self.rng.random_range(0..NODES);
+            return answer;
+        }
+        Answer::Unsent
     }
 
     /// Appends to the lists of one shard until the round is over. With `waits`, some pushes are followed by WAIT.
     pub fn write(mut self, shard: usize, waits: bool) -> Vec<Push> {
         let mut pushes = Vec::new();
         let mut primary = self.task.shards[shard][0];
+        if self.task.settings.forwards() && self.rng.random_bool(0.5) {
+            primary = self.rng.random_range(0..NODES);
+        }
+        if self.task.settings.has(Setting::Namespaces) && self.rng.random_bool(0.7) {
+            self.namespace = Some(KEYS_OF_ALL[shard]);
+        }
         let lists = LISTS / KEYS_OF_ALL.len();
         while !self.task.is_over() {
             let element = Element {
@@ -140,7 +217,8 @@ impl<'a> Visitor<'a> {
             if let Outcome::Accepted { node, copies, .. } = &mut outcome
                 && waits
                 && self.rng.random_range(0..4) == 0
-                && let Answer::Told(Reply::Int(count)) = self.ask(*node, &["WAIT", "1", WAIT_MS])
+                && let Answer::Told(Reply::Int(count)) =
+                    self.ask(*node, &[request(&format!("WAIT 1 {WAIT_MS}"))])
             {
                 *copies = count as usize;
             }
@@ -159,48 +237,47 @@ impl<'a> Visitor<'a> {
         pushes
     }
 
-    /// Sends an element to `primary`, and follows redirections. After a failure, the next push goes to another node.
-    fn push(&mut self, primary: &mut Node, list: usize, element: Element) -> Outcome {
-        let (key, element) = (key(self.task.round, list), element.to_string());
-        for _ in 0..REDIRECTIONS_MAX {
-            let outcome = match self.ask(*primary, &["RPUSH", &key, &element]) {
-                Answer::Told(Reply::Int(length)) => {
-                    return Outcome::Accepted {
-                        node: *primary,
-                        length: length as usize,
-                        copies: 0,
-                    };
-                }
-                Answer::Told(reply) => {
-                    let error = reply.expect_error();
-                    let moved = error.strip_prefix("MOVED ");
-                    let named = moved.and_then(|rest| rest.split_once(' '));
-                    if let Some(node) = named.and_then(|(_, to)| self.addresses.find(to)) {
-                        *primary = node;
-                        continue;
-                    }
-                    Outcome::Refused
-                }
-                Answer::Unsent => Outcome::Refused,
-                Answer::Silent => Outcome::Unknown,
-            };
-            *primary = self.rng.random_range(0..NODES);
-            return outcome;
+    fn push(&mut self, node: &mut Node, list: usize, element: Element) -> Outcome {
+        let key = key(self.task.round, list);
+        let prefix = self.namespace.map_or(0, |name| name.len() + "{}:".len());
+        let shape = self.task.shape(list);
+        let reply = match self.route(node, &shape.push(&key[prefix..], element)) {
+            Answer::Told(reply) => reply,
+            Answer::Unsent => return Outcome::Refused,
+            Answer::Unknown => return Outcome::Unknown,
+        };
+        let Some(length) = shape.length(&reply) else {
+            assert!(
+                reply.error().is_some(),
+                "a push to {key} at node {node} has run in part: {reply:?}"
+            );
+            return Outcome::Refused;
+        };
+        self.task
+            .served
+            .fetch_or(1 << self.number, Ordering::Relaxed);
+        Outcome::Accepted {
+            node: *node,
+            length,
+            copies: 0,
         }
-        Outcome::Refused
     }
 
     /// Reads lists from primaries and replicas until the round is over.
     pub fn read(mut self) -> Vec<Read> {
         let mut reads = Vec::new();
+        self.reads_replicas = !self.task.settings.has(Setting::Lossless);
         while !self.task.is_over() {
             let list = self.rng.random_range(0..LISTS);
             let shard = &self.task.shards[list % KEYS_OF_ALL.len()];
             let node = shard[self.rng.random_range(0..shard.len())];
             let start = self.task.now();
             let key = key(self.task.round, list);
-            if let Answer::Told(reply) = self.ask(node, &["LRANGE", &key, "0", "-1"])
-                && let Some(elements) = elements(&reply)
+            let shape = self.task.shape(list);
+            let beside = &KEYS_OF_ALL[self.rng.random_range(0..KEYS_OF_ALL.len())..];
+            let beside = &beside[..usize::from(self.task.settings.has(Setting::Forwarding))];
+            if let Answer::Told(reply) = self.ask(node, &[shape.read(&key, beside)])
+                && let Some(elements) = shape.elements(&reply)
             {
                 reads.push(Read {
                     list,

@@ -118,11 +118,26 @@ pub struct History {
     /// For each node ordered by time.
     pub sights: Vec<Sight>,
     pub cuts: Vec<Cut>,
-    /// Whether there were only manual failovers (CLUSTER FAILOVER) and no faults.
+    /// Whether there were only commands of an administrator, such as CLUSTER FAILOVER, and no faults.
     pub is_orderly: bool,
+    /// A node may have passed requests on to another.
+    pub has_forwarding: bool,
+    /// Lists may have been in another shard for a while.
+    pub has_moves: bool,
 }
 
 impl History {
+    /// Whether more than one of these nodes has been a primary at or after some time.
+    pub fn has_failover(&self, shard: &[Node], time: Micros) -> bool {
+        let was_primary = |node: &&Node| {
+            let sights = || self.sights.iter().filter(|sight| sight.node == **node);
+            let before = sights().take_while(|sight| sight.end <= time).count();
+            let mut since = sights().skip(before.saturating_sub(1));
+            since.any(|sight| sight.role == Role::Primary)
+        };
+        shard.iter().filter(was_primary).count() > 1
+    }
+
     /// The nodes that have this list.
     pub fn shard_of(&self, list: usize) -> &[Node] {
         &self.shards[list % self.shards.len()]

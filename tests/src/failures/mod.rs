@@ -1,27 +1,33 @@
 //! Tests whether a cluster keeps its promises while nodes and the network fail.
 //!
-//! Six nodes, three primaries with one replica each, run on a separate network (`network`, `site`). Clients push
-//! elements to lists and read them, and observers ask each node for its role (`clients`, `observer`), while nodes are
-//! killed, paused and cut off (`trouble`). At the end of a round the network works and all processes run. Then all
-//! nodes must agree, replicas must equal their primaries, and `checker` decides whether a cluster may have given
-//! these replies and lost these writes.
+//! Three primaries with one replica each, and perhaps a witness, run with some `settings` on a separate network (`network`,
+//! `site`). Clients append to lists and read them (`clients`), which are stored in all types (`shapes`). Other clients use job
+//! queues and split commands (`errands`), and an `observer` asks each node for its role. Meanwhile nodes are killed, paused and cut
+//! off (`trouble`), and an administrator changes the cluster (`orders`).
+//!
+//! At the end of a round the network works and all processes run. Then all nodes must agree, each writer must be served, and
+//! replicas must equal their primaries. `checker` and `lossless` decide whether the settings admit these replies and losses.
 
 mod checker;
 mod clients;
+mod errands;
 mod history;
 mod lossless;
 mod network;
 mod observer;
+mod orders;
 mod round;
+mod settings;
+mod shapes;
 mod site;
 mod tally;
 mod trouble;
 
 pub use checker::{Findings, check};
 pub use history::{Cut, Element, History, Outcome, Push, Read, Role, Sight};
-pub use lossless::check_lossless;
 pub use network::{Conditions, Network};
 pub use round::run;
-pub use site::Site;
+pub use settings::{Coverage, Settings};
+pub use site::{Site, Work};
 pub use tally::Tally;
 pub use trouble::{Kind, Plan};

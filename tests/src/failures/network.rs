@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::Duration;
@@ -78,15 +78,24 @@ impl Hosts {
 
     /// Connects from a host. `limit` applies to the connection, and then to each reply.
     pub fn connect(&self, from: Host, to: SocketAddr, limit: Duration) -> io::Result<Client> {
+        Client::over(self.open(from, to, limit)?, limit, None)
+    }
+
+    pub(super) fn open(
+        &self,
+        from: Host,
+        to: SocketAddr,
+        limit: Duration,
+    ) -> io::Result<TcpStream> {
         if self.prefix.is_none() {
-            return Client::connect_within(to, limit);
+            return TcpStream::connect_timeout(&to, limit);
         }
         let path = Path::new("/run/netns").join(self.name(&from.to_string()));
         // A socket stays in the namespace in which it was created. The thread that entered the namespace ends.
         let connect = move || {
             let namespace = File::open(path)?;
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-            Client::connect_within(to, limit)
+            TcpStream::connect_timeout(&to, limit)
         };
         let entered = std::thread::spawn(connect);
         entered.join().expect("connecting does not panic")

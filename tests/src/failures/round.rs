@@ -1,20 +1,22 @@
 //! One round: clients work, faults occur, and the cluster recovers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{ScopedJoinHandle, scope, sleep};
 use std::time::{Duration, Instant};
 
-use super::clients::{LISTS, Task, Visitor, elements, key};
+use super::checker::{FAULTS_MAX, Findings, check};
+use super::clients::{LIMIT, LISTS, Task, Visitor, key};
+use super::errands::{Errand, WORKER_LIMIT, add_outcomes, check_errands};
 use super::history::{History, Micros, Node, Outcome, Read, Sight};
+use super::lossless::check_lossless;
 use super::observer::observe;
-use super::site::{CLIENTS, NODE_TIMEOUT_MS, NODES, Site};
+use super::settings::{Setting, Settings};
+use super::site::{CLIENTS, HEAL_LIMIT, NODE_TIMEOUT_MS, NODES, Site, Work};
 use super::trouble::{Kind, Plan};
-use crate::{KEYS_OF_ALL, Reply};
+use crate::{KEYS_OF_ALL, wait_until};
 
 /// Time without faults before and after them.
 const CALM: Duration = Duration::from_secs(1);
-/// How long a node may report that the cluster is down after everything works again.
-const SETTLES: Duration = Duration::from_secs(30);
 /// The clients that write to each shard: their host, and whether they use WAIT.
 const WRITERS: [(usize, bool); 3] = [(CLIENTS[0], false), (CLIENTS[0], true), (CLIENTS[1], false)];
 
@@ -22,12 +24,35 @@ const WRITERS: [(usize, bool); 3] = [(CLIENTS[0], false), (CLIENTS[0], true), (C
 #[derive(Clone, Debug)]
 pub struct Round {
     pub history: History,
+    errands: Vec<Errand>,
     /// When the faults began.
     pub trouble: Micros,
     /// The longest time in which clients that reach the majority could not write to some shard.
     pub longest_without_primary: Micros,
     /// The shards at the end.
     pub shards: Vec<Vec<Node>>,
+}
+
+impl Round {
+    /// Checks the round by all rules that hold with these settings.
+    pub fn check(&self, settings: Settings) -> Findings {
+        let history = &self.history;
+        let mut findings = check(history);
+        let is_lossless = settings.has(Setting::Lossless);
+        let has_failover = history
+            .shards
+            .iter()
+            .any(|shard| history.has_failover(shard, 0));
+        if is_lossless {
+            findings.faults.extend(check_lossless(history));
+        }
+        if is_lossless || history.is_orderly || !has_failover {
+            findings
+                .faults
+                .extend(check_errands(&self.errands).into_iter().take(FAULTS_MAX));
+        }
+        findings
+    }
 }
 
 /// Runs a round. `shards` are the present nodes of each shard.
@@ -37,23 +62,29 @@ pub struct Round {
 /// If a server ends by itself, or if the cluster does not recover in time.
 pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) -> Round {
     let stop = AtomicBool::new(false);
+    let served = AtomicU64::new(0);
     let task = Task {
         round: number,
         begun: Instant::now(),
         stop: &stop,
-        reads_replicas: !site.is_lossless,
+        served: &served,
+        settings: site.settings,
+        work: site.work,
         shards,
     };
     let mut history = History {
         shards: shards.to_vec(),
+        has_forwarding: site.settings.forwards(),
+        has_moves: plan.kind == Kind::Move,
         ..History::default()
     };
+    let mut errands = Vec::new();
     let addresses = site.addresses.clone();
     let (mut trouble, mut settled, mut end) = (0, Vec::new(), 0);
     scope(|scope| {
         let _stop = StopAtEnd(&stop);
         let visitor =
-            |number: usize, host| Visitor::new(task, number as u16, host, addresses.clone());
+            |number: usize, host| Visitor::new(task, number as u16, host, addresses.clone(), LIMIT);
         let mut writers = Vec::new();
         for shard in 0..shards.len() {
             for (host, waits) in WRITERS {
@@ -65,6 +96,29 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
             let reader = visitor(writers.len() + host, host);
             scope.spawn(move || reader.read())
         });
+        let mut others = Vec::new();
+        if task.work == Work::Everything {
+            let producer = visitor(0, CLIENTS[0]);
+            others.push(scope.spawn(move || producer.produce()));
+            for (shard, nodes) in shards.iter().enumerate() {
+                let worker = Visitor::new(
+                    task,
+                    shard as u16,
+                    CLIENTS[0],
+                    addresses.clone(),
+                    WORKER_LIMIT,
+                );
+                others.push(scope.spawn(move || worker.work(shard)));
+                if task.settings.has(Setting::Forwarding) {
+                    let marker = visitor(shard, nodes[0]);
+                    others.push(scope.spawn(move || marker.mark(shard)));
+                }
+            }
+        }
+        if task.settings.has(Setting::Maxmemory) || task.settings.has(Setting::Paging) {
+            let filler = visitor(0, CLIENTS[0]);
+            others.push(scope.spawn(move || filler.fill()));
+        }
         let observers: Vec<_> = (0..NODES)
             .map(|node| {
                 let addresses = &addresses;
@@ -75,17 +129,25 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
         trouble = task.now();
         history.cuts = plan.carry_out(site, task.begun);
         settled = site.settle();
+        served.store(0, Ordering::Relaxed);
         sleep(CALM);
+        wait_until("each writer to be served", HEAL_LIMIT, || {
+            served.load(Ordering::Relaxed).count_ones() as usize == writers.len()
+                || writers.iter().any(ScopedJoinHandle::is_finished)
+        });
         end = task.now();
         stop.store(true, Ordering::Relaxed);
         history.pushes = all(writers);
         history.reads = all(readers);
+        errands = all(others);
         history.sights = all(observers);
-        history.is_orderly = plan.kind == Kind::Handover && have_answered(&history.sights);
+        history.is_orderly = plan.is_orderly() && have_answered(&history.sights);
     });
     site.wait_equal(&settled);
     history.last = last(site, &task);
+    add_outcomes(&mut errands, &addresses, number, &settled);
     Round {
+        errands,
         longest_without_primary: longest_gap(&history, end),
         history,
         trouble,
@@ -120,35 +182,25 @@ fn have_answered(sights: &[Sight]) -> bool {
 fn last(site: &Site, task: &Task) -> Vec<Read> {
     let mut last = Vec::new();
     for node in 0..NODES {
-        let mut client = site.addresses.visit(node).expect("the node runs");
-        client.call(&["READONLY"]).ok();
         let has = |list: &usize| task.shards[list % KEYS_OF_ALL.len()].contains(&node);
         for list in (0..LISTS).filter(has) {
-            let mut start = task.now();
-            let mut reply = client.call(&["LRANGE", &key(task.round, list), "0", "-1"]);
-            // If the machine delays a node for long, the node considers the others failed for a while.
-            let tries_end = Instant::now() + SETTLES;
-            while is_down(&reply) && Instant::now() < tries_end {
-                sleep(CALM / 4);
-                start = task.now();
-                reply = client.call(&["LRANGE", &key(task.round, list), "0", "-1"]);
-            }
+            let start = task.now();
+            let shape = task.shape(list);
+            let reply = site
+                .addresses
+                .read(node, &shape.read(&key(task.round, list), &[]));
             last.push(Read {
                 list,
                 node,
                 start,
                 end: task.now(),
-                elements: elements(&reply).unwrap_or_else(|| panic!("no list: {reply:?}")),
+                elements: shape
+                    .elements(&reply)
+                    .unwrap_or_else(|| panic!("no list: {reply:?}")),
             });
         }
     }
     last
-}
-
-/// Whether a node says that the cluster is down.
-fn is_down(reply: &Reply) -> bool {
-    let error = reply.error();
-    error.is_some_and(|error| error.starts_with("CLUSTERDOWN"))
 }
 
 /// The longest time between two acknowledged pushes to one shard, by clients that reach the majority.

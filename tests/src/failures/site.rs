@@ -1,25 +1,33 @@
-//! The cluster: three primaries with one replica each on six hosts, and more hosts for clients.
+//! The cluster: three primaries with one replica each on six hosts, and more hosts for a witness and for clients.
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::history::Node;
 use super::network::{Host, Hosts, Network};
+use super::settings::{PASSWORD, Setting, Settings};
 use crate::routed::key_slot;
-use crate::{Client, KEYS_OF_ALL, Launch, Server, tool, wait_for, wait_until};
+use crate::{
+    Certificates, Client, KEYS_OF_ALL, Launch, Reply, Server, moves, wait_for, wait_until,
+};
 
-/// Number of nodes. Each runs on the host with its number.
+/// Number of nodes with data. Each runs on the host with its number.
 pub const NODES: usize = 6;
+pub const WITNESS: Node = NODES;
+pub const HOSTS: usize = NODES + 3;
 /// The clients' hosts. The first always reaches the majority of the primaries; the second may be cut off with the
 /// others.
-pub const CLIENTS: [Host; 2] = [NODES, NODES + 1];
+pub const CLIENTS: [Host; 2] = [NODES + 1, NODES + 2];
 /// The node timeout.
 pub const NODE_TIMEOUT_MS: u32 = 2000;
 /// How long it may take until the cluster has recovered.
-const HEAL_LIMIT: Duration = Duration::from_secs(120);
+pub const HEAL_LIMIT: Duration = Duration::from_secs(120);
 /// A generous time limit for a reply.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+const BETWEEN_VIEWS: Duration = Duration::from_millis(100);
 
 /// The running cluster.
 #[derive(Debug)]
@@ -27,8 +35,16 @@ pub struct Site {
     pub nodes: Vec<Server>,
     pub addresses: Addresses,
     pub network: Network,
-    /// The nodes have `cluster-lossless yes`.
-    pub is_lossless: bool,
+    pub settings: Settings,
+    pub work: Work,
+}
+
+/// The commands of the clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Work {
+    /// RPUSH and LRANGE, which any Redis has.
+    Lists,
+    Everything,
 }
 
 /// The addresses of the nodes.
@@ -36,17 +52,50 @@ pub struct Site {
 pub struct Addresses {
     hosts: Hosts,
     nodes: Vec<SocketAddr>,
+    tls: Option<Arc<rustls::ClientConfig>>,
+    needs_password: bool,
 }
 
 impl Addresses {
-    /// Connects from a host to a node. `limit` applies to the connection, and then to each reply.
-    pub fn connect(&self, from: Host, to: Node, limit: Duration) -> io::Result<Client> {
-        self.hosts.connect(from, self.nodes[to], limit)
+    pub fn of(&self, node: Node) -> SocketAddr {
+        self.nodes[node]
+    }
+
+    /// Connects from a host to a node, as `user` or else as the administrator. `limit` applies to the connection, and then to each
+    /// reply.
+    pub fn connect(
+        &self,
+        from: Host,
+        to: Node,
+        limit: Duration,
+        user: Option<&str>,
+    ) -> io::Result<Client> {
+        let stream = self.hosts.open(from, self.nodes[to], limit)?;
+        let mut client = Client::over(stream, limit, self.tls.clone())?;
+        if let Some(user) = user.or(self.needs_password.then_some("default"))
+            && let Some(error) = client.try_call(&["AUTH", user, PASSWORD])?.error()
+        {
+            return Err(io::Error::other(error));
+        }
+        Ok(client)
+    }
+
+    /// Reads a node's own keys. If the machine has delayed the node, the cluster may be down for a while.
+    pub fn read(&self, node: Node, request: &[String]) -> Reply {
+        wait_for("the node to serve", HEAL_LIMIT, || {
+            let mut client = self.visit(node).expect("the node runs");
+            client.call(&["READONLY"]).ok();
+            let reply = client.call(request);
+            let is_down = reply
+                .error()
+                .is_some_and(|error| error.starts_with("CLUSTERDOWN"));
+            (!is_down).then_some(reply)
+        })
     }
 
     /// Connects to a node from its own host, which faults of the network do not affect.
     pub fn visit(&self, node: Node) -> io::Result<Client> {
-        self.connect(node, node, PATIENCE)
+        self.connect(node, node, PATIENCE, None)
     }
 
     /// The node at an address such as `10.77.0.1:11000@21000`. All ports are different.
@@ -58,21 +107,16 @@ impl Addresses {
 }
 
 impl Site {
-    /// Starts the cluster.
-    pub fn start(is_lossless: bool) -> Site {
-        let network = Network::named(
-            if is_lossless { "lossless-" } else { "" },
-            NODES + CLIENTS.len(),
-        );
+    /// Starts the cluster. `name` tells it from the other sites of this process.
+    pub fn start(name: &str, settings: Settings, work: Work) -> Site {
+        let network = Network::named(&format!("{name}-"), HOSTS);
         let hosts = network.hosts.clone();
-        let start = |node: Node| {
+        let certificates = settings.has(Setting::Tls).then(Certificates::make);
+        let prepare = |node: Node| {
             let under = hosts.on(node);
             let under: Vec<&str> = under.iter().map(String::as_str).collect();
-            let launch = match is_lossless {
-                true => Launch::eagledb().option("cluster-lossless", "yes"),
-                false => Launch::eagledb(),
-            };
-            launch
+            (certificates.iter().fold(Launch::eagledb(), Launch::tls))
+                .config_file("")
                 .cluster_node(NODE_TIMEOUT_MS)
                 .option("bind", &hosts.address(node).to_string())
                 .option("protected-mode", "no")
@@ -80,26 +124,62 @@ impl Site {
                 .option("repl-timeout", "10")
                 .option("repl-diskless-sync-delay", "0")
                 .under(&under)
-                .start()
+                .settle()
         };
-        let nodes: Vec<Server> = (0..NODES).map(start).collect();
+        let count = NODES + usize::from(settings.has(Setting::Witness));
+        let nodes: Vec<Server> = (0..count).map(prepare).collect();
         let address = |(node, server): (Node, &Server)| {
-            SocketAddr::from((network.hosts.address(node), server.port()))
+            SocketAddr::from((hosts.address(node), server.port()))
         };
         let addresses = Addresses {
             nodes: nodes.iter().enumerate().map(address).collect(),
-            hosts: network.hosts.clone(),
+            hosts,
+            tls: certificates.map(|made| made.client_config(Some("client"))),
+            needs_password: settings.has(Setting::Users),
         };
-        let mut line = network.hosts.on(CLIENTS[0]);
-        line.extend(["redis-cli", "--cluster", "create"].map(str::to_owned));
-        line.extend(addresses.nodes.iter().map(SocketAddr::to_string));
-        line.extend(["--cluster-replicas", "1", "--cluster-yes"].map(str::to_owned));
-        tool::run(&line[0], &line[1..], "", HEAL_LIMIT).success();
-        Site {
+        let mut site = Site {
             nodes,
             addresses,
             network,
-            is_lossless,
+            settings,
+            work,
+        };
+        site.form();
+        site
+    }
+
+    fn form(&mut self) {
+        let settings = self.settings;
+        let seeds = self.addresses.nodes[..NODES]
+            .iter()
+            .map(SocketAddr::to_string);
+        let seeds = seeds.collect::<Vec<_>>().join(" ");
+        for (node, server) in self.nodes.iter_mut().enumerate() {
+            let mut text = settings.directives();
+            if node == WITNESS {
+                text += "cluster-witness yes\n";
+            } else if settings.has(Setting::Forming) {
+                text += &format!("cluster-form 3 1 {seeds}\n");
+            }
+            std::fs::write(server.config_path(), text).expect("the directory is writable");
+            server.start();
+        }
+        if !settings.has(Setting::Forming) {
+            let line = format!("--cluster create {seeds} --cluster-replicas 1 --cluster-yes");
+            self.run_tool("redis-cli", &line).success();
+        }
+        wait_until("the cluster to form", HEAL_LIMIT, || {
+            (0..NODES).all(|node| {
+                self.insist(node, "CLUSTER INFO")
+                    .text()
+                    .contains("cluster_state:ok")
+            })
+        });
+        if settings.has(Setting::Witness) {
+            self.meet_all(WITNESS);
+        }
+        if settings.has(Setting::Sharing) && settings.has(Setting::Lossless) {
+            self.insist(0, "CLUSTER SHARED SET cluster-lossless yes");
         }
     }
 
@@ -110,9 +190,11 @@ impl Site {
             node.wait_ready();
         }
         wait_for("all nodes to agree", HEAL_LIMIT, || {
-            let views: Vec<_> = (0..NODES).map(|node| self.view(node)).collect();
+            std::thread::sleep(BETWEEN_VIEWS);
+            let views = (0..self.nodes.len()).map(|node| self.view(node));
+            let views: Vec<_> = views.collect::<Option<_>>()?;
             let agree = views.windows(2).all(|pair| pair[0] == pair[1]);
-            shards(views[0].as_ref().filter(|_| agree)?, &self.addresses)
+            shards(&views[0], &self.addresses).filter(|_| agree)
         })
     }
 
@@ -125,7 +207,10 @@ impl Site {
             return None;
         }
         let is_ready = ["state:serving", "state:synchronous"].map(|state| info.contains(state));
-        if self.is_lossless && is_ready == [false; 2] {
+        if self.settings.has(Setting::Lossless) && node != WITNESS && is_ready == [false; 2] {
+            return None;
+        }
+        if self.work == Work::Everything && !moves::have_ended(&mut client) {
             return None;
         }
         let info = client.try_call(&["INFO", "replication"]).ok()?.text();
@@ -149,6 +234,37 @@ impl Site {
                 let digests: Vec<_> = shard.iter().map(digest).collect();
                 digests[0].is_some() && digests.windows(2).all(|pair| pair[0] == pair[1])
             });
+        }
+    }
+}
+
+impl Drop for Site {
+    /// After a finding, keeps each node's whole log and its view of the cluster.
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+        let mut text = String::new();
+        for (node, server) in self.nodes.iter().enumerate() {
+            text += &format!("==== node {node}\n{}", server.log());
+            let views = [
+                "CLUSTER NODES",
+                "CLUSTER INFO",
+                "INFO replication",
+                "INFO health",
+            ];
+            text.extend(
+                views
+                    .iter()
+                    .filter_map(|line| Some(self.order(node, line)?.text())),
+            );
+        }
+        let name = format!("finding-{}.log", self.nodes[0].port());
+        let path = std::env::current_exe()
+            .unwrap_or_default()
+            .with_file_name(name);
+        if std::fs::write(&path, text).is_ok() {
+            eprintln!("{} has the logs of all nodes", path.display());
         }
     }
 }

@@ -27,11 +27,6 @@ struct Sum {
 pub struct Tally(BTreeMap<Kind, Sum>);
 
 impl Tally {
-    /// The number of acknowledged writes that were checked in the rounds of one kind.
-    pub fn accepted(&self, kind: Kind) -> usize {
-        self.0.get(&kind).map_or(0, |sum| sum.accepted)
-    }
-
     /// Adds a round.
     pub fn add(&mut self, kind: Kind, round: &Round, findings: &Findings) {
         let sum = self.0.entry(kind).or_default();

@@ -11,7 +11,8 @@ use rustix::process::Signal;
 
 use super::history::{Cut, Micros, Node};
 use super::network::{Conditions, Host};
-use super::site::{CLIENTS, NODE_TIMEOUT_MS, NODES, Site};
+use super::settings::Setting;
+use super::site::{CLIENTS, HOSTS, NODE_TIMEOUT_MS, NODES, Site, WITNESS};
 
 /// How long a fault lasts: from less than the node timeout to several times as long.
 const LENGTH_MS: RangeInclusive<u64> = 300..=9000;
@@ -19,7 +20,6 @@ const LENGTH_MS: RangeInclusive<u64> = 300..=9000;
 const SEVERAL: RangeInclusive<usize> = 2..=5;
 const BEGINNING_MS: RangeInclusive<u64> = 0..=8000;
 const BETWEEN_HANDOVERS_MS: u64 = 2500;
-const HANDOVER_LIMIT: Duration = Duration::from_secs(1);
 /// Extra time for a node's periodic work and other delays.
 const TOLERANCE_MS: u64 = 1000;
 
@@ -44,16 +44,52 @@ pub enum Kind {
     Slow,
     /// Several faults that overlap.
     Several,
+    /// SIGTERM with a failover, and a restart.
+    Shutdown,
+    /// A node loses its pool. Perhaps its first start fails, or the other node of its shard restarts.
+    PowerCut,
+    /// A replica leaves its shard and returns empty, while its primary is down.
+    Rejoin,
+    /// The witness is reset while a replica misses writes. Then the primary fails.
+    Reset,
+    /// The replicas and the witness are removed, and added as new nodes.
+    NewVoters,
+    /// The slot of some lists moves to another shard and back, perhaps amid a kill.
+    Move,
 }
 
 impl Kind {
-    /// All kinds, or only those that need no separate network.
-    pub fn all(has_network: bool) -> Vec<Kind> {
-        let mut kinds = vec![Kind::Handover, Kind::Kill, Kind::Pause, Kind::Several];
-        if has_network {
-            kinds.extend([Kind::Apart, Kind::Mute, Kind::Deaf, Kind::Lossy, Kind::Slow]);
+    /// The kinds that any Redis Cluster must survive.
+    pub const FAULTS: [Kind; 9] = [
+        Kind::Handover,
+        Kind::Kill,
+        Kind::Pause,
+        Kind::Apart,
+        Kind::Mute,
+        Kind::Deaf,
+        Kind::Lossy,
+        Kind::Slow,
+        Kind::Several,
+    ];
+    /// The other kinds, which need EagleDB.
+    pub const ORDERS: [Kind; 6] = [
+        Kind::Shutdown,
+        Kind::PowerCut,
+        Kind::Rejoin,
+        Kind::Reset,
+        Kind::NewVoters,
+        Kind::Move,
+    ];
+
+    /// Whether a site has the network or the witness that this kind needs.
+    pub fn is_possible(self, site: &Site) -> bool {
+        match self {
+            Kind::Apart | Kind::Mute | Kind::Deaf | Kind::Lossy | Kind::Slow => {
+                site.network.has_faults()
+            }
+            Kind::Reset => site.settings.has(Setting::Witness),
+            _ => true,
         }
-        kinds
     }
 }
 
@@ -69,6 +105,12 @@ impl fmt::Display for Kind {
             Kind::Lossy => "lost packets",
             Kind::Slow => "late packets",
             Kind::Several => "several at once",
+            Kind::Shutdown => "shutdown",
+            Kind::PowerCut => "pool lost",
+            Kind::Rejoin => "replica emptied",
+            Kind::Reset => "witness reset",
+            Kind::NewVoters => "voters replaced",
+            Kind::Move => "slot moved",
         })
     }
 }
@@ -83,6 +125,14 @@ enum Fault {
     Part(Kind, Vec<Host>),
     Lossy(Vec<Host>, u8),
     Slow(Vec<Host>),
+    Shutdown(Node),
+    /// The node's pool is deleted. With `true`, its first start fails.
+    PowerCut(Node, bool),
+    Rejoin(Node),
+    ResetWitness,
+    NewVoters,
+    /// The lists of the first shard are in the second.
+    Move(usize, usize),
 }
 
 /// A fault with its start and end, in milliseconds.
@@ -98,55 +148,110 @@ struct Event {
 pub struct Plan {
     pub kind: Kind,
     events: Vec<Event>,
+    shards: Vec<Vec<Node>>,
 }
 
 impl Plan {
     /// Chooses the faults of a round. The first node of each shard is its primary.
-    pub fn new(seed: u64, kind: Kind, shards: &[Vec<Node>], has_network: bool) -> Plan {
-        let mut rng = SmallRng::seed_from_u64(seed);
-        if kind == Kind::Handover {
-            let shard = shards.choose(&mut rng).expect("there are shards");
-            let handover = |(at, node): (u64, &Node)| Event {
-                fault: Fault::Handover(*node),
-                from_ms: at * BETWEEN_HANDOVERS_MS,
-                until_ms: (at + 1) * BETWEEN_HANDOVERS_MS,
-            };
-            let nodes = shard.iter().rev().chain(shard.iter().rev());
-            return Plan {
-                kind,
-                events: (0..).zip(nodes).map(handover).collect(),
-            };
+    pub fn new(seed: u64, kind: Kind, shards: &[Vec<Node>], site: &Site) -> Plan {
+        let rng = &mut SmallRng::seed_from_u64(seed);
+        let mut plan = Plan {
+            kind,
+            events: Vec::new(),
+            shards: shards.to_vec(),
+        };
+        let shard = rng.random_range(0..shards.len());
+        let [primary, replica] = shards[shard][..] else {
+            panic!("a shard has two nodes");
+        };
+        let length_ms = rng.random_range(LENGTH_MS);
+        match kind {
+            Kind::Handover => {
+                for (at, node) in (0..).zip([replica, primary, replica, primary]) {
+                    plan.add(
+                        Fault::Handover(node),
+                        at * BETWEEN_HANDOVERS_MS,
+                        BETWEEN_HANDOVERS_MS,
+                    );
+                }
+            }
+            Kind::Several => plan.add_several(rng, site),
+            Kind::PowerCut => {
+                let mut nodes = [primary, replica];
+                if rng.random_bool(0.2) {
+                    nodes.reverse();
+                }
+                // Mostly so short that no replica is elected meanwhile.
+                let length_ms = length_ms / [100, 4][rng.random_range(0..2)];
+                plan.add(Fault::PowerCut(nodes[0], rng.random()), 0, length_ms);
+                if rng.random() {
+                    plan.add(Fault::Shutdown(nodes[1]), 0, rng.random_range(0..1000));
+                }
+            }
+            Kind::Rejoin => {
+                plan.add(Fault::Kill(primary), 0, length_ms);
+                plan.add(Fault::Rejoin(replica), 0, 0);
+            }
+            Kind::Reset => {
+                plan.add(Fault::Kill(replica), 0, 3000);
+                plan.add(Fault::ResetWitness, 1500, 1500 + length_ms);
+                plan.add(Fault::Kill(primary), 2500, length_ms);
+            }
+            Kind::NewVoters => plan.add(Fault::NewVoters, 0, 0),
+            Kind::Move => {
+                let other = (shard + rng.random_range(1..shards.len())) % shards.len();
+                plan.add(Fault::Move(shard, other), 0, length_ms + 500);
+                if let Some(node) = [primary, shards[other][0]].get(rng.random_range(0..4)) {
+                    plan.add(Fault::Kill(*node), rng.random_range(0..300), length_ms);
+                }
+            }
+            _ => plan.add(Fault::new(rng, kind, shards, site), 0, length_ms),
         }
-        if kind != Kind::Several {
-            let event = Event {
-                fault: Fault::new(&mut rng, kind, shards),
-                from_ms: 0,
-                until_ms: rng.random_range(LENGTH_MS),
-            };
-            return Plan {
-                kind,
-                events: vec![event],
-            };
-        }
-        let mut kinds = Kind::all(has_network);
-        kinds.retain(|kind| *kind != Kind::Several);
-        let mut events: Vec<Event> = Vec::new();
+        plan.events.sort_by_key(|event| event.from_ms);
+        plan
+    }
+
+    fn add(&mut self, fault: Fault, from_ms: u64, length_ms: u64) {
+        self.events.push(Event {
+            fault,
+            from_ms,
+            until_ms: from_ms + length_ms,
+        });
+    }
+
+    fn add_several(&mut self, rng: &mut SmallRng, site: &Site) {
+        let mut kinds = Kind::FAULTS.to_vec();
+        kinds.retain(|kind| *kind != Kind::Several && kind.is_possible(site));
         for _ in 0..rng.random_range(SEVERAL) {
-            let kind = *kinds.choose(&mut rng).expect("there are kinds");
-            let fault = Fault::new(&mut rng, kind, shards);
+            let kind = *kinds.choose(rng).expect("there are kinds");
+            let fault = Fault::new(rng, kind, &self.shards, site);
             // A process is killed or paused only once, because it is not available for other faults meanwhile.
             let process = fault.process();
-            if process.is_none() || events.iter().all(|event| event.fault.process() != process) {
-                let from_ms = rng.random_range(BEGINNING_MS);
-                events.push(Event {
+            if process.is_none()
+                || self
+                    .events
+                    .iter()
+                    .all(|event| event.fault.process() != process)
+            {
+                self.add(
                     fault,
-                    from_ms,
-                    until_ms: from_ms + rng.random_range(LENGTH_MS),
-                });
+                    rng.random_range(BEGINNING_MS),
+                    rng.random_range(LENGTH_MS),
+                );
             }
         }
-        events.sort_by_key(|event| event.from_ms);
-        Plan { kind, events }
+    }
+
+    /// Whether nothing fails, so that nothing may be lost.
+    pub fn is_orderly(&self) -> bool {
+        let mut faults = self.events.iter().map(|event| &event.fault);
+        self.kind != Kind::Several
+            && faults.all(|fault| {
+                matches!(
+                    fault,
+                    Fault::Handover(_) | Fault::NewVoters | Fault::Move(..)
+                )
+            })
     }
 
     /// Applies and removes all faults. Returns which nodes were cut off from the majority.
@@ -173,14 +278,39 @@ impl Plan {
                 cuts.iter_mut().for_each(|cut: &mut Cut| cut.end = now());
             }
             match (fault, begins) {
-                (Fault::Handover(node), true) => {
-                    // The node may be the primary already; then it refuses.
-                    let client = site.addresses.connect(*node, *node, HANDOVER_LIMIT);
-                    let _ = client.and_then(|mut client| client.try_call(&["CLUSTER", "FAILOVER"]));
+                // The node may be the primary already; then it refuses.
+                (Fault::Handover(node), true) => _ = site.order(*node, "CLUSTER FAILOVER"),
+                (Fault::Rejoin(node), true) => site.rejoin(*node),
+                (Fault::NewVoters, true) => site.renew_voters(&self.shards),
+                (Fault::Handover(_) | Fault::Rejoin(_) | Fault::NewVoters, false) => {}
+                (Fault::ResetWitness, _) => {
+                    if begins {
+                        site.insist(WITNESS, "CLUSTER RESET");
+                    }
+                    site.meet_all(WITNESS);
                 }
-                (Fault::Handover(_), false) => {}
+                (Fault::Move(from, to), true) => {
+                    site.move_lists(*from, &self.shards[*from], &self.shards[*to])
+                }
+                (Fault::Move(from, to), false) => {
+                    site.return_lists(*from, &self.shards[*from], &self.shards[*to])
+                }
                 (Fault::Kill(node), true) => site.nodes[*node].kill9(),
-                (Fault::Kill(node), false) => site.nodes[*node].spawn(),
+                (Fault::Shutdown(node), true) => {
+                    site.insist(*node, "CONFIG SET shutdown-on-sigterm failover");
+                    assert!(site.nodes[*node].stop().success());
+                }
+                (Fault::PowerCut(node, fails), true) => {
+                    site.nodes[*node].kill9();
+                    std::fs::remove_file(site.nodes[*node].dir().join("eagle.pool"))
+                        .expect("the node has a pool");
+                    if *fails {
+                        site.start_in_vain(*node);
+                    }
+                }
+                (Fault::Kill(node) | Fault::Shutdown(node) | Fault::PowerCut(node, _), false) => {
+                    site.nodes[*node].spawn()
+                }
                 (Fault::Pause(node), true) => site.nodes[*node].signal(Signal::STOP),
                 (Fault::Pause(node), false) => site.nodes[*node].signal(Signal::CONT),
                 _ => site.network.set(conditions(&active)),
@@ -194,7 +324,7 @@ impl Plan {
 }
 
 impl Fault {
-    fn new(rng: &mut SmallRng, kind: Kind, shards: &[Vec<Node>]) -> Fault {
+    fn new(rng: &mut SmallRng, kind: Kind, shards: &[Vec<Node>], site: &Site) -> Fault {
         let primaries: Vec<Node> = shards.iter().map(|shard| shard[0]).collect();
         // Faults of primaries are more interesting.
         let node = match rng.random_bool(0.7) {
@@ -207,11 +337,13 @@ impl Fault {
             Kind::Pause => Fault::Pause(node),
             Kind::Lossy => Fault::Lossy(some(rng, node), rng.random_range(5..=60)),
             Kind::Slow => Fault::Slow(some(rng, node)),
-            Kind::Apart | Kind::Mute | Kind::Deaf | Kind::Several => {
+            Kind::Shutdown => Fault::Shutdown(node),
+            _ => {
                 let mut side = some(rng, node);
                 let count =
                     |side: &[Host]| primaries.iter().filter(|node| side.contains(node)).count();
-                if count(&side) > primaries.len() / 2 {
+                // With a witness all nodes vote, and any three are a minority.
+                if count(&side) > primaries.len() / 2 && !site.settings.has(Setting::Witness) {
                     side = (0..NODES).filter(|node| !side.contains(node)).collect();
                 }
                 side.push(CLIENTS[1]);
@@ -263,15 +395,13 @@ fn conditions(active: &[&Fault]) -> Conditions {
     let mut conditions = Conditions::default();
     for fault in active {
         match fault {
-            Fault::Handover(_) | Fault::Kill(_) | Fault::Pause(_) => {}
             Fault::Lossy(hosts, percent) => {
                 let lossy = hosts.iter().map(|host| (*host, *percent));
                 conditions.lossy.extend(lossy);
             }
             Fault::Slow(hosts) => conditions.slow.extend(hosts),
             Fault::Part(kind, side) => {
-                let all = 0..NODES + CLIENTS.len();
-                for other in all.filter(|host| !side.contains(host)) {
+                for other in (0..HOSTS).filter(|host| !side.contains(host)) {
                     for host in side {
                         if *kind != Kind::Deaf {
                             conditions.cut.insert((*host, other));
@@ -282,6 +412,7 @@ fn conditions(active: &[&Fault]) -> Conditions {
                     }
                 }
             }
+            _ => {}
         }
     }
     conditions
@@ -303,6 +434,15 @@ impl fmt::Display for Plan {
                     write!(f, "{percent}% of packets to {hosts:?} lost")
                 }
                 Fault::Slow(hosts) => write!(f, "packets of {hosts:?} late"),
+                Fault::Shutdown(node) => write!(f, "node {node} shut down"),
+                Fault::PowerCut(node, false) => write!(f, "node {node} loses its pool"),
+                Fault::PowerCut(node, true) => {
+                    write!(f, "node {node} loses its pool and fails to start")
+                }
+                Fault::Rejoin(node) => write!(f, "node {node} joins anew"),
+                Fault::ResetWitness => write!(f, "witness reset"),
+                Fault::NewVoters => write!(f, "replicas and witness replaced"),
+                Fault::Move(from, to) => write!(f, "lists of shard {from} in shard {to}"),
             }?;
         }
         Ok(())

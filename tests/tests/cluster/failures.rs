@@ -1,81 +1,136 @@
-//! The short run has one round of each kind of failure. `EAGLEDB_FAILURE_SECONDS` asks for a longer run, and
-//! `EAGLEDB_FAILURE_SEED` sets the sequence of failures. If only the former is set, the sequence is a new one each time.
-//! Without the permission to create network namespaces, nodes are only killed and paused.
+//! A cluster keeps its promises under any settings, while it fails and while an administrator changes it.
+//!
+//! `tests/lab/failures/run.sh` describes the variables for longer runs. Without the permission to create network namespaces, the
+//! network has no faults.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use eagledb_tests::failures::{Kind, Plan, Site, Tally, check, check_lossless, run};
+use eagledb_tests::failures::{Coverage, Kind, Plan, Settings, Site, Tally, Work, run};
 use eagledb_tests::number_from_env;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-/// The fewest acknowledged writes to check for each kind of failure. One round usually has thousands.
-const WRITES_MIN: usize = 100;
+/// The fewest acknowledged writes that a round must check. It usually has thousands.
+const WRITES_MIN: usize = 50;
 const SEED: u64 = 1;
+/// The rounds of each cluster with drawn settings.
+const ROUNDS: usize = 5;
 
+/// Redis and Valkey can run this test too.
 #[test]
-fn a_cluster_keeps_its_promises_while_it_fails() {
-    run_rounds(false);
-}
-
-#[test]
-fn a_lossless_cluster_loses_nothing_while_it_fails() {
-    run_rounds(true);
-}
-
-fn run_rounds(is_lossless: bool) {
-    let seconds = number_from_env("EAGLEDB_FAILURE_SECONDS");
-    let time = Duration::from_secs(seconds.unwrap_or_default());
-    let seed = number_from_env("EAGLEDB_FAILURE_SEED")
-        .unwrap_or_else(|| seconds.map_or(SEED, |_| rand::rng().random()));
-    println!("EAGLEDB_FAILURE_SEED={seed}");
-    let mut rng = SmallRng::seed_from_u64(seed);
-    let mut site = Site::start(is_lossless);
-    let mut shards = site.settle();
-    let has_network = site.network.has_faults();
-    let mut all_kinds = Kind::all(has_network);
-    if is_lossless && seconds.is_none() {
-        // The kinds that lose writes otherwise.
-        all_kinds
-            .retain(|kind| matches!(kind, Kind::Pause | Kind::Apart | Kind::Deaf | Kind::Several));
+fn with_fixed_settings() {
+    let mut campaign = Campaign::new();
+    let mut site = Site::start("fixed", given_settings().unwrap_or_default(), Work::Lists);
+    loop {
+        campaign.run_rounds(&mut site, &Kind::FAULTS);
+        if campaign.is_over() {
+            return println!("{}", campaign.tally);
+        }
     }
-    let mut kinds = Vec::new();
-    let mut tally = Tally::default();
-    let begun = Instant::now();
-    for number in 0.. {
-        if number >= all_kinds.len() && begun.elapsed() >= time {
+}
+
+#[test]
+fn with_all_features_on() {
+    let kinds = [
+        Kind::Pause,
+        Kind::Apart,
+        Kind::Deaf,
+        Kind::Several,
+        Kind::PowerCut,
+        Kind::NewVoters,
+    ];
+    let mut site = Site::start("all", Settings::all_on(), Work::Everything);
+    Campaign::new().run_rounds(&mut site, &kinds);
+}
+
+#[test]
+fn with_drawn_settings() {
+    let mut campaign = Campaign::new();
+    let mut coverage = Coverage::default();
+    let mut kinds = [&Kind::FAULTS[..], &Kind::ORDERS].concat();
+    if let Ok(names) = std::env::var("EAGLEDB_FAILURE_KINDS") {
+        kinds.retain(|kind| names.contains(&format!("{kind:?}")));
+    }
+    let mut failed = Vec::new();
+    for clusters in 1.. {
+        let settings = given_settings().unwrap_or_else(|| coverage.draw(&mut campaign.rng));
+        println!("EAGLEDB_FAILURE_SETTINGS='{settings}'");
+        kinds.shuffle(&mut campaign.rng);
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let mut site = Site::start("drawn", settings, Work::Everything);
+            campaign.run_rounds(&mut site, &kinds[..ROUNDS.min(kinds.len())]);
+        }));
+        failed.extend(outcome.err().map(|_| settings.to_string()));
+        if campaign.is_over() {
+            let (tally, times) = (&campaign.tally, coverage.times);
+            println!("{tally}{clusters} clusters have covered each pair of settings {times} times");
             break;
         }
-        if kinds.is_empty() {
-            kinds.clone_from(&all_kinds);
-            kinds.shuffle(&mut rng);
-        }
-        let kind = kinds.pop().expect("filled above");
-        let plan = Plan::new(rng.random(), kind, &shards, has_network);
-        println!(
-            "{:>6.0} s, round {number}: {plan}",
-            begun.elapsed().as_secs_f64()
-        );
-        let round = run(&mut site, &plan, number, &shards);
-        let mut findings = check(&round.history);
-        if is_lossless {
-            findings.faults.extend(check_lossless(&round.history));
-        }
-        tally.add(kind, &round, &findings);
-        assert!(
-            findings.faults.is_empty(),
-            "round {number}, shards {shards:?}, then {:?}:\n{}\n{tally}",
-            round.shards,
-            findings.faults.join("\n")
-        );
-        shards = round.shards;
     }
-    println!("{tally}");
-    for kind in all_kinds {
-        assert!(
-            tally.accepted(kind) >= WRITES_MIN,
-            "too few writes were checked for: {kind}"
-        );
+    assert!(failed.is_empty(), "there are findings with {failed:#?}");
+}
+
+fn given_settings() -> Option<Settings> {
+    let text = std::env::var("EAGLEDB_FAILURE_SETTINGS").ok()?;
+    Some(Settings::parse(&text).expect("the settings are written as a run prints them"))
+}
+
+struct Campaign {
+    rng: SmallRng,
+    begun: Instant,
+    time: Duration,
+    rounds: usize,
+    tally: Tally,
+}
+
+impl Campaign {
+    fn new() -> Campaign {
+        let seconds = number_from_env("EAGLEDB_FAILURE_SECONDS");
+        let seed = number_from_env("EAGLEDB_FAILURE_SEED")
+            .unwrap_or_else(|| seconds.map_or(SEED, |_| rand::rng().random()));
+        println!("EAGLEDB_FAILURE_SEED={seed}");
+        Campaign {
+            rng: SmallRng::seed_from_u64(seed),
+            begun: Instant::now(),
+            time: Duration::from_secs(seconds.unwrap_or_default()),
+            rounds: 0,
+            tally: Tally::default(),
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.begun.elapsed() >= self.time
+    }
+
+    /// One round of each kind that the site allows.
+    fn run_rounds(&mut self, site: &mut Site, kinds: &[Kind]) {
+        for kind in kinds {
+            if !kind.is_possible(site) {
+                continue;
+            }
+            let shards = site.settle();
+            let plan = Plan::new(self.rng.random(), *kind, &shards, site);
+            self.rounds += 1;
+            println!(
+                "{:>6} s, round {}: {plan}",
+                self.begun.elapsed().as_secs(),
+                self.rounds
+            );
+            let round = run(site, &plan, self.rounds, &shards);
+            let findings = round.check(site.settings);
+            self.tally.add(*kind, &round, &findings);
+            assert!(
+                findings.faults.is_empty(),
+                "shards {shards:?}, then {:?}:\n{}",
+                round.shards,
+                findings.faults.join("\n")
+            );
+            assert!(
+                findings.accepted >= WRITES_MIN,
+                "too few writes were checked"
+            );
+        }
     }
 }

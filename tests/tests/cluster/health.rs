@@ -109,3 +109,22 @@ fn status_counts_each_nodes_own_keys_where_nodes_forward() {
         .collect();
     assert_eq!(keys, ["1", "2", "3"], "{shown}");
 }
+
+#[test]
+fn a_script_that_has_begun_ends_whole_when_the_cluster_goes_down() {
+    let mut nodes = crate::lost_data::cluster(Launch::eagledb(), 2, 0);
+    nodes.sort_by_cached_key(|node| node.client().call(&["GET", "key"]).error());
+    nodes[0]
+        .client()
+        .call(&["CONFIG", "SET", "cluster-node-timeout", "1000"])
+        .ok();
+    let script = "redis.call('incr', KEYS[1]) redis.log(redis.LOG_WARNING, 'the script has begun') \
+                  while not redis.call('cluster', 'info'):find('state:fail') do end \
+                  return redis.call('incr', KEYS[1])";
+    let mut client = crate::lossless::sent(&nodes[0], &["EVAL", script, "1", "key"]);
+    wait_until("the script", LONG, || {
+        nodes[0].log().contains("the script has begun")
+    });
+    nodes[1].kill9();
+    assert_eq!(client.receive().unwrap().int(), 2);
+}

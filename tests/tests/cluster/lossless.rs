@@ -7,20 +7,20 @@ use rustix::process::Signal;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
-const PRIMARY: usize = 0;
-const REPLICA: usize = 1;
-const WITNESS: usize = 2;
+pub const PRIMARY: usize = 0;
+pub const REPLICA: usize = 1;
+pub const WITNESS: usize = 2;
 
 /// Longer than any wait of these tests: no failover in them comes from the node timeout.
-const NEVER_MS: u32 = 600_000;
+pub const NEVER_MS: u32 = 600_000;
 
 /// One shard and a witness. The replica stays synchronous however late it is, as long as its process exists.
-fn shard_with_witness(mode: &str) -> Vec<Server> {
+pub fn shard_with_witness(mode: &str) -> Vec<Server> {
     shard_of(mode, |_, launch| launch)
 }
 
 /// `adapt` gives the primary and the replica more options.
-fn shard_of(mode: &str, adapt: impl Fn(usize, Launch) -> Launch) -> Vec<Server> {
+pub fn shard_of(mode: &str, adapt: impl Fn(usize, Launch) -> Launch) -> Vec<Server> {
     shard_from(Launch::eagledb(), mode, adapt)
 }
 
@@ -58,7 +58,7 @@ fn shard_from(launch: Launch, mode: &str, adapt: impl Fn(usize, Launch) -> Launc
 }
 
 /// Waits until the replica is a member, and all three nodes are the keepers of that record.
-fn wait_synchronous(nodes: &[Server], replica: usize) {
+pub fn wait_synchronous(nodes: &[Server], replica: usize) {
     wait_until("the replica to be synchronous", LONG, || {
         state(&nodes[replica]) == "synchronous"
             && nodes.iter().all(has_full_record)
@@ -81,7 +81,7 @@ pub fn has_full_record(node: &Server) -> bool {
         .eq([2, 3, 0])
 }
 
-fn state(node: &Server) -> String {
+pub fn state(node: &Server) -> String {
     node.client().cluster_info("cluster_lossless_state")
 }
 
@@ -99,7 +99,7 @@ pub fn served(node: &Server, command: &[&str]) -> Reply {
     reply.unwrap()
 }
 
-fn sent(node: &Server, command: &[&str]) -> Client {
+pub fn sent(node: &Server, command: &[&str]) -> Client {
     let mut client = node.client();
     client.send(command).unwrap();
     client.flush().unwrap();

@@ -22,6 +22,8 @@ mod killed_clients;
 mod late_requests;
 mod local_cluster;
 mod lossless;
+mod lossless_service;
+mod lost_data;
 mod migrate;
 mod mixed;
 mod move_contents;

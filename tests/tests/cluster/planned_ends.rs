@@ -30,6 +30,26 @@ fn a_primary_hands_its_slots_over_before_it_ends() {
 }
 
 #[test]
+fn with_two_shards_the_other_one_serves_throughout_a_handover() {
+    let mut nodes = crate::lost_data::cluster(Launch::eagledb(), 2, 1);
+    let owner = |key| {
+        nodes
+            .iter()
+            .position(|node| node.client().call(&["SET", key, "kept"]).error().is_none())
+    };
+    let [leaving, other] = [FIRST, LAST].map(|key| owner(key).unwrap());
+    let failover = ["CONFIG", "SET", "shutdown-on-sigterm", "failover"];
+    nodes[leaving].client().call(&failover).ok();
+    assert!(nodes[leaving].stop().success());
+    assert!(!nodes[other].log().contains("Cluster state changed: fail"));
+    nodes.remove(leaving);
+    assert_eq!(
+        crate::lost_data::served_by_any(&nodes, &["GET", FIRST]).text(),
+        "kept"
+    );
+}
+
+#[test]
 fn a_valkey_primary_hands_its_slots_to_the_replica_that_it_has_chosen() {
     let Some(valkey) = Peer::Valkey91.launch() else {
         return;

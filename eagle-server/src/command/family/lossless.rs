@@ -35,6 +35,11 @@ pub(super) fn offer(cx: &mut Context<'_>, value: &[u8]) -> Outcome {
 
 /// Before SYNC and PSYNC. A primary without a term may lack writes, so its data must not replace those of a replica.
 pub(super) fn before_sync(cx: &Context<'_>) -> Result<(), CommandError> {
+    if (cx.node.cluster.as_ref()).is_some_and(|cluster| cluster.look(Rules::withholds_data)) {
+        return Err(CommandError::new(
+            "NOMASTERLINK Can't SYNC until this node has compared its data with those of its replicas",
+        ));
+    }
     let (gate, info) = (&cx.thread.lossless, &cx.session.info);
     let is_allowed = match cx.session.replica_term.as_deref() {
         Some((id, term)) => {

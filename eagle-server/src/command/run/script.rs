@@ -107,6 +107,8 @@ pub(in crate::command) fn execute(
         cross_slot: !declares
             || script.flags.has(ScriptFlags::ALLOW_CROSS_SLOT)
             || routing::joins_slots(&cx.config, cx.session),
+        was_up: request.has_keys() && !cx.config.cluster.cluster_allow_reads_when_down
+            || (cx.node.cluster.as_ref()).is_some_and(|cluster| thread.topology(cluster).is_ok()),
         slot: match &cx.node.cluster {
             Some(_) if cx.session.in_exec => cx.session.exec_slot,
             Some(_) => request.slots().first().copied(),
@@ -253,6 +255,8 @@ pub(super) struct ScriptHost<'h, 'x> {
     pub(super) out_of_memory: bool,
     /// In a cluster: the script may touch several slots.
     pub(super) cross_slot: bool,
+    /// The cluster was up when the script was routed, or when it began.
+    pub(super) was_up: bool,
     /// In a cluster: the slot of the keys so far.
     pub(super) slot: Option<u16>,
     /// The database in which it began.

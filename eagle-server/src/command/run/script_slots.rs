@@ -48,8 +48,12 @@ impl ScriptHost<'_, '_> {
         if routing::covers_all(&self.cx.config, self.cx.session, &topology, call.entry) {
             return told("Script attempted to run a command that is about the keys of all nodes");
         }
+        let is_own = |slot| topology.is_mine(slot) && topology.migrating_to(slot).is_none();
         match redirect::decide_call(&topology, self.cx, call, self.db) {
             Route::Here => {}
+            // The bus runs beside the script, which must not end by half because another node has failed meanwhile.
+            Route::Refused(DOWN | DOWN_READ_ONLY)
+                if self.was_up && call.routed().all(|word| is_own(word.slot)) => {}
             Route::Refused(DOWN_READ_ONLY) => {
                 return told(
                     "Script attempted to execute a write command while the cluster is down and readonly",

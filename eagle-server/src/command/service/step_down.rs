@@ -34,8 +34,6 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
 }
 
 /// Has a replica take the slots now, and not only after `cluster-node-timeout`. Writes must be paused.
-///
-/// The node tells the others that it has failed. Nodes of every version of Redis and Valkey understand that.
 pub fn hand_over(node: &Node, scheduled: Scheduled) {
     let Some(cluster) = node.cluster.as_ref().filter(|_| has_slots(node)) else {
         return;

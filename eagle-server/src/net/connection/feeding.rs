@@ -18,6 +18,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 const LOOK: Duration = Duration::from_millis(50);
 const TICK: Duration = Duration::from_secs(1);
 
+/// How often lossless failover is told that this task still runs.
+const ATTENDANCE: Duration = Duration::from_millis(50);
+
 /// What ended a wait.
 enum Event {
     Sent(usize),
@@ -47,6 +50,7 @@ impl Connection {
         let sent_bytes = &self.thread.stats.clone().net_repl_output_bytes;
         let mut timer = pin!(tokio::time::sleep(LOOK));
         let mut ticked = Instant::now();
+        let mut attended = ticked;
         loop {
             if !self.obey(&feed) {
                 break;
@@ -61,7 +65,15 @@ impl Connection {
                 ticked = Instant::now();
                 feed.tick();
             }
-            let pause = if feed.is_pressed() { LOOK } else { TICK };
+            let mut pause = if feed.is_pressed() { LOOK } else { TICK };
+            if self.session.replica_term.is_some() {
+                pause = pause.min(ATTENDANCE);
+                if attended.elapsed() >= ATTENDANCE {
+                    attended = Instant::now();
+                    let now_ms = eagle_cluster::lossless::clock_ms();
+                    self.thread.lossless.attend(info.id, now_ms);
+                }
+            }
             timer.as_mut().reset(tokio::time::Instant::now() + pause);
             let event = poll_fn(|cx| {
                 if let Poll::Ready(Alert::Killed) = info.poll_alert(cx) {

@@ -8,7 +8,7 @@ use eagledb_tests::{crash, peers, skip, timeout};
 
 /// Modules of tests that look for races, or for a cluster that does not recover. A hang is the fault that they look for, so they
 /// never run again.
-const NEVER_REPEATED: [&str; 16] = [
+const NEVER_REPEATED: [&str; 18] = [
     "failures",
     "forming",
     "hot_slot",
@@ -16,6 +16,8 @@ const NEVER_REPEATED: [&str; 16] = [
     "kill9_commands",
     "linearizable",
     "lossless",
+    "lossless_service",
+    "lost_data",
     "moves_amid_kills",
     "one_order",
     "one_order_cluster",

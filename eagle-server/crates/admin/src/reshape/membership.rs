@@ -1,6 +1,7 @@
 //! The steps that change which nodes a cluster has, and their roles.
 
 use super::nodes::{Nodes, TELL_AGAIN_AFTER, greet};
+use super::plan::Node;
 use crate::layout::{
     AGREE_TIMEOUT, Layout, Member, give_epoch, slots_named, wait_until_all_have_met,
 };
@@ -164,10 +165,38 @@ pub(super) fn forget(nodes: &Nodes<'_>, ids: &[NodeId]) -> Result<(), Failure> {
             .try_for_each(|(_, peer)| check_unused(peer))?;
         check_served_without(nodes, ids)
     })?;
+    if nodes.cluster.living().any(|node| node.is_lossless) {
+        // The voters that stay must have each shard's record before the next voter leaves. A witness helps to drop the replicas.
+        let is_dead = |id: &NodeId| nodes.cluster.node(*id).is_dead;
+        let dead: Vec<NodeId> = ids.iter().copied().filter(is_dead).collect();
+        forget_at(&mut staying, &dead)?;
+        leaving.sort_by_key(|(node, _)| node.is_witness);
+        for (node, _) in &leaving {
+            wait_for_voters(&mut staying)?;
+            forget_at(&mut staying, &[node.id])?;
+        }
+        wait_for_voters(&mut staying)?;
+    }
+    forget_at(&mut staying, ids)?;
+    for (node, peer) in &mut leaving {
+        wait_for_running(
+            &format!("{} to be reset", node.address),
+            AGREE_TIMEOUT,
+            || {
+                check_unused(peer)?;
+                check_served_without(nodes, ids)?;
+                peer.call(&["CLUSTER", "RESET", "HARD"])
+            },
+        )?;
+    }
+    Ok(())
+}
+
+fn forget_at(staying: &mut [(&Node, Peer<'_>)], ids: &[NodeId]) -> Result<(), Failure> {
     // Gossip may bring a node to one that did not know it, until a whole round finds it nowhere.
     wait_for_running("all nodes to forget them", AGREE_TIMEOUT, || {
         let mut outcome = Ok(());
-        for (node, peer) in &mut staying {
+        for (node, peer) in staying.iter_mut() {
             let view = Layout::of(peer)?;
             let known: Vec<&Member> = ids.iter().filter_map(|id| view.find(*id)).collect();
             // Without its owner, the slots would be unserved at this node.
@@ -185,19 +214,26 @@ pub(super) fn forget(nodes: &Nodes<'_>, ids: &[NodeId]) -> Result<(), Failure> {
             }
         }
         outcome
-    })?;
-    for (node, peer) in &mut leaving {
-        wait_for_running(
-            &format!("{} to be reset", node.address),
-            AGREE_TIMEOUT,
-            || {
-                check_unused(peer)?;
-                check_served_without(nodes, ids)?;
-                peer.call(&["CLUSTER", "RESET", "HARD"])
-            },
-        )?;
-    }
-    Ok(())
+    })
+}
+
+/// Waits until the present voters keep the record of each lossless shard.
+fn wait_for_voters(staying: &mut [(&Node, Peer<'_>)]) -> Result<(), Failure> {
+    wait_for_running(
+        "lossless failover to follow the voters",
+        AGREE_TIMEOUT,
+        || {
+            for (node, peer) in staying.iter_mut() {
+                if peer.cluster_info()?.text("cluster_lossless_voters") == "changing" {
+                    return fail(format!(
+                        "{} waits for its voters; `cluster status` names the cause",
+                        node.address
+                    ));
+                }
+            }
+            Ok(())
+        },
+    )
 }
 
 /// Fails if the node is a primary with slots or keys.

@@ -14,6 +14,9 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, fence};
 use tokio::sync::Notify;
 
+/// A replica's connection counts as neglected if its task has not run for this long.
+const NEGLECT_MS: u64 = 200;
+
 /// Milliseconds of the clock for leases. It never jumps, and also counts while the machine is suspended.
 pub fn clock_ms() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
@@ -67,11 +70,14 @@ struct Inner {
     links: BTreeMap<u64, Link>,
     linked_in: Option<Term>,
     is_fsynced: bool,
+    keys: u64,
 }
 
 struct Link {
     replica: NodeId,
     acknowledged: Option<u64>,
+    /// When its task last ran.
+    attended_ms: Option<u64>,
     close: Box<dyn Fn() + Send>,
 }
 
@@ -199,6 +205,7 @@ impl Gate {
             Link {
                 replica,
                 acknowledged,
+                attended_ms: None,
                 close,
             },
         );
@@ -227,6 +234,18 @@ impl Gate {
         }
     }
 
+    /// The task of this connection runs. Call it at least ten times a second.
+    pub fn attend(&self, client: u64, clock_ms: u64) {
+        if let Some(link) = self.inner.lock().links.get_mut(&client) {
+            link.attended_ms = Some(clock_ms);
+        }
+    }
+
+    /// See [`Progress::keys`].
+    pub fn set_keys(&self, keys: u64) {
+        self.inner.lock().keys = keys;
+    }
+
     /// See [`Progress::linked_in`].
     pub fn set_linked(&self, term: Option<Term>) {
         self.inner.lock().linked_in = term;
@@ -241,8 +260,13 @@ impl Gate {
     pub fn progress(&self, clock_ms: u64) -> Progress {
         fence(SeqCst);
         let inner = self.inner.lock();
+        let is_neglected =
+            |link: &&Link| (link.attended_ms).is_some_and(|at_ms| at_ms + NEGLECT_MS < clock_ms);
+        let neglected = inner.links.values().filter(is_neglected);
         Progress {
             clock_ms,
+            neglected: neglected.map(|link| link.replica).collect(),
+            keys: inner.keys,
             acknowledged: inner.acknowledged().collect(),
             linked_in: inner.linked_in,
             is_fsynced: inner.is_fsynced,

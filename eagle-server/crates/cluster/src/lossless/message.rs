@@ -1,5 +1,6 @@
-//! The bus messages of lossless failover. They travel as MODULE messages, which other servers drop, and consist of words.
+//! The bus messages of lossless failover and of handovers. They travel as MODULE messages, which other servers drop, and consist of words.
 
+use super::Holding;
 use super::record::{Record, Term, parse_flag};
 use crate::NodeId;
 use crate::bus::Body;
@@ -36,6 +37,12 @@ pub enum Message {
     Resign { shard: NodeId, is_chosen: bool },
     /// The answer to that.
     Standing { is_complete: bool },
+    /// To its replicas: the primary has lost data, and asks how much they hold.
+    Compare,
+    /// The answer to that.
+    Holds(Holding),
+    /// To one replica: the primary asks it to take over now.
+    Succeed,
 }
 
 impl Message {
@@ -61,6 +68,16 @@ impl Message {
             Message::Release(term) => format!("release {term}"),
             Message::Resign { shard, is_chosen } => format!("resign {shard} {}", flag(is_chosen)),
             Message::Standing { is_complete } => format!("standing {}", flag(is_complete)),
+            Message::Compare => "compare".to_owned(),
+            Message::Holds(held) => {
+                format!(
+                    "holds {} {} {}",
+                    flag(&held.is_whole),
+                    held.offset,
+                    held.keys
+                )
+            }
+            Message::Succeed => "succeed".to_owned(),
         };
         Body::Module {
             module: MODULE,
@@ -107,6 +124,13 @@ impl Message {
                 shard: id(shard)?,
                 is_chosen: parse_flag(is_chosen)?,
             },
+            ["compare"] => Message::Compare,
+            ["holds", is_whole, offset, keys] => Message::Holds(Holding {
+                is_whole: parse_flag(is_whole)?,
+                offset: offset.parse().ok()?,
+                keys: keys.parse().ok()?,
+            }),
+            ["succeed"] => Message::Succeed,
             ["standing", is_complete] => Message::Standing {
                 is_complete: parse_flag(is_complete)?,
             },

@@ -62,13 +62,6 @@ impl Record {
         (self.term, self.serial)
     }
 
-    /// Whether `nodes` are a majority of the keepers, and of the former keepers if there are any (rule 9).
-    pub fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
-        let is_majority = |all: &BTreeSet<NodeId>| all.intersection(nodes).count() > all.len() / 2;
-        is_majority(&self.keepers)
-            && (self.former_keepers.is_empty() || is_majority(&self.former_keepers))
-    }
-
     pub fn all_keepers(&self) -> impl Iterator<Item = NodeId> {
         self.keepers.union(&self.former_keepers).copied()
     }

@@ -158,6 +158,12 @@ impl ClusterState {
     /// `CLUSTER FORGET id`.
     pub fn forget(&mut self, id: &[u8], now_ms: u64) -> Result<(), AdminError> {
         self.now_ms = now_ms;
+        // The shard's record may name a node that was dropped without this command, or by version 0.1.0.
+        let unknown = NodeId::parse(id).filter(|id| self.lookup(id).is_none());
+        if let Some(id) = unknown.filter(|id| self.is_in_own_record(id)) {
+            self.note_forgotten(id);
+            return Ok(());
+        }
         let key = match self.known(id) {
             // Another node has already propagated its FORGET to this node. An error would stop
             // `redis-cli --cluster del-node`.
@@ -180,6 +186,7 @@ impl ClusterState {
 
     /// Keeps a forgotten node from being added again by gossip.
     pub(super) fn blacklist_node(&mut self, id: NodeId, ttl_ms: u64) {
+        self.note_forgotten(id);
         self.blacklist
             .insert(id, self.now_ms.saturating_add(ttl_ms));
     }

@@ -121,7 +121,27 @@ impl ClusterState {
             self.add_claim(one, Step::Made, 0);
             self.advance_moves();
         }
-        self.claim_step(one.name) == Some(Step::Confirmed)
+        self.has_confirmed_claim(one.name)
+    }
+
+    pub(super) fn has_confirmed_claim(&self, name: NodeId) -> bool {
+        self.claim_step(name) == Some(Step::Confirmed)
+    }
+
+    /// Panics if a claim's move has ended, since only the move holds the writers of the slots.
+    pub(super) fn check_claims(&self) {
+        for claim in &self.moves.claims {
+            let stage = if claim.takes_back {
+                Stage::Granted
+            } else {
+                Stage::Import
+            };
+            let holds = |one: &Move| one.stage == stage && one.slots.contains_all(&claim.slots);
+            assert!(
+                self.moves.find(claim.name).is_some_and(holds),
+                "rules 1 and 2: no key changes until the claim is settled"
+            );
+        }
     }
 
     /// At startup: drops the saved imports, except those whose slots were already claimed. Their claims resume.
@@ -247,6 +267,10 @@ impl ClusterState {
     }
 
     fn note_confirmed(&mut self, claim: &Claim, source: Option<NodeKey>) {
+        debug_assert!(
+            self.me().is_primary() && self.me().slots.contains_all(&claim.slots),
+            "rule 2: only the owner's claim is confirmed"
+        );
         if claim.takes_back {
             let name = claim.name;
             let text = format!(
@@ -306,6 +330,14 @@ impl ClusterState {
         let mut claims = std::mem::take(&mut self.moves.claims);
         for claim in claims.iter_mut().filter(|claim| claim.is_open()) {
             if claim.step == Step::Wanted {
+                debug_assert!(
+                    self.now_ms <= claim.fresh_until_ms,
+                    "rule 2: a claim is made while it is fresh"
+                );
+                debug_assert!(
+                    Some(self.me().config_epoch) > self.config_epoch_of(&claim.peer),
+                    "rule 3: a claim has a higher epoch than the source"
+                );
                 for slot in claim.slots.iter() {
                     self.assign_slot(slot, self.myself);
                 }

@@ -102,7 +102,7 @@ impl ClusterState {
         }
     }
 
-    /// This node has become a replica. `keeps_data`: its new primary continues its data.
+    /// This node has become a replica. `keeps_data`: its keys may be used again.
     pub(super) fn forget_copies(&mut self, keeps_data: bool) {
         // A replica deletes no keys, so a deletion that is under way stops here. The marks resume it after an election.
         let mut marked = self.copies_in_use();

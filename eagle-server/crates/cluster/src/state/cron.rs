@@ -34,7 +34,9 @@ impl ClusterState {
         for key in others {
             self.watch(key);
         }
+        self.tick_loss();
         self.tick_lossless();
+        self.tick_departure();
         self.tick_manual();
         self.tick_moves();
         self.tick_joining();

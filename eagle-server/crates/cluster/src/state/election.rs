@@ -190,7 +190,7 @@ impl ClusterState {
             return false;
         };
         let has_all_writes = self.has_all_writes();
-        if has_all_writes == Some(false) {
+        if has_all_writes == Some(false) && !self.is_heir() {
             return false;
         }
         if self.is_called() {
@@ -273,6 +273,7 @@ impl ClusterState {
         );
         self.election.abandon();
         self.end_manual();
+        self.end_loss();
         let shard_id = self.shard_of(self.myself);
         let slots = self.slots.kept_by(self.node(primary));
         self.become_primary(self.myself);

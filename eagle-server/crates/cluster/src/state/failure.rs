@@ -84,9 +84,8 @@ impl ClusterState {
         self.broadcast(MessageFlags::default(), &Body::Fail(id));
     }
 
-    /// Broadcasts FAIL about this node before it shuts down, so that the other nodes need not wait for the node
-    /// timeout.
-    pub fn announce_own_end(&mut self) {
+    /// Broadcasts FAIL about this node, so that the other nodes need not wait for the node timeout.
+    pub(super) fn declare_own_failure(&mut self) {
         self.leaving_until_ms = self.now_ms + self.profile.manual_timeout_ms;
         let id = self.me().id;
         self.broadcast(MessageFlags::default(), &Body::Fail(id));

@@ -37,6 +37,10 @@ impl ClusterState {
         if is_primary && !self.health.ok && is_new && !self.is_in_office(started_ms) {
             return;
         }
+        if self.compares_data() {
+            self.pending.topology |= std::mem::take(&mut self.health.ok);
+            return;
+        }
         let voters = self.nodes.values().filter(|node| node.is_voter());
         let (size, reachable) = voters.fold((0, 0), |(size, reachable), node| {
             (size + 1, reachable + usize::from(!node.is_unreachable()))

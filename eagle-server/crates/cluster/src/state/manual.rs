@@ -34,8 +34,12 @@ pub(super) enum Manual {
     None,
     /// This primary will be replaced by a replica.
     Yields { replica: NodeKey, until_ms: u64 },
-    /// This replica will take over.
-    Takes { until_ms: u64, is_ready: bool },
+    /// This replica will take over. `is_heir`: its primary has asked for that.
+    Takes {
+        until_ms: u64,
+        is_ready: bool,
+        is_heir: bool,
+    },
 }
 
 impl ClusterState {
@@ -61,6 +65,7 @@ impl ClusterState {
         self.manual = Manual::Takes {
             until_ms: now_ms + self.profile.manual_timeout_ms,
             is_ready: way == Takeover::Forced,
+            is_heir: false,
         };
         match (way, link) {
             (Takeover::Alone, _) => {
@@ -166,9 +171,9 @@ impl ClusterState {
                 until_ms,
                 Some(replica).filter(|_| self.replication.is_still),
             ),
-            Manual::Takes { until_ms, is_ready } => {
-                (until_ms, self.me().primary.filter(|_| !is_ready))
-            }
+            Manual::Takes {
+                until_ms, is_ready, ..
+            } => (until_ms, self.me().primary.filter(|_| !is_ready)),
         };
         if self.now_ms >= until_ms {
             self.log(LogLevel::Warning, "Manual failover timed out.");

@@ -102,6 +102,19 @@ impl ClusterState {
         &self.moves.saved.moves
     }
 
+    /// Panics unless the moves and their claims fit together.
+    pub(super) fn check_moves(&self) {
+        for (place, one) in self.moves().iter().enumerate() {
+            let overlaps =
+                |other: &Move| other.name == one.name || other.slots.intersects(&one.slots);
+            assert!(
+                !self.moves()[..place].iter().any(overlaps),
+                "a slot is in one move at most"
+            );
+        }
+        self.check_claims();
+    }
+
     /// Whether this node may take part in a new move.
     pub fn may_move(&self) -> Result<(), &'static str> {
         if self.me().is_replica() {
@@ -203,6 +216,12 @@ impl ClusterState {
     fn grant(&mut self, name: NodeId) -> Result<&mut Doubt, &'static str> {
         self.check_move(name)?;
         self.is_steady()?;
+        debug_assert!(
+            self.moves
+                .find(name)
+                .is_some_and(|one| one.stage.is_outgoing()),
+            "rule 1: only the source grants slots"
+        );
         self.moves.set_stage(name, Stage::Granted);
         let slots = self.moves.slots_in(Stage::Granted);
         self.stop_defending(&slots);
@@ -225,6 +244,12 @@ impl ClusterState {
             true => Handover::Open,
             false => self.fate_of_lost(&one),
         };
+        debug_assert!(
+            handover != Handover::TakenBack
+                || self.has_confirmed_claim(name)
+                || self.doubt(name).ended.is_some() && self.doubt(name).claimed_ms == 0,
+            "rules 4 and 5: slots come back by a confirmed claim, or from a target that has ended without a claim"
+        );
         if handover != Handover::Open {
             self.moves.doubts.remove(&name);
             self.drop_claim(name);

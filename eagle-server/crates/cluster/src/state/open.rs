@@ -8,6 +8,7 @@ use super::health::HealthClock;
 use super::joining::Joining;
 use super::links::Link;
 use super::lossless::Lossless;
+use super::lost_data::Loss;
 use super::manual::Manual;
 use super::moves::Moves;
 use super::node::{Node, NodeKey};
@@ -15,7 +16,7 @@ use super::profile::Profile;
 use super::raise::Raise;
 use super::rounds::Rounds;
 use super::slots::SlotTable;
-use super::succession::Farewell;
+use super::succession::{Departure, Farewell};
 use super::traffic::Counters;
 use crate::address::{HostName, HumanName, IpText};
 use crate::bus::MessageKind;
@@ -126,9 +127,11 @@ pub struct ClusterState {
     pub(super) election: Election,
     pub(super) forming: Forming,
     pub(super) farewell: Option<Farewell>,
-    /// Until this time this primary waits to be replaced (`SHUTDOWN FAILOVER`).
+    pub(super) departure: Option<Departure>,
+    /// Until this time this primary waits for an election, after it has declared its own failure.
     pub(super) leaving_until_ms: u64,
     pub(super) joining: Joining,
+    pub(super) loss: Option<Loss>,
     pub(super) lossless: Lossless,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
@@ -187,7 +190,9 @@ impl ClusterState {
             election: Election::default(),
             forming: Forming::default(),
             farewell: None,
+            departure: None,
             leaving_until_ms: 0,
+            loss: None,
             joining: Joining::default(),
             lossless: Lossless::default(),
             manual: Manual::default(),
@@ -388,6 +393,9 @@ impl ClusterState {
             self.count_seats();
         }
         self.advance_lossless();
+        if cfg!(debug_assertions) {
+            self.check_moves();
+        }
         if std::mem::take(&mut self.pending.health) {
             self.evaluate_health();
         }

@@ -69,6 +69,10 @@ impl ClusterState {
         if !is_agreed {
             return;
         }
+        debug_assert!(
+            mine < epoch && epoch <= self.current_epoch,
+            "rule 6 of moves: the epoch only rises, to one that was reserved"
+        );
         self.me_mut().config_epoch = epoch;
         self.raise = Raise::default();
         self.log(

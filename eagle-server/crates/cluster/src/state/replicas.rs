@@ -167,10 +167,12 @@ impl ClusterState {
                 .set(NodeFlags::PRIMARY | NodeFlags::MIGRATE_TO, false);
             me.flags |= NodeFlags::REPLICA;
         }
-        self.forget_copies(has_my_data);
+        // With lossless failover, the new primary may hand back before it has replaced this node's keys.
+        self.forget_copies(has_my_data || self.is_lossless());
         if !has_my_data {
             // With any other offset, other nodes would list this replica for clients before it has the data.
             self.replication.offset = 0;
+            self.end_loss();
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();

@@ -1,10 +1,30 @@
 //! Failovers that need not wait: after `SHUTDOWN FAILOVER`, and after an election was lost to another shard.
+//!
+//! A primary that wants to be replaced chooses a replica, which asks for votes as in CLUSTER FAILOVER FORCE. No node counts as
+//! failed meanwhile. Redis, Valkey and EagleDB 0.1.0 take no such request, so their primary declares its own failure.
 
 use super::effect::LogLevel;
+use super::manual::Manual;
 use super::node::NodeKey;
 use super::open::ClusterState;
-use crate::NodeId;
 use crate::bus::Header;
+use crate::lossless::message::Message;
+use crate::{NodeFlags, NodeId};
+
+/// How long a primary that shuts down waits for its replicas to tell their offsets.
+const CHOICE_MS: u64 = 500;
+
+/// If it has not been replaced after this time, any replica may try.
+const HANDOVER_MS: u64 = 2000;
+
+/// This primary shuts down, and waits to be replaced.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Departure {
+    since_ms: u64,
+    /// The replication offset. Writes are paused.
+    offset: u64,
+    has_chosen: bool,
+}
 
 /// This node's primary has said that it shuts down, and wants to be replaced.
 #[derive(Clone, Copy, Debug)]
@@ -16,7 +36,94 @@ pub(super) struct Farewell {
 }
 
 impl ClusterState {
-    /// Call it for each FAIL message. A node sends one about itself only for `SHUTDOWN FAILOVER`.
+    /// Has a replica replace this primary, which shuts down. Writes must be paused.
+    pub fn announce_own_end(&mut self) {
+        let mut replicas = self.me().replicas.iter().map(|key| self.node(*key));
+        // A forced election would come sooner than the rules of moves expect.
+        if !replicas.any(|node| node.takes_requests()) || !self.moves().is_empty() {
+            return self.declare_own_failure();
+        }
+        self.departure = Some(Departure {
+            since_ms: self.now_ms,
+            offset: self.replication.offset,
+            has_chosen: false,
+        });
+        self.tick_departure();
+    }
+
+    pub(super) fn tick_departure(&mut self) {
+        let Some(departure) = self.departure.take().filter(|_| self.me().serves_slots()) else {
+            return;
+        };
+        if self.now_ms >= departure.since_ms + HANDOVER_MS {
+            return self.declare_own_failure();
+        }
+        self.departure = Some(departure);
+        if departure.has_chosen {
+            return;
+        }
+        let has_all = |key: &NodeKey| {
+            let node = self.node(*key);
+            node.data_received_ms >= departure.since_ms
+                && node.offset >= departure.offset
+                && node.outbound.is_some()
+                && self.is_electable(*key)
+        };
+        let drawbacks = |key: &NodeKey| {
+            let node = self.node(*key);
+            (
+                node.flags.contains(NodeFlags::NOFAILOVER),
+                !node.takes_requests(),
+            )
+        };
+        let replicas = self.me().replicas.clone();
+        let heir = replicas
+            .iter()
+            .copied()
+            .filter(has_all)
+            .min_by_key(drawbacks);
+        let is_best = heir.as_ref().map(drawbacks) == replicas.iter().map(drawbacks).min();
+        if is_best || self.now_ms >= departure.since_ms + CHOICE_MS {
+            let Some(heir) = heir.filter(|key| self.node(*key).takes_requests()) else {
+                self.departure = None;
+                return self.declare_own_failure();
+            };
+            self.departure = Some(Departure {
+                has_chosen: true,
+                ..departure
+            });
+            return self.tell(self.node(heir).id, &Message::Succeed);
+        }
+        for key in replicas {
+            if let Some(link) = self.node(key).outbound {
+                self.ping_again(link);
+            }
+        }
+    }
+
+    /// This replica's primary has chosen it as its successor.
+    pub(super) fn on_succeed(&mut self, sender: NodeKey) {
+        if self.me().primary != Some(sender) || self.is_heir() {
+            return;
+        }
+        self.log(
+            LogLevel::Warning,
+            "Forced failover primary request accepted.",
+        );
+        self.manual = Manual::Takes {
+            until_ms: self.now_ms + self.profile.manual_timeout_ms,
+            is_ready: true,
+            is_heir: true,
+        };
+        self.election.abandon();
+        self.tick_election();
+    }
+
+    pub(super) fn is_heir(&self) -> bool {
+        matches!(self.manual, Manual::Takes { is_heir: true, .. })
+    }
+
+    /// Call it for each FAIL message. A node sends one about itself only if it wants to be replaced.
     pub(super) fn note_farewell(&mut self, sender: NodeKey, header: &Header, failed: &NodeId) {
         if self.me().primary != Some(sender) || *failed != header.sender {
             return;

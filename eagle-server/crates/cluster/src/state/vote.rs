@@ -65,7 +65,7 @@ impl ClusterState {
         if told != Some(self.node(primary).id) {
             return Err("it names another primary than the one I know".into());
         }
-        if !self.node(primary).is_failed() && !force {
+        if !self.node(primary).is_failed() && !force && !self.spares(candidate) {
             return Err("its primary is up".into());
         }
         if let Some(reason) = self.lossless_refusal(candidate, force) {

@@ -58,6 +58,14 @@ fn with_lossless_failover_one_order_explains_all_replies() {
     moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count, true);
 }
 
+/// In these runs, a primary becomes the replica of a node whose shard ID it does not know, and is then asked to take over again.
+#[test]
+fn a_replaced_primary_keeps_its_standing_and_its_marks() {
+    for seed in [1567, 2008] {
+        moves::run(seed..seed + 1, true);
+    }
+}
+
 /// `CLUSTER_SIM_FORMING=n` runs n seeds, from `CLUSTER_SIM_SEED` on.
 #[test]
 fn nodes_with_one_line_form_one_cluster() {

@@ -66,7 +66,7 @@ pub struct Host {
     config: Config,
     /// What `nodes.conf` holds, and what of it survives a power cut.
     pub disk: String,
-    disk_synced: String,
+    pub disk_synced: String,
     /// The attribute of that file.
     heard_ms: u64,
     /// The clock: distance from true time, and gain per million.
@@ -247,7 +247,12 @@ impl World {
             state
                 .configure_lossless(guard.settings)
                 .expect("a witness gets no data");
-            state.note_data_source(guard.source, 0);
+            state.note_loaded(eagle_cluster::lossless::Loaded {
+                source: guard.source,
+                pool: 0,
+                is_trusted: false,
+                offset: 0,
+            });
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::Case;
 use super::measure::SILENT_MS;
+use eagle_cluster::lossless::{self, Admission};
 use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::health::{Finding, Level, Reason, listed};
@@ -73,7 +74,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
         && lost.is_empty()
         && (0..DATABASES_MAX as u8).all(|db| case.node.keyspace.len(db) == 0);
     if is_whole {
-        return None;
+        return lossless_refusal(case);
     }
     let (level, slots) = match is_forming {
         true => (Level::Warning, "are not assigned yet"),
@@ -103,6 +104,15 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     };
     let detail = format!("Commands are refused with CLUSTERDOWN: {cause}.");
     Some(Finding::new(Reason::ClusterDown, level, detail).sending_away(is_own))
+}
+
+fn lossless_refusal(case: &Case<'_>) -> Option<Finding> {
+    let Admission::Refuse(reason) = lossless::gate(case.node.cluster.as_ref()?).admit(|| None)
+    else {
+        return None;
+    };
+    let detail = format!("Commands for this shard are refused with CLUSTERDOWN: {reason}.");
+    Some(Finding::new(Reason::SlotsUnserved, Level::Critical, detail))
 }
 
 pub(super) fn failed(case: &Case<'_>) -> Option<Finding> {

@@ -58,7 +58,7 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
 
 /// Call it before a full synchronisation, and again with `deletes` before that deletes the old data (rule 7).
 pub(super) fn note_full_sync(node: &Node, deletes: bool) {
-    if let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) {
+    if let Some(cluster) = &node.cluster {
         lossless::gate(cluster).set_fsynced(false);
         cluster.act(|state, _| state.note_full_sync(deletes));
     }

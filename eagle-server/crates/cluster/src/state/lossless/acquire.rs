@@ -104,12 +104,15 @@ impl ClusterState {
         }
     }
 
+    /// Rule 8.
+    fn has_granted_lease(&self) -> bool {
+        let now_ms = self.lossless.progress.clock_ms;
+        (self.lossless.granted).is_some_and(|(_, at_ms)| now_ms < at_ms + LEASE_HONOURED_MS)
+    }
+
     pub(super) fn begin_preparing(&mut self) {
         let lossless = &self.lossless;
-        // Rule 8.
-        let has_granted = (lossless.granted)
-            .is_some_and(|(_, at_ms)| lossless.progress.clock_ms < at_ms + LEASE_HONOURED_MS);
-        if !matches!(lossless.phase, Phase::Idle) || has_granted {
+        if !matches!(lossless.phase, Phase::Idle) || self.has_granted_lease() {
             return;
         }
         let (shard, id) = (self.my_shard(), self.my_id());
@@ -142,11 +145,21 @@ impl ClusterState {
             shard: base.shard,
             term: attempt.term,
         };
-        let silent = base
-            .all_keepers()
-            .filter(|id| !attempt.promised.contains(id));
-        for id in silent.collect::<Vec<_>>() {
+        let mut asked: BTreeSet<NodeId> = base.all_keepers().collect();
+        if asked.iter().any(|id| self.is_forgotten(id)) {
+            asked.extend(&base.members);
+        }
+        for id in &asked - &attempt.promised {
             self.tell(id, &message);
+        }
+    }
+
+    /// The record whose keepers this primary asks.
+    pub(super) fn awaited_record(&self) -> Option<Record> {
+        match &self.lossless.phase {
+            Phase::Preparing(attempt) => Some(self.base_record(attempt)),
+            Phase::Holding(holder) => Some(holder.latest.clone()),
+            Phase::Idle | Phase::Unfit(_) => None,
         }
     }
 
@@ -190,12 +203,16 @@ impl ClusterState {
             return;
         };
         let (term, latest) = (attempt.term, self.base_record(attempt));
-        if !latest.is_quorum(&attempt.promised) || self.blocking_voter().is_some() {
+        if !self.is_quorum(&latest, &latest.members, &attempt.promised)
+            || self.blocking_voter().is_some()
+        {
             return;
         }
         let is_fit = latest.members.is_empty()
             || latest.members.contains(&self.my_id()) && self.is_complete();
-        if is_fit || !self.lossless.settings.is_on {
+        // A shard without members has given no guarantee yet, but a replica may hold more all the same.
+        let must_compare = latest.members.is_empty() && self.loss.is_some();
+        if is_fit && !must_compare || !self.lossless.settings.is_on {
             return self.begin_term(term, latest);
         }
         let standings = BTreeMap::new();
@@ -223,6 +240,23 @@ impl ClusterState {
             let text = "Lossless failover: taking over by force. Acknowledged writes that this node lacks are lost.";
             self.log(LogLevel::Warning, text);
         }
+        debug_assert!(
+            term > record.term,
+            "rule 4: a new term follows the latest record"
+        );
+        debug_assert!(
+            !is_on
+                || record.members.is_empty()
+                || record.members.contains(&self.my_id()) && self.is_complete(),
+            "rules 4 and 7: only a complete member continues a record"
+        );
+        debug_assert!(
+            !self.has_granted_lease(),
+            "rule 8: granted leases end first"
+        );
+        if is_on {
+            self.end_loss();
+        }
         self.set_standing(term, is_on);
         (record.term, record.serial) = (term, 0);
         record.members.insert(self.my_id());
@@ -235,7 +269,7 @@ impl ClusterState {
     /// The nodes that may have writes that this unfit primary lacks.
     fn better_nodes(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
         let mut nodes = unfit.latest.members.clone();
-        if !self.is_complete() {
+        if !self.is_complete() && !nodes.is_empty() {
             // Even a replica that was late has more than a primary without data.
             nodes.extend(self.replica_ids());
         }
@@ -253,6 +287,12 @@ impl ClusterState {
         };
         let better = self.better_nodes(unfit);
         if better.is_empty() {
+            if self.awaits_holdings() {
+                return;
+            }
+            if let Some(replica) = self.fuller_replica() {
+                return self.yield_to(replica);
+            }
             let (term, mut record) = (unfit.term, unfit.latest.clone());
             record.members.clear();
             let text = "Lossless failover: no node of this shard has kept all its data. Going on with the data of this node; \
@@ -304,15 +344,28 @@ impl ClusterState {
         }
         match &self.lossless.phase {
             _ if self.gives_way() => "a replica was elected in place of this primary".to_owned(),
-            Phase::Unfit(unfit) => format!(
-                "this primary may lack acknowledged writes that these nodes have: {}. If none of them takes over, run CLUSTER \
-                 FAILOVER TAKEOVER at the best replica, or CLUSTER FORGET them here to accept the loss",
-                ids_text(&self.better_nodes(unfit), ", ")
-            ),
-            Phase::Holding(holder) if holder.is_settled() => {
+            Phase::Unfit(unfit) => {
+                let mut better = self.better_nodes(unfit);
+                better.extend(self.fuller_replica().map(|key| self.node(key).id));
+                format!(
+                    "this primary may lack acknowledged writes that these nodes have: {}. If none of them takes over, run \
+                     CLUSTER FAILOVER TAKEOVER at the best replica, or CLUSTER FORGET them here to accept the loss",
+                    ids_text(&better, ", ")
+                )
+            }
+            Phase::Holding(holder) if holder.is_settled() && !holder.wants_to_drop() => {
                 "fewer replicas than min-replicas-to-write keep up".to_owned()
             }
-            _ => "this primary cannot reach a majority of the voters".to_owned(),
+            _ => {
+                let mut text = "this primary cannot reach a majority of the voters".to_owned();
+                let missing = ids_text(&self.missing_voters(), ", ");
+                if !missing.is_empty() {
+                    text += &format!(
+                        ". Bring back {missing}, or CLUSTER FORGET those that are gone for good"
+                    );
+                }
+                text
+            }
         }
     }
 }

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// After this time without a way to confirm replies, new requests are refused.
 const PATIENCE_MS: u64 = 1000;
 
-/// A replica is awaited after it has kept up for this many ticks.
-const STEADY_TICKS: u64 = 2;
+/// A replica is awaited after it has met this many targets in a row, each within half of `cluster-lossless-timeout`.
+const STEADY_TARGETS: u64 = 2;
 
 #[derive(Debug)]
 pub(super) struct Holder {
@@ -36,6 +36,8 @@ pub(super) struct Holder {
     replicas: BTreeMap<NodeId, Replica>,
     /// When slots last were moving.
     moved_ms: Option<u64>,
+    /// Since when a member is late, and has not been dropped.
+    late_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -45,9 +47,9 @@ struct Replica {
     /// The offset that it must reach next, and whether it has granted a lease since that was set.
     target: u64,
     has_granted: bool,
-    /// For how many ticks in a row it has missed its target, or met it.
+    /// For how many ticks in a row it has missed its target.
     behind_ticks: u64,
-    steady_ticks: u64,
+    steady_targets: u64,
     joining: Joining,
 }
 
@@ -65,6 +67,10 @@ enum Joining {
 impl Holder {
     pub fn is_settled(&self) -> bool {
         self.committed.as_ref() == Some(&self.latest)
+    }
+
+    pub fn wants_to_drop(&self) -> bool {
+        self.late_ms.is_some()
     }
 
     pub fn replicas(&self) -> Vec<NodeId> {
@@ -118,6 +124,7 @@ impl ClusterState {
             named: BTreeSet::new(),
             replicas: BTreeMap::new(),
             moved_ms: None,
+            late_ms: None,
         };
         self.remove_late(&holder, &mut record.members);
         record.is_moving = !self.moves().is_empty();
@@ -127,6 +134,9 @@ impl ClusterState {
 
     fn propose_record(&mut self, holder: &mut Holder, mut record: Record) {
         record.serial = holder.latest.serial + 1;
+        if cfg!(debug_assertions) {
+            self.check_proposal(holder, &record);
+        }
         let others = record.members.iter().filter(|id| **id != self.my_id());
         for id in others {
             holder.named.insert(*id);
@@ -140,11 +150,66 @@ impl ClusterState {
         self.send_stores(holder);
     }
 
+    fn check_proposal(&self, holder: &Holder, record: &Record) {
+        let before = &holder.latest;
+        assert_eq!(
+            record.term.primary,
+            Some(self.my_id()),
+            "rule 4: the term is this node's"
+        );
+        for id in record.members.difference(&before.members) {
+            assert!(
+                self.has_caught_up(id, &holder.replicas[id]),
+                "rule 3: a new member is awaited, and has all earlier writes"
+            );
+        }
+        if record.keepers != before.keepers {
+            assert!(
+                before.former_keepers.is_empty(),
+                "rule 9: one change at a time"
+            );
+            assert_eq!(
+                record.former_keepers, before.keepers,
+                "rule 9: both sets decide"
+            );
+        }
+        if record.former_keepers != before.former_keepers {
+            assert!(
+                holder.is_settled(),
+                "rule 9: each step is committed before the next"
+            );
+        }
+    }
+
+    fn check_verdict(&self, holder: &Holder, verdict: &Verdict) {
+        assert!(
+            self.is_complete(),
+            "rule 7: only a complete node holds a term"
+        );
+        let records = holder.committed.iter().chain([&holder.latest]);
+        let members = records.flat_map(|record| &record.members);
+        for id in members.filter(|id| **id != self.my_id()) {
+            assert!(
+                verdict.awaited.contains(id),
+                "rules 1 and 2: replies wait for each member"
+            );
+            assert!(
+                verdict.lease_until_ms <= holder.replicas[id].lease_until_ms,
+                "rule 8: replies need each member's lease"
+            );
+        }
+    }
+
+    fn has_caught_up(&self, id: &NodeId, replica: &Replica) -> bool {
+        matches!(replica.joining, Joining::Needs(offset) if self.acknowledged(id) >= Some(offset))
+    }
+
     fn send_stores(&mut self, holder: &Holder) {
         let nodes: BTreeSet<NodeId> = holder
             .latest
             .all_keepers()
             .chain(self.replica_ids())
+            .chain(holder.named.iter().copied())
             .chain(self.namesakes().map(|key| self.node(key).id))
             .collect();
         let message = Message::Store(holder.latest.clone());
@@ -180,7 +245,8 @@ impl ClusterState {
     }
 
     fn commit(&mut self, holder: &mut Holder) {
-        if holder.is_settled() || !holder.latest.is_quorum(&holder.stored_at) {
+        if holder.is_settled() || !self.is_quorum(&holder.latest, &holder.named, &holder.stored_at)
+        {
             return;
         }
         let before = holder.committed.replace(holder.latest.clone());
@@ -207,15 +273,19 @@ impl ClusterState {
     }
 
     /// The next record, with the serial of the latest one.
-    fn wanted_record(&self, holder: &mut Holder) -> Record {
+    fn wanted_record(&mut self, holder: &mut Holder) -> Record {
         let mut record = holder.latest.clone();
         for (id, replica) in &holder.replicas {
-            let has_all = matches!(replica.joining, Joining::Needs(offset) if self.acknowledged(id) >= Some(offset));
-            if has_all && record.members.len() < NODES_MAX {
+            if self.has_caught_up(id, replica) && record.members.len() < NODES_MAX {
                 record.members.insert(*id);
             }
         }
-        self.remove_late(holder, &mut record.members);
+        let mut punctual = record.members.clone();
+        self.remove_late(holder, &mut punctual);
+        if punctual == record.members || self.hears_keepers(holder) {
+            record.members = punctual;
+            holder.late_ms = None;
+        }
         if !self.moves().is_empty() {
             holder.moved_ms = Some(self.now_ms);
         }
@@ -225,6 +295,26 @@ impl ClusterState {
             record.former_keepers.clear();
         }
         record
+    }
+
+    /// Whether a quorum was heard since a member became late. A primary that only receives nothing must not drop its replica: the
+    /// keepers would store that, and then elect nobody.
+    fn hears_keepers(&mut self, holder: &mut Holder) -> bool {
+        if holder.late_ms.is_none() {
+            self.ping_keepers(holder);
+        }
+        let late_ms = *holder.late_ms.get_or_insert(self.now_ms);
+        let heard = (self.nodes.values()).filter(|node| node.data_received_ms >= late_ms);
+        let heard = heard.map(|node| node.id).chain([self.my_id()]).collect();
+        self.is_quorum(&holder.latest, &holder.named, &heard)
+    }
+
+    fn ping_keepers(&mut self, holder: &Holder) {
+        for id in holder.latest.all_keepers() {
+            if let Some(link) = self.lookup(&id).and_then(|key| self.node(key).outbound) {
+                self.ping_again(link);
+            }
+        }
     }
 
     /// Removes the members that are late or gone, as far as `min-replicas-to-write` allows.
@@ -240,6 +330,7 @@ impl ClusterState {
                 .get(id)
                 .is_some_and(|replica| self.is_late(replica))
                 || is_gone(id)
+                || self.is_forgotten(id)
         };
         let late: Vec<NodeId> = members
             .iter()
@@ -269,6 +360,9 @@ impl ClusterState {
             if !holder.is_settled() || state.ticks.is_multiple_of(10) {
                 state.send_stores(holder);
             }
+            if holder.wants_to_drop() {
+                state.ping_keepers(holder);
+            }
             if holder.committed.is_some() && state.lossless.settings.is_on {
                 state.watch_replicas(holder);
                 state.send_probes(holder);
@@ -292,19 +386,38 @@ impl ClusterState {
                 && self.acknowledged(id) >= Some(replica.target)
             {
                 (replica.target, replica.has_granted, replica.behind_ticks) = (head, false, 0);
-                replica.steady_ticks += 1;
-            } else {
+                replica.steady_targets += 1;
+            } else if !self.is_neglected(id, replica) {
                 replica.behind_ticks += 1;
-                replica.steady_ticks = 0;
+            }
+            if 2 * replica.behind_ticks * TICK_MS >= self.lossless.settings.timeout_ms {
+                replica.steady_targets = 0;
             }
             replica.joining = match replica.joining {
                 _ if holder.latest.members.contains(id) || self.is_late(replica) => Joining::No,
-                Joining::No if replica.steady_ticks >= STEADY_TICKS => Joining::Announced,
+                Joining::No if replica.steady_targets >= STEADY_TARGETS => Joining::Announced,
                 // The offset was read after the last verdict had reached the gate.
                 Joining::Announced => Joining::Needs(head),
                 unchanged => unchanged,
             };
         }
+    }
+
+    /// Whether a replica is alive, and only this node fails to read its acknowledgements.
+    fn is_neglected(&self, id: &NodeId, replica: &Replica) -> bool {
+        let progress = &self.lossless.progress;
+        progress.neglected.contains(id) && progress.clock_ms < replica.lease_until_ms
+    }
+
+    /// Whether the present voters keep this shard's record, so that any one of them may be removed.
+    pub(super) fn follows_voters(&self) -> bool {
+        self.holder().is_some_and(|holder| {
+            let record = &holder.latest;
+            holder.is_settled()
+                && !holder.wants_to_drop()
+                && record.former_keepers.is_empty()
+                && record.keepers == self.wanted_keepers(&record.keepers)
+        })
     }
 
     fn send_probes(&mut self, holder: &Holder) {
@@ -376,7 +489,7 @@ impl ClusterState {
                 .get_or_insert_with(Box::<crate::SlotSet>::default)
                 .union_with(&one.slots);
         }
-        Verdict {
+        let verdict = Verdict {
             term: self.held_term(),
             awaited: holder
                 .iter()
@@ -386,7 +499,11 @@ impl ClusterState {
             refusal: (is_unfit || stalled_ms >= PATIENCE_MS).then(|| self.reason_not_to_serve()),
             gives_up: is_unfit || stalled_ms >= PATIENCE_MS + self.config.node_timeout_ms,
             unsettled,
+        };
+        if let Some(holder) = holder.filter(|_| cfg!(debug_assertions)) {
+            self.check_verdict(holder, &verdict);
         }
+        verdict
     }
 
     /// Whether the keepers know that slots move here, so that no election can come sooner than the rules of moves expect.

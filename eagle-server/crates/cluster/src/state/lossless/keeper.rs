@@ -83,6 +83,12 @@ impl ClusterState {
 
     fn answer(&mut self, to: NodeKey, shard: NodeId) {
         if let Some(Kept { promised, record }) = self.lossless.kept.get(&shard) {
+            debug_assert!(
+                record
+                    .as_ref()
+                    .is_none_or(|record| record.term <= *promised),
+                "rule 5: a keeper has promised the term of its record"
+            );
             let (promised, record) = (*promised, record.clone());
             self.tell(
                 self.node(to).id,
@@ -117,6 +123,10 @@ impl ClusterState {
         }
         let kept = &mut self.lossless.kept.entry(record.shard).or_default().record;
         let (before, version) = (kept.as_ref().map(Record::version), Some(record.version()));
+        debug_assert!(
+            before != version || kept.as_ref() == Some(&record),
+            "rule 4: a term has one primary, which uses each serial once"
+        );
         if before < version {
             *kept = Some(record);
             self.save(true);

@@ -26,6 +26,8 @@ impl Marks {
     const WITNESS: u8 = 0x20;
     /// The node is a primary with a synchronous replica, and none of its slots moves.
     const REPLACEABLE: u8 = 0x10;
+    /// The node knows the messages `compare` and `succeed`.
+    const TAKES_REQUESTS: u8 = 0x08;
 
     pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
 }
@@ -42,6 +44,10 @@ impl Node {
 
     pub(in crate::state) fn is_witness(&self) -> bool {
         self.has_mark(Marks::WITNESS)
+    }
+
+    pub(in crate::state) fn takes_requests(&self) -> bool {
+        self.has_mark(Marks::TAKES_REQUESTS)
     }
 
     pub(super) fn refuses_connections(&self) -> bool {
@@ -79,7 +85,7 @@ impl ClusterState {
         } else {
             0
         };
-        Marks(Marks::SUPPORTS | witness | replaceable)
+        Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable)
     }
 
     pub(in crate::state) fn note_marks(&mut self, key: NodeKey, marks: Marks) {

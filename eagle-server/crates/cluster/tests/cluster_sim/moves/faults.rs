@@ -22,6 +22,10 @@ pub(super) enum Fault {
     LoseData(HostIndex, u64),
     /// CLUSTER FAILOVER at a replica.
     Failover(HostIndex),
+    /// CLUSTER RESET at a replica or the witness, which then joins again.
+    Reset(HostIndex),
+    /// These replicas and witnesses are lost for good, and new nodes start after this time.
+    Replace(Vec<HostIndex>, u64),
 }
 
 impl Run {
@@ -99,6 +103,8 @@ impl Run {
                     });
                 }
                 Fault::Failover(_) => {}
+                Fault::Reset(host) => self.reset(host),
+                Fault::Replace(hosts, down_ms) => self.replace(hosts, down_ms),
             }
         }
     }

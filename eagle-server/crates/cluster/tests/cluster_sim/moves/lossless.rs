@@ -263,6 +263,16 @@ impl Run {
             let at_ms = self.world.now_ms + rng.random_range(0..2 * NODE_TIMEOUT_MS);
             self.faults.push((at_ms, fault));
         }
+        if self.changes_voters {
+            let fault = if rng.random_bool(0.5) {
+                Fault::Reset(rng.random_range(count / 3..count))
+            } else {
+                let hosts = (0..count).filter(|_| rng.random_bool(0.6)).collect();
+                Fault::Replace(hosts, rng.random_range(10..4 * NODE_TIMEOUT_MS))
+            };
+            let at_ms = self.world.now_ms + rng.random_range(0..2 * NODE_TIMEOUT_MS);
+            self.faults.push((at_ms, fault));
+        }
     }
 
     /// A target is about to claim slots. Sometimes it fails before any node hears of that, so a replica is elected without the

@@ -1,0 +1,213 @@
+//! A node that has lost data, as by a power cut, must not overwrite a replica that has more.
+//!
+//! Such a primary serves no client and no replica until it has asked its replicas how much they hold. If one holds more, the
+//! primary [asks it to take over](super::succession). With lossless failover the shard's record decides first, and this comparison
+//! only if no member is complete (`lossless/acquire.rs`).
+
+use super::effect::LogLevel;
+use super::node::NodeKey;
+use super::open::ClusterState;
+use crate::NodeId;
+use crate::lossless::Holding;
+use crate::lossless::message::Message;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A silent replica is awaited for this many node timeouts, as it may be starting too.
+const SILENT_TIMEOUTS: u64 = 4;
+
+/// The wait for a replica that had failed before this node ended.
+const FAILED_WAIT_MS: u64 = 2000;
+
+/// Exists from a start with less data than before, until this node serves them or has replaced them.
+#[derive(Debug)]
+pub(super) struct Loss {
+    /// The data at the start. The offset is saved.
+    pub left: Holding,
+    /// The replicas that had failed before this node ended, and so have missed writes.
+    outdated: BTreeSet<NodeId>,
+    answers: BTreeMap<NodeId, Holding>,
+    /// The replica that was last asked to take over.
+    heir: Option<NodeKey>,
+}
+
+impl Holding {
+    /// Whether these data are later than those of a node that has lost some.
+    fn exceeds(&self, other: &Holding) -> bool {
+        if self.offset != 0 && other.offset != 0 {
+            self.offset > other.offset
+        } else {
+            (self.is_whole, self.keys) > (other.is_whole, other.keys)
+        }
+    }
+}
+
+impl ClusterState {
+    /// Call it at the start, before any message has come.
+    pub(super) fn note_loss(&mut self, offset: u64) {
+        let replicas = self.me().replicas.iter().map(|key| self.node(*key));
+        let failed = replicas.filter(|node| node.is_failed());
+        self.loss = Some(Loss {
+            left: Holding {
+                offset,
+                ..Holding::default()
+            },
+            outdated: failed.map(|node| node.id).collect(),
+            answers: BTreeMap::new(),
+            heir: None,
+        });
+    }
+
+    pub(super) fn end_loss(&mut self) {
+        if self.loss.take().is_some() {
+            self.pending.health = true;
+            self.save(true);
+        }
+    }
+
+    /// Whether this primary must not serve yet. Lossless failover refuses by its own rules.
+    pub(super) fn compares_data(&self) -> bool {
+        let me = self.me();
+        self.loss.is_some() && me.serves_slots() && !me.replicas.is_empty() && !self.is_lossless()
+    }
+
+    /// Answers this replica's primary.
+    pub(super) fn on_compare(&mut self, sender: NodeKey, keys: u64) {
+        let offset = self.replication.offset;
+        let holding = match &self.loss {
+            _ if self.me().primary != Some(sender) => return,
+            Some(loss) => loss.left,
+            // Any keys are those of another shard, or a part of a snapshot.
+            None if offset == 0 => Holding::default(),
+            None => Holding {
+                is_whole: true,
+                offset,
+                keys,
+            },
+        };
+        self.tell(self.node(sender).id, &Message::Holds(holding));
+    }
+
+    pub(super) fn on_holds(&mut self, sender: NodeId, holding: Holding) {
+        if let Some(loss) = &mut self.loss {
+            loss.answers.insert(sender, holding);
+        }
+    }
+
+    /// `None` if the replica has not answered, or this node has lost nothing.
+    fn holding_of(&self, replica: NodeKey) -> Option<Holding> {
+        let loss = self.loss.as_ref()?;
+        let node = self.node(replica);
+        let mut holding = if node.marks.is_none() || node.takes_requests() {
+            *loss.answers.get(&node.id)?
+        } else {
+            // Other servers tell only their offset.
+            Holding {
+                is_whole: node.offset != 0,
+                offset: node.offset,
+                keys: u64::from(node.offset != 0),
+            }
+        };
+        holding.is_whole &= !loss.outdated.contains(&node.id);
+        Some(holding)
+    }
+
+    /// The replica that holds the most, if that is more than this node has left.
+    pub(super) fn fuller_replica(&self) -> Option<NodeKey> {
+        let mut most = self.loss.as_ref()?.left;
+        let mut found = None;
+        for key in &self.me().replicas {
+            let counts = |held: &Holding| held.exceeds(&most) && !self.is_given_up(*key);
+            if let Some(held) = self.holding_of(*key).filter(counts) {
+                most = held;
+                found = Some(*key);
+            }
+        }
+        found
+    }
+
+    /// Whether a replica may still tell that it holds more.
+    pub(super) fn awaits_holdings(&self) -> bool {
+        let is_awaited = |key: &NodeKey| self.holding_of(*key).is_none() && !self.is_given_up(*key);
+        self.loss.is_some() && self.me().replicas.iter().any(is_awaited)
+    }
+
+    fn is_given_up(&self, replica: NodeKey) -> bool {
+        let node = self.node(replica);
+        let is_outdated = |loss: &Loss| loss.outdated.contains(&node.id);
+        let wait_ms = if self.loss.as_ref().is_some_and(is_outdated) {
+            FAILED_WAIT_MS
+        } else {
+            SILENT_TIMEOUTS * self.config.node_timeout_ms
+        };
+        // The time for which this node was loading or paused does not count.
+        let listened_ms = self.ticks * super::lossless::TICK_MS;
+        let silent_ms = self.now_ms.saturating_sub(node.data_received_ms);
+        // A node that is cut off cannot tell who has failed.
+        let is_heard = self.heard_ms() + self.config.node_timeout_ms >= self.now_ms;
+        silent_ms.min(listened_ms) > wait_ms && is_heard
+    }
+
+    pub(super) fn tick_loss(&mut self) {
+        if self.loss.is_none() {
+            return;
+        }
+        if self.me().is_replica() {
+            let age_ms = self.replication.data_age_ms;
+            if age_ms.is_some_and(|age_ms| age_ms <= self.config.node_timeout_ms) {
+                self.end_loss();
+            }
+            return;
+        }
+        for id in self.replica_ids() {
+            self.tell(id, &Message::Compare);
+        }
+        if self.is_lossless() && self.me().serves_slots() {
+            return;
+        }
+        if !self.compares_data() {
+            return self.end_loss();
+        }
+        if self.ticks == 1 {
+            let text = "This primary did not keep its data. It serves after it has compared them with those of its replicas.";
+            self.log(LogLevel::Warning, text);
+        }
+        let fuller = self.fuller_replica();
+        let is_whole = fuller
+            .and_then(|key| self.holding_of(key))
+            .is_some_and(|held| held.is_whole);
+        // A whole copy is as good as that of any failover, so silent replicas get only a moment.
+        let is_enough = is_whole && self.ticks * super::lossless::TICK_MS > FAILED_WAIT_MS;
+        if self.awaits_holdings() && !is_enough {
+            return;
+        }
+        if let Some(replica) = fuller {
+            return self.yield_to(replica);
+        }
+        let text = "No replica that answers has more data than this primary. Going on with the data of this node.";
+        self.log(LogLevel::Warning, text);
+        self.end_loss();
+    }
+
+    /// Asks a replica that holds more to take over. Call it in each tick until it has.
+    pub(super) fn yield_to(&mut self, replica: NodeKey) {
+        let is_new = |loss: &mut Loss| loss.heir.replace(replica) != Some(replica);
+        if self.loss.as_mut().is_some_and(is_new) {
+            let way = if self.is_lossless() {
+                "TAKEOVER"
+            } else {
+                "FORCE"
+            };
+            let text = format!(
+                "The replica {} has more data than this primary, and is asked to take over. If it does not, run CLUSTER FAILOVER \
+                 {way} there, or CLUSTER FORGET it here to go on with the data of this node.",
+                self.named(replica)
+            );
+            self.log(LogLevel::Warning, text);
+        }
+        if self.node(replica).takes_requests() {
+            self.tell(self.node(replica).id, &Message::Succeed);
+        } else if self.ticks.is_multiple_of(10) {
+            self.declare_own_failure();
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! A lossless shard that has its data and a majority serves: after its voters have changed, and after odd failures.
+
+use crate::lossless::{
+    NEVER_MS, PRIMARY, REPLICA, WITNESS, sent, served, shard_of, shard_with_witness, state,
+    wait_synchronous,
+};
+use crate::lost_data::cluster;
+use eagledb_tests::line::Line;
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Launch, Server, admin, wait_until};
+use std::time::Duration;
+
+fn reshape(seed: &Server, line: &str) {
+    let line = format!("cluster {line} --port {} --yes", seed.port());
+    admin::run(&line.split(' ').collect::<Vec<_>>()).success();
+}
+
+fn addresses(nodes: &[Server]) -> String {
+    nodes
+        .iter()
+        .map(Server::address)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+/// A restart needs a new term, and so the voters.
+fn assert_serves_after_restart(node: &mut Server, key: &str) {
+    node.kill9();
+    node.start();
+    assert_eq!(served(node, &["SET", key, "kept", "GET"]).text(), "kept");
+}
+
+#[test]
+fn all_nodes_can_be_replaced_and_then_all_but_one_removed() {
+    let old = shard_with_witness("yes");
+    served(&old[PRIMARY], &["SET", "key", "kept"]);
+    let launch = Launch::eagledb().cluster_node(NEVER_MS);
+    let mut new = ["cluster-lossless", "cluster-lossless", "cluster-witness"]
+        .map(|name| launch.clone().option(name, "yes").start());
+    reshape(
+        &old[PRIMARY],
+        &format!("replace {} --with {}", addresses(&old), addresses(&new)),
+    );
+    drop(old);
+    wait_synchronous(&new, REPLICA);
+    reshape(
+        &new[PRIMARY],
+        &format!("remove {}", addresses(&new[REPLICA..])),
+    );
+    assert_serves_after_restart(&mut new[PRIMARY], "key");
+}
+
+#[test]
+fn the_last_primary_of_a_lost_site_names_the_missing_voters_and_serves_when_they_are_forgotten() {
+    let mut nodes = cluster(Launch::eagledb().option("cluster-lossless", "yes"), 3, 1);
+    wait_until("the replicas to be synchronous", LONG, || {
+        nodes[3..].iter().all(|node| state(node) == "synchronous")
+    });
+    let owns = |node: &Server| {
+        node.client()
+            .call(&["SET", "bar", "kept"])
+            .error()
+            .is_none()
+    };
+    let mut survivor = nodes.remove(nodes.iter().position(owns).unwrap());
+    let port = survivor.port().to_string();
+    let is_lost = |node: &Server| {
+        let mut client = node.client();
+        client.info("role") == "master" || client.info("master_port") == port
+    };
+    let (lost, heirs): (Vec<Server>, Vec<Server>) = nodes.into_iter().partition(is_lost);
+    let ids: Vec<String> = lost
+        .iter()
+        .map(|node| served(node, &["CLUSTER", "MYID"]).text())
+        .collect();
+    drop(lost);
+    for heir in &heirs {
+        served(heir, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    }
+    wait_until("the status to name the voters", LONG, || {
+        let said = admin::run(&["cluster", "status", "-p", &port]).text;
+        said.contains("CLUSTER FORGET") && ids.iter().all(|id| said.contains(id))
+    });
+    for id in &ids {
+        for node in heirs.iter().chain([&survivor]) {
+            served(node, &["CLUSTER", "FORGET", id]);
+        }
+    }
+    assert_serves_after_restart(&mut survivor, "bar");
+}
+
+#[test]
+fn the_replica_is_elected_after_an_endless_script() {
+    let mut nodes = shard_of("yes", |_, launch| {
+        (launch.option("cluster-lossless-timeout", "1000"))
+            .option("repl-ping-replica-period", "1")
+            .option("busy-reply-threshold", "3500")
+            .option("worker-threads", "1")
+    });
+    served(&nodes[PRIMARY], &["SET", "key", "kept"]);
+    let script = "redis.call('set', KEYS[1], 'undone') while true do end";
+    let _client = sent(&nodes[PRIMARY], &["EVAL", script, "1", "key"]);
+    wait_until("the script to be slow", LONG, || {
+        nodes[PRIMARY].log().contains("Slow script detected")
+    });
+    let _other = sent(&nodes[PRIMARY], &["SHUTDOWN", "NOSAVE", "NOW"]);
+    nodes[PRIMARY].wait_exit();
+    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "kept");
+}
+
+#[test]
+fn a_primary_that_hears_nobody_does_not_drop_its_replica() {
+    let mut nodes = shard_of("yes", |_, launch| {
+        launch.option("cluster-lossless-timeout", "1000")
+    });
+    served(&nodes[PRIMARY], &["SET", "key", "kept"]);
+    served(
+        &nodes[PRIMARY],
+        &["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-2"],
+    );
+    wait_until("the primary to refuse", LONG, || {
+        state(&nodes[PRIMARY]) == "refusing"
+    });
+    assert!(crate::lossless::has_full_record(&nodes[WITNESS]));
+    nodes[PRIMARY].kill9();
+    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "kept");
+}
+
+#[test]
+fn a_distant_replica_becomes_synchronous_under_writes() {
+    let mut nodes = shard_of("yes", |_, launch| {
+        launch.option("cluster-lossless-timeout", "1000")
+    });
+    let line = Line::delayed(nodes[PRIMARY].port(), Duration::from_millis(65));
+    let port = line.port().to_string();
+    served(
+        &nodes[PRIMARY],
+        &["CONFIG", "SET", "cluster-announce-port", &port],
+    );
+    wait_until("the replica to use the line", LONG, || {
+        nodes[REPLICA].client().info("master_port") == port
+    });
+    served(&nodes[REPLICA], &["CLUSTER", "SAVECONFIG"]);
+    nodes[REPLICA].kill9();
+    let mut client = nodes[PRIMARY].client();
+    wait_until("the replica to be dropped", LONG, || {
+        client.cluster_info("cluster_lossless_copies") == "1"
+    });
+    nodes[REPLICA].spawn();
+    wait_until("the replica to be synchronous", LONG, || {
+        client.call(&["INCR", "count"]);
+        client.cluster_info("cluster_lossless_copies") == "2"
+    });
+}
