@@ -64,8 +64,11 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
     let started = Instant::now();
     own_pool::take_over(settings)?;
     let home = place::pool_file(settings);
-    let looked = home.as_deref().map(shm::look).transpose()?;
+    let target = home.clone().map(shm::behind_links);
+    let looked = target.as_deref().map(shm::look).transpose()?;
     let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();
+    let uses_shm = place::wants_shm(settings) || shm.is_some() || lost.is_some();
+    let home = if uses_shm { target } else { home };
     let pool = shm.as_ref().map(|shm| shm.file()).or(home.clone());
     let mut opened = choose(settings, pool, shm)?;
     if let Some(home) = &home {

@@ -21,6 +21,17 @@ pub(super) struct Looked {
     pub(super) lost: Option<(PathBuf, bool)>,
 }
 
+/// The file that `path` leads to, which need not exist. Pool and marker replace each other by renames, which must spare a symbolic link.
+pub(super) fn behind_links(mut path: PathBuf) -> PathBuf {
+    const LINKS_MAX: usize = 40;
+    for _ in 0..LINKS_MAX {
+        let Ok(target) = path.read_link() else { break };
+        path.pop();
+        path.push(target);
+    }
+    path
+}
+
 /// Looks whether the pool of `home` is in shared memory.
 pub(super) fn look(home: &Path) -> Result<Looked, String> {
     let failed = |error: io::Error| {

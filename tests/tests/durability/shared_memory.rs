@@ -156,3 +156,23 @@ fn a_full_disk_at_the_end_loses_nothing() {
     stop(&mut server);
     check_pool(&disk.path("eagle.pool"));
 }
+
+#[test]
+fn a_symbolic_link_to_the_pool_stays() {
+    let mut server = launch().start();
+    stop(&mut server);
+    let [link, target] = ["eagle.pool", "elsewhere"].map(|name| server.dir().join(name));
+    fs::rename(&link, &target).unwrap();
+    std::os::unix::fs::symlink("elsewhere", &link).unwrap();
+    server.start();
+    set(&server, "kept");
+    stop(&mut server);
+    assert!(link.is_symlink());
+    check_pool(&target);
+    server.start();
+    server.kill9();
+    server.set_option("pool-path", "eagle.pool");
+    server.start();
+    assert!(link.is_symlink());
+    assert_eq!(get(&server), "kept");
+}
