@@ -43,7 +43,11 @@ pub(super) async fn serve_until_shutdown(
         _ => DataSource::Other,
     };
     let replaces_pool = source.as_ref().is_some_and(Source::replaces_pool);
-    let mut loading = pin!(make_ready(node, source));
+    let mut loading = pin!(async {
+        let outcome = make_ready(node, source).await;
+        command::sharing::hold_clients(node);
+        outcome
+    });
     // If the file is loaded quickly, clients get no LOADING errors: they wait to be accepted.
     let mut loaded = tokio::select! {
         biased;

@@ -34,8 +34,8 @@ type PauseState = Option<(u64, PauseMode)>;
 pub struct Pause {
     /// The latest end of any pause; 0 without one. Checked for every command, without the lock.
     until_ms: AtomicU64,
-    /// One for each [`PausedBy`], and then the hold.
-    pauses: Mutex<[PauseState; HOLD + 1]>,
+    /// One for each [`PausedBy`], then the hold, then the start.
+    pauses: Mutex<[PauseState; START + 1]>,
     /// The client that has begun the last hold, and when. It is locked before `pauses`.
     holder: Mutex<Option<(u64, Instant)>>,
     ended: Notify,
@@ -43,6 +43,8 @@ pub struct Pause {
 
 /// The place of the hold among the pauses.
 const HOLD: usize = 3;
+/// The place of the pause in which a starting node gets the shared users.
+const START: usize = 4;
 
 /// The longest wait if no pause is in force: the client then waits only for slot locks.
 const OTHER_WAIT_MS_MAX: u64 = 10;
@@ -63,6 +65,15 @@ impl Pause {
     pub fn end(&self, by: PausedBy) {
         let mut pauses = self.pauses.lock();
         pauses[by as usize] = None;
+        self.publish(&pauses);
+        drop(pauses);
+        self.ended.notify_waiters();
+    }
+
+    /// Holds all commands of a starting node until `until_ms`. `None` ends that.
+    pub(crate) fn set_starting(&self, until_ms: Option<u64>) {
+        let mut pauses = self.pauses.lock();
+        pauses[START] = until_ms.map(|until_ms| (until_ms, PauseMode::All));
         self.publish(&pauses);
         drop(pauses);
         self.ended.notify_waiters();
@@ -104,7 +115,7 @@ impl Pause {
     }
 
     /// Called with the lock held, so that `until_ms` always matches `pauses`.
-    fn publish(&self, pauses: &[PauseState; HOLD + 1]) {
+    fn publish(&self, pauses: &[PauseState; START + 1]) {
         let ends = pauses.iter().flatten().map(|(until_ms, _)| *until_ms);
         self.until_ms
             .store(ends.max().unwrap_or(0), Ordering::Release);

@@ -256,3 +256,15 @@ fn an_upgrade_does_not_undo_what_is_shared_meanwhile() {
         ["1000", "77"]
     );
 }
+
+#[test]
+fn a_node_that_was_away_never_admits_a_deleted_user() {
+    let mut cluster = Cluster::create(vec![launch(); 3]).without_failures();
+    call(&cluster.nodes[2], "ACL SETUSER leaver on nopass").ok();
+    wait_all(&cluster.nodes, "the user", |node| has_user(node, "leaver"));
+    cluster.nodes[2].kill9();
+    assert_eq!(call(&cluster.nodes[0], "ACL DELUSER leaver").int(), 1);
+    cluster.nodes[2].start();
+    let refusal = call(&cluster.nodes[2], "AUTH leaver any").expect_error();
+    assert!(refusal.starts_with("WRONGPASS"), "{refusal}");
+}

@@ -202,6 +202,16 @@ impl State {
         })
     }
 
+    /// Whether this node reaches other nodes, and all of them have reported the same entries as it has.
+    pub fn is_current(&self) -> bool {
+        let agrees = |id| {
+            self.peers
+                .get(id)
+                .is_some_and(|peer| peer.digest == self.digest)
+        };
+        !self.told.is_empty() && self.told.keys().all(agrees)
+    }
+
     /// Returns whether any entry was new.
     fn merge(&mut self, theirs: &Catalogue) -> bool {
         let mut has_changed = false;
@@ -241,7 +251,9 @@ impl State {
 
     /// The peer to ask for its entries, if it is time for that. Also repeats a write that has failed.
     fn retry(&mut self) -> Option<NodeId> {
-        if self.retried_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
+        let is_due = self.store_error.is_some()
+            || self.peers.values().any(|peer| peer.digest != self.digest);
+        if !is_due || self.retried_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
             return None;
         }
         self.retried_at = Some(Instant::now());
