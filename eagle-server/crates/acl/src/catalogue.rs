@@ -22,6 +22,10 @@ pub struct Catalogue {
     rows: Vec<CommandRow>,
     by_name: HashMap<&'static str, usize>,
     subcommands: Vec<Vec<usize>>,
+    /// Pairs of a command and a later row that does the same under another name.
+    variants: Vec<(usize, usize)>,
+    /// Commands, each with the categories that forbid it but do not allow it.
+    forbidding: Vec<(usize, u32)>,
 }
 
 impl Catalogue {
@@ -43,6 +47,8 @@ impl Catalogue {
             rows,
             by_name,
             subcommands,
+            variants: Vec::new(),
+            forbidding: Vec::new(),
         }
     }
 
@@ -75,6 +81,21 @@ impl Catalogue {
         &self.subcommands[container]
     }
 
+    /// The rows that a rule for `command` also covers, besides its subcommands.
+    pub(super) fn variants(&self, command: usize) -> impl Iterator<Item = usize> + '_ {
+        let pairs = self.variants.iter();
+        pairs.filter_map(move |(original, variant)| (*original == command).then_some(*variant))
+    }
+
+    /// The rows that a rule for the category of `bit` allows, or forbids.
+    pub(super) fn covered_by(&self, bit: u32, allows: bool) -> impl Iterator<Item = usize> + '_ {
+        let further = self
+            .forbidding
+            .iter()
+            .filter(move |(_, bits)| !allows && bits & bit != 0);
+        self.in_category(bit).chain(further.map(|(id, _)| *id))
+    }
+
     /// The commands and subcommands in the category of `bit`.
     pub fn in_category(&self, bit: u32) -> impl Iterator<Item = usize> + '_ {
         self.rows
@@ -82,5 +103,30 @@ impl Catalogue {
             .enumerate()
             .filter(move |(_, row)| row.categories & bit != 0)
             .map(|(id, _)| id)
+    }
+}
+
+/// Makes the rules for a command cover its variants. `original_of` gives the command of a variant, by their names.
+pub fn with_variants(
+    mut catalogue: Catalogue,
+    original_of: fn(&str) -> Option<String>,
+) -> Catalogue {
+    let pair = |(variant, row): (usize, &CommandRow)| {
+        let original = catalogue.find(original_of(row.name)?.as_bytes())?;
+        assert!(
+            original <= variant,
+            "rules are described in the order of the rows"
+        );
+        (original != variant).then_some((original, variant))
+    };
+    catalogue.variants = catalogue.rows.iter().enumerate().filter_map(pair).collect();
+    catalogue
+}
+
+/// Lets `-@category` also forbid commands outside the category. Each command comes with the bits of such categories.
+pub fn with_forbidding(catalogue: Catalogue, forbidding: Vec<(usize, u32)>) -> Catalogue {
+    Catalogue {
+        forbidding,
+        ..catalogue
     }
 }

@@ -39,7 +39,7 @@ impl Selector {
         while let Some(bit) = best_category(&left, catalogue, adds, used) {
             let name = catalogue.categories()[bit.trailing_zeros() as usize];
             rules.push(format!("{sign}@{name}"));
-            for id in catalogue.in_category(bit) {
+            for id in catalogue.covered_by(bit, adds) {
                 reached.set_command(catalogue, id, adds);
                 left.set_command(catalogue, id, !adds);
             }

@@ -31,7 +31,7 @@ mod users;
 #[cfg(test)]
 mod tests;
 
-pub use catalogue::{Catalogue, CommandRow};
+pub use catalogue::{Catalogue, CommandRow, with_forbidding, with_variants};
 pub use databases::Databases;
 pub use file::Declaration;
 pub use identity::Identity;

@@ -134,7 +134,7 @@ impl Selector {
                 [b'&', pattern @ ..] => self.add_channels(pattern)?,
                 [sign @ (b'+' | b'-'), b'@', name @ ..] => {
                     let bit = catalogue.category(name).ok_or(RuleError::UnknownCommand)?;
-                    for id in catalogue.in_category(bit) {
+                    for id in catalogue.covered_by(bit, *sign == b'+') {
                         self.set_command(catalogue, id, *sign == b'+');
                     }
                     self.note_given(*sign, &rule[1..]);
@@ -171,12 +171,15 @@ impl Selector {
         self.given.push([&[sign][..], &name].concat().into());
     }
 
-    /// Allows or forbids a command and all its subcommands.
+    /// Allows or forbids a command with its subcommands and variants.
     pub(super) fn set_command(&mut self, catalogue: &Catalogue, id: usize, allowed: bool) {
         self.set_bit(id, allowed);
         self.first_arguments.remove(&id);
         for sub in catalogue.subcommands(id) {
             self.set_bit(*sub, allowed);
+        }
+        for variant in catalogue.variants(id) {
+            self.set_command(catalogue, variant, allowed);
         }
     }
 

@@ -27,8 +27,15 @@ pub fn catalogue() -> &'static Catalogue {
     static CATALOGUE: OnceLock<Catalogue> = OnceLock::new();
     CATALOGUE.get_or_init(|| {
         let mut rows = Vec::new();
+        let mut for_nodes = Vec::new();
         for command in table::rows() {
             let container = rows.len();
+            if types::modules::is_for_nodes(command) {
+                for_nodes.push((
+                    container,
+                    types::categories_by_effect(command.name, command).0,
+                ));
+            }
             rows.push(CommandRow {
                 name: command.name,
                 categories: types::categories_of(command.name, command).0,
@@ -45,7 +52,9 @@ pub fn catalogue() -> &'static Catalogue {
                 });
             }
         }
-        Catalogue::new(types::category_names(), rows)
+        let catalogue = Catalogue::new(types::category_names(), rows);
+        let catalogue = eagle_acl::with_forbidding(catalogue, for_nodes);
+        eagle_acl::with_variants(catalogue, types::modules::search_original)
     })
 }
 

@@ -3,6 +3,7 @@
 use super::bench::{Sample, Server, bytes_of, is_error, items_of, texts_of};
 use crate::command::request::table::{TYPES, table};
 use crate::command::request::types::DataType;
+use crate::command::request::types::modules::is_for_nodes;
 use eagle_base::config::kind::ValueSyntax;
 use eagle_base::config::special::EventLetters;
 use eagle_core::resp::Reply;
@@ -146,7 +147,11 @@ fn the_category_of_a_type_covers_its_commands() {
         {
             let name = &entry.full_name;
             if of.has_command(name.split('|').next().unwrap()) {
-                assert!(listed.contains(name), "{name} is not in @{category}");
+                assert_eq!(
+                    listed.contains(name),
+                    !is_for_nodes(entry.command),
+                    "{name} and @{category}"
+                );
             }
         }
         for (rules, is_allowed) in [("-@all +@", true), ("+@all -@", false)] {

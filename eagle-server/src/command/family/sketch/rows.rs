@@ -14,6 +14,15 @@ const SOURCE: &[KeyFlags] = &[KeyFlags::RO, KeyFlags::ACCESS];
 const TARGET: KeySpec = KeySpec::index(1, &[KeyFlags::RW, KeyFlags::UPDATE]);
 
 const GROWS: Access = (&[Flags::WRITE, Flags::DENYOOM], &[TARGET], Scope::Keys);
+/// The reply has stored counts or items.
+const COUNTS: Access = (
+    GROWS.0,
+    &[KeySpec::index(
+        1,
+        &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
+    )],
+    Scope::Keys,
+);
 const CREATES: Access = (
     &[Flags::WRITE, Flags::DENYOOM, Flags::FAST],
     &[TARGET],
@@ -308,7 +317,7 @@ pub(super) const COUNT_MIN: Family = Family {
         &row(
             "cms.incrby",
             -4,
-            GROWS,
+            COUNTS,
             |cx, args| write(cx, args, count_min::commands::incrby),
             [
                 "Add to the counts of items",
@@ -360,14 +369,14 @@ pub(super) const TOP_K: Family = Family {
         &row(
             "topk.add",
             -3,
-            GROWS,
+            COUNTS,
             |cx, args| write(cx, args, top_k::commands::add),
             ["Count items in a top-K sketch", "key item [item ...]"],
         ),
         &row(
             "topk.incrby",
             -4,
-            GROWS,
+            COUNTS,
             |cx, args| write(cx, args, top_k::commands::incrby),
             [
                 "Count items several times in a top-K sketch",

@@ -166,7 +166,17 @@ pub(in crate::command) fn category_names() -> &'static [&'static str] {
 
 /// All ACL categories of `row`, which is the command that is declared as `name`, or one of its subcommands.
 pub(in crate::command) fn categories_of(name: &str, row: &Command) -> Categories {
-    // The commands for administrators and nodes are left out, so that `+@search` does not allow them.
+    if modules::is_for_nodes(row) {
+        return Categories::ADMIN
+            .with(Categories::DANGEROUS)
+            .with(Categories::SLOW);
+    }
+    categories_by_effect(name, row)
+}
+
+/// The categories that fit what `row` does. They forbid a command for nodes, but do not allow it.
+pub(in crate::command) fn categories_by_effect(name: &str, row: &Command) -> Categories {
+    // The commands for administrators are left out, so that `+@search` does not allow them.
     if modules::is_search(row) && !row.flags.has(Flags::ADMIN) {
         let own = match row.traits.any(Traits::DESCRIBES_INDEXES) {
             true => row.family.with(Categories::SLOW),

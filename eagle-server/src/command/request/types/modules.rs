@@ -36,6 +36,21 @@ pub(in crate::command) fn is_search(row: &Command) -> bool {
     row.docs.group == SEARCH.0
 }
 
+/// The search command that `name` is a form of: `ft.dropindex` for `_ft._dropindexifx`.
+pub(in crate::command) fn search_original(name: &str) -> Option<String> {
+    let verb = name.trim_start_matches('_').strip_prefix("ft.")?;
+    let conditional = verb.strip_suffix("ifnx").or(verb.strip_suffix("ifx"));
+    Some(format!(
+        "ft.{}",
+        conditional.map_or(verb, |verb| verb.trim_start_matches('_'))
+    ))
+}
+
+/// Whether only nodes send this command of a module.
+pub(in crate::command) fn is_for_nodes(row: &Command) -> bool {
+    row.docs.is_internal && (is_search(row) || row.docs.group == "module")
+}
+
 /// Whether a Redis or Valkey replica that reads this RDB version takes definitions of indexes. Valkey lacks their commands.
 pub(in crate::command) fn replica_has_search(version: u16) -> bool {
     let module = Module {
