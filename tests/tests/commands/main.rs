@@ -27,6 +27,7 @@ mod log_lines;
 mod long_memory;
 mod long_values;
 mod many_connections;
+mod module_rights;
 mod one_order;
 mod order;
 mod output_limits;

@@ -278,3 +278,48 @@ fn documents_are_evicted_or_refused_at_maxmemory() {
     assert!(refusal.expect_error().starts_with("OOM"));
     assert_eq!(call(&mut client, "JSON.DEL k $[0]").int(), 1);
 }
+
+/// RedisJSON 2 keeps a document whose last child is deleted. Only a snapshot tells which Redis has written a file.
+#[test]
+fn a_document_that_an_old_redis_has_emptied_takes_its_later_writes() {
+    let lines = [
+        r#"JSON.SET object $ {"a":1}"#,
+        "JSON.DEL object $.a",
+        "JSON.SET object $.b 1",
+        "JSON.SET array $ [1]",
+        "JSON.FORGET array $[0]",
+        "JSON.ARRAPPEND array $ 2",
+        "JSON.SET empty $ [1]",
+        "JSON.DEL empty $[0]",
+    ];
+    for (version, keeps_empty) in [("7.4.1", true), ("8.0.0", false), ("", false)] {
+        let mut file = Vec::new();
+        if !version.is_empty() {
+            file = [
+                b"REDIS0012\xfa\x09redis-ver\x05",
+                version.as_bytes(),
+                b"\xff",
+                &[0; 8],
+            ]
+            .concat();
+        }
+        for line in lines {
+            file.extend(format!("*{}\r\n", line.split(' ').count()).bytes());
+            for word in line.split(' ') {
+                file.extend(format!("${}\r\n{word}\r\n", word.len()).bytes());
+            }
+        }
+        let mut server = Launch::eagledb().option("appendonly", "yes").settle();
+        std::fs::write(server.dir().join("appendonly.aof"), file).unwrap();
+        server.start();
+        let mut client = server.client();
+        assert_eq!(call(&mut client, "JSON.GET object").text(), r#"{"b":1}"#);
+        assert_eq!(call(&mut client, "JSON.GET array").text(), "[2]");
+        assert_eq!(
+            call(&mut client, "EXISTS empty").int(),
+            i64::from(keeps_empty)
+        );
+        call(&mut client, "JSON.DEL object $.b");
+        assert_eq!(call(&mut client, "EXISTS object").int(), 0);
+    }
+}

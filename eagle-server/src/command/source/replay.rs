@@ -209,6 +209,7 @@ impl Replay<'_> {
         )
         .map_err(|error| error.to_string())?;
         saving::log_notes(&loaded);
+        node.following.note_origin(&loaded.notes);
         saving::add_functions(node, &loaded.functions, Present::Kept)?;
         node.loaded.keys.store(loaded.keys, Relaxed);
         node.loaded.expired.store(loaded.expired, Relaxed);

@@ -237,11 +237,27 @@ pub struct Following {
     /// A role from the cluster that this node has not taken on yet.
     recast: Mutex<Option<Recast>>,
     is_recast: AtomicBool,
+    is_from_before_redis_8: AtomicBool,
     /// The thread that follows the primary, or did last.
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Following {
+    /// Takes the notes of the snapshot that begins a primary's stream or an append-only file.
+    pub(crate) fn note_origin(&self, notes: &[(Vec<u8>, Vec<u8>)]) {
+        let is_old = |(name, value): &(Vec<u8>, Vec<u8>)| {
+            name == b"redis-ver" && matches!(value[..], [..=b'7', b'.', ..])
+        };
+        let is_eagledb = notes.iter().any(|(name, _)| name.starts_with(b"eagledb"));
+        self.is_from_before_redis_8
+            .store(notes.iter().any(is_old) && !is_eagledb, Relaxed);
+    }
+
+    /// Whether a Redis before 8.0 has written that snapshot. False if this process has loaded none.
+    pub(crate) fn is_from_before_redis_8(&self) -> bool {
+        self.is_from_before_redis_8.load(Relaxed)
+    }
+
     #[inline]
     pub fn is_replica(&self) -> bool {
         self.is_replica.load(Relaxed)

@@ -11,7 +11,7 @@ pub use arrays::{arrappend, arrinsert, arrpop, arrtrim};
 pub use get::{get, get_of_many, resp};
 pub use inspect::{arrindex, arrlen, depth, fields, memory, objkeys, objlen, strlen, type_of};
 pub use scalars::{clear, numincrby, nummultby, numpowby, strappend, toggle};
-pub use set::{del, merge, set, set_of_many};
+pub use set::{del, del_keeping_empty, merge, set, set_of_many};
 
 use crate::document::Document;
 use crate::path::{Match, Miss, Path, Selection, Selector};

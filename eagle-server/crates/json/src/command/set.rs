@@ -234,6 +234,15 @@ fn merge_at<'p>(editor: &mut Editor<'_>, place: &mut Vec<Key<'p>>, patch: Value<
 }
 
 pub fn del(call: &Call<'_>) -> Outcome {
+    delete(call, call.rules.is_redis())
+}
+
+/// JSON.DEL as RedisJSON 2 runs it: a document stays when its last child is deleted.
+pub fn del_keeping_empty(call: &Call<'_>) -> Outcome {
+    delete(call, false)
+}
+
+fn delete(call: &Call<'_>, removes_empty: bool) -> Outcome {
     call.at_most(1)?;
     let remove_key = |count| {
         Ok(Done {
@@ -259,9 +268,8 @@ pub fn del(call: &Call<'_>) -> Outcome {
     let (places, mut editor) = (outermost(&found.matches), Editor::new(call, false));
     let count = call.rules.either(places.len(), found.matches.len());
     places.iter().for_each(|place| editor.remove(place));
-    let is_emptied = count > 0
-        && call.rules.is_redis()
-        && editor.value(&[]).is_some_and(|root| root.count() == 0);
+    let is_emptied =
+        count > 0 && removes_empty && editor.value(&[]).is_some_and(|root| root.count() == 0);
     if is_emptied || places.iter().any(|place| place.is_empty()) {
         remove_key(count)
     } else {

@@ -5,7 +5,7 @@ mod run;
 
 pub(super) use entry::TYPE;
 
-use self::run::{mget, mset, read, write};
+use self::run::{del, mget, mset, read, write};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::forwarding::{Forwarding, Merge};
@@ -49,14 +49,14 @@ const FAMILY: Family = Family {
         &writer(
             "json.del",
             -2,
-            |cx, args| write(cx, args, command::del),
+            del,
             docs("Delete the values at a path", "key [path]"),
             CHANGES,
         ),
         &writer(
             "json.forget",
             -2,
-            |cx, args| write(cx, args, command::del),
+            del,
             docs("Delete the values at a path", "key [path]"),
             CHANGES,
         ),
@@ -87,28 +87,28 @@ const FAMILY: Family = Family {
             4,
             |cx, args| write(cx, args, command::numincrby),
             docs("Add to the numbers at a path", "key path number"),
-            RETURNS,
+            CHANGES,
         ),
         &writer(
             "json.nummultby",
             4,
             |cx, args| write(cx, args, command::nummultby),
             docs("Multiply the numbers at a path", "key path number"),
-            RETURNS,
+            CHANGES,
         ),
         &writer(
             "json.numpowby",
             4,
             |cx, args| write(cx, args, command::numpowby),
             docs("Raise the numbers at a path to a power", "key path number"),
-            RETURNS,
+            CHANGES,
         ),
         &writer(
             "json.toggle",
             -2,
             |cx, args| write(cx, args, command::toggle),
             docs("Invert the booleans at a path", "key [path]"),
-            RETURNS,
+            CHANGES,
         ),
         &writer(
             "json.strappend",
@@ -166,7 +166,7 @@ const FAMILY: Family = Family {
                 "Remove and get an element of the arrays at a path",
                 "key [path [index]]",
             ),
-            RETURNS,
+            CHANGES,
         ),
         &writer(
             "json.arrtrim",
@@ -197,20 +197,14 @@ const FAMILY: Family = Family {
 };
 
 const READS: &[KeyFlags] = &[KeyFlags::RO, KeyFlags::ACCESS];
-const UPDATES: &[KeyFlags] = &[KeyFlags::RW, KeyFlags::UPDATE];
+/// Each write also reads: its reply shows whether a filter in its path has matched.
+const UPDATES: &[KeyFlags] = &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE];
 
 /// The flags and the key of a write.
 type Access = (&'static [Flags], &'static [KeySpec]);
 
 const CHANGES: Access = (&[Flags::WRITE], &[KeySpec::index(1, UPDATES)]);
 const GROWS: Access = (&[Flags::WRITE, Flags::DENYOOM], CHANGES.1);
-const RETURNS: Access = (
-    CHANGES.0,
-    &[KeySpec::index(
-        1,
-        &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-    )],
-);
 
 const fn docs(summary: &'static str, syntax: &'static str) -> Docs {
     Docs::new("module", "1.0.0", summary).syntax(syntax)

@@ -10,7 +10,7 @@ use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::json::JsonRef;
 use eagle_core::store::{StoreError, View};
 use eagle_json::command::{self, Call, Change, Done, Reply};
-use eagle_json::{Changes, Family, Pieces, Rules};
+use eagle_json::{Changes, Family, Parsed, Pieces, Rules};
 use smallvec::SmallVec;
 
 type Command = fn(&Call<'_>) -> command::Outcome;
@@ -80,6 +80,48 @@ pub(super) fn write(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) 
     Ok(Flow::Done)
 }
 
+pub(super) fn del(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let keeps_empty = is_replayed(cx) && cx.node.following.is_from_before_redis_8();
+    write(
+        cx,
+        args,
+        if keeps_empty {
+            command::del_keeping_empty
+        } else {
+            command::del
+        },
+    )
+}
+
+/// Whether the request comes from a primary or an append-only file.
+fn is_replayed(cx: &Context<'_>) -> bool {
+    cx.session.is_primary && cx.session.import.is_none()
+}
+
+/// Runs a replayed write that needs a document, which is missing. The write has succeeded at its origin, so that is a Redis
+/// before 8 which has kept an emptied document, though no snapshot has told its version.
+#[cold]
+fn call_on_emptied(
+    cx: &mut Context<'_>,
+    key: &[u8],
+    args: &[&[u8]],
+    command: Command,
+) -> Result<Option<Done>, StoreError> {
+    let db = cx.db();
+    for text in [b"{}", b"[]"] {
+        let Ok(empty) = Parsed::stored(text) else {
+            unreachable!("the text is JSON")
+        };
+        store(&mut cx.view, db, key, &empty.into_pieces(), true)?;
+        if let Ok(done) = call(cx, cx.view.json(db, key), args, command)
+            && !matches!(done.change, Change::None)
+        {
+            return Ok(Some(done));
+        }
+    }
+    cx.view.remove(db, key).map(|_| None)
+}
+
 fn change(
     cx: &mut Context<'_>,
     key: &[u8],
@@ -87,7 +129,23 @@ fn change(
     command: Command,
 ) -> Result<Reply, CommandError> {
     let db = cx.db();
-    let done = call(cx, cx.view.json(db, key), args, command)?;
+    let mut done = call(cx, cx.view.json(db, key), args, command);
+    if is_replayed(cx)
+        && matches!(
+            done,
+            Err(_)
+                | Ok(Done {
+                    reply: Reply::Null,
+                    change: Change::None,
+                    ..
+                })
+        )
+        && cx.view.find(db, key).is_none()
+        && let Some(repeated) = call_on_emptied(cx, key, args, command)?
+    {
+        done = Ok(repeated);
+    }
+    let done = done?;
     match &done.change {
         Change::None => return Ok(done.reply),
         Change::Edit(changes) => store(&mut cx.view, db, key, changes, false)?,

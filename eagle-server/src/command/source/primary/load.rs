@@ -169,6 +169,7 @@ fn stage(
     match loaded {
         Ok(loaded) => {
             saving::log_notes(&loaded);
+            node.following.note_origin(&loaded.notes);
             saving::note_loaded(node, &loaded, started);
             Ok(loaded)
         }
