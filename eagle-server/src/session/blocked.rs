@@ -159,6 +159,8 @@ pub struct BlockedTable {
     shards: Vec<Mutex<HashMap<ReadyKey, Queue>>>,
     clients: Mutex<HashMap<u64, Arc<Waiter>>>,
     last_turn: AtomicU64,
+    /// Wakes the clients that wait at other nodes, after the rules of a user have changed.
+    pub(crate) rights_changed: Notify,
     with_deadline: AtomicUsize,
     /// How many clients are blocked on each type, in the order of [`Kind::ALL`].
     of_kind: [AtomicUsize; Kind::ALL.len()],
@@ -176,6 +178,7 @@ impl Default for BlockedTable {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             clients: Mutex::default(),
             last_turn: AtomicU64::new(0),
+            rights_changed: Notify::new(),
             with_deadline: AtomicUsize::new(0),
             of_kind: Default::default(),
             growth: Arc::default(),

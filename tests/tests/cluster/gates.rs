@@ -6,7 +6,7 @@ use crate::lossless::served;
 use eagledb_tests::examples::{self, LIBRARY, SCRIPT};
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
-use rustix::process::Signal;
+use rustix::process::{Resource, Rlimit, Signal, prlimit};
 use std::time::Duration;
 
 /// The node whose gate is closed, the primary of another shard, and the replica of the first.
@@ -42,6 +42,10 @@ enum Way {
 /// Requests whose last reply shows the outcome.
 struct Case {
     way: Way,
+    name: String,
+    has_keys: bool,
+    /// The requests that give the command something to work on.
+    setup: Vec<Vec<String>>,
     requests: Vec<Vec<String>>,
 }
 
@@ -50,7 +54,11 @@ fn call(node: &Server, line: &str) -> Reply {
 }
 
 fn cluster(lossless: &str) -> Cluster {
-    let launch = (Launch::eagledb().option("cluster-routing", "proxy"))
+    cluster_of(Launch::eagledb(), lossless)
+}
+
+fn cluster_of(launch: Launch, lossless: &str) -> Cluster {
+    let launch = (launch.option("cluster-routing", "proxy"))
         .option("cluster-proxy-timeout", "600000")
         .option("cluster-proxy-dedicated-connections", "1000")
         .option("cluster-lossless", lossless)
@@ -109,7 +117,19 @@ fn cases(node: &Server, flags: &[&str], way: Way) -> Vec<Case> {
             Way::Transaction => vec![vec!["MULTI".to_owned()], command, vec!["EXEC".to_owned()]],
             Way::Script => vec![[&script[..], &command].concat()],
         };
-        cases.push(Case { way, requests });
+        let mut setup: Vec<_> = ["DEL <a> <b> <c>"]
+            .into_iter()
+            .chain(example.split("; "))
+            .map(|line| examples::words(line, |key| tag(key).to_owned()))
+            .collect();
+        setup.pop();
+        cases.push(Case {
+            way,
+            name: row.name,
+            has_keys: row.has_keys,
+            setup,
+            requests,
+        });
     }
     assert!(cases.len() >= 3, "{way:?} has only {} cases", cases.len());
     cases
@@ -234,6 +254,187 @@ fn every_read_and_write_waits_for_the_synchronous_replica() {
         exempt.call(&["CLIENT", "LOSSLESS", "OFF"]).ok();
         exempt.call(&["SET", GATED_TAG, "new"]).ok();
     });
+}
+
+fn set_rules(cluster: &Cluster, rules: &str) {
+    for node in [GATED, OTHER] {
+        call(
+            &cluster.nodes[node],
+            &format!("ACL SETUSER clerk reset on nopass &* +@all {rules}"),
+        )
+        .ok();
+    }
+}
+
+fn clerk(node: &Server) -> Client {
+    let mut client = node.client();
+    client.call(&["AUTH", "clerk", "any"]).ok();
+    client
+}
+
+/// Allows the keys of the other shard, and the key that the calling script declares.
+const OTHER_KEYS: &str = "~{foo}* ~{bar}";
+
+#[test]
+fn no_command_runs_without_the_right_to_it_and_to_its_keys() {
+    let cluster = cluster("no");
+    let mut passed = Vec::new();
+    for (entrance, way) in all_ways() {
+        let cases = cases(&cluster.nodes[OTHER], &["readonly", "write"], way);
+        let without_commands = cases.iter().fold("~*".to_owned(), |rules, case| {
+            rules + " -" + &case.name.replace(' ', "|")
+        });
+        for rules in [&without_commands, OTHER_KEYS] {
+            set_rules(&cluster, rules);
+            let mut client = clerk(&cluster.nodes[entrance]);
+            for case in cases
+                .iter()
+                .filter(|case| case.has_keys || rules != OTHER_KEYS)
+            {
+                let replies = client.pipeline(&case.requests);
+                let is_denial = |error: String| {
+                    error.starts_with("NOPERM") || error.contains("The user executing the script")
+                };
+                if replies.last().unwrap().error().is_none()
+                    || !replies.iter().filter_map(Reply::error).any(is_denial)
+                {
+                    passed.push(format!("at {entrance}: {:?}: {replies:?}", case.requests));
+                }
+            }
+        }
+    }
+    assert!(passed.is_empty(), "not denied:\n{}", passed.join("\n"));
+    assert_eq!(call(&cluster.nodes[GATED], "DBSIZE").int(), 0);
+}
+
+/// Lets a client block in each blocking command, at the gated node and through another. `check` gets the client, the command's name,
+/// and the request that would serve it.
+fn for_each_blocked(cluster: &Cluster, check: impl Fn(Client, &str, &str)) {
+    let gated = &cluster.nodes[GATED];
+    for entrance in [GATED, OTHER] {
+        for mut case in cases(gated, &["blocking"], Way::Transaction) {
+            call(gated, "DEL {bar}a {bar}b").int();
+            let feed = if case.name.starts_with('x') {
+                call(gated, "XGROUP CREATE {bar}a g 0 MKSTREAM").ok();
+                "XADD {bar}a * f v"
+            } else if case.name.starts_with("bz") {
+                "ZADD {bar}a 1 x 2 y"
+            } else {
+                "RPUSH {bar}a 1 2"
+            };
+            let mut request = case.requests.remove(1);
+            let ends_with_timeout = case.name.starts_with("bzpop");
+            let last = request.len() - 1;
+            for (position, word) in request.iter_mut().enumerate() {
+                if ["0.01", "10"].contains(&word.as_str()) || ends_with_timeout && position == last
+                {
+                    *word = "0".to_owned();
+                }
+            }
+            set_rules(cluster, "~*");
+            let mut client = clerk(&cluster.nodes[entrance]);
+            client.send(&request).unwrap();
+            client.flush().unwrap();
+            wait_until(&format!("{request:?} to block"), LONG, || {
+                gated.client().info("blocked_clients") == "1"
+            });
+            check(client, &case.name, feed);
+        }
+    }
+}
+
+#[test]
+fn a_blocked_command_is_not_served_after_its_right_is_gone() {
+    let cluster = cluster("no");
+    let gated = &cluster.nodes[GATED];
+    for rules in ["~* -@blocking", OTHER_KEYS] {
+        for_each_blocked(&cluster, |mut client, name, feed| {
+            set_rules(&cluster, rules);
+            wait_until("a forwarded wait to end", LONG, || {
+                let clients = call(gated, "CLIENT LIST").text();
+                !clients
+                    .lines()
+                    .any(|line| line.contains("flags=b") && !line.contains("user=clerk"))
+            });
+            call(gated, feed);
+            let refusal = client.receive().unwrap().expect_error();
+            assert!(refusal.starts_with("NOPERM"), "{name}: {refusal}");
+            assert_eq!(gated_keys(&cluster), 1, "{name}");
+        });
+    }
+}
+
+/// The writer is delayed, so a reply that does not wait for it arrives before the file has grown.
+#[test]
+fn with_appendfsync_always_every_reply_waits_for_the_file() {
+    let cluster = cluster_of(Launch::eagledb().option("appendonly", "yes"), "no");
+    let gated = &cluster.nodes[GATED];
+    for line in [
+        "CONFIG SET appendfsync always",
+        "DEBUG SET-ACTIVE-EXPIRE 0",
+        "DEBUG AOF-FLUSH-SLEEP 1000",
+    ] {
+        call(gated, line).ok();
+    }
+    let file = gated.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
+    let bytes = || file.metadata().unwrap().len();
+    let mut direct = gated.client();
+    for (entrance, way) in all_ways() {
+        let mut client = cluster.nodes[entrance].client();
+        let cases = cases(gated, &["write"], way);
+        let mut written = 0;
+        for case in &cases {
+            direct.pipeline(&case.setup);
+            let before = bytes();
+            // A second one would block.
+            let is_repeated_wait =
+                way == Way::Pipeline && case.name.starts_with('b') && case.name.contains("pop");
+            client.pipeline(&case.requests[if is_repeated_wait { 2 } else { 0 }..]);
+            let at_reply = bytes();
+            direct.call(&["EXISTS", GATED_TAG]);
+            assert_eq!(at_reply, bytes(), "at {entrance}: {:?}", case.requests);
+            written += usize::from(at_reply > before);
+        }
+        assert!(
+            2 * written > cases.len(),
+            "{way:?}: only {written} have written"
+        );
+    }
+    for_each_blocked(&cluster, |mut client, name, feed| {
+        let mut feeder = gated.client();
+        feeder.send(&feed.split(' ').collect::<Vec<_>>()).unwrap();
+        feeder.flush().unwrap();
+        assert_eq!(client.receive().unwrap().error(), None);
+        let at_reply = bytes();
+        feeder.receive().unwrap();
+        feeder.call(&["EXISTS", GATED_TAG]);
+        assert_eq!(at_reply, bytes(), "{name}");
+    });
+}
+
+#[test]
+fn while_the_append_only_file_fails_no_write_runs() {
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let cluster = cluster_of(
+        launch.under(&["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"]),
+        "no",
+    );
+    let gated = &cluster.nodes[GATED];
+    // The log stays below the limit on files, and the append-only file is above it.
+    gated
+        .client()
+        .call(&["SET", "{b}long", &".".repeat(100_000)])
+        .ok();
+    let limit = Rlimit {
+        current: Some(100_000),
+        maximum: Some(100_000),
+    };
+    prlimit(Some(gated.pid()), Resource::Fsize, limit).unwrap();
+    call(gated, "SET {b}last 1");
+    wait_until("the file to fail", LONG, || {
+        gated.client().info("aof_last_write_status") == "err"
+    });
+    assert_refused(&cluster, &["write"], "MISCONF");
 }
 
 /// Stops a replica that the gated node cannot do without.

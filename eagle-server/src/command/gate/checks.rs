@@ -11,8 +11,8 @@ use crate::command::run::batch::Batch;
 use crate::command::run::script;
 use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::follow;
-use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
+use crate::command::service::saving;
 use crate::node::Node;
 use crate::session::Session;
 use eagle_base::config::Permission;
@@ -133,25 +133,16 @@ fn denies_oom(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bo
 /// might go unnoticed.
 #[cold]
 pub(super) fn on_failing_disk(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
-    let persistence = &batch.config.persistence;
     let node = &batch.thread.node;
-    let is_asked_for = persistence.stop_writes_on_bgsave_error
-        && !persistence.save.is_empty()
-        && node.saving.has_failed();
-    let writes = request.has(Flags::WRITE) || request.is(Traits::PROBES_DISK);
-    if is_asked_for && writes {
-        return Err(errors::SNAPSHOTS_FAIL);
-    }
-    if writes && let Some(error) = node.append_log.failure() {
-        return Err(CommandError::owned(format!(
-            "MISCONF Errors writing to the AOF file: {error}"
-        )));
-    }
-    // PING still succeeds: if a supervisor killed the server for a failed PING, the pool would be lost.
-    if request.has(Flags::WRITE) {
-        return pool_file::refusal(node).map_or(Ok(()), Err);
-    }
-    Ok(())
+    let refusal = if request.has(Flags::WRITE) {
+        saving::write_refusal(node, &batch.config)
+    } else if request.is(Traits::PROBES_DISK) {
+        // Not for a failing pool: if a supervisor killed the server for a failed PING, the pool would be lost.
+        saving::file_failure(node, &batch.config)
+    } else {
+        None
+    };
+    refusal.map_or(Ok(()), Err)
 }
 
 /// `min-replicas-to-write`: refuses writes that too few replicas would have.

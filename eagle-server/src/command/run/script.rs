@@ -15,8 +15,8 @@ use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::service::follow;
-use crate::command::service::pool_file;
 use crate::command::service::replication::lacks_replicas;
+use crate::command::service::saving;
 use crate::session::Routing;
 use eagle_acl::DenialContext;
 use eagle_cluster::proxy::refuses_script;
@@ -344,7 +344,7 @@ impl ScriptHost<'_, '_> {
         if entry.has(Flags::WRITE)
             && cx.node.saving.is_troubled()
             && !(self.wrote || cx.session.is_primary)
-            && let Some(error) = pool_file::refusal(cx.node)
+            && let Some(error) = saving::write_refusal(cx.node, &cx.config)
         {
             return Err((some, told_error::<()>(&error).unwrap_err()));
         }

@@ -2,7 +2,9 @@
 //! server ends, see [`ending`](super::ending).
 
 use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
+use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
+use crate::command::service::pool_file;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
@@ -316,6 +318,26 @@ pub(in crate::command) fn log_unreachable(node: &Node, config: &Config) {
             );
         }
     }
+}
+
+/// The error for a write while snapshots, the append-only file or the pool fail.
+pub(in crate::command) fn write_refusal(node: &Node, config: &Config) -> Option<CommandError> {
+    file_failure(node, config).or_else(|| pool_file::refusal(node))
+}
+
+/// The same without the pool.
+pub(in crate::command) fn file_failure(node: &Node, config: &Config) -> Option<CommandError> {
+    let persistence = &config.persistence;
+    if persistence.stop_writes_on_bgsave_error
+        && !persistence.save.is_empty()
+        && node.saving.has_failed()
+    {
+        return Some(errors::SNAPSHOTS_FAIL);
+    }
+    let error = node.append_log.failure()?;
+    Some(CommandError::owned(format!(
+        "MISCONF Errors writing to the AOF file: {error}"
+    )))
 }
 
 pub(in crate::command) fn log_notes(loaded: &Loaded) {

@@ -53,6 +53,7 @@ fn setuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
     };
     let outcome = node.acl.set(name, args.rest(), all_channels, changed);
+    node.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
     match outcome {
         Ok(()) => cx.reply_ok(),
@@ -227,6 +228,7 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         state.applied.retain(|key, _| key.0 != Kind::User);
         kills_itself |= apply_values(node, state, Some(own));
     }
+    node.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
     match outcome {
         Ok(gone) => {

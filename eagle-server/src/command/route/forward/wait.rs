@@ -23,8 +23,8 @@ use crate::command::request::blocking::{self, Blocked};
 use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::{Forwarding, Timeout};
-use crate::command::request::namespace;
 use crate::command::request::table::Entry;
+use crate::command::request::{namespace, permission};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect};
 use crate::node::Thread;
@@ -187,6 +187,35 @@ impl Waiting {
                 }
                 sleep(TRY_AGAIN_DELAY).await;
             }
+        }
+    }
+
+    /// Completes with the refusal when the user has lost the right to this command. The owner knows only this node's login.
+    pub(super) async fn denial(&self) -> Vec<u8> {
+        let node = &self.thread.node;
+        loop {
+            let changed = node.blocked.rights_changed.notified();
+            if !self.user.is_unrestricted() {
+                let config = node.config.snapshot();
+                let mut session = Session::new(self.client.clone(), &self.user);
+                session.db = self.dialect.db;
+                let argv = by_ref(&self.argv);
+                if let Err(denial) = permission::check(&session, &config, self.entry, &argv) {
+                    let context = permission::denial_context(&session);
+                    permission::note_denial(
+                        node,
+                        &session,
+                        self.entry,
+                        &argv,
+                        denial,
+                        context,
+                        unix_ms(),
+                    );
+                    let error = permission::refusal(denial, &session, &config, self.entry);
+                    return [b"-", error.as_bytes(), b"\r\n"].concat();
+                }
+            }
+            changed.await;
         }
     }
 

@@ -74,8 +74,7 @@ impl Waiting {
                         };
                     }
                 },
-                answer = notice(&mut blocked), if told.is_none() => {
-                    let answer = Bytes::from(answer.reply);
+                answer = notice(self, &mut blocked), if told.is_none() => {
                     if answer.starts_with(b"-MOVED") {
                         match self.owner() {
                             Some(at) if at.peer() == target.peer() => {
@@ -209,12 +208,12 @@ impl Drop for Registered {
 }
 
 /// Completes when this node ends the wait. May be dropped before it completes and called again.
-async fn notice(registered: &mut Option<Registered>) -> Answer {
+async fn notice(waiting: &Waiting, registered: &mut Option<Registered>) -> Bytes {
     let Some(registered) = registered else {
         return std::future::pending().await;
     };
-    match (&mut registered.answer).await {
-        Ok(answer) => answer,
-        Err(_) => std::future::pending().await,
+    tokio::select! {
+        Ok(answer) = &mut registered.answer => Bytes::from(answer.reply),
+        refusal = waiting.denial() => refusal.into(),
     }
 }

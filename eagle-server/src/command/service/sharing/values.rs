@@ -163,6 +163,7 @@ fn apply_user(
         }
     };
     let outcome = node.acl.set(name, &words, false, changed);
+    node.blocked.rights_changed.notify_waiters();
     outcome.map_err(|error| one_line(&error))
 }
 
