@@ -177,9 +177,11 @@ impl Recoder {
             Treatment::Rule(Rule::Replace(replace)) => {
                 let replacement = replace(&words).ok_or(DoesNotFit)?;
                 self.note(replacement.lack);
-                padded_request(out, &replacement.words, len)
-                    .then_some(())
-                    .ok_or(DoesNotFit)?;
+                if replacement.words == words {
+                    out.extend_from_slice(bytes);
+                } else if !padded_request(out, &replacement.words, len) {
+                    return Err(DoesNotFit);
+                }
             }
             Treatment::Cluster if tells_of_slots(&words) => {
                 out.extend(stand_in(len).ok_or(DoesNotFit)?)

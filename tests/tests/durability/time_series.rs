@@ -136,3 +136,31 @@ fn a_full_pool_refuses_samples_together_with_their_buckets() {
     assert_eq!(must(&mut client, "TS.DEL k 10 9009").int(), 9000);
     assert_target_fits(&mut client);
 }
+
+#[test]
+fn a_series_is_written_in_the_oldest_version_that_holds_it() {
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    must(&mut client, "TS.CREATE sums");
+    must(&mut client, "TS.CREATE counts");
+    for (line, version) in [
+        ("TS.CREATE k", 7),
+        ("TS.CREATERULE k sums AGGREGATION sum 10", 7),
+        ("TS.ADD k 1 1", 7),
+        ("TS.ADD k 11 nan", 9),
+        ("TS.ADD k 12 2", 7),
+        ("TS.ALTER k IGNORE 1 1", 8),
+        ("TS.CREATERULE k counts AGGREGATION countall 10", 9),
+    ] {
+        must(&mut client, line);
+        // The version ends the module type ID.
+        assert_eq!(
+            must(&mut client, "DUMP k").bytes().unwrap()[9],
+            version,
+            "{line}"
+        );
+        let before = must(&mut client, "DEBUG DIGEST");
+        must(&mut client, "DEBUG RELOAD");
+        assert_eq!(must(&mut client, "DEBUG DIGEST"), before, "{line}");
+    }
+}

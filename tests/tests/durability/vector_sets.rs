@@ -157,3 +157,49 @@ fn a_full_pool_refuses_an_element_whole() {
     assert_eq!(must(&mut client, "VREM k 100").int(), 1);
     assert_searchable(&mut client, "k");
 }
+
+#[test]
+fn a_copy_reaches_a_redis_replica() {
+    let Some(redis) = Peer::Redis80.launch() else {
+        return;
+    };
+    let launch = Launch::eagledb().option("repl-modules", "vectorset");
+    let primary = launch.option("repl-diskless-sync-delay", "0").start();
+    let replicas = [redis.start(), Launch::eagledb().start()];
+    replicas
+        .iter()
+        .for_each(|replica| follow(replica, &primary));
+    let mut client = primary.client();
+    fill(&mut client, "k", 0..50);
+    for line in [
+        "PEXPIREAT k 32503680000000",
+        "SET copy 1",
+        "COPY k copy REPLACE",
+        "COPY k copy DB 1",
+    ] {
+        must(&mut client, line);
+    }
+    assert_eq!(must(&mut client, "WAIT 2 60000").int(), 2);
+    let reads = || {
+        [
+            "SELECT 1",
+            "VCARD copy",
+            "SELECT 0",
+            "VEMB copy 7",
+            "PEXPIRETIME copy",
+        ]
+        .map(str::to_owned)
+        .into_iter()
+    };
+    for replica in &replicas {
+        assert_eq!(
+            run(&mut replica.client(), reads()),
+            run(&mut client, reads())
+        );
+    }
+    assert_eq!(
+        graph(&mut replicas[1].client(), "copy"),
+        graph(&mut client, "copy")
+    );
+    assert_eq!(number(&mut client, "sync_full"), 2);
+}

@@ -122,6 +122,8 @@ pub type StorePiece<'p> = &'p dyn Fn(&mut View<'_>, u8, &[u8]) -> Result<(), Sto
 /// The origin of the fields of a value, and the destination of its pieces.
 pub(super) trait Source {
     fn field(&mut self) -> Result<Field<'_>, LoadFault>;
+    /// The last field was the name of another key.
+    fn note_link(&mut self, _name: &[u8]) {}
     fn store(&mut self, piece: StorePiece<'_>) -> Result<(), LoadFault>;
 }
 
@@ -159,6 +161,11 @@ impl Loader<'_> {
             Field::String(bytes) => Ok(bytes.into_owned()),
             _ => Err(OTHER_FIELD),
         }
+    }
+
+    /// Reads a string that names another key. A restore into a namespace changes such names.
+    pub fn key_name(&mut self) -> Result<Vec<u8>, LoadFault> {
+        self.string().inspect(|name| self.0.note_link(name))
     }
 
     /// Stores a piece; when a file is loaded, in a transaction of its own. If the value is only checked or skipped,

@@ -38,8 +38,12 @@ pub struct Codec {
     /// The name in the module type ID: nine of the characters `A-Z a-z 0-9 - _`.
     pub name: &'static str,
     pub module: Module,
-    /// The version that is written, below 1024.
+    /// Whether the module supports COPY.
+    pub module_copies: bool,
+    /// The latest version that is written, below 1024.
     pub version: u16,
+    /// For a type that writes each value in the oldest version that holds it.
+    pub older: Option<OlderVersions>,
     /// The versions that are read.
     pub reads: RangeInclusive<u16>,
     /// Begins to write a value as fields. The value does not change between two pieces, but its blocks may move.
@@ -50,11 +54,31 @@ pub struct Codec {
     pub rewrite: fn() -> Rewrite,
 }
 
+/// The versions of a type that older releases of its module read.
+#[derive(Debug)]
+pub struct OlderVersions {
+    /// The version in which the value at a database and key is written.
+    pub of_value: fn(&View<'_>, u8, &[u8]) -> Result<u16, StoreError>,
+    /// The first release of the module that reads a version, as in MODULE LIST.
+    pub first_reader: fn(u16) -> u32,
+}
+
 impl Codec {
+    /// The version in which the value at `key` is written.
+    pub fn version_of(&self, view: &View<'_>, db: u8, key: &[u8]) -> Result<u16, StoreError> {
+        let older = self.older.as_ref();
+        older.map_or(Ok(self.version), |older| (older.of_value)(view, db, key))
+    }
+
     /// The bytes before the fields of a value: the type byte and the module type ID.
     pub fn value_head(&self) -> Vec<u8> {
+        self.value_head_in(self.version)
+    }
+
+    /// The same for a value in `version`.
+    pub fn value_head_in(&self, version: u16) -> Vec<u8> {
         let mut head = vec![module::VALUE];
-        super::length::write(&mut head, module::id(self.name, self.version));
+        super::length::write(&mut head, module::id(self.name, version));
         head
     }
 }
@@ -157,9 +181,12 @@ impl ModuleType {
         registered().iter().find(|known| reads(known.codec))
     }
 
-    /// The module type ID that is written before each value.
-    pub(super) fn module_id(&self) -> u64 {
-        module::id(self.codec.name, self.codec.version)
+    /// The module type ID that is written before the value at `key`.
+    pub(super) fn module_id(&self, view: &View<'_>, db: u8, key: &[u8]) -> Result<u64, StoreError> {
+        Ok(module::id(
+            self.codec.name,
+            self.codec.version_of(view, db, key)?,
+        ))
     }
 
     /// Why values of this type must be left out for a reader of `format`, if they must.

@@ -59,7 +59,11 @@ pub struct ModuleValue<'a> {
     pub bytes: u64,
     version: u16,
     fields: Cursor<'a>,
+    links: Vec<Link>,
 }
+
+/// The number of a field that names another key, counted from 1, and that name.
+type Link = (usize, Vec<u8>);
 
 impl<'a> ModuleValue<'a> {
     /// Reads and checks a value after its type byte.
@@ -69,13 +73,15 @@ impl<'a> ModuleValue<'a> {
         let mut source = InMemory {
             cursor,
             bytes: 0,
+            fields: 0,
+            links: Vec::new(),
             store: &mut |_| {
                 is_empty = false;
                 Ok(())
             },
         };
         load(of, version, &mut source).map_err(decode_error)?;
-        let bytes = source.bytes;
+        let InMemory { bytes, links, .. } = source;
         match is_empty {
             true => Err(DecodeError::EmptyCollection),
             false => Ok(ModuleValue {
@@ -83,8 +89,41 @@ impl<'a> ModuleValue<'a> {
                 bytes,
                 version,
                 fields,
+                links,
             }),
         }
+    }
+
+    /// The first release of the module that reads the value, as in MODULE LIST; 0 if all do.
+    pub fn first_reader(&self) -> u32 {
+        let older = self.of.codec.older.as_ref();
+        older.map_or(0, |older| (older.first_reader)(self.version))
+    }
+
+    /// The other keys that the value names.
+    pub fn linked_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.links.iter().map(|(_, name)| &name[..])
+    }
+
+    /// The value with its type byte, and with `prefix` before the name of each linked key.
+    pub fn with_linked_prefix(&self, prefix: &[u8]) -> Vec<u8> {
+        let mut value = self.of.codec.value_head_in(self.version);
+        let mut out = FieldWriter::new(&mut value, Compression::Lzf);
+        let mut cursor = self.fields.clone();
+        let mut links = self.links.iter().peekable();
+        for position in 1.. {
+            let is_link = links.next_if(|link| link.0 == position).is_some();
+            match Field::read(&mut cursor).expect("the value was checked") {
+                Field::Number(number) => out.number(number),
+                Field::Float(number) => out.float(number),
+                Field::Double(number) => out.double(number),
+                Field::String(name) if is_link => out.string(&[prefix, &name].concat()),
+                Field::String(bytes) => out.string(&bytes),
+                Field::End => break,
+            }
+        }
+        out.end();
+        value
     }
 
     fn store(&self, view: &mut View<'_>, db: u8, key: &[u8], ttl: Ttl) -> Result<(), StoreError> {
@@ -97,6 +136,8 @@ impl<'a> ModuleValue<'a> {
         let mut source = InMemory {
             cursor: &mut self.fields.clone(),
             bytes: 0,
+            fields: 0,
+            links: Vec::new(),
             store: &mut |piece| piece(view, db, key),
         };
         match load(self.of, self.version, &mut source) {
@@ -142,11 +183,30 @@ pub(super) fn write(
     compression: Compression,
 ) -> Result<(), StoreError> {
     out.push(module::VALUE);
-    length::write(out, of.module_id());
+    length::write(out, of.module_id(view, db, key)?);
     let (mut fields, mut save) = (FieldWriter::new(out, compression), (of.codec.save)());
     while !save(&mut fields, view, db, key, &mut Budget::unlimited())? {}
     fields.end();
     Ok(())
+}
+
+/// The value at `key` with its type byte, uncompressed; `None` if it has more than `bytes_max` bytes.
+pub fn encode_within(
+    of: &ModuleType,
+    view: &View<'_>,
+    (db, key): (u8, &[u8]),
+    bytes_max: usize,
+) -> Result<Option<Vec<u8>>, StoreError> {
+    let mut value = of.codec.value_head_in(of.codec.version_of(view, db, key)?);
+    let mut save = (of.codec.save)();
+    while value.len() <= bytes_max {
+        let mut fields = FieldWriter::new(&mut value, Compression::Off);
+        if save(&mut fields, view, db, key, &mut Budget::piece(false))? {
+            fields.end();
+            return Ok(Some(value));
+        }
+    }
+    Ok(None)
 }
 
 /// The fields of a value that is in memory as a whole.
@@ -154,6 +214,8 @@ struct InMemory<'s, 'a> {
     cursor: &'s mut Cursor<'a>,
     /// The decoded size of the fields so far.
     bytes: u64,
+    fields: usize,
+    links: Vec<Link>,
     store: &'s mut dyn FnMut(StorePiece<'_>) -> Result<(), StoreError>,
 }
 
@@ -164,7 +226,12 @@ impl Source for InMemory<'_, '_> {
             Field::String(bytes) => bytes.len(),
             _ => size_of::<u64>(),
         } as u64;
+        self.fields += 1;
         Ok(field)
+    }
+
+    fn note_link(&mut self, name: &[u8]) {
+        self.links.push((self.fields, name.to_vec()));
     }
 
     fn store(&mut self, piece: StorePiece<'_>) -> Result<(), LoadFault> {

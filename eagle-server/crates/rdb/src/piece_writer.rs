@@ -78,7 +78,7 @@ impl PieceWriter {
     ) -> Result<(PieceWriter, Option<Lack>), StoreError> {
         let (key, mut head, mut lack) = (entry.key(), Vec::new(), None);
         if let Some(of) = ModuleType::of(entry)? {
-            length::write(&mut head, of.module_id());
+            length::write(&mut head, of.module_id(view, db, key)?);
             let writer = PieceWriter {
                 kind: module::VALUE,
                 head,

@@ -167,7 +167,7 @@ fn reloaded(value: &Value, change: impl FnOnce(&mut [Field])) -> Result<Value> {
         .collect();
     change(&mut fields);
     let mut loading = Loading(fields.into_iter(), Value::new());
-    files::load(&mut loading, files::VERSION).map(|()| loading.1)
+    files::load(&mut loading, files::version_of(&series.head)).map(|()| loading.1)
 }
 
 fn digest(value: &Value) -> Vec<u8> {

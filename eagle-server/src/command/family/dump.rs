@@ -13,6 +13,7 @@ use crate::command::request::spec::{
 use crate::command::run::bulk::{self, Author, Changed};
 use crate::command::service::saving;
 use crate::node::{Node, unix_ms};
+use crate::repl::limit_of;
 use bytes::Bytes;
 use eagle_base::config::Config;
 use eagle_base::config::special::EventClasses;
@@ -20,7 +21,8 @@ use eagle_base::propagation::Stream;
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, KeyInfo, Ttl, View, Worker, key_slot};
 use eagle_rdb::dump::{self, DumpError};
-use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::module_type::ModuleType;
+use eagle_rdb::module_value::{self, AnyValue};
 use eagle_rdb::{Compression, DecodeError, Format, VERSION, convert, keyspace};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
@@ -129,6 +131,48 @@ pub(super) fn portable(
     let mut bytes = Vec::new();
     keyspace::write_value(&mut bytes, view, db, entry, compression)?;
     Ok(dump::seal(bytes))
+}
+
+/// Replicates the COPY of `entry` as RESTORE, if Redis replicas get its type and their module cannot copy it. Returns whether it did.
+pub(super) fn replicate_copy(
+    cx: &mut Context<'_>,
+    entry: &KeyInfo<'_>,
+    to_db: u8,
+    to: &[u8],
+) -> Result<bool, CommandError> {
+    const BYTES_MAX: usize = 64 << 20;
+    let is_lost_at_redis = |of: &&ModuleType| {
+        let version = limit_of(&Default::default(), cx.config.replication.repl_oldest_redis);
+        !of.codec.module_copies
+            && version.is_some_and(|version| of.lack_of(Format::limited(version)).is_none())
+    };
+    let lost = ModuleType::of(entry)?.filter(is_lost_at_redis);
+    let Some(of) = lost.filter(|_| cx.effects.are_wanted()) else {
+        return Ok(false);
+    };
+    let value = match module_value::encode_within(of, &cx.view, (cx.db(), entry.key()), BYTES_MAX)?
+    {
+        Some(value) => value,
+        None if cx.session.is_primary => return Ok(false),
+        None => {
+            return Err(CommandError::new(
+                "ERR Redis replicas cannot copy this type, and the value is too large to send to them (repl-modules)",
+            ));
+        }
+    };
+    let at_ms = entry.ttl_at().unwrap_or(0).to_string();
+    cx.effects.instead(
+        to_db,
+        &[
+            b"RESTORE",
+            to,
+            at_ms.as_bytes(),
+            &dump::seal(value),
+            b"REPLACE",
+            b"ABSTTL",
+        ],
+    );
+    Ok(true)
 }
 
 impl Context<'_> {

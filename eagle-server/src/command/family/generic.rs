@@ -309,7 +309,8 @@ fn copy(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let Some(entry) = entry.filter(|_| replace || !replaces) else {
         return cx.reply_integer(0);
     };
-    if cx.may_block && long_value::is_long_to_copy(cx, from, &entry) {
+    let is_restored = super::dump::replicate_copy(cx, &entry, to_db, to)?;
+    if cx.may_block && !is_restored && long_value::is_long_to_copy(cx, from, &entry) {
         let (kind, from_to) = (
             RelocationKind::Copy { replace },
             [(from_db, from), (to_db, to)],

@@ -15,6 +15,10 @@ pub trait Input {
     fn number(&mut self) -> Result<u64, Self::Fault>;
     fn double(&mut self) -> Result<f64, Self::Fault>;
     fn text(&mut self) -> Result<Vec<u8>, Self::Fault>;
+    /// A text that names the other key of a rule.
+    fn key_name(&mut self) -> Result<Vec<u8>, Self::Fault> {
+        self.text()
+    }
     fn store(&mut self, pieces: &[(u64, Option<&[u8]>)]) -> Result<(), Self::Fault>;
     /// The fault for fields that are invalid or beyond a limit.
     fn corrupt() -> Self::Fault;
@@ -37,7 +41,7 @@ pub fn load<I: Input>(input: &mut I, version: u16) -> Result<(), I::Fault> {
     let (_last_value, _samples) = (input.double()?, input.number()?);
     let policy = if version >= 3 { input.number()? } else { 0 };
     let source = if input.number()? != 0 {
-        Some(input.text()?)
+        Some(input.key_name()?)
     } else {
         None
     };
@@ -141,7 +145,7 @@ fn load_chunk<I: Input>(
 }
 
 fn load_rule<I: Input>(input: &mut I, version: u16) -> Result<Rule, I::Fault> {
-    let (target, duration) = (input.text()?, input.number()?);
+    let (target, duration) = (input.key_name()?, input.number()?);
     let alignment = if version >= 6 { input.number()? } else { 0 };
     let aggregator = Aggregator::numbered(input.number()?).ok_or_else(I::corrupt)?;
     let open = Some(input.number()?).filter(|open| *open != u64::MAX);

@@ -9,12 +9,22 @@ mod load;
 mod save;
 
 pub use load::{Input, load};
-pub use save::{Field, Saving};
+pub use save::{Field, Saving, version_of};
 
-/// The version that is written, that of Redis 8.6 and later.
+/// The latest version, that of Redis 8.6 and later.
 pub const VERSION: u16 = 9;
 /// The oldest version that is read.
 pub const VERSION_MIN: u16 = 2;
 
 const UNCOMPRESSED: u64 = 1;
 const COMPRESSED: u64 = 2;
+
+/// The first release of the module that is known to read a version, as in MODULE LIST.
+pub fn first_reader(version: u16) -> u32 {
+    match version {
+        ..7 => 0,
+        7 => 11000,
+        8 => 11200,
+        _ => 80600,
+    }
+}

@@ -6,7 +6,7 @@ use crate::chunk::{Coder, Draft, UNSCALED};
 use crate::head::Rule;
 use crate::labels::labels;
 use crate::series::plain_bytes;
-use crate::{Sample, Series};
+use crate::{Head, Sample, Series};
 
 #[derive(Clone, Debug)]
 pub enum Field {
@@ -16,6 +16,21 @@ pub enum Field {
 }
 
 use Field::{Double, Number, Text};
+
+/// The oldest version that holds a series. Redis exits when its primary sends a version that it cannot read.
+pub fn version_of(head: &Head) -> u16 {
+    let knows_nan = |rule: &Rule| {
+        matches!(rule.state.aggregator, CountNan | CountAll)
+            || rule.open.is_some() && rule.state.count == 0
+    };
+    if head.rules.iter().any(knows_nan) {
+        9
+    } else if head.settings.ignored_time != 0 || head.settings.ignored_value.to_bits() != 0 {
+        8
+    } else {
+        7
+    }
+}
 
 /// The progress of writing a series. The numbers of samples and chunks come first, so it passes over the chunks twice.
 #[derive(Default)]
@@ -73,10 +88,13 @@ impl Saving {
             .map(Number),
         );
         fields.extend(head.source.clone().map(Text));
-        fields.extend([
-            Number(settings.ignored_time),
-            Double(settings.ignored_value),
-        ]);
+        let version = version_of(head);
+        if version >= 8 {
+            fields.extend([
+                Number(settings.ignored_time),
+                Double(settings.ignored_value),
+            ]);
+        }
         fields.push(Number(labels(series.labels()).count() as u64));
         fields.extend(
             labels(series.labels())
@@ -85,7 +103,7 @@ impl Saving {
         fields.push(Number(head.rules.len() as u64));
         head.rules
             .iter()
-            .for_each(|rule| rule_fields(&mut fields, rule));
+            .for_each(|rule| rule_fields(&mut fields, rule, version));
         // Redis needs a chunk to append to.
         fields.push(Number(self.chunks.max(1)));
         if self.chunks == 0 {
@@ -103,6 +121,7 @@ fn rule_fields(
         open,
         state,
     }: &Rule,
+    version: u16,
 ) {
     let (main, extra, has_samples) = (Double(state.main), Double(state.extra), state.count > 0);
     fields.push(Text(target.clone()));
@@ -112,10 +131,12 @@ fn rule_fields(
             grid.alignment,
             state.aggregator as u64,
             open.unwrap_or(u64::MAX),
-            has_samples.into(),
         ]
         .map(Number),
     );
+    if version >= 9 {
+        fields.push(Number(has_samples.into()));
+    }
     match state.aggregator {
         Min | Max | Range => fields.extend([main, extra]),
         Sum | Last => fields.push(main),

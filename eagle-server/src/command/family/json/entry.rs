@@ -66,7 +66,9 @@ const MODULE: Module = Module {
 const CODEC: Codec = Codec {
     name: "ReJSON-RL",
     module: MODULE,
+    module_copies: true,
     version: 3,
+    older: None,
     reads: 2..=4,
     save,
     load,

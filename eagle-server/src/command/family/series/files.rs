@@ -2,7 +2,7 @@
 
 use crate::command::request::types::pieces::GONE;
 use eagle_rdb::module_fields::{FieldWriter, LoadFault, Loader};
-use eagle_rdb::module_type::{Codec, Module, Rewrite, Save};
+use eagle_rdb::module_type::{Codec, Module, OlderVersions, Rewrite, Save};
 use eagle_rdb::{Compression, DecodeError, VERSION, crc64};
 use eagle_series::Series;
 use eagle_series::files::{self, Field, Input, Saving};
@@ -13,7 +13,16 @@ pub(super) const CODEC: Codec = Codec {
         in_redis: ("timeseries", 80800),
         in_valkey: ("timeseries", 80800),
     },
+    module_copies: true,
     version: files::VERSION,
+    older: Some(OlderVersions {
+        of_value: |view, db, key| {
+            Ok(files::version_of(
+                &Series::new(&view.series(db, key)?.ok_or(GONE)?).head,
+            ))
+        },
+        first_reader: files::first_reader,
+    }),
     reads: files::VERSION_MIN..=files::VERSION,
     save,
     load: |loader, version| files::load(&mut Loading(loader), version),
@@ -35,6 +44,10 @@ impl Input for Loading<'_, '_> {
 
     fn text(&mut self) -> Result<Vec<u8>, LoadFault> {
         self.0.string()
+    }
+
+    fn key_name(&mut self) -> Result<Vec<u8>, LoadFault> {
+        self.0.key_name()
     }
 
     fn store(&mut self, pieces: &[(u64, Option<&[u8]>)]) -> Result<(), LoadFault> {
@@ -76,10 +89,14 @@ fn save() -> Save {
 /// several pieces is saved twice.
 pub(super) fn rewrite() -> Rewrite {
     const CHECKSUM_BYTES: usize = 8;
-    let (mut fields, mut piece) = (save(), CODEC.value_head());
+    let mut saving = None;
     let (mut counted, mut checksum) = (Some(0), crc64::Running::default());
     Box::new(move |out, view, db, key, budget| {
-        let is_last = fields(
+        let mut piece = Vec::new();
+        if saving.is_none() {
+            piece = CODEC.value_head_in(CODEC.version_of(view, db, key)?);
+        }
+        let is_last = saving.get_or_insert_with(save)(
             &mut FieldWriter::new(&mut piece, Compression::Off),
             view,
             db,
@@ -92,7 +109,7 @@ pub(super) fn rewrite() -> Rewrite {
         }
         if let Some(before) = counted.take() {
             if !is_last {
-                counted = Some(before + piece.drain(..).len());
+                counted = Some(before + piece.len());
                 return Ok(false);
             }
             out.extend(format!("*4\r\n$7\r\nRESTORE\r\n${}\r\n", key.len()).bytes());
@@ -105,7 +122,7 @@ pub(super) fn rewrite() -> Rewrite {
                 .bytes(),
             );
             if before > 0 {
-                (fields, piece) = (save(), CODEC.value_head());
+                saving = None;
                 return Ok(false);
             }
         }

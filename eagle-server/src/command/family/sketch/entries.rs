@@ -48,7 +48,9 @@ const fn codec<const KIND: usize>(name: &'static str, version: u16) -> Codec {
     Codec {
         name,
         module: MODULE,
+        module_copies: false,
         version,
+        older: None,
         reads: version..=version,
         save: || {
             let mut saving = Saving::default();

@@ -50,7 +50,9 @@ const CODEC: Codec = Codec {
         in_redis: ("trial", 1),
         in_valkey: ("trial", 1),
     },
+    module_copies: true,
     version: 1,
+    older: None,
     reads: 1..=1,
     save: || {
         let mut position = Position(0);

@@ -88,7 +88,9 @@ const MODULE: Module = Module {
 const CODEC: Codec = Codec {
     name: "vectorset",
     module: MODULE,
+    module_copies: false,
     version: 0,
+    older: None,
     reads: 0..=0,
     save: files::save,
     load: files::load,
