@@ -7,6 +7,7 @@ use std::path::Path;
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, digest, fill, follow};
+use eagledb_tests::sketches::must;
 use eagledb_tests::tool::{self, Finished};
 use eagledb_tests::{Cluster, Launch, Server, binary, wait_until};
 use rustix::process::Signal;
@@ -429,4 +430,39 @@ fn a_url_is_not_taken_for_a_directory() {
     let said = eagledb_tests::server::run_to_exit(server.dir(), &line).failure();
     assert!(said.contains("it is a URL"), "{said}");
     assert!(!server.dir().join("s3:").exists());
+}
+
+#[test]
+fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
+    let old = Launch::eagledb()
+        .option("ts-compaction-policy", "sum:10m:0")
+        .start();
+    for line in ["TS.ADD raw 1 5", "TS.ADD {tagged} 1 5", "SAVE"] {
+        must(&mut old.client(), line);
+    }
+    let file = old.dir().join("dump.rdb");
+    let node = Launch::eagledb()
+        .option("user-namespaces", "shop")
+        .start_alone();
+    let said = run("restore", &node, &file, &[]).success();
+    assert!(
+        said.contains("compaction rules of 2 keys, such as \"raw"),
+        "{said}"
+    );
+    let mut client = node.client();
+    must(&mut client, "ACL SETUSER shop on >secret ~* +@all");
+    let said = run(
+        "restore",
+        &node,
+        &file,
+        &["--user", "shop", "--pass", "secret"],
+    )
+    .success();
+    assert!(!said.contains("rules"), "{said}");
+    must(&mut client, "AUTH shop secret");
+    must(&mut client, "TS.MADD raw 2 6 raw 11 0");
+    assert_eq!(
+        must(&mut client, "TS.GET raw_SUM_10").items()[1].text(),
+        "11"
+    );
 }

@@ -2,10 +2,13 @@
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::replicas::{LONG, assert_same, fill, follow};
+use eagledb_tests::sketches::must;
 use eagledb_tests::tls::Certificates;
 use eagledb_tests::tool::Finished;
 use eagledb_tests::{Client, Launch, Line, Reply, Server, wait_until};
 use rustix::process::Signal;
+use std::io::{self, BufReader, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 
 fn old_server() -> Launch {
     Launch::redis().option("repl-diskless-sync-delay", "0")
@@ -294,4 +297,105 @@ fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
         said.contains("FT._LIST") && !said.contains("ROUTING"),
         "{said}"
     );
+}
+
+#[test]
+fn a_replica_with_other_data_does_not_take_over() {
+    let launch = Launch::eagledb()
+        .option("replica-read-only", "no")
+        .option("repl-diskless-sync-delay", "0");
+    let [old, new] = [launch.clone(), launch].map(Launch::start);
+    let cases = [
+        ("SET gone 1", "DEL gone"),
+        ("DEL extra", "SET extra 1"),
+        ("SET timed 1 EX 9999", "PERSIST timed"),
+        ("SETRANGE long 100000 x", "APPEND long x"),
+        ("HSET hash a 1 b 2", "HSET hash a 2 b 1"),
+        ("ZADD zset 1 a", "ZADD zset 1.000001 a"),
+        ("JSON.SET document $ [1]", "JSON.SET document $ [2]"),
+        ("TS.ADD series 1 1", "TS.ADD series 0 1"),
+        ("BF.ADD filter a", "BF.ADD filter b"),
+    ];
+    let write = |server: &Server, line| {
+        let mut client = server.client();
+        must(&mut client, "SELECT 2");
+        must(&mut client, line);
+    };
+    cases.iter().for_each(|(line, _)| write(&old, line));
+    let mut running = until_asked(&old, &new, &[]);
+    cases.iter().for_each(|(_, line)| write(&new, line));
+    running.answer("yes");
+    for said in [
+        running.finish().failure(),
+        run(&old, &new, &["--yes"]).failure(),
+    ] {
+        for (line, _) in cases {
+            let key = line.split(' ').nth(1).unwrap();
+            assert!(
+                said.contains(&format!("\"{key}\" of database 2")),
+                "{key}: {said}"
+            );
+        }
+    }
+    assert_eq!(old.client().info("role"), "master");
+    run(&old, &new, &["--yes", "--no-compare"]).success();
+}
+
+/// The address of a relay to `redis` that reports the module for time series as Redis Stack 7.4 does.
+fn with_old_module(redis: &Server) -> String {
+    const INFO: &str = r"return redis.call('info') .. 'module:name=timeseries,ver=11202\r\n'";
+    const LIST: &str =
+        "return {{'name', 'timeseries', 'ver', 11202, 'args', {'COMPACTION_POLICY', 'max:1s:0'}}}";
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let target = redis.address();
+    let relay = move |mut client: TcpStream| {
+        let mut server = TcpStream::connect(&target)?;
+        let mut requests = BufReader::new(client.try_clone()?);
+        let mut replies = server.try_clone()?;
+        std::thread::spawn(move || io::copy(&mut replies, &mut client));
+        while let Ok(request) = Reply::read(&mut requests) {
+            let words: Vec<_> = request.items().iter().map(Reply::text).collect();
+            let line = match words.join(" ").as_str() {
+                "INFO" => format!("EVAL {INFO:?} 0\r\n"),
+                "MODULE LIST" => format!("EVAL {LIST:?} 0\r\n"),
+                other => format!("{other}\r\n"),
+            };
+            server.write_all(line.as_bytes())?;
+        }
+        server.shutdown(Shutdown::Both)
+    };
+    std::thread::spawn(move || listener.incoming().try_for_each(|client| relay(client?)));
+    address
+}
+
+#[test]
+fn the_arguments_and_the_version_of_a_module_are_checked_first() {
+    let redis = old_server().start();
+    let stack = with_old_module(&redis);
+    let ours = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let run =
+        |from: &str, to: &str, option| admin::run(&["move", "--from", from, "--to", to, option]);
+    let said = run(&stack, &ours.address(), "--check").failure();
+    assert!(
+        said.contains("`ts-compaction-policy` is \"max:1s:0\"") && said.contains("1.12.2"),
+        "{said}"
+    );
+    let mut client = ours.client();
+    must(&mut client, "CONFIG SET ts-compaction-policy MAX:1000m:0");
+    run(&stack, &ours.address(), "--check").success();
+    must(&mut client, "TS.ADD plain 1 1");
+    must(&mut client, "CONFIG RESETSTAT");
+    run(&ours.address(), &stack, "--check").success();
+    must(&mut client, "TS.ADD later 1 nan");
+    must(&mut client, "CONFIG RESETSTAT");
+    for option in ["--check", "--yes"] {
+        let said = run(&ours.address(), &stack, option).failure();
+        assert!(
+            said.contains("\"later\" needs 8.6.0") && said.contains("Nothing was changed"),
+            "{said}"
+        );
+    }
 }

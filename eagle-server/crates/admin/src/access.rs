@@ -156,10 +156,11 @@ impl Access {
             .collect()
     }
 
-    /// Connects and authenticates.
+    /// Connects and authenticates, outside any namespace.
     pub fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
         let mut client = self.open(host, port)?;
         self.sign_in(&mut client)?;
+        client.leave_namespace()?;
         Ok(client)
     }
 

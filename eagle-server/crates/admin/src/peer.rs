@@ -32,6 +32,8 @@ pub struct Peer<'a> {
     /// The last CLUSTER subcommand that `ask_cluster` sent. Each new connection repeats it, because a proxying node
     /// reports only its own keys after a CLUSTER command.
     cluster_question: Option<&'static str>,
+    /// A CLUSTER command was sent, so connections leave the namespace of their user.
+    is_node: bool,
     /// The server accepted a password.
     has_password: bool,
     /// The server rejected this client's credentials or certificate.
@@ -46,6 +48,7 @@ impl<'a> Peer<'a> {
             client: None,
             sent_at: Instant::now(),
             cluster_question: None,
+            is_node: false,
             has_password: false,
             is_denied: false,
         }
@@ -73,6 +76,9 @@ impl<'a> Peer<'a> {
             let mut client = self.access.open(&self.address.host, self.address.port)?;
             client.set_timeout(TIMEOUT);
             let has_password = self.access.sign_in(&mut client)?;
+            if self.is_node {
+                client.leave_namespace()?;
+            }
             if let Some(question) = self.cluster_question {
                 client.request(&["CLUSTER", question])?;
             }
@@ -96,6 +102,15 @@ impl<'a> Peer<'a> {
         if std::mem::replace(&mut self.sent_at, Instant::now()).elapsed() > IDLE_MAX {
             self.close();
         }
+    }
+
+    /// Leaves the user's namespace before the first CLUSTER command.
+    fn prepare_for(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), Failure> {
+        if !self.is_node && words[0].as_ref() == b"CLUSTER" {
+            self.with(Client::leave_namespace)?;
+            self.is_node = true;
+        }
+        Ok(())
     }
 
     /// The beginning of a command line that talks to this server.
@@ -128,6 +143,7 @@ impl<'a> Peer<'a> {
         words: &[impl AsRef<[u8]>],
     ) -> Result<Result<Reply, String>, Failure> {
         self.close_if_idle();
+        self.prepare_for(words)?;
         self.with(|client| client.request(words))
             .map(unless_refused)
     }
@@ -146,6 +162,9 @@ impl<'a> Peer<'a> {
         requests: &[Request],
     ) -> Result<Vec<Result<Reply, String>>, Failure> {
         self.close_if_idle();
+        requests
+            .iter()
+            .try_for_each(|words| self.prepare_for(words))?;
         self.with(|client| {
             if db != 0 {
                 client.call(&["SELECT", &db.to_string()])?;
@@ -329,6 +348,14 @@ impl Info {
     pub fn modules(&self) -> impl Iterator<Item = &str> {
         let lines = self.fields().filter(|(field, _)| *field == "module");
         lines.map(|(_, line)| part(line, "name"))
+    }
+
+    /// The version of a module, if the server has it.
+    pub(crate) fn module_version(&self, name: &str) -> Option<u32> {
+        let mut fields = self.fields();
+        let (_, line) =
+            fields.find(|(field, line)| *field == "module" && part(line, "name") == name)?;
+        part(line, "ver").parse().ok()
     }
 
     /// Empty if there is no such field.

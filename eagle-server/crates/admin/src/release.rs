@@ -85,3 +85,13 @@ impl fmt::Display for Release {
         }
     }
 }
+
+/// A version in MODULE LIST, with dots.
+pub(crate) fn module_release(version: u32) -> String {
+    format!(
+        "{}.{}.{}",
+        version / 10_000,
+        version / 100 % 100,
+        version % 100
+    )
+}

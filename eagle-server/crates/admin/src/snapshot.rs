@@ -5,7 +5,7 @@ use super::client::Client;
 use super::footprint::Footprint;
 use super::outcome::{Failure, fail, percent};
 use super::peer::{Info, Peer};
-use super::release::Release;
+use super::release::{Release, module_release};
 use super::waiting;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::store::key_slot;
@@ -16,7 +16,7 @@ use eagle_persist::member_expiry;
 use eagle_persist::transfer::{AS_VALKEY, Length};
 use eagle_rdb::array::ARRAY;
 use eagle_rdb::module_type::ModuleType;
-use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::module_value::{AnyValue, ModuleValue};
 use eagle_rdb::read_error::ReadError;
 use eagle_rdb::reader::{AnyRecord, Reader};
 use eagle_rdb::{Lack, Value};
@@ -41,15 +41,59 @@ pub struct Contents {
     /// The first key that is an array, and the first with fields that expire.
     first_array: Option<Vec<u8>>,
     first_timed_hash: Option<Vec<u8>>,
-    /// The first key of each module type.
-    first_of_modules: Vec<(&'static ModuleType, Vec<u8>)>,
+    /// For each module type, the first key that needs a certain release of the module.
+    first_of_modules: Vec<(&'static ModuleType, u32, Vec<u8>)>,
+    /// The series with a compaction rule that joins two slots.
+    pub(crate) linked_across_slots: SomeKeys,
     /// The first stream with idempotent producers.
     first_produced: Option<Vec<u8>>,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
     memory: Vec<Footprint>,
 }
 
+/// A number of keys, and the first of them for a message.
+#[derive(Default)]
+pub(crate) struct SomeKeys {
+    pub count: u64,
+    pub first: String,
+}
+
+impl SomeKeys {
+    pub fn add(&mut self, key: &[u8]) {
+        if self.count == 0 {
+            self.first = shown_key(key);
+        }
+        self.count += 1;
+    }
+}
+
+/// The beginning of a key in quotes, for a message.
+pub(crate) fn shown_key(key: &[u8]) -> String {
+    const NAME_BYTES_MAX: usize = 100;
+    format!(
+        "\"{}\"",
+        key[..key.len().min(NAME_BYTES_MAX)].escape_ascii()
+    )
+}
+
 impl Contents {
+    fn note_module_value(&mut self, key: &[u8], value: &ModuleValue<'_>) {
+        let firsts = &mut self.first_of_modules;
+        let release = value.first_reader();
+        if !firsts
+            .iter()
+            .any(|(of, known, _)| of.id == value.of.id && *known >= release)
+        {
+            firsts.push((value.of, release, key.to_vec()));
+        }
+        if value
+            .linked_keys()
+            .any(|other| key_slot(other) != key_slot(key))
+        {
+            self.linked_across_slots.add(key);
+        }
+    }
+
     /// About how many bytes the keys of these slots take in a server of this release.
     pub fn memory_of(&self, slots: &SlotSet, release: Release) -> u64 {
         let footprints = slots
@@ -62,18 +106,27 @@ impl Contents {
 
     /// Fails if the server at `address`, whose INFO is `info`, cannot store some of the data.
     pub fn check_held_by(&self, address: &Address, info: &Info) -> Result<(), Failure> {
-        /// The most bytes of a key that a message shows.
-        const NAME_BYTES_MAX: usize = 100;
         let Some(format) = Release::of(info).format() else {
             return Ok(());
         };
+        for (of, needed, key) in &self.first_of_modules {
+            let name = of.codec.module.in_redis.0;
+            if let Some(release) = info.module_version(name).filter(|release| release < needed) {
+                return fail(format!(
+                    "{address} has the module {name} {}; the key {} needs {}",
+                    module_release(release),
+                    shown_key(key),
+                    module_release(*needed)
+                ));
+            }
+        }
         let is_loaded =
             |of: &ModuleType| info.modules().any(|name| of.codec.module.is_called(name));
         let mut modules = self
             .first_of_modules
             .iter()
-            .filter(|(of, _)| !is_loaded(of));
-        let module = modules.find_map(|(of, key)| Some((of.lack_of(format)?, key)));
+            .filter(|(of, ..)| !is_loaded(of));
+        let module = modules.find_map(|(of, _, key)| Some((of.lack_of(format)?, key)));
         let (lack, key) = match (&self.first_array, &self.first_timed_hash, module) {
             (Some(key), ..) if !format.knows(ARRAY) => (Lack::ARRAYS, key),
             (_, Some(key), _) if !format.keeps_field_expiry() => (Lack::FieldExpiry, key),
@@ -85,9 +138,9 @@ impl Contents {
         };
         let (product, version) = info.product();
         fail(format!(
-            "{address} is {product} {version}, which does not have {}; the key \"{}\" needs that",
+            "{address} is {product} {version}, which does not have {}; the key {} needs that",
             lack.name(),
-            key[..key.len().min(NAME_BYTES_MAX)].escape_ascii()
+            shown_key(key)
         ))
     }
 }
@@ -248,12 +301,7 @@ impl Surveyor {
                 let memory = &mut contents.memory[usize::from(key_slot(&key.key))];
                 *memory = *memory + Footprint::of(&key);
                 match &key.value {
-                    AnyValue::Module(value) => {
-                        let firsts = &mut contents.first_of_modules;
-                        if !firsts.iter().any(|(of, _)| of.id == value.of.id) {
-                            firsts.push((value.of, key.key.to_vec()));
-                        }
-                    }
+                    AnyValue::Module(value) => contents.note_module_value(&key.key, value),
                     AnyValue::Redis(Value::Array(_)) => {
                         contents.first_array.get_or_insert_with(|| key.key.to_vec());
                     }

@@ -10,7 +10,7 @@ use crate::client::append_request;
 use crate::outcome::{Failure, Progress, fail, percent};
 use crate::peer::Peer;
 use crate::release::Release;
-use eagle_cluster::{SLOT_COUNT, SlotSet};
+use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_core::store::key_slot;
 use eagle_persist::member_expiry;
@@ -49,6 +49,8 @@ pub struct Target<'a> {
     pub run_id: String,
     /// The server already has keys or functions.
     pub has_data: bool,
+    /// The namespace that the server puts the keys into.
+    pub namespace: Option<Namespace>,
     /// The RDB format that the server reads; `None` if it reads all formats.
     format: Option<Format>,
     /// The database that the batch has selected so far.
@@ -73,6 +75,7 @@ impl<'a> Target<'a> {
             slots,
             run_id: info.text("run_id").to_owned(),
             has_data: false,
+            namespace: None,
             format: Release::of(&info).format(),
             db: None,
             has_selected: false,
@@ -136,6 +139,11 @@ impl<'a> Target<'a> {
 
     /// The value of `key` as a payload of RESTORE, in a form that this server reads.
     fn payload(&self, key: &AnyKey<'_>) -> Result<Vec<u8>, Failure> {
+        if let (Some(namespace), AnyValue::Module(value)) = (self.namespace, &key.value)
+            && value.linked_keys().next().is_some()
+        {
+            return Ok(dump::seal(value.with_linked_prefix(namespace.prefix())));
+        }
         let payload = dump::seal([&[key.kind], key.encoded].concat());
         let Some(format) = self.format.filter(|format| !format.knows(key.kind)) else {
             return Ok(payload);

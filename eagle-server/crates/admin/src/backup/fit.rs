@@ -4,7 +4,7 @@
 
 use super::feed::Target;
 use super::stored::Stored;
-use crate::outcome::{Failure, fail};
+use crate::outcome::{Failure, counted, fail, warn};
 use crate::peer::Peer;
 use crate::release::Release;
 use eagle_core::text::human_bytes::human_bytes;
@@ -51,6 +51,23 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
         }
     }
     Ok(())
+}
+
+/// Warns of the compaction rules that will not work in a cluster, outside a namespace.
+pub fn warn_of_lost_rules(stored: &Stored) {
+    let lost = || {
+        stored
+            .contents()
+            .map(|contents| &contents.linked_across_slots)
+    };
+    if let Some(keys) = lost().find(|keys| keys.count > 0) {
+        warn(&format!(
+            "compaction rules of {}, such as {}, WILL NOT WORK: in a cluster, both keys of a rule need the same hash tag, or a \
+             namespace. The samples are restored.",
+            counted(lost().map(|keys| keys.count).sum(), "key"),
+            keys.first
+        ));
+    }
 }
 
 /// Says why the target's part of the backup will probably not fit into its memory or its pool; `None` if it will.

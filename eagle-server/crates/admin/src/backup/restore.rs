@@ -10,7 +10,7 @@ use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::{Peer, items_of, text_of};
 use crate::waiting::{self, wait_for};
 use clap::Args;
-use eagle_cluster::{SLOT_COUNT, SlotSet};
+use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -144,6 +144,9 @@ impl Restore {
             }
             indexes::check(peer, stored)?;
         }
+        if owns_all && targets[0].peer.info()?.is_cluster() {
+            fit::warn_of_lost_rules(stored);
+        }
         let now_ms = now_ms(&mut targets[0].peer)?;
         // Empty servers have no data to lose, so the slow rehearsal is skipped.
         match has_data {
@@ -155,7 +158,7 @@ impl Restore {
     /// Finds the servers, and checks that they may be written to.
     fn destination(&self) -> Result<Destination<'_>, Failure> {
         let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
-        // Ask for the namespace first: a connection that sends a CLUSTER command leaves its namespace.
+        // Ask for the namespace first: a peer that sends a CLUSTER command leaves its namespace.
         let namespace = match seed.try_call(&["CLIENT", "NAMESPACE"])? {
             Ok(name @ Reply::Bulk(_)) => Some(text_of(&name)),
             Err(refusal)
@@ -171,6 +174,7 @@ impl Restore {
             true => self.primaries(&Layout::of(&mut seed)?)?,
             false => vec![Target::new(seed, SlotSet::full())?],
         };
+        targets[0].namespace = namespace.as_ref().and_then(|name| Namespace::of(name, b""));
         for Target { peer, has_data, .. } in &mut targets {
             let info = peer.info()?;
             if !info.is_primary() {

@@ -46,6 +46,7 @@ impl Findings {
         let (old_info, new_info) = (old.info()?, new.info()?);
         self.check_replication(old)?;
         self.check_commands(old, new)?;
+        super::modules::check(self, old, new)?;
         self.check_users(old, new)?;
         if Release::of(&old_info) == Release::EagleDb && Release::of(&new_info) != Release::EagleDb
         {
@@ -236,8 +237,10 @@ impl Findings {
                         .to_owned(),
                 );
             }
-            // EagleDB's nodes send CLIENT ROUTING to each other.
-            if name == "client|routing" || !matches!(flags_of(new, name)?, Known::No) {
+            // EagleDB's nodes and this command send these.
+            if ["client|routing", "client|no-touch", "json.debug|memory"].contains(&name)
+                || !matches!(flags_of(new, name)?, Known::No)
+            {
                 continue;
             }
             let shown = name.to_uppercase().replace('|', " ");

@@ -3,7 +3,7 @@
 use super::checks::{self, Findings};
 use super::command::Move;
 use super::follow::{self, Changed};
-use super::versions;
+use super::{modules, versions};
 use crate::access::Access;
 use crate::address::Address;
 use crate::layout::{AGREE_TIMEOUT, Layout, Member, wait_until_all_have_met};
@@ -52,7 +52,7 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     }
     let mut moved = shards.len() - due().count();
     let mut work = || {
-        follow_all(&layout, &shards, access)?;
+        follow_all(&layout, &shards, options)?;
         if due().next().is_some() {
             let newcomers = shards.iter().flat_map(|shard| &shard.newcomers);
             let strangers = newcomers.filter(|new| layout.find(new.line.id).is_none());
@@ -61,7 +61,7 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
             options.agree("Writes to each shard wait for a moment, and clients are redirected. Hand over now?")?;
         }
         for shard in due() {
-            hand_over(shard, access)?;
+            hand_over(shard, options)?;
             moved += 1;
         }
         Ok(())
@@ -190,7 +190,8 @@ fn deal_out(layout: &Layout, newcomers: Vec<Member>) -> Result<Vec<Shard>, Failu
     }
 }
 
-fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), Failure> {
+fn follow_all(layout: &Layout, shards: &[Shard], options: &Move) -> Result<(), Failure> {
+    let access = &options.access;
     let pairs = || {
         shards.iter().flat_map(|shard| {
             shard
@@ -239,6 +240,7 @@ fn follow_all(layout: &Layout, shards: &[Shard], access: &Access) -> Result<(), 
             Peer::new(&member.address, access),
         );
         follow::wait_until_whole(&mut old, &mut new)?;
+        options.compare(&mut old, &mut new)?;
         say(&format!("{} is in sync with {}", new.address, old.address));
     }
     Ok(())
@@ -268,6 +270,9 @@ fn join(
         Peer::new(&member.address, access),
     );
     old.cluster_info()?;
+    if modules::has_older(&new.info()?, &old.info()?) {
+        checks::read_all_data(&mut old, &mut new)?;
+    }
     let mut changed = Changed::default();
     changed.give_login(&mut new, follow::login_at(&old))?;
     if changed.has_password() && old.has_password() {
@@ -303,7 +308,8 @@ fn join(
     Ok(())
 }
 
-fn hand_over(shard: &Shard, access: &Access) -> Result<(), Failure> {
+fn hand_over(shard: &Shard, options: &Move) -> Result<(), Failure> {
+    let access = &options.access;
     let (primary, heir) = (&shard.primary, &shard.newcomers[0]);
     let (mut old, mut new) = (
         Peer::new(&primary.address, access),
@@ -314,6 +320,9 @@ fn hand_over(shard: &Shard, access: &Access) -> Result<(), Failure> {
         return fail(format!("{} is no longer a primary", old.address));
     }
     follow::wait_until_whole(&mut old, &mut new)?;
+    if !options.yes {
+        options.compare(&mut old, &mut new)?;
+    }
     waiting::go_on()?;
     layout.hand_over(access, primary, heir)?;
     say(&format!(

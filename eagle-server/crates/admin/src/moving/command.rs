@@ -3,6 +3,7 @@
 use crate::access::{Access, secret, secret_in};
 use crate::address::Address;
 use crate::outcome::Failure;
+use crate::peer::Peer;
 use crate::waiting;
 use clap::Args;
 use eagle_base::config::Secret;
@@ -35,6 +36,9 @@ pub struct Move {
     /// Hand over without asking.
     #[arg(long)]
     pub yes: bool,
+    /// Do not compare the keys of the two servers before the handover.
+    #[arg(long)]
+    no_compare: bool,
     /// DELETE the existing keys of the new server.
     #[arg(long)]
     pub replace: bool,
@@ -66,6 +70,19 @@ impl Move {
             access.pass = pass.or(access.pass);
             access
         })
+    }
+
+    /// Fails if the data of `new` differ from those of its primary, unless --no-compare was given.
+    pub(super) fn compare<'a>(
+        &self,
+        old: &mut Peer<'a>,
+        new: &mut Peer<'a>,
+    ) -> Result<(), Failure> {
+        if self.no_compare {
+            Ok(())
+        } else {
+            super::compare::run(old, new)
+        }
     }
 
     /// Asks the operator for confirmation, unless --yes was given.

@@ -4,7 +4,7 @@ use super::checks::{self, Findings, Known, flags_of};
 use super::command::Move;
 use super::follow::{self, Changed};
 use super::handover;
-use super::versions;
+use super::{modules, versions};
 use crate::address::Address;
 use crate::outcome::{Failure, counted, fail, program, say, warn};
 use crate::peer::{Info, Peer, items_of};
@@ -52,8 +52,11 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
         ));
         return Ok(());
     }
-    if stage == Stage::Apart && single.new.section("keyspace")?.keys() > 0 {
-        // Replication deletes the new server's keys, so first check that the move can succeed.
+    if stage == Stage::Apart
+        && (single.new.section("keyspace")?.keys() > 0
+            || modules::has_older(&single.new.info()?, &single.old.info()?))
+    {
+        // Replication deletes the new server's keys, or may end that server, so first check that the move can succeed.
         single.read_all_data()?;
     }
     single.tell_versions(stage)?;
@@ -230,6 +233,7 @@ impl Single<'_> {
 
     fn agree(&mut self) -> Result<(), Failure> {
         let (old, new) = (self.old.address.clone(), self.new.address.clone());
+        self.options.compare(&mut self.old, &mut self.new)?;
         let keys = counted(self.new.section("keyspace")?.keys(), "key");
         say(&format!("{new} is in sync, with {keys}."));
         self.options.agree(&format!(
@@ -242,7 +246,11 @@ impl Single<'_> {
         if !primary.is_primary() || replica.is_primary() {
             return fail("the roles of the two servers have changed meanwhile");
         }
-        follow::wait_until_whole(&mut self.old, &mut self.new)
+        follow::wait_until_whole(&mut self.old, &mut self.new)?;
+        if !self.options.yes {
+            self.options.compare(&mut self.old, &mut self.new)?;
+        }
+        Ok(())
     }
 
     fn hand_over(&mut self) -> Result<(), Failure> {
