@@ -142,14 +142,14 @@ impl HotKeysRun {
     }
 
     /// The heaviest keys in the sampled commands, the heaviest first, with their nanoseconds or bytes.
-    pub fn heaviest(&self, metric: Metric) -> Vec<(Box<[u8]>, u64)> {
-        let mut all = Vec::new();
+    /// Only keys with `prefix` are listed, without it.
+    pub fn heaviest(&self, metric: Metric, prefix: &[u8]) -> Vec<(Box<[u8]>, u64)> {
+        let mut all: Vec<(Box<[u8]>, u64)> = Vec::new();
         for stripe in &self.stripes {
             let keys = &stripe.lock().weights[metric as usize].keys;
-            all.extend(
-                keys.iter()
-                    .map(|(key, (counted, _))| (key.clone(), *counted)),
-            );
+            all.extend(keys.iter().filter_map(|(key, (counted, _))| {
+                Some((key.strip_prefix(prefix)?.into(), *counted))
+            }));
         }
         all.sort_unstable_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
         all.truncate(self.terms.count);

@@ -102,6 +102,10 @@ pub struct Session {
     pub lives_in: Option<Namespace>,
     /// The namespace is that of the client's user (`user-namespaces`), and was not assigned to the connection.
     pub is_at_home: bool,
+    /// The client has asked for the IDs of nodes, as `redis-cli --cluster` and replicas do.
+    pub(crate) knows_nodes: bool,
+    /// The running request of such a client is about this node, not about the client's namespace.
+    pub(crate) is_asking_node: bool,
     /// Close the connection once the replies so far are sent.
     pub closing: bool,
     /// The client asked for SHUTDOWN; its connection ends with the server.
@@ -207,6 +211,8 @@ impl Session {
             authenticated: user.is_open(),
             lives_in: None,
             is_at_home: false,
+            knows_nodes: false,
+            is_asking_node: false,
             reply: ReplyMode::On,
             multi: None,
             watched: Watched::default(),
@@ -278,13 +284,25 @@ impl Session {
         self.authenticated = default.is_open();
     }
 
-    /// The namespace in which the client names its keys. Who has shown that it knows the cluster, as other nodes do, and may do
-    /// everything, sees the names by which they are kept, and sends them to where they are.
+    /// The namespace in which the client names its keys. An unrestricted client that has asked to be redirected, as nodes and
+    /// `eagledb cluster` do, uses the stored names.
     #[inline]
     pub fn namespace(&self) -> Option<Namespace> {
-        let knows = || self.knows_cluster.get() || self.routing == Some(Routing::Redirect);
+        let knows = || self.is_asking_node || self.routing == Some(Routing::Redirect);
         let has_left = || self.is_at_home && knows() && self.user.is_unrestricted();
         self.lives_in.filter(|_| !has_left())
+    }
+
+    /// A configured limit on the bytes of requests, as it applies to this client. The source of a slot migration sends values
+    /// that have grown by many requests.
+    #[inline]
+    pub(crate) fn input_limit(&self, configured: usize) -> usize {
+        const IMPORT_BYTES_MAX: usize = 1 << 30;
+        if self.import.is_some() {
+            configured.max(IMPORT_BYTES_MAX)
+        } else {
+            configured
+        }
     }
 
     /// Puts the client into the namespace in which its user lives, if `config` names one.
@@ -293,6 +311,7 @@ impl Session {
         let user = self.user.name();
         let own = namespaces.iter().find(|one| one.user.as_bytes() == user);
         self.is_at_home = true;
+        self.knows_nodes = false;
         self.lives_in = own.and_then(|one| Namespace::of(&one.namespace, user));
         if own.is_some() && self.lives_in.is_none() {
             // Outside of it the client would have the keys of others.

@@ -80,3 +80,27 @@ fn a_namespace_prefixes_the_keys_and_not_the_paths() {
     }
     assert_eq!(run(&mut outside, "JSON.GET a").text(), "0");
 }
+
+#[test]
+fn values_that_have_outgrown_the_limits_on_requests_move() {
+    let launch = Launch::eagledb()
+        .option("proto-max-bulk-len", "1mb")
+        .option("client-query-buffer-limit", "1mb");
+    let pair = Pair::of([launch.clone(), launch]);
+    let mut client = pair.client(0);
+    run(&mut client, "TOPK.RESERVE {b}top 100000 8 1 0.9").ok();
+    run(&mut client, "TOPK.ADD {b}top item");
+    run(&mut client, "JSON.SET {b}paths $ {}").ok();
+    let long = ".".repeat(500_000);
+    for number in 0..4 {
+        run(
+            &mut client,
+            &format!("JSON.SET {{b}}paths $['a/{number}'] \"{long}\""),
+        )
+        .ok();
+    }
+    let values = |node| ["JSON.GET {b}paths", "TOPK.LIST {b}top"].map(|line| pair.at(node, line));
+    let before = values(0);
+    pair.move_from(0);
+    assert!(values(1) == before);
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, admin, wait_until};
 
 /// A cluster that redirects its clients, but for those who live in a namespace.
 fn cluster() -> Cluster {
@@ -331,4 +331,70 @@ fn a_slow_script_is_ended_through_any_node() {
         assert!(refused.starts_with("NOTBUSY"), "{refused}");
         assert_eq!(killer.call(&["DBSIZE"]).int(), 0);
     }
+}
+
+#[test]
+fn questions_of_client_libraries_do_not_end_a_namespace() {
+    let cluster = cluster();
+    let mut bob = login(&cluster.nodes[0], "bob");
+    bob.call(&["SET", "k", "of bob"]).ok();
+    for node in &cluster.nodes {
+        let mut alice = login(node, "alice");
+        for question in ["INFO", "SLOTS", "SHARDS", "MYID", "NODES"] {
+            alice.call(&["SET", "k", question]).ok();
+            assert_eq!(alice.call(&["CLUSTER", question]).error(), None);
+            assert_eq!(alice.call(&["GET", "k"]).text(), question);
+            assert_eq!(alice.call(&["KEYS", "*"]).items()[0].text(), "k");
+            alice.call(&["FLUSHALL"]).ok();
+        }
+    }
+    assert_eq!(bob.call(&["GET", "k"]).text(), "of bob");
+}
+
+#[test]
+fn hot_keys_are_those_of_the_namespace() {
+    let server = Launch::eagledb().option("user-namespaces", "alice").start();
+    let mut other = server.client();
+    other
+        .call(&[
+            "ACL", "SETUSER", "alice", "on", ">secret", "~*", "&*", "+@all",
+        ])
+        .ok();
+    let mut alice = login(&server, "alice");
+    alice.call(&["CLUSTER", "NODES"]).expect_error();
+    alice
+        .call(&["HOTKEYS", "START", "METRICS", "1", "NET"])
+        .ok();
+    other.call(&["SET", "foreign", "1"]).ok();
+    alice.call(&["SET", "own", "1"]).ok();
+    let report = alice.call(&["HOTKEYS", "GET"]);
+    let keys = report.items()[0].items().last().unwrap().items();
+    assert_eq!((keys.len(), keys[0].text()), (2, "own".to_owned()));
+    assert_eq!(alice.call(&["DBSIZE"]).int(), 1);
+}
+
+#[test]
+fn tools_manage_a_cluster_whose_default_user_has_a_namespace() {
+    let launch = Launch::eagledb().option("user-namespaces", "default=shop");
+    let cluster = Cluster::create(vec![launch; 3]);
+    let addresses: Vec<_> = cluster.nodes.iter().map(Server::address).collect();
+    let mut client = cluster.nodes[2].client();
+    client.call(&["SET", "k", "1"]).ok();
+    assert!(cluster.check().contains("1 keys in 3"));
+    cluster.reshard(0, 1, 2);
+    cluster
+        .manage(&["call", &addresses[0], "CONFIG", "SET", "hz", "11"])
+        .success();
+    for node in &cluster.nodes {
+        let mut outside = node.client();
+        outside.call(&["CLIENT", "NAMESPACE", ""]).ok();
+        assert_eq!(
+            outside.call(&["CONFIG", "GET", "hz"]).items()[1].text(),
+            "11"
+        );
+    }
+    assert!(key_slot(b"shop") < 5000, "the first node has the key");
+    let port = cluster.nodes[1].port().to_string();
+    admin::run(&["cluster", "remove", "-p", &port, &addresses[0], "--yes"]).success();
+    assert_eq!(client.call(&["GET", "k"]).text(), "1");
 }

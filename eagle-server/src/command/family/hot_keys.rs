@@ -233,14 +233,18 @@ const GET: Command = Command::new(
 
 fn get(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let (served, now_ms) = (served_slots(cx), cx.now_ms);
+    let prefix = cx
+        .session
+        .lives_in
+        .map_or(&[][..], |namespace| namespace.prefix());
     cx.node.monitors.with_hot_keys(now_ms, |run| match run {
-        Some(run) => report(cx.out, run, &served, now_ms),
+        Some(run) => report(cx.out, run, &served, prefix, now_ms),
         None => cx.out.null(),
     });
     Ok(Flow::Done)
 }
 
-fn report(out: &mut Writer, run: &HotKeysRun, served: &SlotSet, now_ms: u64) {
+fn report(out: &mut Writer, run: &HotKeysRun, served: &SlotSet, prefix: &[u8], now_ms: u64) {
     let terms = &run.terms;
     let ([all, selected, sampled], [run_ms, user_ms, system_ms]) =
         (run.totals(), run.times_ms(now_ms));
@@ -303,7 +307,7 @@ fn report(out: &mut Writer, run: &HotKeysRun, served: &SlotSet, now_ms: u64) {
         (Metric::Net, "by-net-bytes", 1),
     ] {
         if terms.metrics.contains(&metric) {
-            let keys = run.heaviest(metric);
+            let keys = run.heaviest(metric, prefix);
             out.bulk(name);
             out.array(2 * keys.len());
             for (key, weight) in keys {

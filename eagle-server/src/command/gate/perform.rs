@@ -115,6 +115,21 @@ fn run_in(
     entry: &'static Entry,
     argv: &[&[u8]],
 ) -> Flow {
+    if session.knows_nodes
+        && session.is_at_home
+        && session.user.is_unrestricted()
+        && !session.in_multi()
+    {
+        if names::is_for_resharding(entry) {
+            session.lives_in = None;
+            return run_kept(batch, session, out, entry, argv);
+        } else if names::is_about_node(entry, argv) {
+            session.is_asking_node = true;
+            let flow = run_kept(batch, session, out, entry, argv);
+            session.is_asking_node = false;
+            return flow;
+        }
+    }
     // The keys are rewritten, so the read buffer cannot be handed over, and the prefetched hashes do not apply.
     session.handover.end();
     batch.known.clear();

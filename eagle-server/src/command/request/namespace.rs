@@ -7,7 +7,7 @@
 use super::channels;
 use super::context::Context;
 use super::errors::CommandError;
-use super::forwarding::Forwarding;
+use super::forwarding::{Forwarding, Gather, Merge};
 use super::keys;
 use super::spec::{Scope, Traits};
 use super::table::Entry;
@@ -27,6 +27,20 @@ pub(in crate::command) fn refusal(entry: &Entry) -> Option<CommandError> {
             entry.full_name
         ))
     })
+}
+
+/// Whether this is a CLUSTER subcommand, such as GETKEYSINSLOT, after which a tool uses the stored names of keys.
+pub(in crate::command) fn is_for_resharding(entry: &Entry) -> bool {
+    entry.is(Traits::LEAVES_NAMESPACE) && entry.parent.is_some()
+}
+
+/// Whether a tool that sends this request to each node means that node: server commands without keys, and DBSIZE.
+pub(in crate::command) fn is_about_node(entry: &Entry, argv: &[&[u8]]) -> bool {
+    entry.is(Traits::OF_SERVER) && named(entry, argv).is_empty()
+        || matches!(
+            entry.command.forwarding(),
+            Forwarding::Whole(Gather::Merged(Merge::Sum))
+        )
 }
 
 /// Where keys and channels stand among the words, and patterns by which SORT finds others.

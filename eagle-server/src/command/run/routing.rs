@@ -89,7 +89,7 @@ pub(in crate::command) fn sees_one_server(
         Some(Routing::Proxy) => true,
         _ => {
             config.cluster.cluster_proxy_scope == ProxyScope::Cluster
-                && !session.knows_cluster.get()
+                && (!session.knows_cluster.get() || session.namespace().is_some())
         }
     };
     is_on(config, session)

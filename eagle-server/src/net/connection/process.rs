@@ -73,7 +73,8 @@ impl Connection {
                     continue;
                 }
                 Ok(Step::Incomplete { need_hint }) => {
-                    if input.len() > batch.config.clients.client_query_buffer_limit as usize {
+                    let limit = batch.config.clients.client_query_buffer_limit as usize;
+                    if input.len() > self.session.input_limit(limit) {
                         return self.refuse_query();
                     }
                     return Progress::Drained { room: need_hint };

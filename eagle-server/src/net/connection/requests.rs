@@ -189,7 +189,7 @@ pub(in crate::net) fn filled<'p, 'w>(
 fn limits(batch: &Batch<'_>, session: &Session) -> Limits {
     Limits {
         args_max: ARGUMENTS_MAX,
-        bulk_bytes_max: batch.config.clients.proto_max_bulk_len as usize,
+        bulk_bytes_max: session.input_limit(batch.config.clients.proto_max_bulk_len as usize),
         unauthenticated: !session.authenticated,
         syntax: batch.config.manners().request_syntax,
     }

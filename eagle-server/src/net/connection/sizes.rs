@@ -22,7 +22,7 @@ impl Connection {
     pub(in crate::net) fn query_bytes_max(&self) -> usize {
         let limit = self.thread.with_config(query_buffer_limit);
         match self.session.authenticated {
-            true => limit,
+            true => self.session.input_limit(limit),
             false => limit.min(QUERY_BYTES_BEFORE_LOGIN_MAX),
         }
     }

@@ -65,6 +65,7 @@ fn nodes(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
     let text = cluster(cx)?.look(|state| state.nodes_text(client));
     cx.out.verbatim(b"txt", text);
+    cx.session.knows_nodes = cx.is_clustered();
     Ok(Flow::Done)
 }
 
@@ -77,6 +78,7 @@ pub(super) const MYID: Command = report(
 
 fn myid(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let id = cluster(cx)?.look(|state| state.my_id());
+    cx.session.knows_nodes = cx.is_clustered();
     cx.reply_bulk(id.to_string().as_bytes())
 }
 
