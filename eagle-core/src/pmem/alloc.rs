@@ -541,6 +541,11 @@ impl Heap {
         &self.space.gauge
     }
 
+    /// Bytes of the frames that have storage, besides those of the reserve.
+    pub fn stored_bytes(&self) -> u64 {
+        u64::from(self.space.stored()) * FRAME_BYTES
+    }
+
     /// Looks how much room the disk has, and sizes the reserve for so many root arrays.
     pub fn survey(&self, arrays: u32) {
         self.space.survey(self.ground(), arrays);

@@ -427,6 +427,10 @@ impl Pool {
         u64::try_from(self.heap().found_bytes() + since).unwrap_or(0)
     }
 
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.heap().stored_bytes()
+    }
+
     /// The room that is left for new slabs and runs. Takes no lock.
     #[inline]
     pub fn headroom(&self) -> Headroom {

@@ -3,7 +3,7 @@
 //! Freeing needs room, too: a log for a DEL of many keys, an empty root array for a flushed database, a smaller block
 //! for a hash that loses a field, another block for one that is moved. The reserve has two parts. Its *core* is for what
 //! comes back by itself: logs, and blocks that replace one of the same size. Its *spare* part may also become slabs,
-//! which stay.
+//! which stay, and the smallest log ring.
 //!
 //! The reserve exists in memory only: on the medium its frames are free. What is missing of it is taken again before
 //! anything else gets frames, also after a restart.

@@ -472,7 +472,7 @@ impl Pool {
 
     /// Makes the ring keep this many bytes (rounded up to whole pages, and limited), or removes it. As much of the old
     /// ring's content is kept as fits. A new ring starts at the head. The caller must not hold slots that an appending
-    /// thread waits for.
+    /// thread waits for. A new ring of the smallest size may come from the pool's reserve.
     pub fn ring_resize(
         &self,
         lane: &mut Lane,
@@ -497,6 +497,8 @@ impl Pool {
         };
         let mut floor = producer.head;
         if bytes != 0 {
+            // A full pool must be able to get a replica.
+            tx.use_reserve(old.bytes == 0 && bytes == KEPT_BYTES_MIN + STEP_BYTES);
             new.data = tx.alloc(block_bytes(bytes) as usize)?;
             if old.bytes != 0 {
                 floor = producer

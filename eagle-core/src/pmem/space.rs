@@ -97,6 +97,12 @@ impl Space {
         self.frames.lock().used()
     }
 
+    /// Frames that have storage, besides those of the reserve.
+    pub fn stored(&self) -> u32 {
+        let frames = self.frames.lock();
+        frames.map.stored() - frames.reserve.held()
+    }
+
     /// Brings the gauge up to date.
     fn show(&self, frames: &Frames) {
         let limit = frames.limit.min(frames.disk_limit);

@@ -227,6 +227,8 @@ impl Background {
                     indexes,
                     keyspace,
                     pressure,
+                    evicting: &node.evicting,
+                    limit: &|| node.search_limit(),
                     stop,
                 }
                 .run();

@@ -5,10 +5,11 @@ use super::checkpoint::{is_intact, store_parts};
 use super::live::Live;
 use super::source::{Interrupt, Source};
 use super::state::{CORES, Goal, State};
-use super::{Indexes, after};
+use super::{Indexes, Limit, after};
 use crate::memory::pressure::Pressure;
 use eagle_base::clock::unix_ms;
 use eagle_core::store::{IndexPart, Keyspace, Worker};
+use eagle_search::index::{Merge, Merged};
 use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,6 +34,10 @@ const WAIT_MAX: Duration = Duration::from_millis(200);
 /// The rest between two rounds, while keys change and otherwise.
 const BUSY_REST: Duration = Duration::from_millis(10);
 const IDLE_REST: Duration = Duration::from_millis(100);
+
+/// How long a build pauses before the log warns, and the time between two such warnings.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The pause of a job after a panic.
 const PANIC_PAUSE: Duration = Duration::from_secs(1);
@@ -65,17 +70,22 @@ pub(crate) struct Jobs<'n> {
     pub indexes: &'n Indexes,
     pub keyspace: &'n Keyspace,
     pub pressure: &'n Pressure,
+    /// Starts eviction in the background.
+    pub evicting: &'n AtomicBool,
+    pub limit: &'n (dyn Fn() -> Limit + Sync),
     pub stop: &'n AtomicBool,
 }
 
 impl Jobs<'_> {
     /// Runs until `stop` is set, and the thread is unparked. A server that never has an index starts no further thread.
     pub(crate) fn run(self) {
+        self.follow_limit();
         while !self.keyspace.journal_is_on() && self.keyspace.index_parts().is_empty() {
             if self.stop.load(Relaxed) {
                 return;
             }
             std::thread::park_timeout(IDLE_REST);
+            self.follow_limit();
         }
         // Taken before the keeper merges any of them, which would hide their damage.
         let found = self.stored_parts();
@@ -91,6 +101,10 @@ impl Jobs<'_> {
             self.outlast_panics(|| Keeper::new(self).run());
             self.indexes.merger.ring();
         });
+    }
+
+    fn follow_limit(self) {
+        self.indexes.memory.set_limit(self.keyspace, (self.limit)());
     }
 
     /// Runs a job again after a panic, whose cause may be a damaged part.
@@ -124,6 +138,7 @@ impl Jobs<'_> {
         // A step that gave up at a busy slot would lose its work, and might never end amid slow scripts.
         let source = || Source {
             stop: Some(self.stop),
+            limit: (self.limit)(),
             ..Source::new(self.keyspace, unix_ms(), after(WAIT_MAX))
         };
         self.indexes
@@ -167,14 +182,18 @@ impl Jobs<'_> {
             };
             seen = state.indexes.iter().map(since).collect();
             let count = state.indexes.len();
-            let planned = (first..first + count).find_map(|at| {
-                let live = &state.indexes[at % count];
-                let is_idle = seen[&live.life].1.elapsed() >= IDLE_AFTER;
-                Some((
-                    at % count,
-                    live.life,
-                    live.index.plan_merge(is_idle, false)?,
-                ))
+            let mut in_turn = first..first + count;
+            let planned = self.plan_purge(&state).or_else(|| {
+                in_turn.find_map(|at| {
+                    let live = &state.indexes[at % count];
+                    let is_idle = seen[&live.life].1.elapsed() >= IDLE_AFTER;
+                    Some((
+                        at % count,
+                        live.life,
+                        live.index
+                            .plan_merge(is_idle, false, (self.limit)().merge_bytes())?,
+                    ))
+                })
             });
             drop(state);
             let Some((at, life, merge)) = planned else {
@@ -188,19 +207,43 @@ impl Jobs<'_> {
             let Some(merged) = merge.run(*CORES, &cancel) else {
                 continue;
             };
-            // The copy takes long, so it is not left to the keeper, unless the pool has no room now.
-            let stored = store_parts(
+            self.install(life, merged);
+        }
+    }
+
+    /// If memory is short, a merge for the index with the most deleted bytes, with the place and the life of that index.
+    fn plan_purge(self, state: &State) -> Option<(usize, u64, Merge)> {
+        if !self.indexes.memory.needs_purge() {
+            return None;
+        }
+        let indexes = state.indexes.iter().enumerate();
+        let (at, live) = indexes.max_by_key(|(_, live)| live.index.deleted_bytes())?;
+        Some((at, live.life, live.index.plan_purge()?))
+    }
+
+    fn install(self, life: u64, merged: Merged) {
+        // The copy takes long, so it is not left to the keeper, unless the pool has no room now.
+        let stored = self.indexes.memory.storing(merged.bytes() as u64, || {
+            store_parts(
                 self.keyspace,
                 &mut self.keyspace.worker(),
                 merged.parts(),
                 &HashMap::new(),
-            );
-            self.change(|state| {
-                if let Some(live) = state.living(life).map(Live::revise) {
-                    live.index.install(merged);
-                    live.adopt(&Arc::new(stored.unwrap_or_default()));
-                }
-            });
+            )
+        });
+        self.change(|state| {
+            if let Some(live) = state.living(life).map(Live::revise) {
+                live.index.install(merged);
+                live.adopt(&Arc::new(stored.unwrap_or_default()));
+            }
+        });
+        // Only a checkpoint frees the inputs. Without the wait, those of many merges could pile up.
+        let is_due = &self.indexes.is_checkpoint_due;
+        is_due.store(true, Relaxed);
+        self.indexes.hurry();
+        let patience = after(CHECKPOINT_INTERVAL);
+        while is_due.load(Relaxed) && !self.stop.load(Relaxed) && patience.check().is_ok() {
+            self.indexes.merger.rest(BUSY_REST);
         }
     }
 }
@@ -214,12 +257,19 @@ struct Keeper<'n> {
     failures: u32,
     /// The steps of building since the last checkpoint.
     build_steps: usize,
+    /// A moment that the indexes have not reached yet, and the used bytes of the pool then.
+    sample: (Goal, u64),
+    /// The used bytes at the last such moment that they have reached.
+    indexed_bytes: u64,
+    /// When the log will say that a build lacks memory, if it still does.
+    warns_at: Instant,
 }
 
 /// Writers must not wait for a keeper that has ended, as by a panic.
 impl Drop for Keeper<'_> {
     fn drop(&mut self) {
         self.jobs.keyspace.journal_limit(None);
+        self.jobs.indexes.memory.hold_writers_above(u64::MAX);
     }
 }
 
@@ -234,6 +284,9 @@ impl<'n> Keeper<'n> {
             tried_at: Instant::now(),
             failures: 0,
             build_steps: 0,
+            sample: (Goal::present(jobs.keyspace), jobs.keyspace.used_bytes()),
+            indexed_bytes: jobs.keyspace.used_bytes(),
+            warns_at: Instant::now() + WARNING_DELAY,
         }
     }
 
@@ -245,15 +298,22 @@ impl<'n> Keeper<'n> {
             ..
         } = self.jobs;
         let mut head = 0;
+        self.follow_memory();
         while !stop.load(Relaxed) {
             let has_more = self.advance();
-            self.store_if_due(false);
+            let is_due = indexes.is_checkpoint_due.load(Relaxed);
+            self.store_if_due(is_due && self.failures == 0);
             self.merge_small();
             let state = indexes.state(keyspace);
             self.cancel_merge(|life| state.indexes.iter().all(|live| live.life != life));
             drop(state);
             if !keyspace.disk().lacks_room() {
                 keyspace.free_index_parts(&mut self.worker);
+            }
+            self.follow_memory();
+            if is_due {
+                indexes.is_checkpoint_due.store(false, Relaxed);
+                indexes.merger.ring();
             }
             let is_busy = std::mem::replace(&mut head, keyspace.journal_head()) != head;
             if !has_more {
@@ -273,6 +333,42 @@ impl<'n> Keeper<'n> {
         self.store_if_due(true);
     }
 
+    /// Starts eviction and purges, and holds writers back, as the memory of the indexes requires.
+    fn follow_memory(&mut self) {
+        let Jobs {
+            indexes, keyspace, ..
+        } = self.jobs;
+        self.jobs.follow_limit();
+        let state = indexes.state(keyspace);
+        let verdict = indexes.memory.recount(keyspace, &state);
+        if verdict.evicts && !state.indexes.is_empty() {
+            self.jobs.evicting.store(true, Relaxed);
+            self.jobs.pressure.call();
+        }
+        if indexes.memory.needs_purge() {
+            indexes.merger.ring();
+        }
+        if state.has_reached(self.sample.0) {
+            self.indexed_bytes = self.sample.1;
+            self.sample = (Goal::present(keyspace), keyspace.used_bytes());
+        }
+        let mark = self
+            .indexed_bytes
+            .saturating_add(indexes.memory.limit().lead_bytes());
+        indexes
+            .memory
+            .hold_writers_above(if verdict.awaits_purge { 0 } else { mark });
+        let now = Instant::now();
+        if !indexes.memory.is_exhausted() || state.indexes.iter().all(|live| live.build.is_none()) {
+            self.warns_at = self.warns_at.max(now + WARNING_DELAY);
+        } else if now >= self.warns_at {
+            self.warns_at = now + WARNING_INTERVAL;
+            tracing::warn!(
+                "A search index is not built further until there is room below maxmemory"
+            );
+        }
+    }
+
     fn cancel_merge(&self, is_gone: impl FnOnce(u64) -> bool) {
         if let Some((life, cancel)) = &*self.jobs.indexes.merging.lock()
             && is_gone(*life)
@@ -284,7 +380,13 @@ impl<'n> Keeper<'n> {
     /// Makes one step of catching up and one of building. Returns whether more of that work is waiting.
     fn advance(&mut self) -> bool {
         let goal = Goal::present(self.jobs.keyspace);
-        let unbuilt = |state: &State| state.indexes.iter().position(|live| live.build.is_some());
+        let may_build = !self.jobs.indexes.memory.is_exhausted();
+        let unbuilt = |state: &State| {
+            state
+                .indexes
+                .iter()
+                .position(|live| may_build && live.build.is_some())
+        };
         let has_work = |state: &State| !state.has_reached(goal) || unbuilt(state).is_some();
         if !has_work(&self.jobs.indexes.state(self.jobs.keyspace)) {
             return false;
@@ -300,7 +402,7 @@ impl<'n> Keeper<'n> {
         stepped.ok().is_none_or(|state| has_work(&state))
     }
 
-    fn store_if_due(&mut self, is_last: bool) {
+    fn store_if_due(&mut self, is_forced: bool) {
         let Jobs {
             indexes, keyspace, ..
         } = self.jobs;
@@ -308,6 +410,7 @@ impl<'n> Keeper<'n> {
         let mut checkpoint = indexes.checkpoint.lock();
         let is_urgent = state.position >= checkpoint.position + CHECKPOINT_BYTES
             || self.build_steps >= 4
+            || state.unstored_bytes() >= indexes.memory.limit().step_bytes() as u64
             || !checkpoint.has_indexes_of(&state);
         let interval = match self.failures {
             0 if is_urgent => Duration::ZERO,
@@ -315,7 +418,7 @@ impl<'n> Keeper<'n> {
             _ => CHECKPOINT_INTERVAL,
         };
         let is_due = state.version.is_some()
-            && (is_last || self.tried_at.elapsed() >= interval)
+            && (is_forced || self.tried_at.elapsed() >= interval)
             && (self.failures > 0 || !checkpoint.equals(&state));
         let seal = |state: &mut State| {
             for live in state
@@ -327,7 +430,9 @@ impl<'n> Keeper<'n> {
             }
         };
         if is_due && let Some(sealed) = self.jobs.change(seal) {
-            let stored = checkpoint.store(keyspace, &mut self.worker, &sealed);
+            let stored = indexes.memory.storing(sealed.unstored_bytes(), || {
+                checkpoint.store(keyspace, &mut self.worker, &sealed)
+            });
             self.count(stored);
             if stored.is_ok() {
                 self.jobs.change(|state| checkpoint.hand_to(state));
@@ -371,20 +476,27 @@ impl<'n> Keeper<'n> {
             stop,
             ..
         } = self.jobs;
+        let limit = indexes.memory.limit();
+        let mut bytes = 0;
         for live in &indexes.state(keyspace).indexes {
             let merged = live
                 .index
-                .plan_merge(false, true)
+                .plan_merge(false, true, limit.merge_bytes())
                 .and_then(|merge| merge.run(1, stop));
             let Some(merged) = merged else {
                 continue;
             };
+            bytes += merged.bytes();
             self.jobs.change(|state| {
                 if let Some(live) = state.living(live.life).map(Live::revise) {
                     live.index.install(merged);
                     live.adopt(&Arc::default());
                 }
             });
+            // The results stay outside the pool until the next checkpoint.
+            if bytes >= limit.merge_bytes() / 2 {
+                break;
+            }
         }
     }
 }

@@ -1,11 +1,30 @@
 //! One index, with the progress of building and storing it.
 
-use eagle_core::store::IndexPart;
+use eagle_core::store::{IndexPart, SLOTS};
 use eagle_search::index::Index;
 use eagle_search::schema::Schema;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::sync::Arc;
+
+pub(super) type Key = Arc<[u8]>;
+
+/// Keys that an index has still to read. Large ones take several steps.
+#[derive(Clone)]
+pub(super) struct Unread {
+    pub keys: Arc<[Key]>,
+    /// The keys before this place have been read.
+    pub next: usize,
+}
+
+impl From<Vec<Key>> for Unread {
+    fn from(keys: Vec<Key>) -> Unread {
+        Unread {
+            keys: keys.into(),
+            next: 0,
+        }
+    }
+}
 
 /// The place at which the walk through the keys of a new index continues.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,6 +34,12 @@ pub(super) struct Walk {
     /// The keys passed so far, and those of the database at the last step.
     pub passed: u64,
     pub total: u64,
+}
+
+impl Walk {
+    pub fn has_slots_left(&self) -> bool {
+        usize::from(self.slot) < SLOTS
+    }
 }
 
 /// One index.
@@ -30,6 +55,8 @@ pub(super) struct Live {
     pub index: Index,
     /// `None` once the index is built.
     pub build: Option<Walk>,
+    /// The next keys of the walk, and its place after them.
+    pub walked: Option<(Unread, Walk)>,
     /// The parts that the pool has, by the index's numbers.
     pub stored: Arc<HashMap<u64, IndexPart>>,
     /// Held by the query that helps to build the index. The other queries wait without a thread.
@@ -45,6 +72,7 @@ impl Live {
             revision: 0,
             index: Index::new(schema),
             build: Some(Walk::default()),
+            walked: None,
             stored: Arc::default(),
             helper: Arc::default(),
         }
@@ -64,7 +92,13 @@ impl Live {
 
     /// The share that is built; 1 only when all is.
     pub fn progress(&self) -> f64 {
-        let share = |walk: Walk| (walk.passed as f64 / walk.total.max(1) as f64).min(0.99);
-        self.build.map_or(1.0, share)
+        let Some(mut walk) = self.build else {
+            return 1.0;
+        };
+        if let Some((unread, next)) = &self.walked {
+            walk.passed += unread.next as u64;
+            walk.total = next.total;
+        }
+        (walk.passed as f64 / walk.total.max(1) as f64).min(0.99)
     }
 }

@@ -12,6 +12,7 @@
 mod checkpoint;
 pub(crate) mod jobs;
 mod live;
+mod memory;
 mod opened;
 mod source;
 mod state;
@@ -19,6 +20,7 @@ mod state;
 mod tests;
 
 pub(crate) use eagle_persist::indexes::{define, definitions, undefine};
+pub(crate) use memory::Limit;
 pub(crate) use opened::Opened;
 pub(crate) use source::StoredJson;
 
@@ -41,7 +43,8 @@ use std::time::{Duration, Instant};
 /// How long FT.INFO helps to catch up and to build before it reports the progress.
 const STATUS_WAIT: Duration = Duration::from_millis(500);
 
-/// The most steps of building for a query in a transaction. All writers wait meanwhile, and the work is not kept.
+/// The most batches of keys that are added to a new index for a query in a transaction. All writers wait meanwhile, and the
+/// work is not kept.
 const LOCKED_BUILD_STEPS_MAX: usize = 2;
 
 /// The search indexes of all databases.
@@ -59,6 +62,9 @@ pub(crate) struct Indexes {
     merging: Mutex<Option<(u64, Arc<AtomicBool>)>>,
     /// The stored parts are to be checked.
     is_suspect: AtomicBool,
+    /// The merger waits for a checkpoint.
+    is_checkpoint_due: AtomicBool,
+    pub memory: memory::Memory,
 }
 
 impl Indexes {
@@ -95,7 +101,7 @@ impl Indexes {
     }
 
     /// Advances the state until the index has all changes so far. Returns the last state, and whether it got that far in time.
-    fn prepare(&self, source: Source<'_>, db: u8, name: &[u8]) -> (Arc<State>, bool) {
+    fn prepare(&self, mut source: Source<'_>, db: u8, name: &[u8]) -> (Arc<State>, bool) {
         let keyspace = source.keyspace;
         let goal = state::Goal::present(keyspace);
         let mut state = self.state(keyspace);
@@ -109,14 +115,17 @@ impl Indexes {
         }
         let mut build_steps = 0;
         while !state.is_ready(goal, db, name, source.now_ms) {
-            let builds = state.has_reached(goal)
-                && state
-                    .find(db, name)
-                    .is_some_and(|live| live.build.is_some());
-            build_steps += usize::from(builds);
-            let is_bounded = source.view.is_some() && source.deadline.0.is_some();
+            source.limit = self.memory.limit();
+            let unbuilt = state
+                .find(db, name)
+                .filter(|live| live.build.is_some() && state.has_reached(goal));
+            build_steps += usize::from(unbuilt.is_some_and(|live| live.walked.is_none()));
+            let is_too_much = source.view.is_some()
+                && (build_steps > LOCKED_BUILD_STEPS_MAX
+                    || unbuilt.is_some() && state.unstored_bytes() > source.limit.excess_bytes());
+            let lacks_memory = unbuilt.is_some() && self.memory.is_exhausted();
             if source.deadline.check().is_err()
-                || (is_bounded && build_steps > LOCKED_BUILD_STEPS_MAX)
+                || source.deadline.0.is_some() && (is_too_much || lacks_memory)
             {
                 return (state, false);
             }
@@ -141,6 +150,10 @@ impl Indexes {
         let (state, is_ready) = self.prepare(source, db, name);
         match state.find(db, name) {
             live if is_ready => Ok(live.map(|live| Opened::new(source, &state, live))),
+            Some(live) if live.build.is_some() && self.memory.is_exhausted() => Err(
+                "SEARCH_OOM The index cannot be built further until there is room below maxmemory"
+                    .into(),
+            ),
             Some(live) if live.build.is_some() => Err(format!(
                 "TRYAGAIN The index is still being built ({:.0}% done). FT.INFO shows the progress",
                 (100.0 * live.progress()).floor()
@@ -233,6 +246,18 @@ impl Indexes {
             figures.push(Default::default());
         }
         figures
+    }
+
+    /// Counts the documents of an evicted key as freed. Call it after the removal, while the key's slot is locked.
+    pub(crate) fn note_eviction(&self, keyspace: &Keyspace, db: u8, key: &[u8], maxmemory: u64) {
+        let Some(state) = self.state.get().filter(|_| keyspace.journal_is_on()) else {
+            return;
+        };
+        let bytes = state.load().bytes_of(db, key);
+        if bytes > 0 {
+            self.memory
+                .note_eviction(keyspace.journal_head(), bytes, maxmemory);
+        }
     }
 
     /// Has the stored parts checked, after a query has panicked.

@@ -1,5 +1,6 @@
 //! Reads keys for search: each under the lock of its slot, or through the view of a transaction.
 
+use super::memory::Limit;
 use eagle_core::store::types::json::JsonRef;
 use eagle_core::store::{Access, Keyspace, Locks, SLOTS, View, key_slot};
 use eagle_search::{Deadline, Error, Record, Value};
@@ -70,6 +71,7 @@ pub(super) struct Source<'s> {
     pub deadline: Deadline,
     /// If present, the deadline counts only once this flag is set.
     pub stop: Option<&'s AtomicBool>,
+    pub limit: Limit,
 }
 
 impl<'s> Source<'s> {
@@ -80,6 +82,7 @@ impl<'s> Source<'s> {
             now_ms,
             deadline,
             stop: None,
+            limit: Limit::default(),
         }
     }
 

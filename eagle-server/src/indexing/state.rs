@@ -1,7 +1,7 @@
 //! All indexes at one position of the journal, and the bounded steps that advance them.
 
 use super::checkpoint::SavedIndex;
-use super::live::{Live, Walk};
+use super::live::{Key, Live, Unread, Walk};
 use super::source::{Interrupt, Source};
 use eagle_core::store::{DATABASES_MAX, JournalNote, Keyspace, SLOTS, View};
 use eagle_persist::indexes::schema_of;
@@ -9,10 +9,12 @@ use eagle_search::Slots;
 use eagle_search::document::Document;
 use eagle_search::index::Change;
 use hashbrown::{HashMap, HashSet};
+use smallvec::SmallVec;
 use std::panic::resume_unwind;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 
-/// About how many keys one step reads.
+/// About how many keys one step reads, unless it reaches its limit in bytes first.
 const STEP_KEYS: usize = 2048;
 
 /// The fewest keys that are worth a thread.
@@ -20,8 +22,6 @@ const THREAD_KEYS_MIN: usize = 256;
 
 pub(super) static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
-
-type Key = Arc<[u8]>;
 
 /// The changes that a state must have.
 #[derive(Clone, Copy)]
@@ -45,6 +45,7 @@ impl Goal {
 struct Lookup {
     /// Names come before aliases.
     by_name: HashMap<Vec<u8>, Vec<usize>>,
+    by_id: HashMap<u64, usize>,
     by_prefix: HashMap<Vec<u8>, Vec<usize>>,
     prefix_lengths: HashSet<usize>,
 }
@@ -54,6 +55,7 @@ impl Lookup {
         let mut lookup = Lookup::default();
         for (at, live) in indexes.iter().enumerate() {
             let schema = live.index.schema();
+            lookup.by_id.insert(live.id, at);
             lookup
                 .by_name
                 .entry(schema.name.clone())
@@ -80,6 +82,17 @@ impl Lookup {
     }
 }
 
+/// Notes whose keys are being read.
+#[derive(Clone)]
+struct Batch {
+    /// Each with the id of its index. The last is read first.
+    unread: Vec<(u64, Unread)>,
+    /// The position after the notes.
+    end: u64,
+    /// The documents of whole slots were removed, so the indexes may lack unchanged keys until the batch ends.
+    has_gaps: bool,
+}
+
 /// The indexes of all databases.
 #[derive(Clone, Default)]
 pub(super) struct State {
@@ -88,6 +101,7 @@ pub(super) struct State {
     /// The indexes have the changes of all notes before this position.
     pub position: u64,
     pub indexes: Vec<Arc<Live>>,
+    batch: Option<Batch>,
     lookup: Arc<Lookup>,
     /// The indexes of the last checkpoint by their ids, until the definitions are read.
     saved: Arc<HashMap<u64, SavedIndex>>,
@@ -126,7 +140,32 @@ impl State {
     }
 
     pub fn has_reached(&self, goal: Goal) -> bool {
-        self.version >= Some(goal.version) && self.position >= goal.position
+        self.version >= Some(goal.version)
+            && self.position >= goal.position
+            && !self.batch.as_ref().is_some_and(|batch| batch.has_gaps)
+    }
+
+    /// The bytes that the documents of `key` take in all indexes.
+    pub fn bytes_of(&self, db: u8, key: &[u8]) -> u64 {
+        let mut places: SmallVec<[usize; 4]> = self.lookup.covering(key).collect();
+        places.sort_unstable();
+        places.dedup();
+        let indexes = places.into_iter().map(|at| &self.indexes[at]);
+        indexes
+            .filter(|live| live.db == db)
+            .map(|live| live.index.bytes_of(key))
+            .sum()
+    }
+
+    /// The bytes of the parts that are not in the pool yet.
+    pub fn unstored_bytes(&self) -> u64 {
+        let parts = self.indexes.iter().flat_map(|live| {
+            live.index
+                .parts()
+                .into_iter()
+                .filter(|(number, _)| !live.stored.contains_key(number))
+        });
+        parts.map(|(_, part)| part.len() as u64).sum()
     }
 
     /// Whether this index can answer a query, or is known not to exist.
@@ -155,7 +194,9 @@ impl State {
             return self.build(source, at);
         }
         let lapsed = self.indexes[at].index.lapsed(source.now_ms).into_iter();
-        self.read_again(source, at, &lapsed.map(Key::from).collect::<Vec<_>>())
+        let keys: Vec<_> = lapsed.map(Key::from).collect();
+        self.read_again(source, at, &mut keys.into(), &AtomicUsize::new(0))
+            .map(drop)
     }
 
     /// Reads the definitions if they have changed, and the keys of the next notes.
@@ -209,6 +250,27 @@ impl State {
     }
 
     pub(super) fn read_notes(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
+        if self.batch.is_none() {
+            self.begin_batch(source)?;
+        }
+        let Some(mut batch) = self.batch.take() else {
+            return Ok(());
+        };
+        let bytes = AtomicUsize::new(0);
+        while let Some((id, unread)) = batch.unread.last_mut() {
+            if let Some(&at) = self.lookup.by_id.get(id)
+                && !self.read_again(source, at, unread, &bytes)?
+            {
+                self.batch = Some(batch);
+                return Ok(());
+            }
+            batch.unread.pop();
+        }
+        self.position = batch.end;
+        Ok(())
+    }
+
+    fn begin_batch(&mut self, source: Source<'_>) -> Result<(), Interrupt> {
         let Some((notes, end)) = source.keyspace.journal_since(self.position, STEP_KEYS) else {
             return self.begin_anew(source);
         };
@@ -232,14 +294,20 @@ impl State {
                 }
             }
         }
-        if !slots.is_empty() {
-            self.read_slots(source, &slots)?;
-        }
+        let mut unread = Vec::new();
         for (at, mut keys) in keys {
             keys.dedup();
-            self.read_again(source, at, &keys)?;
+            unread.push((self.indexes[at].id, keys.into()));
         }
-        self.position = end;
+        let has_gaps = !slots.is_empty();
+        if has_gaps {
+            unread.extend(self.remove_slots(source, &slots)?);
+        }
+        self.batch = Some(Batch {
+            unread,
+            end,
+            has_gaps,
+        });
         Ok(())
     }
 
@@ -259,8 +327,12 @@ impl State {
         Ok(())
     }
 
-    /// Replaces the documents of flushed slots by the keys that these slots have now.
-    fn read_slots(&mut self, source: Source<'_>, slots: &[u16]) -> Result<(), Interrupt> {
+    /// Removes the documents of flushed slots. Returns for each index the keys that these slots have now.
+    fn remove_slots(
+        &mut self,
+        source: Source<'_>,
+        slots: &[u16],
+    ) -> Result<Vec<(u64, Unread)>, Interrupt> {
         let (set, mut filled) = (slots.iter().copied().collect::<Slots>(), Vec::new());
         for &slot in slots {
             if source.view.is_some()
@@ -269,6 +341,7 @@ impl State {
                 filled.push(slot);
             }
         }
+        let mut unread = Vec::new();
         for at in 0..self.indexes.len() {
             Live::revise(&mut self.indexes[at]).index.remove_slots(&set);
             let mut keys = Vec::new();
@@ -281,42 +354,57 @@ impl State {
                     self.scan(source, at, &mut walk, &mut keys)?;
                 }
             }
-            for keys in keys.chunks(STEP_KEYS) {
-                self.read_again(source, at, keys)?;
-            }
+            unread.push((self.indexes[at].id, keys.into()));
         }
-        self.check_version(source)
+        self.check_version(source).map(|()| unread)
     }
 
     /// Adds the next keys of the walk to an index that is being built.
     pub fn build(&mut self, source: Source<'_>, at: usize) -> Result<(), Interrupt> {
         let Live {
             db,
-            build: Some(mut walk),
+            build: Some(walk),
             life,
             ..
         } = *self.indexes[at]
         else {
             return Ok(());
         };
+        let (mut unread, mut walk) = match self.indexes[at].walked.clone() {
+            Some(walked) => walked,
+            None => self.walk_on(source, at, walk)?,
+        };
+        // Keys that were just written take their order from the journal, not from the walk.
+        self.read_notes(source)?;
+        if self.indexes[at].life == life {
+            let is_read = self.read_again(source, at, &mut unread, &AtomicUsize::new(0))?;
+            walk.total = source.keyspace.len(db);
+            let live = Live::revise(&mut self.indexes[at]);
+            live.walked = (!is_read).then_some((unread, walk));
+            if is_read {
+                live.build = Some(walk).filter(Walk::has_slots_left);
+            }
+        }
+        Ok(())
+    }
+
+    /// The next keys of a walk, and its place after them.
+    fn walk_on(
+        &self,
+        source: Source<'_>,
+        at: usize,
+        mut walk: Walk,
+    ) -> Result<(Unread, Walk), Interrupt> {
+        let db = self.indexes[at].db;
         let (mut keys, passed_max) = (Vec::new(), walk.passed + 16 * STEP_KEYS as u64);
-        let is_left = |walk: &Walk| usize::from(walk.slot) < SLOTS;
-        while is_left(&walk) && keys.len() < STEP_KEYS && walk.passed < passed_max {
+        while walk.has_slots_left() && keys.len() < STEP_KEYS && walk.passed < passed_max {
             // The count may be that of an unfinished transaction. That transaction has noted its keys.
             match source.keyspace.slot_len(db, walk.slot) {
                 0 => (walk.slot, walk.position) = (walk.slot + 1, 0),
                 _ => self.scan(source, at, &mut walk, &mut keys)?,
             }
         }
-        self.check_version(source)?;
-        // Keys that were just written take their order from the journal, not from the walk.
-        self.read_notes(source)?;
-        if self.indexes[at].life == life {
-            self.read_again(source, at, &keys)?;
-            walk.total = source.keyspace.len(db);
-            Live::revise(&mut self.indexes[at]).build = Some(walk).filter(is_left);
-        }
-        Ok(())
+        self.check_version(source).map(|()| (keys.into(), walk))
     }
 
     fn check_version(&self, source: Source<'_>) -> Result<(), Interrupt> {
@@ -355,71 +443,87 @@ impl State {
         Ok(())
     }
 
-    /// Makes an index agree with these keys. Many keys are read on all cores.
-    fn read_again(&mut self, source: Source<'_>, at: usize, keys: &[Key]) -> Result<(), Interrupt> {
-        let threads = CORES.min(keys.len() / THREAD_KEYS_MIN);
-        let changes = if threads < 2 || source.view.is_some() {
-            self.changes(source, at, keys)?
+    /// Makes an index agree with the next keys, until the step's `bytes` reach their limit. Returns whether all keys are read.
+    /// Many keys are read on all cores.
+    fn read_again(
+        &mut self,
+        source: Source<'_>,
+        at: usize,
+        unread: &mut Unread,
+        bytes: &AtomicUsize,
+    ) -> Result<bool, Interrupt> {
+        let keys = &unread.keys[unread.next..];
+        let next = AtomicUsize::new(0);
+        // Each key that a thread takes is read, so the keys that were read have no gaps.
+        let read = |source: Source<'_>| {
+            let mut changes = Vec::new();
+            while bytes.load(Relaxed) < source.limit.step_bytes() {
+                let place = next.fetch_add(1, Relaxed);
+                let Some(key) = keys.get(place) else {
+                    break;
+                };
+                let change = self.change(source, at, key)?;
+                bytes.fetch_add(
+                    size_of::<Change>() + change.bytes(self.indexes[at].index.schema()),
+                    Relaxed,
+                );
+                changes.push((place, change));
+            }
+            Ok(changes)
+        };
+        let threads = CORES.min(keys.len().min(STEP_KEYS) / THREAD_KEYS_MIN);
+        let mut changes = if threads < 2 || source.view.is_some() {
+            read(source)?
         } else {
             let Source {
                 keyspace,
                 now_ms,
                 deadline,
                 stop,
+                limit,
                 ..
             } = source;
-            let source = || Source {
-                stop,
-                ..Source::new(keyspace, now_ms, deadline)
+            let read = || {
+                read(Source {
+                    stop,
+                    limit,
+                    ..Source::new(keyspace, now_ms, deadline)
+                })
             };
-            let read = |keys| self.changes(source(), at, keys);
-            let (own, others) = keys.split_at(keys.len().div_ceil(threads));
             std::thread::scope(|scope| {
-                let spawn = |keys| {
-                    (
-                        keys,
-                        std::thread::Builder::new().spawn_scoped(scope, move || read(keys)),
-                    )
-                };
-                let others: Vec<_> = others.chunks(own.len()).map(spawn).collect();
-                let mut changes = read(own)?;
-                for (keys, thread) in others {
-                    changes.extend(match thread {
-                        Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-                        Err(_) => read(keys),
-                    }?);
+                let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, read).ok();
+                let others: Vec<_> = (1..threads).filter_map(spawn).collect();
+                let mut changes = read()?;
+                for thread in others {
+                    changes.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic))?);
                 }
-                Ok(changes)
+                Ok::<_, Interrupt>(changes)
             })?
         };
+        unread.next += changes.len();
         if !changes.is_empty() {
+            changes.sort_by_key(|(place, _)| *place);
+            let changes = changes.into_iter().map(|(_, change)| change).collect();
             Live::revise(&mut self.indexes[at]).index.apply(changes);
         }
-        Ok(())
+        Ok(unread.next == unread.keys.len())
     }
 
-    fn changes(
-        &self,
-        source: Source<'_>,
-        at: usize,
-        keys: &[Key],
-    ) -> Result<Vec<Change>, Interrupt> {
+    fn change(&self, source: Source<'_>, at: usize, key: &[u8]) -> Result<Change, Interrupt> {
         let live = &self.indexes[at];
         let is_defined = |_: &View<'_>| self.check_version(source).is_ok();
-        let change = |key: &Key| {
-            let mut document = Ok(None);
-            source.read((live.db, key), is_defined, &mut |record| {
-                document = Document::extract(live.index.schema(), &record);
-            })?;
-            Ok(match document {
-                Ok(Some(document)) => Change::Put(document),
-                Ok(None) => Change::Remove(key.to_vec()),
-                Err(error) => Change::Failed {
-                    key: key.to_vec(),
-                    error,
-                },
-            })
-        };
-        keys.iter().map(change).collect()
+        let mut document = Ok(None);
+        source.read((live.db, key), is_defined, &mut |record| {
+            document =
+                Document::extract(live.index.schema(), &record, source.limit.document_bytes());
+        })?;
+        Ok(match document {
+            Ok(Some(document)) => Change::Put(document),
+            Ok(None) => Change::Remove(key.to_vec()),
+            Err(error) => Change::Failed {
+                key: key.to_vec(),
+                error,
+            },
+        })
     }
 }

@@ -17,6 +17,7 @@ struct Fixture {
     indexes: Indexes,
     keyspace: Keyspace,
     pressure: Pressure,
+    evicting: AtomicBool,
     stop: AtomicBool,
 }
 
@@ -30,6 +31,7 @@ impl Fixture {
             indexes: Indexes::default(),
             keyspace: Keyspace::open(&options).unwrap().0,
             pressure: Pressure::default(),
+            evicting: AtomicBool::new(false),
             stop: AtomicBool::new(false),
         };
         fixture.put(KEY);
@@ -58,6 +60,8 @@ impl Fixture {
             indexes: &self.indexes,
             keyspace: &self.keyspace,
             pressure: &self.pressure,
+            evicting: &self.evicting,
+            limit: &Limit::default,
             stop: &self.stop,
         }
     }

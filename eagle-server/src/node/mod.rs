@@ -209,9 +209,36 @@ impl Node {
         &self.paging.indexes
     }
 
+    /// `maxmemory`, as it applies to search.
+    pub(crate) fn search_limit(&self) -> crate::indexing::Limit {
+        let config = self.config.load();
+        crate::indexing::Limit {
+            maxmemory: config.memory.maxmemory,
+            bounds_data: !(self.following.is_replica()
+                && config.replication.replica_ignore_maxmemory),
+        }
+    }
+
+    /// The used bytes of the pool and of the access clocks, without the garbage of search indexes.
+    #[inline]
+    pub(crate) fn data_bytes(&self) -> u64 {
+        let used = self.keyspace.used_bytes() + self.keyspace.clock_bytes();
+        used.saturating_sub(self.indexes().memory.uncounted_bytes())
+    }
+
+    /// The resident memory outside the pool and the program: the heap, stacks, and temporary maps.
+    pub(crate) fn heap_bytes(&self, resident: &eagle_metrics::resident::Resident) -> u64 {
+        if self.opened.0.medium == eagle_core::pmem::MediumKind::Anonymous {
+            return resident
+                .anonymous
+                .saturating_sub(self.keyspace.stored_bytes());
+        }
+        resident.anonymous
+    }
+
     /// The bytes that `maxmemory` limits: the used bytes of the pool, and those of clients as far as they are counted.
     pub fn bounded_bytes(&self) -> u64 {
-        self.keyspace.used_bytes() + self.keyspace.clock_bytes() + self.clients.counted_memory()
+        self.data_bytes() + self.clients.counted_memory()
     }
 
     /// Sends a message to `client`, within its output limit.

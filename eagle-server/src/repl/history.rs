@@ -174,7 +174,7 @@ impl History {
         history
     }
 
-    /// Whether the pool had no room for the ring at the last attempt.
+    /// Whether the pool had no room for a ring of the wanted size at the last attempt.
     pub fn lacks_room(&self) -> bool {
         self.is_out_of_room.load(Relaxed)
     }
@@ -333,9 +333,27 @@ impl History {
         }
         let is_out_of_room = keyspace.resize_ring(&guard, kept_bytes).is_err();
         self.is_out_of_room.store(is_out_of_room, Relaxed);
-        if is_out_of_room && !was_out_of_room {
-            tracing::warn!("The pool has no room for the log ring");
+        let Some(wanted) = kept_bytes.filter(|_| is_out_of_room) else {
+            return;
+        };
+        keep_smaller_ring(keyspace, &guard, wanted);
+        if !was_out_of_room {
+            let kept = keyspace.ring_state().kept_bytes;
+            tracing::warn!(
+                "The pool has no room for the log ring of {wanted} bytes. The backlog holds {kept} bytes until there is room"
+            );
         }
+    }
+}
+
+/// Gives the ring up to half of the free pages. If there are none, the smallest ring comes from the pool's reserve.
+fn keep_smaller_ring(keyspace: &Keyspace, guard: &Guard, wanted: u64) {
+    let affordable = wanted.min(keyspace.headroom().free / 2);
+    if affordable > 2 * keyspace.ring_state().kept_bytes {
+        let _ = keyspace.resize_ring(guard, Some(affordable));
+    }
+    if !keyspace.ring_is_on() {
+        let _ = keyspace.resize_ring(guard, Some(0));
     }
 }
 

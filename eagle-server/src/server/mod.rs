@@ -16,6 +16,7 @@ mod bus_listener;
 mod directives;
 mod lossless;
 mod new_node;
+mod panics;
 mod process;
 mod service_manager;
 mod serving;
@@ -69,6 +70,7 @@ pub fn run(startup: Startup, added: Added, title: Option<ProcTitle>) -> ExitCode
     let signals = Signals::take(&SIGNALS).ok();
     let config = Live::with_added(config, added);
     let settings = config.snapshot();
+    panics::filter_messages();
     if let Err(error) = log::start(&settings.process.logfile, settings.process.loglevel as u8) {
         eprintln!("Can't open the log file: {error}");
         return ExitCode::FAILURE;

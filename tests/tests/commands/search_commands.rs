@@ -336,3 +336,46 @@ fn a_move_warns_that_redis_does_not_replicate_every_vadd() {
         assert_eq!(said.contains("clients use VADD"), warns, "{said}");
     }
 }
+
+#[test]
+fn a_cursor_ends_with_the_rights_that_it_was_opened_with() {
+    const CREATE: &str = "ACL SETUSER u reset on >p ~a* ~b* +@all";
+    let (server, mut admin) = filled();
+    let login = || {
+        let mut client = server.client();
+        call(&mut client, "AUTH u p").ok();
+        client
+    };
+    for (changes, is_kept) in [
+        (&["ACL SETUSER u >other ~c* -set"][..], true),
+        (&["ACL SETUSER u resetkeys ~a*"], false),
+        (&["ACL SETUSER u -ft.aggregate"], false),
+        (&["ACL DELUSER u", CREATE], false),
+    ] {
+        call(&mut admin, CREATE).ok();
+        let first = call(&mut login(), "FT.AGGREGATE i * LOAD 1 t WITHCURSOR COUNT 1");
+        for change in changes {
+            assert_eq!(call(&mut admin, change).error(), None);
+        }
+        let next = call(
+            &mut login(),
+            &format!("FT.CURSOR READ i {}", first.items()[1].int()),
+        );
+        assert_eq!(next.error().is_none(), is_kept, "{changes:?}: {next:?}");
+    }
+    wait_until("the rows to be freed", PATIENCE, || {
+        admin.info_number("search", "search_global_total_user") == Some(0)
+    });
+}
+
+#[test]
+fn a_word_at_which_the_stemmer_fails_is_found_and_not_logged() {
+    let server = Launch::eagledb().start();
+    expect(
+        &mut server.client(),
+        "FT.CREATE i LANGUAGE greek SCHEMA t TEXT => OK
+        HSET k t ισαισα => :1
+        FT.SEARCH i ισαισα NOCONTENT => [:1, k]",
+    );
+    assert!(!server.log().contains("panicked"), "{}", server.log());
+}

@@ -187,3 +187,19 @@ fn a_query_that_has_waited_too_long_for_a_thread_does_not_run() {
     assert_fails(limited, "Timeout limit was reached");
     assert_eq!(unlimited.receive().unwrap().items(), [Reply::Int(1)]);
 }
+
+#[test]
+fn a_query_ends_with_its_client() {
+    for is_killed in [false, true] {
+        let (server, mut client) = start();
+        fill(&mut client, "i", 1);
+        let mut busy = occupy_threads(&server);
+        if is_killed {
+            call(&mut client, "CLIENT KILL TYPE normal");
+        } else {
+            busy.clear();
+        }
+        // This fails unless it gets a thread within its timeout.
+        expect(&mut client, "FT.SEARCH i * LIMIT 0 0 TIMEOUT 10000 => [:1]");
+    }
+}

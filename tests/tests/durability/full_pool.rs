@@ -7,7 +7,7 @@ use std::time::Duration;
 use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{fill_up, string, words, write_all};
 use eagledb_tests::replicas::{assert_same, follow, number};
-use eagledb_tests::server::check_pool;
+use eagledb_tests::server::{check_pool, run_to_exit};
 use eagledb_tests::{Client, Launch, Server, number_from_env, wait_until};
 
 const LONG: Duration = Duration::from_secs(60);
@@ -282,4 +282,57 @@ fn a_server_whose_snapshots_fail_is_emptied_as_the_docs_say() {
         .call(&["CONFIG", "SET", "stop-writes-on-bgsave-error", "yes"])
         .ok();
     client.call(&["SET", "key", "value"]).ok();
+}
+
+#[test]
+fn a_full_pool_gets_its_first_backup_and_replica() {
+    let mut primary = Launch::eagledb()
+        .option("pool-size", "24mb")
+        .option("rdbcompression", "no")
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let (keys, _) = fill_tight(&mut primary.client());
+    let port = primary.port().to_string();
+    let backup = run_to_exit(primary.dir(), &["backup", "--port", &port, "backup"]);
+    assert_eq!(backup.code, 0, "{}", backup.text);
+    let replica = Launch::eagledb().start();
+    follow(&replica, &primary);
+    let count = |server: &Server| server.client().call(&["DBSIZE"]);
+    let await_keys = |primary: &Server| {
+        wait_until("the replica to have the keys", LONG, || {
+            count(&replica) == count(primary)
+        })
+    };
+    await_keys(&primary);
+    primary.kill9();
+    primary.start();
+    let mut client = primary.client();
+    unlink_small(&mut client, keys);
+    await_keys(&primary);
+    assert_eq!(number(&mut client, "sync_full"), 0);
+    client.call(&["FLUSHALL"]).ok();
+    wait_until("the backlog to get its size", LONG, || {
+        number(&mut client, "used_memory") > 8 << 20
+            && number(&mut client, "lazyfree_pending_objects") == 0
+    });
+    assert_same(&primary, &replica);
+}
+
+#[test]
+fn a_full_cache_gets_its_first_replica_and_keeps_its_keys() {
+    let primary = Launch::eagledb()
+        .option("pool-size", "24mb")
+        .option("rdbcompression", "no")
+        .option("maxmemory", "24mb")
+        .option("maxmemory-policy", "allkeys-lru")
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let mut client = primary.client();
+    write_all(&mut client, "key", string::<3000>, 30 << 20);
+    let keys = client.call(&["DBSIZE"]).int();
+    let replica = Launch::eagledb().start();
+    follow(&replica, &primary);
+    assert_same(&primary, &replica);
+    assert_eq!(number(&mut client, "sync_full"), 1);
+    assert!(client.call(&["DBSIZE"]).int() > keys / 4 * 3);
 }

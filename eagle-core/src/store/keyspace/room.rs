@@ -11,6 +11,11 @@ impl Keyspace {
         self.pool.allocated_bytes()
     }
 
+    /// Bytes of the pages in use, and of the free pages that were not given back to the system.
+    pub fn stored_bytes(&self) -> u64 {
+        self.pool.stored_bytes()
+    }
+
     /// The room that is left for blocks of any size. Takes no lock.
     #[inline]
     pub fn headroom(&self) -> Headroom {

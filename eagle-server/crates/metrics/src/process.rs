@@ -6,9 +6,6 @@
 use super::cgroup::{self, number_behind};
 use eagle_core::process::usage;
 use parking_lot::Mutex;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 /// CPU time used so far.
@@ -52,24 +49,7 @@ pub fn main_thread_times() -> CpuTimes {
 
 /// Resident memory of this process in bytes, including mapped files.
 pub fn resident_bytes() -> u64 {
-    resident_pages().unwrap_or(0) * rustix::param::page_size() as u64
-}
-
-fn resident_pages() -> Option<u64> {
-    /// The kernel makes the text anew for each read from its start.
-    static FILE: OnceLock<File> = OnceLock::new();
-    if FILE.get().is_none() {
-        // If another thread was faster, its file will do.
-        let _ = FILE.set(File::open("/proc/self/statm").ok()?);
-    }
-    let mut text = [0; 64];
-    let len = FILE.get()?.read_at(&mut text, 0).ok()?;
-    str::from_utf8(&text[..len])
-        .ok()?
-        .split(' ')
-        .nth(1)?
-        .parse()
-        .ok()
+    super::resident::Resident::read().all
 }
 
 /// Memory of this machine in bytes.

@@ -29,7 +29,7 @@ pub fn extract(schema: &Schema, value: Value<'_>) -> Result<Option<Document>, Er
         field_expiry: None,
         value,
     };
-    let document = Document::extract(schema, &record)?;
+    let document = Document::extract(schema, &record, usize::MAX)?;
     assert_eq!(
         document.as_ref().map_or(0, |document| document.digest),
         crate::document::digest(schema, &record)

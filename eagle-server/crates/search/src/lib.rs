@@ -17,29 +17,15 @@ pub mod fuzzing;
 pub mod index;
 pub mod info;
 mod keys;
+pub mod limits;
 pub mod query;
 mod reply;
 pub mod schema;
 pub mod text;
 
 pub use keys::{Keys, Record, Slots, Value};
+pub use limits::Deadline;
 pub use reply::Reply;
-
-use std::time::Instant;
 
 /// The text of an error reply.
 pub type Error = std::borrow::Cow<'static, str>;
-
-/// The time by which a query must have ended, if there is one.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Deadline(pub Option<Instant>);
-
-impl Deadline {
-    /// Fails once the time is up. It reads the clock, so loops call it once in many steps.
-    pub fn check(self) -> Result<(), Error> {
-        match self.0.is_some_and(|end| Instant::now() >= end) {
-            true => Err("Timeout limit was reached".into()),
-            false => Ok(()),
-        }
-    }
-}

@@ -96,15 +96,26 @@ pub(super) fn run_or_send(
     flow
 }
 
+/// Whether the search indexes are far behind, in keys or in bytes.
+#[inline(always)]
+fn are_indexes_behind(batch: &Batch<'_>) -> bool {
+    let node = &batch.thread.node;
+    node.keyspace.journal_is_behind()
+        || batch.config.memory.maxmemory != 0 && node.indexes().memory.holds_writers(&node.keyspace)
+}
+
 /// Whether a request must wait while the search indexes are far behind: it may write a key that they cover.
 #[cold]
 fn waits_for_indexes(node: &Node, request: &Request<'_>) -> bool {
-    node.indexes().hurry();
     let commands = request.commands().iter();
     let writes = commands.filter(|command| command.is(Traits::MAY_WRITE));
-    writes
+    let waits = writes
         .flat_map(Request::keys)
-        .any(|key| node.keyspace.journal_covers(key.name))
+        .any(|key| node.keyspace.journal_covers(key.name));
+    if waits {
+        node.indexes().hurry();
+    }
+    waits
 }
 
 /// One round of the loop. `is_again`: the handler has run before, and was counted and shown to MONITOR then.
@@ -118,9 +129,7 @@ fn attempt(
     is_again: bool,
 ) -> Result<Flow, Again> {
     let thread = batch.thread;
-    if !plan.is_lock_free()
-        && thread.node.keyspace.journal_is_behind()
-        && waits_for_indexes(&thread.node, request)
+    if !plan.is_lock_free() && are_indexes_behind(batch) && waits_for_indexes(&thread.node, request)
     {
         session.lock_wait.put_off();
         return Ok(PUT_OFF);

@@ -134,8 +134,7 @@ impl Evictor<'_> {
     }
 
     fn fits(&self, bytes_max: u64) -> bool {
-        let keyspace = &self.node.keyspace;
-        keyspace.used_bytes() + keyspace.clock_bytes() <= bytes_max
+        self.node.data_bytes() <= bytes_max
     }
 
     /// Frees deleted values until the data fits or nothing is left to free.
@@ -182,6 +181,9 @@ impl Evictor<'_> {
         if !may_go || !view.remove(db, &key).unwrap_or(false) {
             return Some(false);
         }
+        self.node
+            .indexes()
+            .note_eviction(keyspace, db, &key, config.memory.maxmemory);
         let mut stream = self.node.stream();
         stream.push_removal(db, &key, config.memory.lazyfree_lazy_eviction);
         self.node.note_changes(view.dirty());

@@ -107,7 +107,7 @@ impl Memory {
         self.values.insert(key.into(), value.into());
         let mut document = Ok(None);
         let read = self.read(key.as_bytes(), &mut |record, _| {
-            document = Document::extract(self.index.schema(), &record)
+            document = Document::extract(self.index.schema(), &record, usize::MAX)
         });
         self.index.apply(
             read.and(document)

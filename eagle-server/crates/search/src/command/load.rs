@@ -9,6 +9,7 @@ use super::{Request, Scoring, Shard};
 use crate::document::{self, Document};
 use crate::expression::{Selection, Value};
 use crate::index::{Change, Index, Scope, Wanted};
+use crate::limits::shared_bytes_max;
 use crate::query::Query;
 use crate::schema::Source;
 use crate::{Deadline, Error, Record};
@@ -86,7 +87,7 @@ impl<'a> Loader<'a> {
         let (mut result, mut changed) = (Ok(Loaded::Gone), None);
         shard.keys.read(&key, &mut |record, may_differ| {
             if may_differ && document::digest(schema, &record) != row.digest {
-                changed = Some(Document::extract(schema, &record));
+                changed = Some(Document::extract(schema, &record, shared_bytes_max()));
             }
             result = self.fill(row, &record, budget).map(|()| Loaded::Same);
         })?;
@@ -105,6 +106,7 @@ impl<'a> Loader<'a> {
             (_, Some(Ok(Some(document)))) => {
                 self.recheck(row, query, document, shard.scope.deadline)
             }
+            (_, Some(Err(error))) if error == document::TOO_LARGE => Err(error),
             _ => Ok(Loaded::Gone),
         }
     }

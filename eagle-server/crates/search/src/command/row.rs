@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::expression::Value;
+use crate::limits::Claim;
 use crate::{Deadline, Error};
 
 /// A document that matches, or a group.
@@ -123,6 +124,7 @@ impl Order {
 /// The memory and the time that a request has left on this node.
 pub(super) struct Budget {
     held: usize,
+    claim: Claim,
     memory_max: usize,
     deadline: Deadline,
     /// The bytes that were handled since the clock was last read.
@@ -136,6 +138,7 @@ impl Budget {
     pub fn new(memory_max: usize, deadline: Deadline) -> Budget {
         Budget {
             held: 0,
+            claim: Claim::default(),
             memory_max,
             deadline,
             work: Budget::WORK_PER_CHECK,
@@ -155,7 +158,7 @@ impl Budget {
     /// Fails unless there is room for this many bytes more.
     pub fn allow(&self, bytes: usize) -> Result<(), Error> {
         match self.held.saturating_add(bytes) <= self.memory_max {
-            true => Ok(()),
+            true => self.claim.raise_to(self.held.saturating_add(bytes)),
             false => Err(format!(
                 "SEARCH_OOM The query needs more than its limit of {} bytes",
                 self.memory_max

@@ -15,6 +15,13 @@ const VALUE_DISTANCE: u32 = 100;
 /// The last position at which a value may begin. The words of one key cannot take it beyond 32 bits.
 const POSITION_MAX: u32 = 1 << 30;
 
+/// The memory that indexing takes at most: for a word, a stem or a tag, and for a byte of text.
+const TERM_MEMORY: usize = 200;
+const TEXT_MEMORY: usize = 4;
+
+pub(crate) const TOO_LARGE: &str =
+    "SEARCH_OOM The key has more words or tags than can be indexed within maxmemory";
+
 /// The digest that the document of this key would have. It is zero if the index does not cover the key.
 pub fn digest(schema: &Schema, record: &Record<'_>) -> u64 {
     Sources::read(schema, record)
@@ -24,8 +31,13 @@ pub fn digest(schema: &Schema, record: &Record<'_>) -> u64 {
 }
 
 impl Document {
-    /// `None`: the key has another type or prefix, or fails the filter. An error: a value does not fit its field.
-    pub fn extract(schema: &Schema, record: &Record<'_>) -> Result<Option<Document>, Error> {
+    /// `None`: the key has another type or prefix, or fails the filter. An error: a value does not fit its field, or
+    /// indexing the key could take more than `memory_max` bytes.
+    pub fn extract(
+        schema: &Schema,
+        record: &Record<'_>,
+        memory_max: usize,
+    ) -> Result<Option<Document>, Error> {
         let Some(sources) = Sources::read(schema, record)? else {
             return Ok(None);
         };
@@ -33,7 +45,9 @@ impl Document {
             Typed::String(name) => Language::parse(name),
             _ => None,
         };
+        let memory_left = memory_max.checked_sub(TEXT_MEMORY * sources.text_bytes);
         let mut builder = Builder {
+            terms_left: memory_left.ok_or(TOO_LARGE)? / TERM_MEMORY,
             schema,
             language: language.unwrap_or(schema.language),
             bytes: Vec::with_capacity(sources.text_bytes + sources.text_bytes / 4),
@@ -68,9 +82,16 @@ struct Builder<'a> {
     /// Of the last word.
     position: u32,
     length: u32,
+    terms_left: usize,
 }
 
 impl Builder<'_> {
+    #[inline]
+    fn count_term(&mut self) -> Result<(), Error> {
+        self.terms_left = self.terms_left.checked_sub(1).ok_or(TOO_LARGE)?;
+        Ok(())
+    }
+
     fn field(&mut self, field: &Field, found: &Found<'_>) -> Result<FieldValue, Error> {
         let is_used = field.is_indexed || field.is_sortable;
         let mut sort = None;
@@ -101,7 +122,7 @@ impl Builder<'_> {
                         Values::Terms(self.terms(text, field.indexes_empty, &strings)?)
                     }
                     FieldKind::Tag(tag) => {
-                        Values::Tags(self.tags(tag, field.indexes_empty, &strings))
+                        Values::Tags(self.tags(tag, field.indexes_empty, &strings)?)
                     }
                     _ => Values::Points(
                         strings
@@ -160,8 +181,8 @@ impl Builder<'_> {
                 tokens.push(self.token_from(self.bytes.len()));
             }
             match field.no_stem {
-                true => self.split(text, None, &mut tokens),
-                false => Stems::with(|stems| self.split(text, Some(stems), &mut tokens)),
+                true => self.split(text, None, &mut tokens)?,
+                false => Stems::with(|stems| self.split(text, Some(stems), &mut tokens))?,
             }
             let length = (self.position - before).saturating_mul(field.frequency(false));
             self.length = self.length.saturating_add(length);
@@ -169,7 +190,12 @@ impl Builder<'_> {
         Ok(tokens)
     }
 
-    fn split(&mut self, text: &[u8], mut stems: Option<&mut Stems>, tokens: &mut Vec<Token>) {
+    fn split(
+        &mut self,
+        text: &[u8],
+        mut stems: Option<&mut Stems>,
+        tokens: &mut Vec<Token>,
+    ) -> Result<(), Error> {
         let (mut at, mut start) = (0, self.bytes.len());
         while let Some(range) = next_word(text, at, &mut self.bytes) {
             at = range.end;
@@ -178,6 +204,7 @@ impl Builder<'_> {
                 continue;
             }
             self.position += 1;
+            self.count_term()?;
             tokens.push(self.token_from(start));
             let end = self.bytes.len();
             if let Some(stems) = &mut stems
@@ -185,11 +212,13 @@ impl Builder<'_> {
             {
                 stems.append(self.language, &mut self.bytes, start);
                 if self.bytes.len() > end {
+                    self.count_term()?;
                     tokens.push(self.token_from(end));
                 }
             }
             start = self.bytes.len();
         }
+        Ok(())
     }
 
     fn tags(
@@ -197,7 +226,7 @@ impl Builder<'_> {
         field: TagField,
         indexes_empty: bool,
         texts: &[&[u8]],
-    ) -> SmallVec<[Span; 2]> {
+    ) -> Result<SmallVec<[Span; 2]>, Error> {
         let mut tags = SmallVec::new();
         for tag in texts
             .iter()
@@ -209,13 +238,14 @@ impl Builder<'_> {
                 tag
             };
             if indexes_empty || !tag.is_empty() {
+                self.count_term()?;
                 tags.push(self.push(tag, field.is_case_sensitive));
             }
         }
         let text = |span: &Span| &self.bytes[span.start as usize..span.end as usize];
         tags.sort_unstable_by_key(text);
         tags.dedup_by_key(|span| text(span));
-        tags
+        Ok(tags)
     }
 }
 

@@ -5,6 +5,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use extract::TOO_LARGE;
 pub use extract::digest;
 
 use crate::Error;

@@ -6,13 +6,15 @@ use super::segment::combine::Combination;
 use super::segment::{PLANNED_BYTES_MAX, Section, hash_key};
 use super::{Index, policy};
 use crate::document::Document;
+use crate::schema::Schema;
 use crate::{Error, Slots};
+use bytes::Bytes;
 use hashbrown::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// A batch with more estimated bytes becomes several segments.
-const BATCH_BYTES_MAX: usize = 64 << 20;
+const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// The new state of a key.
 #[derive(Clone, Debug)]
@@ -27,6 +29,14 @@ pub enum Change {
 }
 
 impl Change {
+    /// An estimate of the memory that the change holds. Applying it takes up to six times as much.
+    pub fn bytes(&self, schema: &Schema) -> usize {
+        match self {
+            Change::Put(document) => bytes_of(schema, document),
+            _ => self.key().len(),
+        }
+    }
+
     fn key(&self) -> &[u8] {
         match self {
             Change::Put(Document { key, .. })
@@ -89,7 +99,7 @@ impl Index {
     }
 
     /// The position of the segment with the key's living document, and that document.
-    fn find(&self, key: &[u8]) -> Option<(usize, u32)> {
+    pub(super) fn find(&self, key: &[u8]) -> Option<(usize, u32)> {
         let hash = hash_key(key, self.context.seed);
         let mut segments = self.segments.iter().enumerate().rev();
         let (at, document) =
@@ -141,7 +151,7 @@ impl Index {
         }
     }
 
-    fn push(&mut self, bytes: Vec<u8>) {
+    fn push(&mut self, bytes: Bytes) {
         let mut marked = Marked::new(&self.context, bytes);
         marked.is_fresh = marked.size.work < policy::FRESH_WORK_MAX;
         let segments = Arc::make_mut(&mut self.segments);

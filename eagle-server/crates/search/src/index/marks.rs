@@ -9,6 +9,7 @@ use super::segment::{Section, Segment};
 use super::{Context, Part};
 use crate::Slots;
 use crate::schema::Schema;
+use bytes::Bytes;
 use std::borrow::Cow;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -106,7 +107,7 @@ impl Marked {
     }
 
     /// Takes the bytes of a segment that has just been written.
-    pub fn new(context: &Context, bytes: Vec<u8>) -> Marked {
+    pub fn new(context: &Context, bytes: Bytes) -> Marked {
         let segment = Segment::open(context.part(bytes), context.schema.fields.len())
             .expect("a new segment is valid");
         let [lengths, keys, fields] = [Section::Lengths, Section::Expiries, Section::FieldExpiries]
@@ -168,6 +169,12 @@ impl Marked {
         std::iter::once(&mut self.segment.part)
             .chain(&mut self.stored)
             .chain(&mut self.runs)
+    }
+
+    /// The part of the segment's bytes that this many documents of average size take.
+    pub fn bytes_of(&self, documents: u32) -> u64 {
+        self.segment.part.bytes.len() as u64 * u64::from(documents)
+            / u64::from(self.segment.count.max(1))
     }
 
     pub fn deleted(&self) -> u32 {
@@ -310,7 +317,7 @@ impl Marked {
             bytes.extend(document.to_le_bytes());
             bytes.extend(expiries.map(u64::to_le_bytes).as_flattened());
         }
-        self.runs.push(context.part(bytes));
+        self.runs.push(context.part(bytes.into()));
     }
 
     /// The living documents whose slots pass a test.

@@ -4,6 +4,7 @@ use super::marks::{Edits, Marked, records};
 use super::segment::combine::Combination;
 use super::{Context, Index, Part, policy};
 use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -45,6 +46,10 @@ pub struct Merged {
 }
 
 impl Merged {
+    pub fn bytes(&self) -> usize {
+        self.output.segment.part.bytes.len()
+    }
+
     /// The new parts, which the server may store before it installs the merge.
     pub fn parts(&self) -> Vec<(u64, Bytes)> {
         self.output
@@ -56,9 +61,19 @@ impl Merged {
 
 impl Index {
     /// Plans the merge that is most due. A small one takes tens of milliseconds and builds no graph. An idle index is merged
-    /// into fewer segments.
-    pub fn plan_merge(&self, is_idle: bool, is_small: bool) -> Option<Merge> {
-        let (run, builds_graphs) = policy::choose(&self.segments, is_idle, is_small)?;
+    /// into fewer segments. Segments are not joined beyond `bytes_max`.
+    pub fn plan_merge(&self, is_idle: bool, is_small: bool, bytes_max: usize) -> Option<Merge> {
+        let (run, builds_graphs) = policy::choose(&self.segments, is_idle, is_small, bytes_max)?;
+        self.reserve(run, builds_graphs)
+    }
+
+    /// Plans to rewrite the segment whose deleted documents take the most bytes.
+    pub fn plan_purge(&self) -> Option<Merge> {
+        let (at, builds_graphs) = policy::most_deleted(&self.segments)?;
+        self.reserve(at..at + 1, builds_graphs)
+    }
+
+    fn reserve(&self, run: Range<usize>, builds_graphs: bool) -> Option<Merge> {
         let reserved = self.segments[run.clone()]
             .iter()
             .take_while(|input| !input.is_reserved.swap(true, Relaxed));

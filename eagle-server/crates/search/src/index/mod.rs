@@ -48,10 +48,10 @@ struct Context {
 }
 
 impl Context {
-    fn part(&self, bytes: Vec<u8>) -> Part {
+    fn part(&self, bytes: Bytes) -> Part {
         Part {
             number: self.next_part.fetch_add(1, Relaxed),
-            bytes: bytes.into(),
+            bytes,
         }
     }
 }

@@ -75,8 +75,8 @@ impl Size {
         self.unlinked += other.unlinked;
     }
 
-    fn fits(&self) -> bool {
-        self.bytes <= PLANNED_BYTES_MAX && self.documents <= DOCUMENTS_MAX as usize
+    fn fits(&self, bytes_max: usize) -> bool {
+        self.bytes <= bytes_max.min(PLANNED_BYTES_MAX) && self.documents <= DOCUMENTS_MAX as usize
     }
 
     fn is_small(&self) -> bool {
@@ -107,11 +107,13 @@ pub(super) fn choose(
     segments: &[Arc<Marked>],
     is_idle: bool,
     is_small: bool,
+    bytes_max: usize,
 ) -> Option<(Range<usize>, bool)> {
     let policy = Policy {
         segments,
         is_idle,
         is_small,
+        bytes_max,
     };
     if let Some(run) = policy.by_vectors() {
         return Some((run, true));
@@ -123,10 +125,25 @@ pub(super) fn choose(
     Some((run, has_graph))
 }
 
+/// The segment whose deleted documents take the most bytes, and whether it has a graph.
+pub(super) fn most_deleted(segments: &[Arc<Marked>]) -> Option<(usize, bool)> {
+    let (at, marked) = segments
+        .iter()
+        .enumerate()
+        .filter(|(_, marked)| is_free(marked) && marked.deleted() > 0)
+        .max_by_key(|(_, marked)| marked.bytes_of(marked.deleted()))?;
+    Some((at, marked.size.linked > 0))
+}
+
+fn is_free(marked: &Marked) -> bool {
+    !marked.is_fresh && !marked.is_reserved.load(Relaxed)
+}
+
 struct Policy<'a> {
     segments: &'a [Arc<Marked>],
     is_idle: bool,
     is_small: bool,
+    bytes_max: usize,
 }
 
 impl Policy<'_> {
@@ -138,8 +155,11 @@ impl Policy<'_> {
             .zip(start + 1..)
             .map_while(move |(marked, end)| {
                 sum.add(marked.size);
-                let is_free = !marked.is_fresh && !marked.is_reserved.load(Relaxed);
-                (is_free && (sum.fits() || end == start + 1)).then_some((end, sum, marked.size))
+                (is_free(marked) && (sum.fits(self.bytes_max) || end == start + 1)).then_some((
+                    end,
+                    sum,
+                    marked.size,
+                ))
             })
     }
 
@@ -245,15 +265,15 @@ mod tests {
             for batch in 1..=VECTORS / 4000 {
                 segments.push(segment(0, 4000));
                 let may_link = batch % batches_between_large_merges == 0;
-                while let Some((run, links)) = choose(&segments, false, true)
-                    .or_else(|| choose(&segments, batch == VECTORS / 4000, !may_link))
+                while let Some((run, links)) = choose(&segments, false, true, usize::MAX)
+                    .or_else(|| choose(&segments, batch == VECTORS / 4000, !may_link, usize::MAX))
                 {
                     let (mut sum, mut kept) = (Size::default(), 0);
                     for input in segments.drain(run.clone()) {
                         sum.add(input.size);
                         kept = kept.max(input.size.linked);
                     }
-                    assert!(sum.fits());
+                    assert!(sum.fits(usize::MAX));
                     let linked = if links { sum.documents } else { 0 };
                     insertions += linked - kept;
                     segments.insert(run.start, segment(linked, sum.documents - linked));

@@ -104,6 +104,20 @@ impl Stats {
 }
 
 impl Index {
+    /// An estimate of the bytes of deleted documents, which merges will free.
+    pub fn deleted_bytes(&self) -> u64 {
+        self.segments
+            .iter()
+            .map(|marked| marked.bytes_of(marked.deleted()))
+            .sum()
+    }
+
+    /// By how much the removal of `key` would raise [`Index::deleted_bytes`].
+    pub fn bytes_of(&self, key: &[u8]) -> u64 {
+        self.find(key)
+            .map_or(0, |(at, _)| self.segments[at].bytes_of(1))
+    }
+
     pub fn stats(&self) -> Stats {
         let mut stats = Stats {
             failures: self.failures,

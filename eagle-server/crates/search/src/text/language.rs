@@ -2,7 +2,7 @@
 
 use crate::document::STEM_MARK;
 use rust_stemmers::{Algorithm, Stemmer};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 const LANGUAGES: [(&str, Algorithm); 18] = [
     ("english", Algorithm::English),
@@ -28,6 +28,15 @@ const LANGUAGES: [(&str, Algorithm); 18] = [
 /// Longer words are their own stems. The time of a stemmer can grow with the square of the length.
 const WORD_BYTES_MAX: usize = 128;
 
+thread_local! {
+    static IS_STEMMING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread is in a stemmer. A panic there is caught, and its message quotes the word.
+pub fn is_stemming() -> bool {
+    IS_STEMMING.get()
+}
+
 /// The language of a text. The default is English.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Language(u8);
@@ -51,7 +60,10 @@ impl Language {
             .filter(|word| word.len() <= WORD_BYTES_MAX)?;
         let stemmer = Stemmer::create(LANGUAGES[usize::from(self.0)].1);
         // The Greek stemmer panics at a few words, such as "ισαισα". They have no stem.
-        let stem = std::panic::catch_unwind(|| stemmer.stem(word)).ok()?;
+        IS_STEMMING.set(true);
+        let stem = std::panic::catch_unwind(|| stemmer.stem(word));
+        IS_STEMMING.set(false);
+        let stem = stem.ok()?;
         (stem != word && !stem.is_empty()).then(|| stem.into_owned().into_bytes())
     }
 }

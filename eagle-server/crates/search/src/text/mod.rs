@@ -2,8 +2,8 @@
 
 mod language;
 
-pub use language::Language;
 pub(crate) use language::Stems;
+pub use language::{Language, is_stemming};
 
 use std::ops::Range;
 

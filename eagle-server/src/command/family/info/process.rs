@@ -8,6 +8,7 @@ use eagle_base::config::topic::Supervision;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::info::Report;
 use eagle_metrics::process::{self, CpuTimes};
+use eagle_metrics::resident::Resident;
 use eagle_script::Shared;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -171,7 +172,8 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let clocks = cx.node.keyspace.clock_bytes();
     let used = usage.used + clocks + clients;
     let peak = cx.node.used_peak.note(used);
-    let resident = process::resident_bytes();
+    let memory = Resident::read();
+    let resident = memory.all;
     let machine = process::machine_bytes();
     let max = cx.config.memory.maxmemory;
     let signed = |bytes: u64| bytes as i64;
@@ -228,7 +230,10 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let replicas = cx.node.replicas.all();
     let held: u64 = replicas.iter().map(|replica| replica.held_bytes()).sum();
     report.integers(&[
-        ("mem_not_counted_for_evict", 0),
+        (
+            "mem_not_counted_for_evict",
+            cx.node.indexes().memory.uncounted_bytes(),
+        ),
         ("mem_replication_backlog", kept),
         ("mem_total_replication_buffers", kept + held),
         ("mem_clients_slaves", held),
@@ -253,6 +258,9 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         ),
         ("lazyfree_pending_objects", cx.node.keyspace.flushed_keys()),
         ("lazyfreed_objects", cx.node.lazyfreed.value()),
+        ("used_memory_pool", cx.node.keyspace.stored_bytes()),
+        ("used_memory_heap", cx.node.heap_bytes(&memory)),
+        ("used_memory_code", memory.code),
     ]);
 }
 

@@ -3,13 +3,19 @@
 use crate::command::notify::account::LateAccount;
 use crate::command::request::context::{Context, Flow, Outcome, reply_error};
 use crate::command::request::errors::CommandError;
+use crate::command::request::spec::Flags;
 use crate::command::service::search::{peers, shared, spreading};
 use crate::node::Thread;
+use crate::session::has_hung_up;
 use eagle_core::resp::{Protocol, Writer};
 use serde::Serialize;
 use std::rc::Rc;
+use std::time::Duration;
 
 pub(super) const OK: &[u8] = b"+OK\r\n";
+
+const HUNG_UP: CommandError =
+    CommandError::new("ERR The query was ended because the client has closed its connection");
 
 /// Replies the result of `work`. The client's next request runs after it.
 pub(super) fn later(
@@ -33,6 +39,31 @@ pub(super) fn later(
             out.take().into()
         })
     })))
+}
+
+/// Like [`later`], but the work of a command that only reads ends when its client closes the connection.
+pub(super) fn while_connected(
+    cx: &Context<'_>,
+    argv: &[&[u8]],
+    work: impl AsyncFnOnce(Rc<Thread>) -> Result<Vec<u8>, CommandError> + 'static,
+) -> Outcome {
+    /// A client that has closed only its sending side still gets the reply of a shorter query.
+    const PERIOD: Duration = Duration::from_millis(500);
+    let client = cx.session.info.clone();
+    let only_reads = !cx.entry.has(Flags::WRITE);
+    let hangup = async move {
+        tokio::time::sleep(PERIOD).await;
+        while !has_hung_up(&client) {
+            tokio::time::sleep(PERIOD).await;
+        }
+    };
+    later(cx, argv, async move |thread| {
+        tokio::select! {
+            biased;
+            reply = work(thread) => reply,
+            () = hangup, if only_reads => Err(HUNG_UP),
+        }
+    })
 }
 
 /// The reply to another node.

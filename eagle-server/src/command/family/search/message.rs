@@ -34,7 +34,7 @@ pub(super) struct Order {
     /// `search-timeout`
     timeout_ms: u64,
     /// The patterns of the keys that the user may use; `None` for all keys.
-    patterns: Option<Vec<Vec<u8>>>,
+    pub patterns: Option<Vec<Vec<u8>>>,
 }
 
 impl Order {

@@ -1,7 +1,7 @@
 //! The commands that read an index.
 
 use super::gather::{self, Parts, gather};
-use super::later::{for_node, later};
+use super::later::{for_node, while_connected};
 use super::message::{Answer, Ask, Part, Search, Step, after, identity};
 use super::names::{self, NOT_FOUND};
 use super::shard::Job;
@@ -11,7 +11,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
-use crate::command::service::search::cursors::{self, Owner};
+use crate::command::service::search::cursors::{self, Opener};
+use crate::command::service::search::grant::Grant;
 use crate::command::service::search::peers::{self, MALFORMED};
 use crate::command::service::search::threads;
 use crate::node::{Node, Thread};
@@ -45,37 +46,42 @@ fn in_place(cx: &Context<'_>, search: &Arc<Search>, step: Step) -> Result<Parts,
     Ok(vec![(None, job.run_within(cx.node, &cx.view)?)])
 }
 
-fn parse(cx: &Context<'_>, mut args: Args<'_>) -> Result<(Arc<Search>, Owner), CommandError> {
+fn parse(
+    cx: &Context<'_>,
+    mut args: Args<'_>,
+) -> Result<(Arc<Search>, Option<Opener>), CommandError> {
     let schema = names::find(cx, args.word()?).ok_or(NOT_FOUND)?;
-    Ok((
-        Search::of_query(cx, args.argv(), schema)?,
-        cursor::owner(cx),
-    ))
+    let search = Search::of_query(cx, args.argv(), schema)?;
+    let opener = search.request()?.has_cursor().then(|| Opener {
+        owner: cursor::owner(cx),
+        grant: Grant::new(cx, args.argv(), search.order.patterns.clone()),
+    });
+    Ok((search, opener))
 }
 
 /// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE and FT.TAGVALS.
 pub(super) fn query(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let argv = args.argv();
-    let (search, owner) = parse(cx, args)?;
+    let (search, opener) = parse(cx, args)?;
     if cx.may_block {
-        return later(cx, argv, async move |thread| {
-            run(&thread, search, owner).await
+        return while_connected(cx, argv, async move |thread| {
+            run(&thread, search, opener).await
         });
     }
     let parts = in_place(cx, &search, Step::Run(None))?;
-    reply_raw(cx, &finish(cx.node, &search, &owner, parts)?)
+    reply_raw(cx, &finish(cx.node, &search, opener.as_ref(), parts)?)
 }
 
 /// FT.EXPLAIN and FT.EXPLAINCLI, which need only the definition.
 pub(super) fn explain(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let (search, owner) = parse(cx, args)?;
-    reply_raw(cx, &finish(cx.node, &search, &owner, Vec::new())?)
+    let (search, opener) = parse(cx, args)?;
+    reply_raw(cx, &finish(cx.node, &search, opener.as_ref(), Vec::new())?)
 }
 
 async fn run(
     thread: &Thread,
     mut search: Arc<Search>,
-    owner: Owner,
+    opener: Option<Opener>,
 ) -> Result<Vec<u8>, CommandError> {
     let (node, mut frequencies) = (thread.node.clone(), None);
     if let Some(cluster) = &node.cluster {
@@ -89,18 +95,18 @@ async fn run(
                 sum.add(&part);
             }
         }
-    } else if let Some(reply) = run_alone(&node, search.clone(), owner.clone()).await? {
+    } else if let Some(reply) = run_alone(&node, search.clone(), opener.clone()).await? {
         return Ok(reply);
     }
     let parts = gather(thread, &mut search, Step::Run(frequencies)).await?;
-    threads::run(move || finish(&node, &search, &owner, parts)).await
+    threads::run_while_awaited(move || finish(&node, &search, opener.as_ref(), parts)).await
 }
 
 /// Outside a cluster, one turn of a search thread makes the reply. `None` if the definition has changed.
 async fn run_alone(
     node: &Arc<Node>,
     search: Arc<Search>,
-    owner: Owner,
+    opener: Option<Opener>,
 ) -> Result<Option<Vec<u8>>, CommandError> {
     let job = Job {
         search: search.clone(),
@@ -110,7 +116,9 @@ async fn run_alone(
     };
     let own = node.clone();
     let then = move |answer| match answer {
-        Answer::Done { part, .. } => finish(&own, &search, &owner, vec![(None, part)]).map(Some),
+        Answer::Done { part, .. } => {
+            finish(&own, &search, opener.as_ref(), vec![(None, part)]).map(Some)
+        }
         Answer::Differs | Answer::Declined => Ok(None),
     };
     job.run(node, then).await
@@ -119,7 +127,7 @@ async fn run_alone(
 fn finish(
     node: &Node,
     search: &Search,
-    owner: &Owner,
+    opener: Option<&Opener>,
     parts: Parts,
 ) -> Result<Vec<u8>, CommandError> {
     let partials = parts.into_iter().map(|(_, part)| match part {
@@ -134,7 +142,8 @@ fn finish(
     {
         Finished::Reply(reply) => Ok(written(search, &reply)),
         Finished::Cursor(cursor) => {
-            cursors::open(node, owner.clone(), cursor, search.order.settings.resp3)
+            let opener = opener.expect("the request has a cursor");
+            cursors::open(node, opener.clone(), cursor, search.order.settings.resp3)
         }
     }
 }
@@ -143,7 +152,7 @@ pub(super) fn info(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let schema = names::find(cx, args.word()?).ok_or(NOT_FOUND)?;
     let mut search = Search::of_keys(cx, args.argv(), schema)?;
     if cx.may_block {
-        return later(cx, args.argv(), async move |thread| {
+        return while_connected(cx, args.argv(), async move |thread| {
             let parts = gather(&thread, &mut search, Step::Info).await?;
             describe(&search, parts)
         });
@@ -215,7 +224,7 @@ pub(super) fn shard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         share: Some(ask.share),
         is_whole: false,
     };
-    later(cx, &[args.argv()[0], &ask.index], async move |thread| {
+    while_connected(cx, &[args.argv()[0], &ask.index], async move |thread| {
         job.run(&thread.node, |answer| Ok(for_node(&answer))).await
     })
 }

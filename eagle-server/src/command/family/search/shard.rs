@@ -67,6 +67,7 @@ impl Job {
         then: impl Fn(Answer) -> Result<T, CommandError> + Send + Sync + 'static,
     ) -> Result<T, CommandError> {
         let until = after(self.search.catch_up_max());
+        let deletes = matches!(self.step, Step::Delete);
         let shared = Arc::new((self, node.clone(), then));
         let mut obstacle = None;
         loop {
@@ -83,7 +84,11 @@ impl Job {
                     Err(Stop::Failed(error)) => Err(error),
                 }
             };
-            let outcome = threads::run(work).await;
+            let outcome = if deletes {
+                threads::run(work).await
+            } else {
+                threads::run_while_awaited(work).await
+            };
             if outcome.as_ref().err() == Some(&threads::FAILED) {
                 node.indexes().suspect();
             }

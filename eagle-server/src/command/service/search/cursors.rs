@@ -1,5 +1,6 @@
 //! The open cursors of aggregations. A cursor stays on the node that ran the query, and its ID names that node.
 
+use super::grant::Grant;
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
 use eagle_cluster::NodeId;
@@ -24,8 +25,15 @@ pub(in crate::command) struct Owner {
     pub namespace: Vec<u8>,
 }
 
+/// The client that opens a cursor. The cursor ends with the rights of that client's user.
+#[derive(Clone)]
+pub(in crate::command) struct Opener {
+    pub owner: Owner,
+    pub grant: Grant,
+}
+
 struct Open {
-    owner: Owner,
+    opener: Opener,
     /// `None` while a request reads from it.
     cursor: Option<Cursor>,
     bytes: usize,
@@ -47,7 +55,7 @@ pub(in crate::command) fn may_be_at(id: u64, node: &NodeId) -> bool {
 /// Returns the reply with the first rows, and keeps the cursor if it has more.
 pub(in crate::command) fn open(
     node: &Node,
-    owner: Owner,
+    opener: Opener,
     cursor: Cursor,
     resp3: bool,
 ) -> Result<Vec<u8>, CommandError> {
@@ -62,7 +70,7 @@ pub(in crate::command) fn open(
             .find(|id| !open.contains_key(id))
             .expect("the IDs never end");
         let entry = Open {
-            owner,
+            opener,
             cursor: None,
             bytes: cursor.bytes() + OVERHEAD_BYTES,
             idle_max: Duration::from_millis(cursor.idle_ms().min(limits.search_cursor_max_idle)),
@@ -72,6 +80,11 @@ pub(in crate::command) fn open(
         if (used + entry.bytes) as u64 > limits.search_cursor_max_memory {
             return Err(CommandError::new(
                 "ERR The open cursors would need more than search-cursor-max-memory",
+            ));
+        }
+        if used + entry.bytes > eagle_search::limits::shared_bytes_max() {
+            return Err(CommandError::new(
+                "SEARCH_OOM The open cursors would need more memory than maxmemory leaves them",
             ));
         }
         open.insert(id, entry);
@@ -124,7 +137,7 @@ pub(in crate::command) fn usage() -> (usize, usize) {
     (open.len(), open.values().map(|open| open.bytes).sum())
 }
 
-/// Removes the cursors that have been idle for too long.
+/// Removes the cursors that have been idle for too long, or whose rights were revoked.
 pub(super) fn expire() {
     let expired: Vec<_> = OPEN
         .lock()
@@ -136,10 +149,11 @@ pub(super) fn expire() {
 
 impl Open {
     fn has_expired(&self) -> bool {
-        self.cursor.is_some() && self.read_at.elapsed() > self.idle_max
+        self.cursor.is_some()
+            && (self.read_at.elapsed() > self.idle_max || !self.opener.grant.holds())
     }
 
     fn is_for(&self, owner: &Owner) -> bool {
-        self.owner == *owner && !self.has_expired()
+        self.opener.owner == *owner && !self.has_expired()
     }
 }

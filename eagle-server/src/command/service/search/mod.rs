@@ -2,6 +2,7 @@
 
 pub(in crate::command) mod cursors;
 pub(in crate::command) mod definitions;
+pub(in crate::command) mod grant;
 pub(in crate::command) mod peers;
 pub(in crate::command) mod shared;
 pub(in crate::command) mod spreading;

@@ -1,7 +1,7 @@
 //! The threads that run queries. They start on demand, and end when they have been idle for some seconds.
 
 use crate::command::request::errors::CommandError;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use tokio::runtime::{Builder, Runtime};
 
 /// Only the runtime's pool for blocking work is used. Its queue has at most one job for each connection.
@@ -22,4 +22,13 @@ pub(in crate::command) async fn run<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
 ) -> Result<T, CommandError> {
     POOL.spawn_blocking(work).await.unwrap_or(Err(FAILED))
+}
+
+/// Like [`run`] for work that changes nothing. Its deadlines pass when the future is dropped.
+pub(in crate::command) async fn run_while_awaited<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
+) -> Result<T, CommandError> {
+    let awaited = Arc::new(());
+    let caller = Arc::downgrade(&awaited);
+    run(move || eagle_search::limits::for_caller(caller, work)).await
 }

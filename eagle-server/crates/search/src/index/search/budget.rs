@@ -1,5 +1,6 @@
 //! The limits of one query's time and memory.
 
+use crate::limits::Claim;
 use crate::{Deadline, Error};
 use std::cell::Cell;
 
@@ -13,6 +14,7 @@ pub struct Budget {
     deadline: Deadline,
     steps: Cell<usize>,
     bytes: Cell<usize>,
+    claim: Claim,
 }
 
 impl Budget {
@@ -22,6 +24,7 @@ impl Budget {
             deadline,
             steps: Cell::new(0),
             bytes: Cell::new(0),
+            claim: Claim::default(),
         })
     }
 
@@ -45,6 +48,7 @@ impl Budget {
             )
             .into());
         }
+        self.claim.raise_to(self.bytes.get())?;
         self.spend(bytes / 16)
     }
 

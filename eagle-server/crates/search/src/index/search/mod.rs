@@ -18,6 +18,7 @@ pub use top::{Order, Top};
 use super::Index;
 use super::segment::Group;
 use super::segment::postings::{Cursor, END};
+use crate::limits::Claim;
 use crate::query::{Pattern, Query};
 use crate::schema::FieldId;
 use crate::{Deadline, Error, Slots};
@@ -117,6 +118,11 @@ impl Index {
         }
         tags.sort();
         tags.dedup();
+        Claim::default().raise_to(
+            tags.iter()
+                .map(|tag| size_of::<Vec<u8>>() + tag.len())
+                .sum(),
+        )?;
         Ok(tags.into_iter().map(<[u8]>::to_vec).collect())
     }
 }

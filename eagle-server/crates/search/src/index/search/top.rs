@@ -4,6 +4,7 @@ use super::run::{Matches, Run};
 use super::{Hit, Scope, Sorted, Wanted};
 use crate::Error;
 use crate::index::Index;
+use crate::limits::Claim;
 use crate::query::Query;
 use crate::schema::FieldId;
 use std::cmp::Ordering;
@@ -183,10 +184,12 @@ impl Index {
                 best.offer(hit);
             }
         } else {
+            let claim = Claim::default();
             run.scan_all(query, &wanted, &mut |matches| {
                 total += matches.bits.count() as u64;
                 if count > 0 {
                     max_score = max_score.max(best.offer_window(matches));
+                    claim.raise_to(size_of_val(&best.kept[..]))?;
                 }
                 Ok(true)
             })?;

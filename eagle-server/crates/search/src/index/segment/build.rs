@@ -8,6 +8,7 @@ use crate::document::{Document, STEM_MARK, SortValue, Values};
 use crate::index::Sorted;
 use crate::index::marks::NEVER;
 use crate::schema::{FieldId, FieldKind, Schema, VectorField};
+use bytes::Bytes;
 use hashbrown::HashMap;
 
 /// An upper estimate of the bytes that a document takes in a segment.
@@ -33,7 +34,7 @@ pub fn bytes_of(schema: &Schema, document: &Document) -> usize {
 }
 
 /// The keys of the documents must differ.
-pub fn build(schema: &Schema, seed: u64, documents: &[Document]) -> Vec<u8> {
+pub fn build(schema: &Schema, seed: u64, documents: &[Document]) -> Bytes {
     write(schema, seed, &Inverted::new(schema, documents), 1024).expect("only merges are cancelled")
 }
 

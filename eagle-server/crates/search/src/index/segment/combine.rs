@@ -7,6 +7,7 @@ use super::{Group, Section, Segment};
 use crate::index::Sorted;
 use crate::index::marks::Marked;
 use crate::schema::{Algorithm, FieldId, Schema, VectorField};
+use bytes::Bytes;
 use eagle_vector::NONE;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -42,7 +43,7 @@ impl<'a> Combination<'a> {
     }
 
     /// Returns the bytes of the segment, or `None` if the work was cancelled.
-    pub fn write(&self, schema: &Schema, seed: u64) -> Option<Vec<u8>> {
+    pub fn write(&self, schema: &Schema, seed: u64) -> Option<Bytes> {
         write(
             schema,
             seed,

@@ -3,6 +3,7 @@
 pub mod build;
 pub mod coding;
 pub mod combine;
+mod output;
 pub mod postings;
 pub mod vectors;
 mod write;

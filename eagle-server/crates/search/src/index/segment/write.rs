@@ -1,11 +1,13 @@
 //! Lays out a segment, from new documents or from other segments.
 
 use super::coding::Column;
+use super::output::Output;
 use super::postings::{Encoder, Posting};
 use super::vectors::{self, Linking};
 use super::{Address, FieldSection, Group, Section, Total, hash_key, home, section_count};
 use crate::index::Sorted;
 use crate::schema::{FieldId, FieldKind, Schema, VectorField};
+use bytes::Bytes;
 
 /// The documents of a new segment. All lists are in the order of the documents.
 pub trait Source {
@@ -41,9 +43,9 @@ const COLUMNS: [Section; 7] = [
 ];
 
 /// Returns the bytes of the segment, or `None` if the work was cancelled.
-pub fn write(schema: &Schema, seed: u64, source: &impl Source, capacity: usize) -> Option<Vec<u8>> {
+pub fn write(schema: &Schema, seed: u64, source: &impl Source, capacity: usize) -> Option<Bytes> {
     let mut out = Writer {
-        bytes: Vec::with_capacity(capacity),
+        bytes: Output::with_capacity(capacity),
         starts: Vec::new(),
     };
     out.keys(seed, source);
@@ -75,18 +77,17 @@ pub fn write(schema: &Schema, seed: u64, source: &impl Source, capacity: usize) 
     } = out;
     starts.resize(section_count(schema.fields.len()) + 1, bytes.len() as u32);
     bytes.extend(starts.into_iter().flat_map(u32::to_le_bytes));
-    bytes.shrink_to_fit();
-    Some(bytes)
+    Some(bytes.finish())
 }
 
 struct Writer {
-    bytes: Vec<u8>,
+    bytes: Output,
     starts: Vec<u32>,
 }
 
 impl Writer {
     /// Begins a section. Those that were left out are empty.
-    fn begin(&mut self, section: impl Address) -> &mut Vec<u8> {
+    fn begin(&mut self, section: impl Address) -> &mut Output {
         debug_assert!(section.position() >= self.starts.len());
         self.starts
             .resize(section.position() + 1, self.bytes.len() as u32);
@@ -94,7 +95,7 @@ impl Writer {
     }
 
     fn column(&mut self, section: impl Address, values: &[u64]) {
-        Column::write(self.begin(section), values);
+        self.begin(section).append(|out| Column::write(out, values));
     }
 
     /// A section that has ended.
@@ -141,7 +142,7 @@ impl Writer {
         } = writer;
         totals[Total::Documents as usize] = source.count() as u64;
         self.column(Section::PostingBounds, &posting_bounds);
-        self.begin(Section::Terms).extend(terms);
+        self.begin(Section::Terms).extend_from_slice(&terms);
         self.column(Section::TermBounds, &term_bounds);
         self.begin(Section::Totals)
             .extend(totals.into_iter().flat_map(u64::to_le_bytes));
@@ -153,7 +154,7 @@ impl Writer {
         let (start, mut bounds) = (out.len(), vec![0]);
         for value in source.sort_values(id) {
             if let Some(Sorted::Text(text)) = value {
-                out.push(1);
+                out.extend_from_slice(&[1]);
                 out.extend_from_slice(text);
             }
             bounds.push((out.len() - start) as u64);
@@ -191,7 +192,8 @@ impl Writer {
         if !self.sorted(id, source).iter().all(is_sort_value)
             || column.iter().any(|bits| *bits != ABSENT)
         {
-            self.begin((id, FieldSection::Extras)).push(1);
+            self.begin((id, FieldSection::Extras))
+                .extend_from_slice(&[1]);
         }
     }
 
@@ -216,8 +218,10 @@ impl Writer {
                 Column::open(self.written((id, FieldSection::Extras))),
             );
             let (codes, graph) = linking.run(exact)?;
-            self.begin((id, FieldSection::Codes)).extend(codes);
-            self.begin((id, FieldSection::Graph)).extend(graph);
+            self.begin((id, FieldSection::Codes))
+                .extend_from_slice(&codes);
+            self.begin((id, FieldSection::Graph))
+                .extend_from_slice(&graph);
         }
         Some(())
     }
@@ -225,7 +229,7 @@ impl Writer {
 
 /// Takes the postings of a term, and then the term.
 pub struct TermWriter<'w> {
-    out: &'w mut Vec<u8>,
+    out: &'w mut Output,
     start: usize,
     encoder: Encoder,
     posting_bounds: Vec<u64>,
@@ -253,7 +257,7 @@ impl TermWriter<'_> {
         self.totals[Total::Terms as usize] += 1;
         self.totals[Total::Words as usize] += u64::from(group == Group::TEXT);
         self.totals[Total::Postings as usize] += u64::from(self.encoder.count);
-        self.encoder.finish(self.out);
+        self.out.append(|out| self.encoder.finish(out));
         self.posting_bounds
             .push((self.out.len() - self.start) as u64);
         self.terms.extend(group.0);

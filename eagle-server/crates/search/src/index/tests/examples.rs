@@ -213,14 +213,17 @@ fn a_merge_reserves_its_inputs_and_is_installed_once() {
     let mut index = filled(10);
     add(&mut index, 10..20);
     index.seal();
-    let (earlier, merge) = (index.clone(), index.plan_merge(true, true).unwrap());
-    assert!(earlier.plan_merge(true, false).is_none());
+    let (earlier, merge) = (
+        index.clone(),
+        index.plan_merge(true, true, usize::MAX).unwrap(),
+    );
+    assert!(earlier.plan_merge(true, false, usize::MAX).is_none());
     assert!(merge.run(1, &AtomicBool::new(true)).is_none());
     assert!(settle(&mut index, true) > 0);
     let parts = index.parts();
     index.install(
         earlier
-            .plan_merge(true, false)
+            .plan_merge(true, false, usize::MAX)
             .unwrap()
             .run(1, &AtomicBool::new(false))
             .unwrap(),

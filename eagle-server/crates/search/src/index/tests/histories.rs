@@ -133,10 +133,11 @@ impl History {
                         .all(|(number, bytes)| self.stored[number].as_ptr() == bytes.as_ptr())
                 );
             }
-            3..7 => self.merges.extend(
-                self.index
-                    .plan_merge(!self.dice.one_in(3), self.dice.one_in(2)),
-            ),
+            3..7 => self.merges.extend(self.index.plan_merge(
+                !self.dice.one_in(3),
+                self.dice.one_in(2),
+                usize::MAX,
+            )),
             7..10 if !self.merges.is_empty() => self.finish_merge(),
             10 if self.merges.is_empty() => reopen(&mut self.index),
             11 => {
@@ -446,7 +447,7 @@ fn queries_equal_a_plain_scan_across_windows() {
         history.apply(5500..11_000);
         history
             .merges
-            .push(history.index.plan_merge(true, false).unwrap());
+            .push(history.index.plan_merge(true, false, usize::MAX).unwrap());
         history.apply((0..11_000).step_by(23));
         history.finish_merge();
         for _ in 0..5 {

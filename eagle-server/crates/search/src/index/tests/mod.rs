@@ -39,8 +39,8 @@ fn settle(index: &mut Index, is_idle: bool) -> usize {
     index.seal();
     let mut bytes = 0;
     while let Some(merge) = index
-        .plan_merge(is_idle, true)
-        .or_else(|| index.plan_merge(is_idle, false))
+        .plan_merge(is_idle, true, usize::MAX)
+        .or_else(|| index.plan_merge(is_idle, false, usize::MAX))
     {
         let merged = merge.run(1, &AtomicBool::new(false)).unwrap();
         bytes += merged.parts()[0].1.len();
