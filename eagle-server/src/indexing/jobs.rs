@@ -39,6 +39,9 @@ const IDLE_REST: Duration = Duration::from_millis(100);
 const WARNING_DELAY: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How long writers wait for a merge that builds graphs, which may take minutes.
+const GRAPH_PATIENCE: Duration = Duration::from_secs(1);
+
 /// The pause of a job after a panic.
 const PANIC_PAUSE: Duration = Duration::from_secs(1);
 
@@ -202,7 +205,7 @@ impl Jobs<'_> {
             };
             first = at + 1;
             let cancel = Arc::new(AtomicBool::new(false));
-            *self.indexes.merging.lock() = Some((life, cancel.clone()));
+            *self.indexes.merging.lock() = Some((life, merge.builds_graphs(), cancel.clone()));
             cancel.fetch_or(self.stop.load(Relaxed), Relaxed);
             let Some(merged) = merge.run(*CORES, &cancel) else {
                 continue;
@@ -218,7 +221,8 @@ impl Jobs<'_> {
         }
         let indexes = state.indexes.iter().enumerate();
         let (at, live) = indexes.max_by_key(|(_, live)| live.index.deleted_bytes())?;
-        Some((at, live.life, live.index.plan_purge()?))
+        let keeps_graphs = !self.indexes.is_purge_urgent.load(Relaxed);
+        Some((at, live.life, live.index.plan_purge(keeps_graphs)?))
     }
 
     fn install(self, life: u64, merged: Merged) {
@@ -263,6 +267,8 @@ struct Keeper<'n> {
     indexed_bytes: u64,
     /// When the log will say that a build lacks memory, if it still does.
     warns_at: Instant,
+    /// The last time at which writers did not have to wait for a purge.
+    unhindered_at: Instant,
 }
 
 /// Writers must not wait for a keeper that has ended, as by a panic.
@@ -286,6 +292,7 @@ impl<'n> Keeper<'n> {
             build_steps: 0,
             sample: (Goal::present(jobs.keyspace), jobs.keyspace.used_bytes()),
             indexed_bytes: jobs.keyspace.used_bytes(),
+            unhindered_at: Instant::now(),
             warns_at: Instant::now() + WARNING_DELAY,
         }
     }
@@ -305,7 +312,7 @@ impl<'n> Keeper<'n> {
             self.store_if_due(is_due && self.failures == 0);
             self.merge_small();
             let state = indexes.state(keyspace);
-            self.cancel_merge(|life| state.indexes.iter().all(|live| live.life != life));
+            self.cancel_merge(|life, _| state.indexes.iter().all(|live| live.life != life));
             drop(state);
             if !keyspace.disk().lacks_room() {
                 keyspace.free_index_parts(&mut self.worker);
@@ -322,7 +329,7 @@ impl<'n> Keeper<'n> {
                     .rest(if is_busy { BUSY_REST } else { IDLE_REST });
             }
         }
-        self.cancel_merge(|_| true);
+        self.cancel_merge(|_, _| true);
         // The journal may have more notes in memory than in its ring.
         let goal = Goal::present(keyspace);
         while self
@@ -345,6 +352,12 @@ impl<'n> Keeper<'n> {
             self.jobs.evicting.store(true, Relaxed);
             self.jobs.pressure.call();
         }
+        if !verdict.awaits_purge {
+            self.unhindered_at = Instant::now();
+        }
+        let is_urgent = self.unhindered_at.elapsed() > GRAPH_PATIENCE;
+        indexes.is_purge_urgent.store(is_urgent, Relaxed);
+        self.cancel_merge(|_, builds_graphs| is_urgent && builds_graphs);
         if indexes.memory.needs_purge() {
             indexes.merger.ring();
         }
@@ -369,9 +382,9 @@ impl<'n> Keeper<'n> {
         }
     }
 
-    fn cancel_merge(&self, is_gone: impl FnOnce(u64) -> bool) {
-        if let Some((life, cancel)) = &*self.jobs.indexes.merging.lock()
-            && is_gone(*life)
+    fn cancel_merge(&self, is_unwanted: impl FnOnce(u64, bool) -> bool) {
+        if let Some((life, builds_graphs, cancel)) = &*self.jobs.indexes.merging.lock()
+            && is_unwanted(*life, *builds_graphs)
         {
             cancel.store(true, Relaxed);
         }

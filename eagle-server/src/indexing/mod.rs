@@ -58,8 +58,10 @@ pub(crate) struct Indexes {
     keeper: Bell,
     /// Wakes the thread for large merges.
     merger: Bell,
-    /// The life of the index in the last large merge, and the flag that cancels that merge.
-    merging: Mutex<Option<(u64, Arc<AtomicBool>)>>,
+    /// The life of the index in the last large merge, whether that merge builds graphs, and the flag that cancels it.
+    merging: Mutex<Option<(u64, bool, Arc<AtomicBool>)>>,
+    /// Writers have waited too long for deleted documents to be dropped, so merges give up their graphs.
+    is_purge_urgent: AtomicBool,
     /// The stored parts are to be checked.
     is_suspect: AtomicBool,
     /// The merger waits for a checkpoint.

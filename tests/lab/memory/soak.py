@@ -21,8 +21,8 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(TESTS / "lab" / "modules"), str(TESTS / "bench")]
 
-from cgroups import MemoryGroup  # noqa: E402
-from harness import Client, Word, server, wait_until  # noqa: E402
+from cgroups import MemoryGroup
+from harness import Client, Word, server, wait_until
 
 MIB = 1 << 20
 CONSTANT_MIB = 128
@@ -90,13 +90,15 @@ def info(client: Client, section: str) -> dict[str, str]:
 
 
 class Soak:
-    def __init__(self, client: Client, options: argparse.Namespace) -> None:
+    def __init__(self, client: Client, group: Path, options: argparse.Namespace) -> None:
         self.client = client
+        self.group = group
         self.options = options
         self.process = Path("/proc") / info(client, "server")["process_id"]
         self.started = time.monotonic()
         self.counts: collections.Counter[str] = collections.Counter()
         self.worst_miss = 0.0
+        self.peak = 0
         self.heap_peak = 0
 
     def elapsed(self) -> float:
@@ -114,14 +116,23 @@ class Soak:
             self.counts["refused queries"] += reply.startswith(b"-SEARCH_OOM")
         self.counts["requests"] += len(requests)
 
+    def charged_bytes(self) -> int:
+        """The group's anonymous and shared memory, by the names of both versions of control groups."""
+        lines = (line.split() for line in (self.group / "memory.stat").read_text().splitlines())
+        return sum(int(value) for name, value in lines if name in ("rss", "anon", "shmem"))
+
     def measure(self) -> None:
+        before = self.charged_bytes()
         memory = info(self.client, "memory")
-        resident = int(memory["used_memory_rss"])
-        self.heap_peak = max(self.heap_peak, int(memory["used_memory_heap"]))
-        # The pool grows in steps, whose untouched pages would be over a tenth of a nearly empty server.
-        if resident > self.options.maxmemory * MIB * 3 // 4:
-            miss = sum(int(memory[part]) for part in PARTS) / resident - 1
-            self.worst_miss = max(self.worst_miss, miss, key=abs)
+        least, most = sorted((before, self.charged_bytes()))
+        pool, heap, code = (int(memory[part]) for part in PARTS)
+        self.heap_peak = max(self.heap_peak, heap)
+        self.peak = max(self.peak, most)
+        # In a nearly empty server, the pool's reserve alone is over a tenth.
+        if least > self.options.maxmemory * MIB // 2:
+            miss = (pool + heap) / min(max(pool + heap, least), most) - 1
+            unexplained = min((pool + heap + code) / int(memory["used_memory_rss"]) - 1, 0)
+            self.worst_miss = max(self.worst_miss, miss, unexplained, key=abs)
             self.counts["samples"] += 1
 
     def step(self) -> None:
@@ -175,7 +186,8 @@ class Soak:
 
     def report(self) -> None:
         print(
-            f"{self.elapsed():.0f} s: peak {self.kernel_bytes('VmHWM') // MIB} MiB, heap up to {self.heap_peak // MIB} MiB,",
+            f"{self.elapsed():.0f} s: up to {self.peak // MIB} MiB in the group,",
+            f"peak RSS {self.kernel_bytes('VmHWM') // MIB} MiB, heap up to {self.heap_peak // MIB} MiB,",
             f"INFO off by up to {self.worst_miss:+.1%}, {info(self.client, 'stats')['evicted_keys']} evicted keys,",
             ", ".join(f"{count} {name}" for name, count in self.counts.items()),
             flush=True,
@@ -194,7 +206,7 @@ def main() -> None:
     with MemoryGroup(cap) as group, tempfile.TemporaryDirectory(dir="/dev/shm") as shared:
         command = [options.binary, "--pool-path", f"{shared}/pool", "--maxmemory", f"{options.maxmemory}mb"]
         with server(group.around([*command, "--maxmemory-policy", "allkeys-lru", *options.directives])) as primary:
-            soak = Soak(primary.start(), options)
+            soak = Soak(primary.start(), group.path, options)
             try:
                 for index, definition in INDEXES.items():
                     soak.client.must("FT.CREATE", index, *definition.split())

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{fill_up, string, words, write_all};
-use eagledb_tests::replicas::{assert_same, follow, number};
+use eagledb_tests::replicas::{assert_same, digest, follow, number, wait_linked};
 use eagledb_tests::server::{check_pool, run_to_exit};
 use eagledb_tests::{Client, Launch, Server, number_from_env, wait_until};
 
@@ -332,7 +332,11 @@ fn a_full_cache_gets_its_first_replica_and_keeps_its_keys() {
     let keys = client.call(&["DBSIZE"]).int();
     let replica = Launch::eagledb().start();
     follow(&replica, &primary);
-    assert_same(&primary, &replica);
+    wait_linked(&replica);
+    // Eviction goes on in the background until the pool has its margin again.
+    wait_until("the same data", LONG, || {
+        digest(&primary) == digest(&replica)
+    });
     assert_eq!(number(&mut client, "sync_full"), 1);
     assert!(client.call(&["DBSIZE"]).int() > keys / 4 * 3);
 }

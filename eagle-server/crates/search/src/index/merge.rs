@@ -24,6 +24,10 @@ impl Drop for Merge {
 }
 
 impl Merge {
+    pub fn builds_graphs(&self) -> bool {
+        self.builds_graphs
+    }
+
     /// Writes the new segment. `None`: `cancel` was set.
     pub fn run(self, threads: usize, cancel: &AtomicBool) -> Option<Merged> {
         let combination =
@@ -67,10 +71,11 @@ impl Index {
         self.reserve(run, builds_graphs)
     }
 
-    /// Plans to rewrite the segment whose deleted documents take the most bytes.
-    pub fn plan_purge(&self) -> Option<Merge> {
-        let (at, builds_graphs) = policy::most_deleted(&self.segments)?;
-        self.reserve(at..at + 1, builds_graphs)
+    /// Plans to rewrite the segment whose deleted documents take the most bytes. Without its graphs that is far faster, and a
+    /// later merge builds them anew.
+    pub fn plan_purge(&self, keeps_graphs: bool) -> Option<Merge> {
+        let (at, has_graph) = policy::most_deleted(&self.segments)?;
+        self.reserve(at..at + 1, has_graph && keeps_graphs)
     }
 
     fn reserve(&self, run: Range<usize>, builds_graphs: bool) -> Option<Merge> {

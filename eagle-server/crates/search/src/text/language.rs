@@ -3,6 +3,7 @@
 use crate::document::STEM_MARK;
 use rust_stemmers::{Algorithm, Stemmer};
 use std::cell::{Cell, RefCell};
+use std::sync::Mutex;
 
 const LANGUAGES: [(&str, Algorithm); 18] = [
     ("english", Algorithm::English),
@@ -85,10 +86,29 @@ struct Cached {
     ending: [u8; ENDING_BYTES],
 }
 
+/// The caches of threads that have ended. A thread that helps with one step of indexing is too short-lived to fill its own.
+static SPARE: Mutex<Vec<Box<[Cached]>>> = Mutex::new(Vec::new());
+const SPARE_MAX: usize = 8;
+
+impl Drop for Stems {
+    fn drop(&mut self) {
+        if let Ok(mut spare) = SPARE.lock()
+            && spare.len() < SPARE_MAX
+        {
+            spare.push(std::mem::take(&mut self.0));
+        }
+    }
+}
+
 impl Stems {
+    fn take_spare() -> Stems {
+        let spare = SPARE.lock().ok().and_then(|mut spare| spare.pop());
+        Stems(spare.unwrap_or_else(|| vec![Cached::default(); CACHED_WORDS].into()))
+    }
+
     pub fn with<T>(work: impl FnOnce(&mut Stems) -> T) -> T {
         thread_local! {
-            static STEMS: RefCell<Stems> = RefCell::new(Stems(vec![Cached::default(); CACHED_WORDS].into()));
+            static STEMS: RefCell<Stems> = RefCell::new(Stems::take_spare());
         }
         STEMS.with_borrow_mut(work)
     }
