@@ -5,7 +5,7 @@
 use crate::background::pool_disk::Unsharing;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
-use eagle_core::process::give_back_heap;
+use eagle_core::process::{give_back_heap, keep_heap_small};
 use eagle_metrics::resident::Resident;
 use std::sync::atomic::Ordering::Relaxed as RELAXED;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,17 +24,18 @@ const CROWD_MIN: usize = 1000;
 /// Free heap memory is also released once idle clients have freed this many bytes of read buffers.
 const BUFFER_BYTES_MIN: u64 = 16 << 20;
 
-/// With search indexes, it is also released while the heap is larger than this: each thread would keep the peak of its
-/// queries and steps. That happens at most once in the period, and takes at most one part in so many of the time.
-const SEARCH_HEAP_BYTES_MIN: u64 = 48 << 20;
-const SEARCH_PERIOD: Duration = Duration::from_millis(500);
+/// With search indexes under `maxmemory`, it is also released while the heap is larger than this: each thread would keep the
+/// peak of its queries and steps. The next release waits so many times as long as the last one took, up to a limit.
+const SEARCH_HEAP_BYTES_MIN: u64 = 32 << 20;
 const SEARCH_DUTY: u32 = 50;
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Releases free memory until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
     let mut spare = SpareTime::default();
     let mut unsharing = Unsharing::default();
     let mut release_below = 0;
+    let small_heap = std::sync::Once::new();
     let mut search_due_at = Instant::now();
     let (mut released, mut given_back) = (0, 0);
     while !stop.load(Ordering::Acquire) {
@@ -57,12 +58,16 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             give_back_heap();
         }
         let now = Instant::now();
-        if node.keyspace.journal_is_on()
+        let is_bounded = node.keyspace.journal_is_on() && node.config.load().memory.maxmemory != 0;
+        if is_bounded {
+            small_heap.call_once(keep_heap_small);
+        }
+        if is_bounded
             && now >= search_due_at
             && node.heap_bytes(&Resident::read()) > SEARCH_HEAP_BYTES_MIN
         {
             give_back_heap();
-            search_due_at = now + SEARCH_PERIOD.max(now.elapsed() * SEARCH_DUTY);
+            search_due_at = now + SEARCH_PAUSE_MAX.min(now.elapsed() * SEARCH_DUTY);
         }
         while !stop.load(Ordering::Acquire) && !node.cron_paused.load(Ordering::Relaxed) {
             node.halt.sit_out();

@@ -55,7 +55,7 @@ impl Limit {
         self.share(8, 16 * MIB)
     }
 
-    /// The rows and terms of all running queries. With their replies, they take up to three times as much.
+    /// The rows and terms of all running queries and cursors. With their replies, they take up to three times as much.
     fn query_bytes(self, used: u64) -> usize {
         self.share(16, 16 * MIB + self.maxmemory.saturating_sub(used) / 3) as usize
     }

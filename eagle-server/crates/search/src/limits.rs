@@ -45,7 +45,7 @@ pub fn for_caller<T>(caller: Weak<()>, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// The memory that all running queries of this process may hold together.
+/// The memory that all running queries and cursors of this process may hold together.
 pub fn shared_bytes_max() -> usize {
     SHARED_BYTES_MAX.load(Relaxed)
 }
@@ -54,23 +54,32 @@ pub fn set_shared_bytes_max(bytes: usize) {
     SHARED_BYTES_MAX.store(bytes, Relaxed);
 }
 
-/// One query's part of the shared memory. It only grows, until it is dropped.
+/// A query's or a cursor's part of the shared memory. It only grows, until it is dropped.
 #[derive(Default)]
-pub(crate) struct Claim(Cell<usize>);
+pub struct Claim(Cell<usize>);
 
 impl Claim {
+    pub fn of(bytes: usize) -> Result<Claim, Error> {
+        let claim = Claim::default();
+        claim.add(bytes).map(|()| claim)
+    }
+
     #[inline]
-    pub fn raise_to(&self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn raise_to(&self, bytes: usize) -> Result<(), Error> {
         let more = bytes.saturating_sub(self.0.get());
         if more < CLAIM_BYTES {
             return Ok(());
         }
+        self.add(more)
+    }
+
+    fn add(&self, more: usize) -> Result<(), Error> {
         let most = shared_bytes_max();
         let raised = |all: usize| all.checked_add(more).filter(|all| *all <= most);
         CLAIMED_BYTES.try_update(Relaxed, Relaxed, raised).map_err(|_| {
-            format!("SEARCH_OOM The running queries need more than the {most} bytes that maxmemory leaves them")
+            format!("SEARCH_OOM Queries and cursors need more than the {most} bytes that maxmemory leaves them")
         })?;
-        self.0.set(bytes);
+        self.0.set(self.0.get() + more);
         Ok(())
     }
 }

@@ -23,6 +23,8 @@ use eagle_search::schema::Schema;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+const LARGE_REPLY_BYTES: usize = 8 << 20;
+
 fn reply_raw(cx: &mut Context<'_>, reply: &[u8]) -> Outcome {
     cx.out.raw(reply);
     Ok(Flow::Done)
@@ -140,7 +142,15 @@ fn finish(
         .finish(partials, after(search.timeout()))
         .map_err(error)?
     {
-        Finished::Reply(reply) => Ok(written(search, &reply)),
+        Finished::Reply(reply) => {
+            let bytes = written(search, &reply);
+            drop(reply);
+            // The next query may run on another thread, which cannot use the free memory of this one.
+            if bytes.len() >= LARGE_REPLY_BYTES && node.config.load().memory.maxmemory != 0 {
+                eagle_core::process::give_back_heap();
+            }
+            Ok(bytes)
+        }
         Finished::Cursor(cursor) => {
             let opener = opener.expect("the request has a cursor");
             cursors::open(node, opener.clone(), cursor, search.order.settings.resp3)

@@ -5,6 +5,7 @@ use crate::command::request::errors::CommandError;
 use crate::node::Node;
 use eagle_cluster::NodeId;
 use eagle_search::command::Cursor;
+use eagle_search::limits::Claim;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ struct Open {
     /// `None` while a request reads from it.
     cursor: Option<Cursor>,
     bytes: usize,
+    _claim: Claim,
     idle_max: Duration,
     read_at: Instant,
 }
@@ -62,6 +64,8 @@ pub(in crate::command) fn open(
     let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
     let tag = topology.map_or(0, |topology| tag_of(&topology.node(topology.myself()).id));
     let limits = node.config.added().load().search.clone();
+    let bytes = cursor.bytes() + OVERHEAD_BYTES;
+    let claim = Claim::of(bytes).map_err(|text| CommandError::owned(text.into_owned()))?;
     let id = {
         let mut open = OPEN.lock();
         let mut ids =
@@ -72,7 +76,8 @@ pub(in crate::command) fn open(
         let entry = Open {
             opener,
             cursor: None,
-            bytes: cursor.bytes() + OVERHEAD_BYTES,
+            bytes,
+            _claim: claim,
             idle_max: Duration::from_millis(cursor.idle_ms().min(limits.search_cursor_max_idle)),
             read_at: Instant::now(),
         };
@@ -80,11 +85,6 @@ pub(in crate::command) fn open(
         if (used + entry.bytes) as u64 > limits.search_cursor_max_memory {
             return Err(CommandError::new(
                 "ERR The open cursors would need more than search-cursor-max-memory",
-            ));
-        }
-        if used + entry.bytes > eagle_search::limits::shared_bytes_max() {
-            return Err(CommandError::new(
-                "SEARCH_OOM The open cursors would need more memory than maxmemory leaves them",
             ));
         }
         open.insert(id, entry);
