@@ -44,6 +44,8 @@ pub(in crate::store) struct RareNotes {
     pub(in crate::store) dues: Vec<(u8, u16, u64)>,
     /// Databases with expiring fields that were exchanged with others.
     pub(in crate::store) swapped: Vec<u8>,
+    /// Keys of time series, each with an earlier root. The commit compares these with the present ones, so a rollback leaves them.
+    pub(in crate::store) replaced_roots: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 /// Fields of a hash that were removed because they had expired.

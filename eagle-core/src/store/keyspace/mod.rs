@@ -14,7 +14,7 @@ mod room;
 pub(super) mod section;
 mod settings;
 pub(super) mod snapshots;
-mod tags;
+pub(super) mod tags;
 pub(super) mod totals;
 mod trash;
 pub(super) mod uncounted;

@@ -113,7 +113,7 @@ impl<'a> View<'a> {
     }
 
     /// Updates the volatile sums after the commit.
-    fn settle_books(&self) {
+    fn settle_books(&mut self) {
         for delta in &self.notes.deltas {
             self.keyspace
                 .totals(delta.db)
@@ -124,6 +124,9 @@ impl<'a> View<'a> {
         }
         if let Some(rare) = self.notes.rare() {
             self.settle_rare_books(rare);
+            if !rare.replaced_roots.is_empty() {
+                self.prune_replaced_tags();
+            }
         }
     }
 

@@ -129,8 +129,12 @@ impl View<'_> {
         key: &[u8],
         pieces: &[(u64, Option<&[u8]>)],
     ) -> Result<(), StoreError> {
-        if let [(0, Some(root)), ..] = pieces {
-            self.keyspace().series_tags.note(key, root);
+        if let [(0, Some(root)), ..] = pieces
+            && self.keyspace().series_tags.note(key, root)
+            && let Some(old) = self.series_root(db, key)
+        {
+            let replaced = (key.to_vec(), old.to_vec());
+            self.notes.rare_mut().replaced_roots.push(replaced);
         }
         self.write_pieces(db, key, ValueType::SERIES, pieces, false)
     }
