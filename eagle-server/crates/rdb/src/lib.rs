@@ -27,6 +27,7 @@ pub mod keyspace;
 pub mod length;
 pub mod list;
 pub mod listpack;
+mod long_string;
 pub mod lzf;
 mod module;
 #[doc(hidden)]

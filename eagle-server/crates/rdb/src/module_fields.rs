@@ -9,7 +9,8 @@ use std::borrow::Cow;
 use eagle_core::store::{StoreError, View};
 
 use super::cursor::Cursor;
-use super::{Compression, DecodeError, double, length, string};
+pub use super::long_string::LongString;
+use super::{Compression, DecodeError, double, length, lzf, string};
 
 const END: u64 = 0;
 const SIGNED: u64 = 1;
@@ -88,13 +89,39 @@ impl FieldWriter<'_> {
         length::write(self.out, len);
     }
 
+    /// Whether long strings should be compressed.
+    pub fn compresses(&self) -> bool {
+        self.compression == Compression::Lzf
+    }
+
+    /// Like [`Self::begin_string`] for a string whose parts are [compressed](compressed_part) to `packed_len` bytes.
+    pub fn begin_compressed_string(&mut self, packed_len: u64, len: u64) {
+        length::write(self.out, STRING);
+        self.out.push(string::special(string::LZF));
+        length::write(self.out, packed_len);
+        length::write(self.out, len);
+    }
+
     pub fn continue_string(&mut self, bytes: &[u8]) {
+        /// A longer buffer grows by an eighth, since its capacity counts against the budget of DUMP.
+        const DOUBLED_BYTES_MAX: usize = 16 << 20;
+        let len = self.out.len();
+        if len > DOUBLED_BYTES_MAX && self.out.capacity() - len < bytes.len() {
+            self.out.reserve_exact(bytes.len() + len / 8);
+        }
         self.out.extend_from_slice(bytes);
     }
 
     pub(super) fn end(&mut self) {
         length::write(self.out, END);
     }
+}
+
+/// A part of a string in compressed form. Equal parts give equal results.
+pub fn compressed_part(part: &[u8]) -> Vec<u8> {
+    let mut packed = Vec::new();
+    lzf::compress_piece(&mut packed, part);
+    packed
 }
 
 /// Why a module value was not loaded.
@@ -119,11 +146,15 @@ impl From<StoreError> for LoadFault {
 /// Adds a piece to the value at a database and key. The key does not exist before the first piece.
 pub type StorePiece<'p> = &'p dyn Fn(&mut View<'_>, u8, &[u8]) -> Result<(), StoreError>;
 
+/// Reads a part of a field, and returns the bytes that it has decoded.
+pub(super) type ReadPart<'p> = &'p mut dyn FnMut(&mut Cursor<'_>) -> Result<Vec<u8>, DecodeError>;
+
 /// The origin of the fields of a value, and the destination of its pieces.
 pub(super) trait Source {
     fn field(&mut self) -> Result<Field<'_>, LoadFault>;
     /// The last field was the name of another key.
     fn note_link(&mut self, _name: &[u8]) {}
+    fn part(&mut self, read: ReadPart<'_>) -> Result<Vec<u8>, LoadFault>;
     fn store(&mut self, piece: StorePiece<'_>) -> Result<(), LoadFault>;
 }
 
@@ -166,6 +197,23 @@ impl Loader<'_> {
     /// Reads a string that names another key. A restore into a namespace changes such names.
     pub fn key_name(&mut self) -> Result<Vec<u8>, LoadFault> {
         self.string().inspect(|name| self.0.note_link(name))
+    }
+
+    /// Begins a string that may be too long to be read whole. All its [pieces](Self::string_piece) must be read before the next field.
+    pub fn begin_string(&mut self) -> Result<LongString, LoadFault> {
+        let mut string = None;
+        self.0.part(&mut |cursor| {
+            if length::read_plain(cursor)? == STRING {
+                string = Some(LongString::begin(cursor)?);
+            }
+            Ok(Vec::new())
+        })?;
+        string.ok_or(OTHER_FIELD)
+    }
+
+    /// The next piece of a string, which is empty at its end. Only the last piece has less than 64 KiB.
+    pub fn string_piece(&mut self, string: &mut LongString) -> Result<Vec<u8>, LoadFault> {
+        self.0.part(&mut |cursor| string.piece(cursor))
     }
 
     /// Stores a piece; when a file is loaded, in a transaction of its own. If the value is only checked or skipped,

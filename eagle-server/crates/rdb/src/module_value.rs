@@ -7,7 +7,7 @@
 use eagle_core::store::{ProducersImage, StoreError, StreamImage, Ttl, View};
 
 use super::cursor::Cursor;
-use super::module_fields::{Field, FieldWriter, LoadFault, Loader, Source, StorePiece};
+use super::module_fields::{Field, FieldWriter, LoadFault, Loader, ReadPart, Source, StorePiece};
 use super::module_type::{Budget, ModuleType};
 use super::value::{STREAM_4, STREAM_5, read_later_stream};
 use super::{Compression, DecodeError, Value, keyspace, length, module};
@@ -232,6 +232,12 @@ impl Source for InMemory<'_, '_> {
 
     fn note_link(&mut self, name: &[u8]) {
         self.links.push((self.fields, name.to_vec()));
+    }
+
+    fn part(&mut self, read: ReadPart<'_>) -> Result<Vec<u8>, LoadFault> {
+        let part = read(self.cursor)?;
+        self.bytes += part.len() as u64;
+        Ok(part)
     }
 
     fn store(&mut self, piece: StorePiece<'_>) -> Result<(), LoadFault> {

@@ -8,10 +8,10 @@ use std::io::Read;
 
 use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
-use super::length::{self, Length};
+use super::length;
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2};
-use super::lzf::{self, DISTANCE_MAX, STEP_BYTES_MAX, Step};
-use super::module_fields::{Field, LoadFault, Source, StorePiece};
+use super::long_string::{LongString, PIECE_BYTES};
+use super::module_fields::{Field, LoadFault, ReadPart, Source, StorePiece};
 use super::read_error::ReadError;
 use super::reader::Reader;
 use super::stream_reader::{self, StreamPiece};
@@ -20,9 +20,6 @@ use super::value::{
     self, HASH, SET, STREAM, STREAM_2, STREAM_3, STREAM_4, STREAM_5, STRING, ZSET, ZSET_TEXT,
 };
 use super::{DecodeError, Value, double, module, module_value, string, zset};
-
-/// About how much memory a piece takes.
-const PIECE_BYTES: usize = 256 << 10;
 
 /// The size of the first piece of a collection. That piece is stored in one step, which is faster than adding to an
 /// existing value.
@@ -247,39 +244,13 @@ impl<R: Read, E: From<ReadError>> Pieces<'_, R, E> {
     }
 
     fn string(&mut self) -> Result<(), E> {
-        let mut left = match self.reader.part(length::read)? {
-            Length::Plain(len) => len,
-            Length::Special(string::LZF) => return self.packed_string(),
-            Length::Special(_) => unreachable!("an integer is not large"),
-        };
-        while left > 0 {
-            let len = left.min(PIECE_BYTES as u64);
-            let bytes = self
-                .reader
-                .part(|cursor| cursor.take(len).map(<[u8]>::to_vec))?;
-            self.give(Piece::Bytes(&bytes))?;
-            left -= len;
-        }
-        Ok(())
-    }
-
-    fn packed_string(&mut self) -> Result<(), E> {
-        let mut unpacking = Unpacking {
-            packed_left: self.count()?,
-            len: self.count()?,
-            done: 0,
-            recent: Vec::new(),
-        };
-        while unpacking.packed_left > 0 {
-            let recent = &mut unpacking.recent;
-            recent.drain(..recent.len().saturating_sub(DISTANCE_MAX));
-            let given = recent.len();
-            self.reader.part(|cursor| unpacking.piece(cursor))?;
-            self.give(Piece::Bytes(&unpacking.recent[given..]))?;
-        }
-        match unpacking.done == unpacking.len {
-            true => Ok(()),
-            false => Err(self.reader.damaged(lzf::TOO_SHORT).into()),
+        let mut string = self.reader.part(LongString::begin)?;
+        loop {
+            let piece = self.reader.part(|cursor| string.piece(cursor))?;
+            if piece.is_empty() {
+                return Ok(());
+            }
+            self.give(Piece::Bytes(&piece))?;
         }
     }
 }
@@ -305,43 +276,13 @@ impl<R: Read, E: From<ReadError>> Source for InFile<'_, '_, R, E> {
         field.map_err(|error| self.stop(error.into()))
     }
 
+    fn part(&mut self, read: ReadPart<'_>) -> Result<Vec<u8>, LoadFault> {
+        let part = self.pieces.reader.part(read);
+        part.map_err(|error| self.stop(error.into()))
+    }
+
     fn store(&mut self, piece: StorePiece<'_>) -> Result<(), LoadFault> {
         let given = self.pieces.give(Piece::Module(piece));
         given.map_err(|error| self.stop(error))
-    }
-}
-
-/// A string that is being decompressed.
-struct Unpacking {
-    /// Compressed bytes that are not read yet.
-    packed_left: u64,
-    /// The length of the string, and how much of it is decompressed.
-    len: u64,
-    done: u64,
-    /// The last bytes of output, at least as many as back references can reach.
-    recent: Vec<u8>,
-}
-
-impl Unpacking {
-    /// Decompresses about one piece.
-    fn piece(&mut self, cursor: &mut Cursor<'_>) -> Result<(), DecodeError> {
-        let input = cursor
-            .clone()
-            .take(self.packed_left.min(PIECE_BYTES as u64))?;
-        // Unless the string ends there, the last step of the input may be cut off.
-        let kept = match input.len() as u64 == self.packed_left {
-            true => 0,
-            false => STEP_BYTES_MAX,
-        };
-        let (mut rest, end) = (input, self.done + PIECE_BYTES as u64);
-        while rest.len() > kept && self.done < end {
-            let step = Step::split_off(&mut rest)?.expect("there are bytes");
-            step.check(self.done, self.len)?;
-            step.append_to(&mut self.recent);
-            self.done += step.len() as u64;
-        }
-        let used = (input.len() - rest.len()) as u64;
-        self.packed_left -= used;
-        cursor.take(used).map(drop)
     }
 }

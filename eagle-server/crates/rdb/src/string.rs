@@ -172,7 +172,7 @@ fn write_int(out: &mut Vec<u8>, value: i64) -> bool {
     true
 }
 
-const fn special(kind: u8) -> u8 {
+pub(super) const fn special(kind: u8) -> u8 {
     0xc0 | kind
 }
 
