@@ -16,6 +16,7 @@ pub mod crash;
 pub mod differential;
 pub mod disk;
 pub mod examples;
+pub mod extremes;
 pub mod failures;
 pub mod filling;
 pub mod folder;

@@ -1,5 +1,59 @@
 //! The heap of the process.
 
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+
+thread_local! {
+    static BALANCE: Cell<i64> = const { Cell::new(0) };
+}
+
+/// The system's allocator, with a count for each thread.
+pub struct CountingAllocator;
+
+impl CountingAllocator {
+    /// The bytes that this thread has allocated, minus those that it has freed. It stays 0 unless this is the global allocator.
+    #[inline]
+    pub fn thread_balance() -> i64 {
+        BALANCE.get()
+    }
+}
+
+#[inline]
+fn counted(block: *mut u8, bytes: i64) -> *mut u8 {
+    if !block.is_null() {
+        BALANCE.set(BALANCE.get().wrapping_add(bytes));
+    }
+    block
+}
+
+// SAFETY: each call goes to `System` unchanged. The count has no destructor, so its use neither allocates nor unwinds.
+unsafe impl GlobalAlloc for CountingAllocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller keeps the same contract.
+        counted(unsafe { System.alloc(layout) }, layout.size() as i64)
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller keeps the same contract.
+        counted(unsafe { System.alloc_zeroed(layout) }, layout.size() as i64)
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller keeps the same contract, and the block came from `System`.
+        let moved = unsafe { System.realloc(block, layout, size) };
+        counted(moved, size as i64 - layout.size() as i64)
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller keeps the same contract, and the block came from `System`.
+        unsafe { System.dealloc(counted(block, -(layout.size() as i64)), layout) }
+    }
+}
+
 /// Returns free memory of the heap to the operating system. Threads that allocate meanwhile may have to wait, so call
 /// it rarely.
 pub fn give_back_heap() {

@@ -13,7 +13,7 @@ pub mod usage;
 
 pub use bus_error::report_bus_errors;
 pub use hangup::{has_unread, hung_up, hung_up_or_closed};
-pub use heap::{give_back_heap, keep_heap_small};
+pub use heap::{CountingAllocator, give_back_heap, keep_heap_small};
 pub use receiver::{Receiver, receive};
 pub(crate) use reclaim::Reclaim;
 pub use sender::{MESSAGES_MAX, Sender};

@@ -16,6 +16,7 @@ pub(crate) struct StoredJson<'a>(pub JsonRef<'a>);
 
 impl eagle_json::Pieces for StoredJson<'_> {
     fn piece(&self, number: u64) -> &[u8] {
+        eagle_budget::spend(16);
         self.0
             .piece(number)
             .expect("the pool is damaged: a document lacks a piece")

@@ -83,6 +83,8 @@ struct Schedule {
     count: u64,
     /// See [`Shutdown::keep_open`].
     kept_open: Vec<Socket>,
+    /// Set while the server is about to end, so that no slow command holds that up.
+    stopping: Option<eagle_budget::Shutdown>,
 }
 
 impl Schedule {
@@ -94,12 +96,14 @@ impl Schedule {
         self.count += 1;
         let scheduled = Scheduled(self.count);
         self.present = Some(scheduled);
+        self.stopping = Some(eagle_budget::Shutdown::begin());
         scheduled
     }
 
     /// Cancels the present shutdown.
     fn call_off(&mut self) {
         self.present = None;
+        self.stopping = None;
         self.kept_open.clear();
     }
 }
@@ -107,6 +111,7 @@ impl Schedule {
 impl Shutdown {
     /// Ends the server, whatever is scheduled.
     pub fn begin(&self) {
+        self.schedule.lock().stopping = Some(eagle_budget::Shutdown::begin());
         self.token.cancel();
     }
 

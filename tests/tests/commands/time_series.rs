@@ -207,3 +207,44 @@ fn the_destination_of_a_rule_ignores_no_bucket() {
                  TS.MADD raw 1 1 raw 11 2 raw 21 3; TS.RANGE sums - +";
     assert_eq!(run(&mut server.client(), lines), "[[:0, +1], [:10, +2]]");
 }
+
+/// A query locks the slots of its candidates. So it would wait for the slow command if the index still named a key of that slot.
+#[test]
+fn the_index_forgets_labels_that_a_series_has_lost() {
+    let server = Launch::eagledb().option("worker-threads", "2").start();
+    let mut client = server.client();
+    let names = |client: &mut Client, filter| client.call(&["TS.QUERYINDEX", filter]).items().len();
+    for number in 0..300 {
+        must(
+            &mut client,
+            &format!("TS.CREATE {{t}}{number} LABELS a old"),
+        );
+    }
+    assert_eq!(names(&mut client, "a=old"), 300);
+    run(
+        &mut client,
+        "TS.CREATE kept LABELS a old; TS.CREATE {t}replaced LABELS b old; DEL {t}replaced; TS.CREATE {t}replaced",
+    );
+    assert_eq!(
+        (names(&mut client, "a=old"), names(&mut client, "b=old")),
+        (301, 0)
+    );
+    // Neither a label that comes back nor a series of another database takes the entry away.
+    run(
+        &mut client,
+        "MULTI; TS.ALTER kept LABELS a new; TS.QUERYINDEX a=old; TS.ALTER kept LABELS a old; EXEC",
+    );
+    run(
+        &mut client,
+        "COPY kept kept DB 1; SELECT 1; TS.ALTER kept LABELS a new; TS.QUERYINDEX a=old; SELECT 0",
+    );
+    for number in 0..300 {
+        must(&mut client, &format!("TS.ALTER {{t}}{number} LABELS a new"));
+    }
+    assert_eq!(names(&mut client, "a=new"), 300);
+    let _slow = eagledb_tests::extremes::hold_slot(&server);
+    assert_eq!(
+        (names(&mut client, "a=old"), names(&mut client, "b=old")),
+        (1, 0)
+    );
+}

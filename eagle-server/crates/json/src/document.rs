@@ -77,6 +77,7 @@ impl<'a> Document<'a> {
 
     /// The children of a container, each with its name. Those of an array have an empty one, and begin at index `from`.
     pub fn children(self, parent: Value<'a>, from: usize) -> Children<'a> {
+        eagle_budget::spend(1);
         let is_object = parent.kind() == Kind::Object;
         let mut children = Children {
             document: self,
@@ -115,6 +116,7 @@ impl<'a> Document<'a> {
 
     /// Whether two values are equal. With `is_strict`, an integer differs from every float.
     pub fn equal(self, one: Value<'a>, other: Value<'a>, is_strict: bool) -> bool {
+        eagle_budget::spend_bytes(one.body.len());
         let equal = |one, other| self.equal(one, other, is_strict);
         match one.kind() {
             kind if kind != other.kind() => false,

@@ -38,6 +38,7 @@ const NO_QUOTE: &str = "EOF while parsing a string";
 
 pub(crate) fn parse(text: &[u8], rules: Rules, width: Option<Width>) -> Result<Parsed, Error> {
     rules.check_text(text)?;
+    eagle_budget::need(text.len());
     let out = Vec::with_capacity(text.len() + 8);
     let mut parser = Parser {
         text,
@@ -393,6 +394,7 @@ pub(crate) fn begin(out: &mut Vec<u8>) -> usize {
 /// Ends the container whose items begin at `start`.
 pub(crate) fn end(out: &mut Vec<u8>, start: usize, tag: u8, count: usize) {
     let (head, bytes) = (start - HEAD_BYTES, out.len() - start);
+    eagle_budget::spend_bytes(bytes);
     let other = match tag {
         ARRAY => number::floats(count, &out[start..]),
         _ => without_repeats(count, &out[start..]),
@@ -428,6 +430,7 @@ fn without_repeats(count: usize, items: &[u8]) -> Option<Vec<u8>> {
             (names[at], at) = (name, at + 1);
         }
     }
+    eagle_budget::need(count * size_of::<(&[u8], usize, [Value<'_>; 2])>());
     let (mut places, mut members) = (HashMap::with_capacity(count), Vec::with_capacity(count));
     while let Some(member) = items.member() {
         match *places.entry(member.0.body).or_insert(members.len()) {

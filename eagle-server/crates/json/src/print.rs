@@ -63,6 +63,7 @@ impl<'a> Printer<'a> {
             return Err(crate::REPLY_TOO_LONG.into());
         }
         if newline.len() + indent.len() > 0 {
+            eagle_budget::need(newline.len() + depth * indent.len());
             self.out.extend_from_slice(newline);
             (0..depth).for_each(|_| self.out.extend_from_slice(indent));
         }
@@ -79,6 +80,7 @@ impl<'a> Printer<'a> {
     }
 
     pub fn value(&mut self, value: Value<'a>, depth: usize) -> Result<(), Error> {
+        eagle_budget::need(value.body.len());
         if !value.is_container() {
             print_scalar(&mut self.out, value, self.family);
             return Ok(());
@@ -184,6 +186,7 @@ fn print_string(out: &mut Vec<u8>, mut rest: &[u8], family: Family) {
             (None, Family::Redis) => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
             (None, Family::Valkey) => out.extend_from_slice(format!("\\u{byte:04X}").as_bytes()),
         }
+        eagle_budget::spend(1);
         rest = tail;
     }
 }

@@ -84,6 +84,7 @@ impl<'a> Value<'a> {
     }
 
     pub fn to_vec(self) -> Vec<u8> {
+        eagle_budget::need(self.body.len());
         let mut out = Vec::with_capacity(self.body.len() + 6);
         self.write(&mut out);
         out

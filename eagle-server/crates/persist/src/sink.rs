@@ -14,6 +14,7 @@ use super::backlog::Backlog;
 use super::encoder::{Encoder, PieceWriter, has_pieces};
 use super::snapshot::{Cut, Form, Progress};
 use super::spool::Spool;
+use eagle_budget::exempt;
 use eagle_core::store::{KeyInfo, Keyspace, SnapshotSink, StoreError, View};
 use eagle_rdb::LeftOut;
 use eagle_rdb::piece_writer::Wrote;
@@ -292,6 +293,7 @@ impl Sink {
     }
 }
 
+/// A writer calls the sink in the middle of its command. A key must not be left half written, so that budget does not apply.
 impl SnapshotSink for Sink {
     fn is_followed(&self) -> bool {
         self.form.is_followed
@@ -306,20 +308,20 @@ impl SnapshotSink for Sink {
     }
 
     fn key(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) {
-        self.take(view, db, entry, false);
+        exempt(|| self.take(view, db, entry, false));
     }
 
     fn keys(&self, view: &View<'_>, db: u8, entries: &[KeyInfo<'_>]) {
         if !self.form.parts.data || entries.iter().any(KeyInfo::may_be_large) {
             return entries.iter().for_each(|entry| self.key(view, db, entry));
         }
-        if let Err(error) = self.take_small(view, db, entries) {
+        if let Err(error) = exempt(|| self.take_small(view, db, entries)) {
             self.finished.lock().error.get_or_insert(error);
         }
         self.progress.keys.fetch_add(entries.len() as u64, Relaxed);
     }
 
     fn piece(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> bool {
-        self.take(view, db, entry, true)
+        exempt(|| self.take(view, db, entry, true))
     }
 }

@@ -8,8 +8,9 @@ use crate::edit::look;
 use crate::labels::{Filter, labels, put_label};
 use crate::options::{after, is, position};
 use crate::range::Range;
+use crate::series::LABELS;
 use crate::wire::{put_text, put_words, take_text, take_words};
-use crate::{Error, Keys, Result, Sample, Words, refusal, reply, rules};
+use crate::{Error, Keys, Pieces, Result, Sample, Words, refusal, reply, rules};
 use eagle_core::resp::Writer;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -146,6 +147,9 @@ impl Grouping {
     }
 
     fn reduce(&self, out: &mut Writer, members: &[&Found]) {
+        let count: usize = members.iter().map(|series| series.times.len()).sum();
+        // Sorting takes half as much again.
+        eagle_budget::need(count * size_of::<Sample>() * 3 / 2);
         let rows = members
             .iter()
             .flat_map(|series| series.times.iter().zip(&series.values));
@@ -202,6 +206,7 @@ pub struct Found {
 impl Found {
     /// Appends it to a message for another node.
     pub fn put(&self, message: &mut Vec<u8>) {
+        eagle_budget::need(8 * (self.times.len() + self.values.len()));
         put_text(message, &self.key);
         put_text(message, &self.labels);
         put_words(message, &[self.times.len() as u64]);
@@ -210,6 +215,11 @@ impl Found {
             .iter()
             .for_each(|value| put_words(message, &[value.to_bits()]));
     }
+}
+
+/// Reads the labels of a series, and none of its other pieces.
+fn with_labels<T>(keys: &impl Keys, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    Some(read(keys.get(key).ok()??.at_or_after(LABELS)?.1))
 }
 
 pub struct Query {
@@ -276,14 +286,26 @@ impl Query {
         }
     }
 
+    /// Whether the key is a series with the [tags](Query::tags), so that the index names it rightly.
+    pub fn has_tags(&self, keys: &impl Keys, key: &[u8]) -> bool {
+        with_labels(keys, key, |labels| self.filter.has_tags(labels)) == Some(true)
+    }
+
     /// Returns `None` unless the key is a series that matches.
     pub fn read(&self, keys: &mut impl Keys, key: &[u8]) -> Result<Option<Found>> {
-        let matched = look(keys, key, |series| {
-            self.filter
-                .holds(series.labels())
-                .then(|| (series.labels().to_vec(), series.last()))
-        });
-        let Ok(Some((labels, last))) = matched else {
+        let matched = match self.wanted {
+            Wanted::Names => with_labels(keys, key, |labels| {
+                self.filter.holds(labels).then_some((Vec::new(), None))
+            }),
+            _ => look(keys, key, |series| {
+                let labels = series.labels();
+                self.filter
+                    .holds(labels)
+                    .then(|| (labels.to_vec(), series.last()))
+            })
+            .ok(),
+        };
+        let Some((labels, last)) = matched.flatten() else {
             return Ok(None);
         };
         let mut found = Found {
@@ -292,6 +314,7 @@ impl Query {
             ..Found::default()
         };
         let mut push = |time, values: &[f64]| {
+            eagle_budget::spend(1);
             found.times.push(time);
             found.values.extend_from_slice(values);
             self.row_bytes
@@ -332,6 +355,7 @@ impl Query {
             take_text(message)?.to_vec(),
             take_words(message)?,
         );
+        eagle_budget::spend(1);
         let mut word = || take_words(message).map(|[word]| word);
         let times: Vec<u64> = (0..rows).map(|_| word()).collect::<Option<_>>()?;
         let values = (0..times.len() * self.width())

@@ -9,6 +9,7 @@ const MATCHERS_MAX: usize = 1024;
 
 /// A label as the store indexes it.
 fn tag(name: &[u8], value: &[u8]) -> Vec<u8> {
+    eagle_budget::spend(1);
     let mut tag = Vec::new();
     put_text(&mut tag, name);
     tag.extend_from_slice(value);
@@ -62,6 +63,7 @@ impl Matcher {
             [b'(', list @ ..] => Some(
                 list.strip_suffix(b")")?
                     .split(|byte| *byte == b',')
+                    .inspect(|_| eagle_budget::spend(1))
                     .map(<[u8]>::to_vec)
                     .collect(),
             ),
@@ -77,6 +79,7 @@ impl Matcher {
     }
 
     fn holds(&self, piece: &[u8]) -> bool {
+        eagle_budget::spend_bytes(piece.len());
         let is_listed = |value: &[u8]| {
             self.values.as_ref().is_none_or(|values| {
                 values
@@ -120,6 +123,13 @@ impl Filter {
 
     pub fn holds(&self, piece: &[u8]) -> bool {
         self.0.iter().all(|matcher| matcher.holds(piece))
+    }
+
+    /// Whether the labels have one of each list of [`Filter::tags`].
+    pub fn has_tags(&self, piece: &[u8]) -> bool {
+        self.0
+            .iter()
+            .all(|matcher| matcher.required_values().is_none() || matcher.holds(piece))
     }
 
     /// A series that passes has a tag of each of these lists.

@@ -80,11 +80,13 @@ impl Pieces for eagle_core::store::types::series::SeriesRef<'_> {
     #[inline]
     fn at_or_after(&self, number: u64) -> Option<(u64, &[u8])> {
         self.piece_from(number)
+            .inspect(|(_, piece)| eagle_budget::spend_bytes(piece.len()))
     }
 
     #[inline]
     fn at_or_before(&self, number: u64) -> Option<(u64, &[u8])> {
         self.piece_up_to(number)
+            .inspect(|(_, piece)| eagle_budget::spend_bytes(piece.len()))
     }
 }
 

@@ -18,6 +18,7 @@ pub fn entries(out: &mut Writer, len: usize) {
 
 /// Begins one of the [`entries`], which has a name and `len` further elements.
 pub fn entry(out: &mut Writer, name: &[u8], len: usize) {
+    eagle_budget::need(name.len());
     if is_resp3(out) {
         out.bulk(name);
         out.array(len);
@@ -28,6 +29,7 @@ pub fn entry(out: &mut Writer, name: &[u8], len: usize) {
 }
 
 pub fn label(out: &mut Writer, name: &[u8], value: Option<&[u8]>) {
+    eagle_budget::need(name.len());
     if !is_resp3(out) {
         out.array(2);
     }
@@ -136,6 +138,7 @@ fn four_digits(number: u32) -> u32 {
 /// Writes a timestamp with its values. Returns whether the reply may grow further.
 #[inline]
 pub fn row(out: &mut Writer, time: u64, values: &[f64]) -> bool {
+    eagle_budget::spend(1);
     let (mut line, time) = (
         Line {
             bytes: [0; Line::BYTES],

@@ -166,6 +166,7 @@ impl<'p> Series<'p> {
 #[inline(never)]
 fn decode(chunk: &Chunk<&[u8]>, from: u64, to: u64, samples: &mut Vec<Sample>) {
     samples.clear();
+    eagle_budget::need(chunk.coder.count.saturating_sub(samples.capacity()) * size_of::<Sample>());
     samples.reserve(chunk.coder.count);
     for sample in chunk.samples() {
         if sample.time > to {

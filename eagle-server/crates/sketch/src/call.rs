@@ -24,8 +24,8 @@ pub trait Server {
     /// Whether the command comes from a primary or from an append-only file.
     fn is_following(&self) -> bool;
     fn doubles(&self) -> DoubleForm;
-    /// The size of the pool. No client may create a larger value, although its zeros would take no room.
-    fn pool_bytes(&self) -> u64;
+    /// The size of the pool, or `maxmemory`. No client may create a larger value, although its zeros would take no room.
+    fn value_bytes_max(&self) -> u64;
     fn defaults(&self) -> Defaults;
     /// Random bytes.
     fn seed(&self) -> [u8; 32];
@@ -115,7 +115,7 @@ impl<'v> Found<'v> {
 impl Call<'_, '_> {
     /// Whether a value of this length may be created.
     pub(crate) fn has_room_for(&self, len: u64) -> bool {
-        len <= BYTES_MAX && (self.server.is_following() || len <= self.server.pool_bytes())
+        len <= BYTES_MAX && (self.server.is_following() || len <= self.server.value_bytes_max())
     }
 
     pub(crate) fn double(&mut self, number: f64) {

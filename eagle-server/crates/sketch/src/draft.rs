@@ -8,6 +8,11 @@ use std::ops::Range;
 /// Up to this many changed words are searched one by one.
 const SCANNED_MAX: usize = 32;
 
+/// A changed word takes about this much memory until it is committed. So with many of them, a copy of the value is smaller.
+const CHANGED_WORD_BYTES: u64 = 64;
+/// Up to this many changed words, no value is copied.
+const UNCOPIED_MAX: usize = if cfg!(test) { 64 } else { 1 << 16 };
+
 /// The bytes of a value. Their number is a multiple of 8, and those beyond the end read as zeros.
 pub trait Bytes {
     /// The length.
@@ -33,7 +38,9 @@ pub trait Bytes {
     }
 
     fn read(&self, range: Range<u64>) -> Vec<u8> {
-        let mut bytes = vec![0; range.end.min(self.bytes()).saturating_sub(range.start) as usize];
+        let len = range.end.min(self.bytes()).saturating_sub(range.start) as usize;
+        eagle_budget::need(len);
+        let mut bytes = vec![0; len];
         self.copy_to(range.start, &mut bytes);
         bytes
     }
@@ -104,6 +111,8 @@ pub(crate) struct Draft<'v> {
     edit: Edit<'static>,
     /// The place of each position in `edit.words`, once there are many.
     index: Option<HashMap<u64, usize>>,
+    /// The first bytes of the value with their changes, once many words have changed. `edit.words` has only later positions.
+    copy: Vec<u8>,
 }
 
 impl<'v> Draft<'v> {
@@ -116,6 +125,7 @@ impl<'v> Draft<'v> {
             old: Some(old),
             edit,
             index: None,
+            copy: Vec::new(),
         }
     }
 
@@ -130,6 +140,7 @@ impl<'v> Draft<'v> {
             old: None,
             edit,
             index: None,
+            copy: Vec::new(),
         };
         draft.set_words(0, words);
         draft
@@ -154,6 +165,15 @@ impl<'v> Draft<'v> {
     /// Changes the word that contains the byte at a position.
     pub(crate) fn update(&mut self, at: u64, change: impl FnOnce(u64) -> u64) {
         let at = at & !7;
+        eagle_budget::spend(1);
+        if let Some(word) = self
+            .copy
+            .get_mut(at as usize..)
+            .and_then(<[u8]>::first_chunk_mut)
+        {
+            *word = change(u64::from_le_bytes(*word)).to_le_bytes();
+            return;
+        }
         let (place, words) = (self.place(at), &mut self.edit.words);
         if let Some(place) = place {
             words[place].1 = change(words[place].1);
@@ -165,12 +185,39 @@ impl<'v> Draft<'v> {
             return;
         }
         words.push((at, new));
+        if words.len() > UNCOPIED_MAX && words.len() as u64 * CHANGED_WORD_BYTES > self.edit.len {
+            return self.copy_value();
+        }
         match &mut self.index {
-            Some(index) => _ = index.insert(at, words.len() - 1),
+            Some(index) => {
+                if index.len() == index.capacity() {
+                    eagle_budget::need(2 * index.len() * size_of::<(u64, usize)>());
+                }
+                index.insert(at, words.len() - 1);
+            }
             None if words.len() > SCANNED_MAX => {
                 self.index = Some(words.iter().map(|(at, _)| *at).zip(0..).collect())
             }
             None => {}
+        }
+    }
+
+    /// Extends the copy to the whole value, and moves the changed words into it.
+    #[cold]
+    fn copy_value(&mut self) {
+        self.index = None;
+        let copied = self.copy.len();
+        let added = (self.edit.len as usize).saturating_sub(copied);
+        eagle_budget::need(added);
+        self.copy.reserve_exact(added);
+        self.copy.resize(copied + added, 0);
+        if let Some(old) = self.old {
+            old.copy_to(copied as u64, &mut self.copy[copied..]);
+        }
+        for (at, word) in std::mem::take(&mut self.edit.words) {
+            if at < self.edit.len {
+                self.set(at, word);
+            }
         }
     }
 
@@ -206,13 +253,19 @@ impl<'v> Draft<'v> {
     }
 
     pub(crate) fn is_changed(&self) -> bool {
-        !self.edit.words.is_empty() || self.old.is_none_or(|old| old.bytes() != self.edit.len)
+        !self.edit.words.is_empty()
+            || !self.copy.is_empty()
+            || self.old.is_none_or(|old| old.bytes() != self.edit.len)
     }
 
-    pub(crate) fn into_edit(self) -> Edit<'static> {
+    pub(crate) fn into_edit(mut self) -> Edit<'static> {
         let mut edit = self.edit;
         let len = edit.len;
         edit.words.retain(|(at, _)| *at < len);
+        if !self.copy.is_empty() {
+            self.copy.truncate(len as usize);
+            edit.runs.push((0, self.copy.into()));
+        }
         edit
     }
 }
@@ -223,6 +276,10 @@ impl Bytes for Draft<'_> {
     }
 
     fn word(&self, at: u64) -> u64 {
+        eagle_budget::spend(1);
+        if at < self.copy.bytes() {
+            return self.copy.word(at);
+        }
         match self.place(at & !7) {
             Some(place) => self.edit.words[place].1,
             None => self.old.map_or(0, |old| old.word(at)),
@@ -231,7 +288,7 @@ impl Bytes for Draft<'_> {
 
     fn gather(&self, positions: &mut [u64]) {
         let is_unchanged = |at: &u64| self.place(at & !7).is_none();
-        match self.old {
+        match self.old.filter(|_| self.copy.is_empty()) {
             Some(old) if self.edit.words.is_empty() || positions.iter().all(is_unchanged) => {
                 old.gather(positions)
             }

@@ -23,6 +23,10 @@ pub trait Input {
     fn number(&mut self) -> Result<u64, Self::Fault>;
     fn double(&mut self) -> Result<f64, Self::Fault>;
     fn string(&mut self) -> Result<Vec<u8>, Self::Fault>;
+    /// Begins a string that is read in pieces, and returns its length.
+    fn begin_table(&mut self) -> Result<u64, Self::Fault>;
+    /// The next piece of that string, which is empty at its end. The first one is long enough for any header.
+    fn table_piece(&mut self) -> Result<Vec<u8>, Self::Fault>;
     fn store(&mut self, edit: &Edit<'_>) -> Result<(), Self::Fault>;
     /// The fault for fields that make no valid value.
     fn corrupt(&self) -> Self::Fault;
@@ -41,6 +45,25 @@ pub trait Input {
             *number = self.number()?;
         }
         Ok(numbers)
+    }
+
+    /// Reads a string that must fill a range of the value, which gets the length `len`.
+    fn load_table(&mut self, len: u64, table: Range<u64>) -> Result<(), Self::Fault> {
+        let bytes = self.begin_table()?;
+        self.require(bytes == table.end - table.start)?;
+        self.load_rest(len, table.start)
+    }
+
+    /// Stores the remaining pieces of a string from a position on.
+    fn load_rest(&mut self, len: u64, mut at: u64) -> Result<(), Self::Fault> {
+        loop {
+            let piece = self.table_piece()?;
+            if piece.is_empty() {
+                return Ok(());
+            }
+            self.store_table(len, at, &piece)?;
+            at += piece.len() as u64;
+        }
     }
 
     /// Stores bytes at a position of the value, which gets the length `len`.

@@ -72,7 +72,7 @@ impl Server for Key {
         DoubleForm::Short
     }
 
-    fn pool_bytes(&self) -> u64 {
+    fn value_bytes_max(&self) -> u64 {
         HEAP_BYTES_MAX
     }
 
@@ -126,9 +126,13 @@ impl Key {
 
     /// The key that fields make, unless they are refused.
     pub(crate) fn load(kind: Kind, fields: Vec<Field>) -> Option<Key> {
-        let mut loading = Loading(fields.into_iter(), Vec::new());
+        let mut loading = Loading {
+            fields: fields.into_iter(),
+            value: Vec::new(),
+            table: Vec::new(),
+        };
         kind.load(&mut loading).ok()?;
-        let value = Some((kind, loading.1));
+        let value = Some((kind, loading.value));
         Some(Key {
             value,
             is_valkey: false,
@@ -144,34 +148,47 @@ impl Key {
     }
 }
 
-struct Loading(std::vec::IntoIter<Field>, Vec<u8>);
+struct Loading {
+    fields: std::vec::IntoIter<Field>,
+    value: Vec<u8>,
+    table: Vec<u8>,
+}
 
 impl Input for Loading {
     type Fault = ();
 
     fn number(&mut self) -> Result<u64, ()> {
-        match self.0.next() {
+        match self.fields.next() {
             Some(Field::Number(number)) => Ok(number),
             _ => Err(()),
         }
     }
 
     fn double(&mut self) -> Result<f64, ()> {
-        match self.0.next() {
+        match self.fields.next() {
             Some(Field::Double(number)) => Ok(number),
             _ => Err(()),
         }
     }
 
     fn string(&mut self) -> Result<Vec<u8>, ()> {
-        match self.0.next() {
+        match self.fields.next() {
             Some(Field::Text(text)) => Ok(text),
             _ => Err(()),
         }
     }
 
+    fn begin_table(&mut self) -> Result<u64, ()> {
+        self.table = self.string()?;
+        Ok(self.table.len() as u64)
+    }
+
+    fn table_piece(&mut self) -> Result<Vec<u8>, ()> {
+        Ok(std::mem::take(&mut self.table))
+    }
+
     fn store(&mut self, edit: &Edit<'_>) -> Result<(), ()> {
-        edit.apply(&mut self.1);
+        edit.apply(&mut self.value);
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Austin Appleby's MurmurHash2 and MurmurHash64A, which fix the places of items in the values of Redis's module.
 
 pub(crate) fn murmur_32(bytes: &[u8], seed: u32) -> u32 {
+    eagle_budget::spend_bytes(bytes.len());
     const M: u32 = 0x5bd1_e995;
     let (words, tail) = bytes.as_chunks::<4>();
     let mut hash = seed ^ bytes.len() as u32;

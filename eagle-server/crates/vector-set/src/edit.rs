@@ -159,6 +159,7 @@ struct Vectors<'a> {
 impl Space for Vectors<'_> {
     #[inline]
     fn between(&self, a: u32, b: u32) -> f32 {
+        eagle_budget::spend_bytes(self.vector.len());
         let vector = |node| {
             if node == self.node {
                 Some(self.vector)
@@ -198,6 +199,7 @@ impl<'a> Draft<'a> {
     }
 
     fn row(&mut self, node: u32, level: usize) -> &mut Vec<u32> {
+        eagle_budget::spend(1);
         let capacity = hnsw::capacity(self.m(), level);
         self.rows.entry((node, level)).or_insert_with(|| {
             let mut links = Vec::with_capacity(capacity);

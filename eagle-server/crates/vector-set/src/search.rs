@@ -92,6 +92,7 @@ struct Search<'q, 'a> {
 impl<'a> Search<'_, 'a> {
     #[inline]
     fn measure(&self, vector: &[u8]) -> f32 {
+        eagle_budget::spend_bytes(vector.len());
         self.work.update(|work| work + VISIT_WORK + vector.len());
         self.query.form.distance(&self.query.vector, vector)
     }

@@ -4,6 +4,7 @@ use super::long_value::check_keys;
 use crate::command::notify::clock::{CLOCK_MASK, lfu_clock, lru_clock};
 use crate::command::notify::replaced::{replaced_notices, type_at};
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use eagle_base::config::Config;
 use eagle_base::config::special::EventClasses;
 use eagle_base::propagation::Stream;
+use eagle_budget::Limits;
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, KeyInfo, Ttl, View, Worker, key_slot};
 use eagle_rdb::dump::{self, DumpError};
@@ -67,22 +69,36 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Ok(dump_later(cx, key.to_vec()));
     }
     let format = saving::format(&cx.config);
-    let payload = payload_for(&cx.view, cx.db(), &entry, format, cx.compression())?;
+    let dump = || payload_for(&cx.view, cx.db(), &entry, format, cx.compression());
+    let payload = eagle_budget::run(dump_limits(cx), dump).map_err(budget::refusal)??;
     cx.out.bulk_owned(payload);
     Ok(Flow::Done)
+}
+
+/// DUMP takes time in proportion to its value, and stores nothing. So it has no time limit, and may also use the room below `maxmemory`.
+fn dump_limits(cx: &Context<'_>) -> Limits {
+    let bytes = budget::limits(cx.thread, &cx.config).bytes;
+    Limits {
+        time_ms: 0,
+        bytes: bytes.saturating_add(budget::free_bytes(cx)),
+    }
 }
 
 /// DUMP of a large value.
 fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
     let (node, db, compression) = (cx.thread.node.clone(), cx.db(), cx.compression());
     let (protocol, format) = (cx.out.protocol(), saving::format(&cx.config));
+    let limits = dump_limits(cx);
     Flow::Later(Box::pin(async move {
         let dumped = bulk::run(&node, move |node, worker| {
             let (guard, slot) = (node.keyspace.pin(), [key_slot(&key)]);
             let access = Access::Slots(&slot);
             let view = node.keyspace.view(worker, &guard, access, unix_ms());
             let dumped = view.find(db, &key);
-            let dumped = dumped.map(|entry| payload_for(&view, db, &entry, format, compression));
+            let dumped = dumped.map(|entry| {
+                let dump = || payload_for(&view, db, &entry, format, compression);
+                eagle_budget::run(limits, dump).map_err(budget::refusal)?
+            });
             drop(view);
             let mut out = Writer::new(protocol);
             match dumped.transpose() {

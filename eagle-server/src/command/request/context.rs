@@ -101,6 +101,8 @@ pub struct Context<'a> {
     pub again: Option<Again>,
     /// It does run again: what has been counted and shown of it is not once more.
     pub(in crate::command) is_again: bool,
+    /// The bytes by which filters and sketches have grown since the last commit. The pool does not count them yet.
+    pub(in crate::command) sketch_growth: u64,
     /// The handler has replied nothing yet: its reply comes from a future.
     pub replies_later: bool,
     /// The right to publish what it has counted the listeners of.

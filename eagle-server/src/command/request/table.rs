@@ -67,10 +67,14 @@ fn implied_traits(command: &Command) -> Traits {
     let has = |flag| command.flags.has(flag);
     // PFCOUNT keeps what it has counted in the key.
     let keeps = has(Flags::MAY_REPLICATE) && !has(Flags::PUBSUB);
-    match keeps || has(Flags::WRITE) || command.runs_script() {
-        true => Traits::MAY_WRITE,
-        false => Traits::NONE,
+    let mut traits = Traits::NONE;
+    if keeps || has(Flags::WRITE) || command.runs_script() {
+        traits = traits.with(Traits::MAY_WRITE);
     }
+    if command.docs.group == "module" {
+        traits = traits.with(Traits::BUDGETED);
+    }
+    traits
 }
 
 /// [`Traits::OF_VALUES`] for a row that is in the category of a data type, or of the commands on top of one.

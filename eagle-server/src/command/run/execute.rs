@@ -194,6 +194,7 @@ pub(super) fn in_context<'a, T>(
         may_block: true,
         again: None,
         is_again: false,
+        sketch_growth: 0,
         replies_later: false,
         publish_guard: None,
         ready: &mut batch.ready,

@@ -5,11 +5,12 @@ use super::full_pool;
 use crate::command::notify::account::account_slow;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Again, Context, Flow, Outcome, reply_error};
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::{Events, EventsMark};
-use crate::command::request::spec::Flags;
+use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::service::follow;
 use crate::command::service::pool_file;
@@ -158,6 +159,31 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepo
 
 #[inline(always)]
 fn call_handler(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    // A command that a primary or an append-only file has accepted is never refused.
+    if request.entry.is(Traits::BUDGETED) && !cx.session.is_primary {
+        return call_within_budget(cx, request);
+    }
+    call_directly(cx, request)
+}
+
+#[inline(never)]
+fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    let reply = cx.out.mark();
+    let capacity = cx.out.capacity_bytes();
+    let limits = budget::limits(cx.thread, &cx.config);
+    eagle_budget::run(limits, || call_directly(cx, request)).unwrap_or_else(|exceeded| {
+        // The next command could fill a grown buffer at no cost, and grow it again.
+        if cx.out.capacity_bytes() > capacity {
+            cx.out.truncate(reply);
+            let earlier = cx.out.take();
+            cx.out.raw(&earlier);
+        }
+        Err(budget::refusal(exceeded))
+    })
+}
+
+#[inline(always)]
+fn call_directly(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     if cx.node.paging.is_on() {
         return call_paged(cx, request);
     }

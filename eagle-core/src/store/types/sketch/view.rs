@@ -1,6 +1,7 @@
 //! The operations of a view on filters and sketches.
 
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 use super::edit::parts;
 use super::{Chunks, PACKED_BYTES_MAX, is_sketch};
@@ -44,6 +45,29 @@ pub struct SketchEdit<'e> {
     pub runs: &'e [(u64, &'e [u8])],
     /// Positions that are multiples of 8, and the little-endian words to write there.
     pub words: &'e [(u64, u64)],
+}
+
+impl SketchEdit<'_> {
+    /// The most bytes of chunks that this change adds to the `old` value.
+    pub fn growth(&self, old: Option<&SketchRef<'_>>) -> u64 {
+        let is_missing = |number: &u64| match old.map(|old| (old.form, &old.reader)) {
+            Some((Form::Apart(array), reader)) => {
+                *number >= array.count() || array.chunk(reader, *number) == 0
+            }
+            _ => true,
+        };
+        if self.len <= PACKED_BYTES_MAX {
+            return 0;
+        }
+        let of_runs = self
+            .runs
+            .iter()
+            .flat_map(|(at, run)| parts(*at, run.len()))
+            .map(|(number, ..)| number);
+        let of_words = self.words.iter().map(|(at, _)| at / CHUNK_BYTES);
+        let missing: BTreeSet<u64> = of_runs.chain(of_words).filter(is_missing).collect();
+        self.len.min(missing.len() as u64 * CHUNK_BYTES)
+    }
 }
 
 impl SketchRef<'_> {

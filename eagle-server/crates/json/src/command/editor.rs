@@ -62,6 +62,7 @@ impl<'a> Editor<'a> {
         words: impl FnOnce(Document<'_>) -> Vec<Vec<u8>>,
     ) {
         if let Some(log) = &mut self.log {
+            eagle_budget::spend(place.len());
             log.push((
                 name,
                 [vec![path_of(place)], words(Document(&self.draft))].concat(),

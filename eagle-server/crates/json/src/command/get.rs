@@ -54,6 +54,7 @@ impl<'a> Shaper<'a> {
     }
 
     fn spend(&mut self, bytes: usize) -> Result<(), Error> {
+        eagle_budget::need(bytes);
         self.bytes_left = self
             .bytes_left
             .checked_sub(bytes + size_of::<Reply>())

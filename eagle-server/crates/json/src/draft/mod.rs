@@ -87,6 +87,7 @@ impl<'a> Draft<'a> {
     }
 
     fn put(&mut self, number: u64, piece: Vec<u8>) {
+        eagle_budget::spend_bytes(piece.len());
         self.changes.insert(number, Some(piece));
     }
 
@@ -127,17 +128,32 @@ impl<'a> Draft<'a> {
         if value.body.len() <= PIECE_BYTES_MAX || !value.is_container() {
             return value.to_vec();
         }
-        let mut items = Vec::with_capacity(value.body.len());
+        let is_divided =
+            |item: &Value<'_>| item.is_container() && item.body.len() > PIECE_BYTES_MAX;
+        let bytes = value
+            .items()
+            .map(|item| {
+                if is_divided(&item) {
+                    PIECE_BYTES_MAX
+                } else {
+                    packed_len(item)
+                }
+            })
+            .sum();
+        eagle_budget::need(bytes);
+        let mut items = Vec::with_capacity(bytes);
         for item in value.items() {
-            match item.is_container() && item.body.len() > PIECE_BYTES_MAX {
-                true => items.extend(self.import(item)),
-                false => item.write(&mut items),
+            if is_divided(&item) {
+                items.extend(self.import(item));
+            } else {
+                item.write(&mut items);
             }
         }
         self.seal(value.tag, value.count(), &items)
     }
 
     fn seal(&mut self, tag: u8, count: usize, items: &[u8]) -> Vec<u8> {
+        eagle_budget::need(items.len());
         if tag == OBJECT {
             self.seal_object(count, items)
         } else {
@@ -175,6 +191,7 @@ impl<'a> Draft<'a> {
         place: &[Key<'_>],
         edit: Edit<'_, 'a>,
     ) -> Option<Vec<u8>> {
+        eagle_budget::spend_bytes(value.body.len());
         match (value.tag, place) {
             (FAR, _) => {
                 let number = word(value.body, 0);

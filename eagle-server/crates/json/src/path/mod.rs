@@ -1,6 +1,7 @@
 //! Paths: JSONPath, which begins with `$`, and the legacy syntax. One parser reads both, for both families.
 
 mod parse;
+mod pattern;
 mod select;
 
 pub(crate) use select::{Match, Miss, Selection, Selector};
@@ -57,6 +58,7 @@ impl<'p> Path<'p> {
     }
 
     pub fn parse(text: &'p [u8], rules: Rules) -> Result<Path<'p>, Error> {
+        eagle_budget::spend(text.len());
         let steps = if Path::is_root(text) {
             Vec::new()
         } else {

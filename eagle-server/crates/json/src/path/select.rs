@@ -1,11 +1,11 @@
 //! Finding the values that a path selects, within a bound on the work.
 
+use super::pattern::Pattern;
 use super::{Step, Term, Test};
 use crate::document::Document;
 use crate::draft::Key;
 use crate::value::{ARRAY, Kind, OBJECT, PARTS, Value, WIDE};
 use crate::{Error, Rules};
-use regex::bytes::{Regex, RegexBuilder};
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 
@@ -15,7 +15,6 @@ const STEPS_PER_BYTE: u64 = 16;
 /// The steps that a match counts for, as it takes memory.
 const MATCH_STEPS: usize = 8;
 const PATTERN_STEPS: usize = 4096;
-const PATTERN_BYTES_MAX: usize = 128 << 10;
 /// The deepest recursion. A path without filters needs at most twice the depth of a document.
 const NESTING_MAX: usize = 400;
 
@@ -51,7 +50,7 @@ pub(crate) struct Selector<'a> {
     /// The place of the current value, if places are tracked.
     place: Option<Vec<Key<'a>>>,
     found: Selection<'a>,
-    patterns: Option<HashMap<&'a [u8], Option<Regex>>>,
+    patterns: Option<HashMap<&'a [u8], Option<Pattern>>>,
 }
 
 type Done<T = ()> = Result<T, Error>;
@@ -87,6 +86,8 @@ impl<'a> Selector<'a> {
     pub fn select(&mut self, steps: &'a [Step<'a>]) -> Done<Selection<'a>> {
         self.walk(self.document.value(0), steps, true)?;
         let mut found = std::mem::take(&mut self.found);
+        // Each match leads to a result of about its own size.
+        eagle_budget::need(size_of_val(&found.matches[..]));
         let descends = steps.iter().any(|step| matches!(step, Step::Descend));
         if descends {
             found.vacant.clear();
@@ -102,6 +103,7 @@ impl<'a> Selector<'a> {
     }
 
     pub fn spend(&mut self, steps: usize) -> Done {
+        eagle_budget::spend(steps);
         let left = self
             .steps_left
             .checked_sub(steps as u64)
@@ -353,21 +355,18 @@ impl<'a> Selector<'a> {
     /// An invalid pattern matches nothing.
     fn is_match(&mut self, text: &[u8], pattern: &'a [u8]) -> Done<bool> {
         const KEPT_MAX: usize = 16;
+        eagle_budget::spend_bytes(pattern.len());
         let is_known = self.patterns.get_or_insert_default().contains_key(pattern);
         self.spend(text.len() + if is_known { 0 } else { PATTERN_STEPS })?;
         let patterns = self.patterns.get_or_insert_default();
         if !is_known && patterns.len() == KEPT_MAX {
             patterns.clear();
         }
-        let compiled = patterns.entry(pattern).or_insert_with(|| {
-            let mut builder = RegexBuilder::new(str::from_utf8(pattern).ok()?);
-            // This build has no Unicode tables, so classes such as `\w` and `(?i)` fall back to ASCII.
-            builder
-                .size_limit(PATTERN_BYTES_MAX)
-                .build()
-                .or_else(|_| builder.unicode(false).build())
-                .ok()
-        });
-        Ok(compiled.as_ref().is_some_and(|regex| regex.is_match(text)))
+        let compiled = patterns
+            .entry(pattern)
+            .or_insert_with(|| Pattern::compile(pattern));
+        Ok(compiled
+            .as_mut()
+            .is_some_and(|pattern| pattern.is_match(text)))
     }
 }

@@ -33,13 +33,12 @@ impl Link {
         self.is_valid() && is_fraction(self.error) && self.bits_per_item.is_finite()
     }
 
-    fn store<I: Input>(&self, input: &mut I, bitmap: &[u8]) -> Result<(), I::Fault> {
+    fn store<I: Input>(&self, input: &mut I) -> Result<(), I::Fault> {
         input.store(&Edit {
             len: self.end(),
             words: (self.at..).step_by(8).zip(self.words()).collect(),
             ..Edit::default()
-        })?;
-        input.store_table(self.end(), self.bitmap().start, bitmap)
+        })
     }
 }
 
@@ -84,20 +83,22 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
             input.number()?,
             input.double()?,
         );
-        let ([bits, power], bitmap, items) = (input.numbers()?, input.string()?, input.number()?);
-        let link = Link {
+        let [bits, power] = input.numbers()?;
+        let mut link = Link {
             at,
             capacity,
             error,
             bits_per_item,
-            items,
+            items: 0,
             bits,
-            bytes: bitmap.len() as u64,
+            bytes: input.begin_table()?,
             hashes,
             power,
         };
         input.require(link.is_valid_in_redis())?;
-        link.store(input, &bitmap)?;
+        input.load_rest(link.end(), link.bitmap().start)?;
+        link.items = input.number()?;
+        link.store(input)?;
         at = link.end();
     }
     Ok(())
@@ -169,18 +170,20 @@ impl ValkeyReading {
         self.read + 1 == self.chain.count
     }
 
-    /// Checks the next bitmap, and returns it without its header. Only the last one has a count of items; the others are full.
+    /// Checks the beginning of the next bitmap of `len` bytes, and returns it without its header. Only the last bitmap has a count of
+    /// items; the others are full.
     fn next<'s>(
         &mut self,
         capacity: u64,
         items: Option<u64>,
         string: &'s [u8],
+        len: u64,
     ) -> Option<(Link, &'s [u8])> {
         let (mut header, bitmap) = string.split_at_checked(BITMAP_HEADER_BYTES)?;
         let [version, bytes, hashes] = [1, 8, 4].map(|len| take(&mut header, len));
         let (seed, valkey) = (words(&header.to_vec(), 0), self.chain.valkey.as_mut()?);
         if version != BITMAP_VERSION
-            || bytes != bitmap.len() as u64
+            || bytes != len - BITMAP_HEADER_BYTES as u64
             || self.read > 0 && seed != valkey.seed
         {
             return None;
@@ -213,11 +216,14 @@ pub(crate) fn load_valkey<I: Input>(input: &mut I) -> Result<(), I::Fault> {
     for _ in 0..count {
         let capacity = input.number()?;
         let items = reading.is_at_last().then(|| input.number()).transpose()?;
-        let string = input.string()?;
+        let len = input.begin_table()?;
+        let first = input.table_piece()?;
         let (link, bitmap) = reading
-            .next(capacity, items, &string)
+            .next(capacity, items, &first, len)
             .ok_or_else(|| input.corrupt())?;
-        link.store(input, bitmap)?;
+        link.store(input)?;
+        input.store_table(link.end(), link.bitmap().start, bitmap)?;
+        input.load_rest(link.end(), link.bitmap().start + bitmap.len() as u64)?;
     }
     input.store(&Edit {
         replaces: false,
@@ -244,8 +250,12 @@ pub(super) fn from_load_data(mut data: &[u8]) -> Option<(Chain, Edit<'_>)> {
         let len = usize::try_from(take(&mut data, 8)).ok()?;
         let (string, mut counts) = (data.split_off(..len)?, data.split_off(..16)?);
         let [items, capacity] = [8, 8].map(|len| take(&mut counts, len));
-        let (link, bitmap) =
-            reading.next(capacity, reading.is_at_last().then_some(items), string)?;
+        let (link, bitmap) = reading.next(
+            capacity,
+            reading.is_at_last().then_some(items),
+            string,
+            len as u64,
+        )?;
         edit.runs.push((link.bitmap().start, bitmap.into()));
         edit.words.extend((link.at..).step_by(8).zip(link.words()));
     }

@@ -73,14 +73,13 @@ pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
 }
 
 pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
-    let ([width, depth, total], counters) = (input.numbers()?, input.string()?);
+    let [width, depth, total] = input.numbers()?;
     let sketch = CountMin {
         width,
         depth,
         total,
     };
     let draft = sketch.draft().ok_or_else(|| input.corrupt())?;
-    input.require(HEADER_BYTES + counters.len() as u64 == sketch.end())?;
     input.store(&draft.into_edit())?;
-    input.store_table(sketch.end(), HEADER_BYTES, &counters)
+    input.load_table(sketch.end(), HEADER_BYTES..sketch.end())
 }

@@ -50,9 +50,9 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
     input.require(filter.end().is_some())?;
     input.store(&Draft::fresh(super::HEADER_BYTES, &filter.words()).into_edit())?;
     for table in filter.tables() {
-        let (buckets, bytes) = (input.number()?, input.string()?);
-        input.require(buckets == table.buckets && bytes.len() as u64 == table.end() - table.at)?;
-        input.store_table(table.end(), table.at, &bytes)?;
+        let buckets = input.number()?;
+        input.require(buckets == table.buckets)?;
+        input.load_table(table.end(), table.at..table.end())?;
     }
     Ok(())
 }

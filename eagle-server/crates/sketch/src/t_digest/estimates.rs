@@ -30,6 +30,7 @@ impl Digest {
 
     /// The value below which this fraction of the observations lies.
     pub(super) fn quantile(&self, fraction: f64) -> f64 {
+        eagle_budget::spend(self.centroids.len());
         let Some((first, last)) = self.ends() else {
             return f64::NAN;
         };
@@ -69,6 +70,7 @@ impl Digest {
 
     /// The fraction of the observations that are below a value, plus half of those that are equal to it.
     pub(super) fn cdf(&self, value: f64) -> f64 {
+        eagle_budget::spend(self.centroids.len());
         let Some((first, last)) = self.ends() else {
             return f64::NAN;
         };

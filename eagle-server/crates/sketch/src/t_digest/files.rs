@@ -15,6 +15,7 @@ pub(crate) fn fields(value: &dyn Bytes) -> Vec<Field> {
     if of.unmerged > 0 && digest.centroids.iter().all(|centroid| centroid.weight > 0) {
         digest.sort();
     }
+    eagle_budget::need(2 * digest.centroids.len() * size_of::<Field>());
     let mut fields = [of.compression as f64, of.min, of.max].map(Double).to_vec();
     fields.extend([of.capacity(), of.count(), 0, of.compressions].map(Number));
     fields.extend([of.weight() as f64, if of.unmerged > 0 { -0.0 } else { 0.0 }].map(Double));

@@ -125,6 +125,7 @@ impl Header {
 
     /// Stores this header, and the last centroids. The room for centroids is a power of two, so it rarely changes.
     fn edit(&self, last: &[Centroid]) -> Edit<'static> {
+        eagle_budget::need(size_of_val(last));
         let room = self
             .count()
             .next_power_of_two()
@@ -174,6 +175,7 @@ impl Digest {
     fn read(value: &dyn Bytes) -> Digest {
         let header = Header::read(value);
         let bytes = value.read(HEADER_BYTES..HEADER_BYTES + CENTROID_BYTES * header.count());
+        eagle_budget::need(bytes.len());
         let centroid = |[mean, weight]: &[[u8; 8]; 2]| Centroid {
             mean: f64::from_le_bytes(*mean),
             weight: u64::from_le_bytes(*weight),
@@ -211,6 +213,7 @@ impl Digest {
 
     /// The order is total, so the result of a merge does not depend on the order before it.
     fn sort(&mut self) {
+        eagle_budget::need(size_of_val(&self.centroids[..]));
         self.centroids.sort_by(|one, other| {
             one.mean
                 .total_cmp(&other.mean)

@@ -6,7 +6,7 @@
 use super::{Entry, HEADER_BYTES, NAMES_BYTES_MAX, RANDOM_AT, TopK, USED_AT};
 use crate::Field::{Double, Number, Table, Text};
 use crate::fields::{put, take};
-use crate::{Bytes, Field, Input};
+use crate::{Bytes, Edit, Field, Input};
 
 const FILE_ENTRY_BYTES: usize = 24;
 
@@ -51,11 +51,9 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
         decay,
     };
     let mut draft = sketch.draft().ok_or_else(|| input.corrupt())?;
-    let (cells, heap) = (input.string()?, input.string()?);
-    input.require(
-        HEADER_BYTES + cells.len() as u64 == sketch.heap_at()
-            && heap.len() == k as usize * FILE_ENTRY_BYTES,
-    )?;
+    input.load_table(sketch.names_at(), HEADER_BYTES..sketch.heap_at())?;
+    let heap = input.string()?;
+    input.require(heap.len() == k as usize * FILE_ENTRY_BYTES)?;
     let (mut entries, mut names) = (Vec::new(), Vec::new());
     for mut bytes in heap.chunks(FILE_ENTRY_BYTES) {
         let ([fingerprint, _, address, count], mut name) = (
@@ -84,8 +82,10 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
     let len = sketch.names_at() + names.len() as u64;
     draft.resize(len);
     draft.set(USED_AT, names.len() as u64);
-    input.store(&draft.into_edit())?;
-    input.store_table(len, HEADER_BYTES, &cells)?;
+    input.store(&Edit {
+        replaces: false,
+        ..draft.into_edit()
+    })?;
     input.store_table(len, sketch.heap_at(), &entries)?;
     input.store_table(len, sketch.names_at(), &names)
 }

@@ -181,6 +181,7 @@ impl TopK {
             if count == 0 || held == own {
                 (held, count) = (own, count.saturating_add(increment));
             } else {
+                eagle_budget::spend(increment as usize);
                 let mut chance = power(self.decay, count);
                 for left in (1..=increment).rev() {
                     if draw(&mut random) < chance {

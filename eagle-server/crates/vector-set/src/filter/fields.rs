@@ -8,6 +8,11 @@ use serde_json::Value as Json;
 
 /// Returns the first value of each name.
 pub(super) fn read(json: &[u8], names: &[String]) -> Vec<Option<Json>> {
+    /// Shorter text cannot take much memory when it is parsed.
+    const MEASURED_BYTES_MIN: usize = 16 << 10;
+    if json.len() >= MEASURED_BYTES_MIN {
+        eagle_budget::need(json.iter().map(|byte| parsed_bytes(*byte)).sum());
+    }
     let mut values = vec![None; names.len()];
     // As in Redis, the fields before an error count.
     let _ = serde_json::Deserializer::from_slice(json).deserialize_map(Object {
@@ -15,6 +20,16 @@ pub(super) fn read(json: &[u8], names: &[String]) -> Vec<Option<Json>> {
         values: &mut values,
     });
     values
+}
+
+/// About the memory that a byte of text takes when it is parsed.
+fn parsed_bytes(byte: u8) -> usize {
+    match byte {
+        b',' => 2 * size_of::<Json>(),
+        b'[' => 4 * size_of::<Json>(),
+        b'{' => 20 * size_of::<Json>(),
+        _ => 1,
+    }
 }
 
 struct Object<'a> {

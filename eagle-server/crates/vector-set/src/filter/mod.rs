@@ -67,6 +67,7 @@ enum Value<'a> {
 impl<'a> Value<'a> {
     /// Objects have no value.
     fn of(json: &'a Json) -> Option<Self> {
+        eagle_budget::spend_bytes(json.as_str().map_or(0, str::len));
         Some(match json {
             Json::Null => Self::Null,
             Json::Bool(truth) => Self::Number((*truth).into()),
@@ -121,6 +122,7 @@ impl<'a> Value<'a> {
 impl Filter {
     /// Whether there are attributes, they have all fields of the expression, and its value is true.
     pub fn matches(&self, attributes: &[u8]) -> bool {
+        eagle_budget::spend_bytes(attributes.len());
         !attributes.is_empty()
             && self
                 .evaluate(&fields::read(attributes, &self.fields))

@@ -26,6 +26,12 @@ pub(super) fn store(
         .iter()
         .map(|(number, piece)| (*number, piece.as_deref()))
         .collect();
+    eagle_budget::store(
+        pieces
+            .iter()
+            .filter_map(|(_, piece)| piece.map(<[u8]>::len))
+            .sum(),
+    );
     view.write_json(db, key, &pieces, replaces)
 }
 
@@ -157,6 +163,7 @@ fn change(
             .into_iter()
             .chain(rest.iter().map(Vec::as_slice))
             .collect();
+        eagle_budget::need(words.iter().map(|word| word.len()).sum());
         cx.effects.instead(db, &words);
     }
     if done.sets_root() {
@@ -241,7 +248,10 @@ fn reply(out: &mut Writer, config: &Config, value: Reply) {
         Reply::Double(number) => {
             out.double_text(config.manners().double_form.text(number).as_bytes())
         }
-        Reply::Bulk(bytes) => out.bulk_owned(bytes),
+        Reply::Bulk(bytes) => {
+            eagle_budget::need(if out.is_empty() { 0 } else { bytes.len() });
+            out.bulk_owned(bytes);
+        }
         Reply::Array(items) => {
             out.array(items.len());
             items.into_iter().for_each(|item| reply(out, config, item));

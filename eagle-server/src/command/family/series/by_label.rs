@@ -5,6 +5,7 @@
 
 use super::keys::{Database, refusal, with_keys};
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission;
@@ -14,6 +15,7 @@ use crate::command::run::linked_keys;
 use crate::command::run::lock::PUT_OFF;
 use crate::session::Session;
 use bytes::Bytes;
+use eagle_budget::Limits;
 use eagle_cluster::{SlotSet, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{KeyInfo, SLOTS, ValueType, key_slot};
@@ -114,7 +116,8 @@ fn find(
     } else if let Some(topology) = topology(keys.cx) {
         candidates.retain(|key| topology.is_mine(key_slot(key)));
     }
-    let (mut found, mut gone) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut outdated: Vec<&[u8]> = Vec::new();
     for key in &candidates {
         match query.read(keys, key)? {
             Some(series) => {
@@ -123,10 +126,15 @@ fn find(
                 }
                 found.push(series);
             }
-            None => gone += usize::from(keys.cx.view.find(keys.cx.db(), key).is_none()),
+            None if query.has_tags(keys, key) => {}
+            None => outdated.push(key),
         }
     }
-    keys.cx.view.note_false_candidates(gone);
+    if !outdated.is_empty() {
+        keys.cx
+            .view
+            .prune_series_candidates(&query.tags(), &outdated);
+    }
     query.restrict(&mut found, permission::key_reader(keys.cx.session, entry))?;
     Ok(Some(found))
 }
@@ -227,22 +235,30 @@ pub(in crate::command) fn merger(
     argv: &[&[u8]],
     protocol: Protocol,
     topology: Arc<Topology>,
+    limits: Limits,
 ) -> Result<impl FnOnce(&[Bytes]) -> Bytes + use<>, CommandError> {
     let (name, may_read) = (entry.command.name, permission::key_reader(session, entry));
     let query = Query::parse(name, &argv[1..]).map_err(|error| refusal(error, name))?;
-    Ok(move |replies: &[Bytes]| {
-        let (mut covered, mut found, mut out) = (SlotSet::new(), Vec::new(), Writer::new(protocol));
-        let checked = replies
-            .iter()
-            .try_for_each(|reply| {
-                read_part(&query, reply, &mut covered, &mut found).ok_or(MALFORMED)
-            })
-            .and_then(|()| require_all(&covered, &topology))
-            .and_then(|()| query.restrict(&mut found, may_read));
-        match checked {
-            Ok(()) => query.reply(&mut out, found),
-            Err(error) => out.error(refusal(error, name).as_bytes()),
+    let merge = move |replies: &[Bytes]| -> Result<Bytes, Error> {
+        let mut covered = SlotSet::new();
+        let mut found = Vec::new();
+        for reply in replies {
+            read_part(&query, reply, &mut covered, &mut found).ok_or(MALFORMED)?;
         }
+        require_all(&covered, &topology)?;
+        query.restrict(&mut found, may_read)?;
+        let mut out = Writer::new(protocol);
+        query.reply(&mut out, found);
+        Ok(out.take())
+    };
+    Ok(move |replies: &[Bytes]| {
+        let error = match eagle_budget::run(limits, || merge(replies)) {
+            Ok(Ok(reply)) => return reply,
+            Ok(Err(error)) => refusal(error, name),
+            Err(exceeded) => budget::refusal(exceeded),
+        };
+        let mut out = Writer::new(protocol);
+        out.error(error.as_bytes());
         out.take()
     })
 }

@@ -30,6 +30,12 @@ impl Keys for Database<'_, '_> {
     }
 
     fn write(&mut self, key: &[u8], pieces: &[(u64, Option<&[u8]>)]) -> Result<()> {
+        eagle_budget::store(
+            pieces
+                .iter()
+                .filter_map(|(_, piece)| piece.map(<[u8]>::len))
+                .sum(),
+        );
         Ok(self.cx.view.write_series(self.cx.db(), key, pieces)?)
     }
 
@@ -46,6 +52,7 @@ impl Keys for Database<'_, '_> {
         key: &[u8],
         decide: impl FnOnce(&[u8], (u64, &[u8])) -> Option<[(usize, Part); 2]>,
     ) -> Result<()> {
+        eagle_budget::spend(16);
         Ok(self.cx.view.patch_series_end(self.cx.db(), key, decide)?)
     }
 

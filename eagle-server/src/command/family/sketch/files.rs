@@ -6,34 +6,48 @@ use crate::command::request::types::digest::Digest;
 use crate::command::request::types::pieces::STEP_BYTES;
 use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, View};
-use eagle_rdb::module_fields::{FieldWriter, LoadFault, Loader};
+use eagle_rdb::module_fields::{FieldWriter, LoadFault, Loader, LongString, compressed_part};
 use eagle_rdb::module_type::Budget;
 use eagle_rdb::{Compression, DecodeError, VERSION, crc64};
 use eagle_sketch::{Bytes, Chunks, Edit, Field, Input, Kind};
 use sha1::{Digest as _, Sha1};
+use std::sync::LazyLock;
 
 const STEP: u64 = STEP_BYTES as u64;
 
-struct Loading<'l, 's>(&'l mut Loader<'s>, Kind);
+struct Loading<'l, 's> {
+    loader: &'l mut Loader<'s>,
+    kind: Kind,
+    table: LongString,
+}
 
 impl Input for Loading<'_, '_> {
     type Fault = LoadFault;
 
     fn number(&mut self) -> Result<u64, LoadFault> {
-        self.0.number()
+        self.loader.number()
     }
 
     fn double(&mut self) -> Result<f64, LoadFault> {
-        self.0.double()
+        self.loader.double()
     }
 
     fn string(&mut self) -> Result<Vec<u8>, LoadFault> {
-        self.0.string()
+        self.loader.string()
+    }
+
+    fn begin_table(&mut self) -> Result<u64, LoadFault> {
+        self.table = self.loader.begin_string()?;
+        Ok(self.table.len)
+    }
+
+    fn table_piece(&mut self) -> Result<Vec<u8>, LoadFault> {
+        self.loader.string_piece(&mut self.table)
     }
 
     fn store(&mut self, edit: &Edit<'_>) -> Result<(), LoadFault> {
-        let kind = self.1;
-        self.0
+        let kind = self.kind;
+        self.loader
             .store(&|view, db, key| store(view, db, key, kind, edit))
     }
 
@@ -43,7 +57,11 @@ impl Input for Loading<'_, '_> {
 }
 
 pub(super) fn load(loader: &mut Loader<'_>, kind: Kind) -> Result<(), LoadFault> {
-    kind.load(&mut Loading(loader, kind))
+    kind.load(&mut Loading {
+        loader,
+        kind,
+        table: LongString::default(),
+    })
 }
 
 /// The progress of writing the fields of a value.
@@ -52,8 +70,30 @@ pub(super) struct Saving {
     /// Empty before the first piece.
     fields: Vec<Field>,
     next: usize,
-    /// The bytes of the next field's string that are written.
+    /// The bytes of the next field's string that this pass has read.
     done: u64,
+    pass: Pass,
+}
+
+/// A pass over a long string. A compressed string begins with its length, so one pass measures it, and the next one writes it.
+#[derive(Clone, Copy, Default)]
+enum Pass {
+    #[default]
+    None,
+    /// With the compressed bytes so far.
+    Measuring(u64),
+    Compressed,
+    Plain,
+}
+
+fn compressed(part: &[u8]) -> Vec<u8> {
+    static ZEROS: [u8; STEP_BYTES] = [0; STEP_BYTES];
+    static OF_ZEROS: LazyLock<Vec<u8>> = LazyLock::new(|| compressed_part(&ZEROS));
+    if part == ZEROS {
+        OF_ZEROS.clone()
+    } else {
+        compressed_part(part)
+    }
 }
 
 /// The length of a field's string; zero for a number.
@@ -91,24 +131,57 @@ impl Saving {
         }
         while let Some(field) = self.fields.get(self.next).filter(|_| !budget.is_spent()) {
             let (len, part) = (string_len(field), string_part(field, value, self.done));
+            budget.spend(part.len());
             match field {
                 Field::Number(number) => out.number(*number),
                 Field::Double(number) => out.double(*number),
                 _ if len <= STEP => out.string(&part),
                 _ => {
-                    if self.done == 0 {
-                        out.begin_string(len);
-                    }
-                    out.continue_string(&part);
+                    self.next += usize::from(self.write_part(out, &part, len));
+                    continue;
                 }
             }
-            budget.spend(part.len());
-            self.done += part.len() as u64;
-            if self.done == len || part.is_empty() {
-                (self.next, self.done) = (self.next + 1, 0);
-            }
+            self.next += 1;
         }
         self.next == self.fields.len()
+    }
+
+    /// Takes the next part of a long string of `len` bytes. Returns whether the string is written now.
+    fn write_part(&mut self, out: &mut FieldWriter<'_>, part: &[u8], len: u64) -> bool {
+        /// A table is evenly filled, so this much shows whether it can be compressed.
+        const TRIAL_BYTES: u64 = 1 << 20;
+        match &mut self.pass {
+            Pass::None if out.compresses() => {
+                self.pass = Pass::Measuring(compressed(part).len() as u64)
+            }
+            Pass::None => {
+                out.begin_string(len);
+                out.continue_string(part);
+                self.pass = Pass::Plain;
+            }
+            Pass::Measuring(packed) => *packed += compressed(part).len() as u64,
+            Pass::Compressed => out.continue_string(&compressed(part)),
+            Pass::Plain => out.continue_string(part),
+        }
+        self.done += part.len() as u64;
+        let is_last = self.done == len || part.is_empty();
+        self.pass = match self.pass {
+            // To save less than an eighth is not worth two passes.
+            Pass::Measuring(packed)
+                if packed > self.done / 8 * 7 && (is_last || self.done >= TRIAL_BYTES) =>
+            {
+                out.begin_string(len);
+                Pass::Plain
+            }
+            _ if !is_last => return false,
+            Pass::Measuring(packed) => {
+                out.begin_compressed_string(packed, len);
+                Pass::Compressed
+            }
+            _ => Pass::None,
+        };
+        self.done = 0;
+        matches!(self.pass, Pass::None)
     }
 
     /// Like [`Saving::write`], into a new buffer and without compression.

@@ -1,6 +1,7 @@
 //! Runs a command of `eagle_sketch` on the value of a key, and stores its change.
 
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::{KeyRef, KeyRefs};
@@ -69,7 +70,13 @@ impl Bytes for Stored<'_> {
 
     #[inline]
     fn word(&self, at: u64) -> u64 {
+        eagle_budget::spend(1);
         self.0.word(at)
+    }
+
+    fn gather(&self, positions: &mut [u64]) {
+        eagle_budget::spend(positions.len());
+        positions.iter_mut().for_each(|at| *at = self.0.word(*at));
     }
 
     fn copy_to(&self, at: u64, out: &mut [u8]) {
@@ -92,6 +99,11 @@ pub(super) fn store(
     kind: Kind,
     edit: &Edit<'_>,
 ) -> Result<(), StoreError> {
+    with_edit(edit, |edit| view.edit_sketch(db, key, id_of(kind), edit))
+}
+
+/// Gives `work` an edit in the form of the store.
+fn with_edit<T>(edit: &Edit<'_>, work: impl FnOnce(&SketchEdit<'_>) -> T) -> T {
     let runs: SmallVec<[_; 2]> = edit
         .runs
         .iter()
@@ -103,7 +115,49 @@ pub(super) fn store(
         runs: &runs,
         words: &edit.words,
     };
-    view.edit_sketch(db, key, id_of(kind), &edit)
+    work(&edit)
+}
+
+/// Refuses a client's edit that needs too much memory. Zeros take no room, so a few items may add many chunks to a large value.
+fn admit(
+    cx: &mut Context<'_>,
+    old: Option<&SketchRef<'_>>,
+    edit: &SketchEdit<'_>,
+) -> Result<(), CommandError> {
+    /// The undo log's memory for a word, in the pool and in the heap.
+    const UNDO_BYTES: usize = 56;
+    /// Like any write, an edit may end above `maxmemory`: by an eighth, and by the longest chunk of SCANDUMP.
+    const EXCESS_BYTES: u64 = 16 << 20;
+    const TOO_LARGE: CommandError =
+        CommandError::new("OOM the filter or sketch would grow beyond 'maxmemory'");
+    let run_bytes: usize = edit.runs.iter().map(|(_, run)| run.len()).sum();
+    eagle_budget::need(run_bytes + UNDO_BYTES * edit.words.len());
+    let maxmemory = cx.config.memory.maxmemory;
+    if maxmemory == 0 || cx.session.is_primary {
+        return Ok(());
+    }
+    let earlier = if cx.view.dirty() == 0 {
+        0
+    } else {
+        cx.sketch_growth
+    };
+    let growth = earlier + edit.growth(old);
+    let beyond_excess = growth.saturating_sub(EXCESS_BYTES + maxmemory / 8);
+    if edit.len > length_max(&cx.config).max(old.map_or(0, SketchRef::bytes))
+        || beyond_excess > 0 && beyond_excess > budget::free_bytes(cx)
+    {
+        return Err(TOO_LARGE);
+    }
+    cx.sketch_growth = growth;
+    Ok(())
+}
+
+/// The length of the longest value that `maxmemory` has room for.
+fn length_max(config: &Config) -> u64 {
+    match config.memory.maxmemory {
+        0 => u64::MAX,
+        bytes => bytes,
+    }
 }
 
 struct Host<'h> {
@@ -125,8 +179,12 @@ impl Server for Host<'_> {
         self.config.manners().double_form
     }
 
-    fn pool_bytes(&self) -> u64 {
-        self.node.keyspace.usage().capacity
+    fn value_bytes_max(&self) -> u64 {
+        self.node
+            .keyspace
+            .usage()
+            .capacity
+            .min(length_max(self.config))
     }
 
     fn defaults(&self) -> Defaults {
@@ -246,7 +304,11 @@ fn change(
     let Some(change) = call(cx, command, args.rest(), found(&lookup), sources)? else {
         return Ok(Flow::Done);
     };
-    store(&mut cx.view, db, key, change.kind, &change.edit)?;
+    let old = lookup.iter().flatten().next().map(|stored| &stored.0);
+    with_edit(&change.edit, |edit| -> Result<(), CommandError> {
+        admit(cx, old, edit)?;
+        Ok(cx.view.edit_sketch(db, key, id_of(change.kind), edit)?)
+    })?;
     if let Replicated::As(name, rest) | Replicated::After(name, rest) = &change.replicated {
         let words: Vec<&[u8]> = [name.as_bytes(), key]
             .into_iter()

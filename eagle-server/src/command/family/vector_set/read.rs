@@ -1,6 +1,8 @@
 //! The commands that read a vector set without searching it.
 
-use super::words::{reply_empty, reply_truth, write_attributes, write_double, write_score};
+use super::words::{
+    reply_empty, reply_truth, write_attributes, write_double, write_name, write_score,
+};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -149,7 +151,7 @@ pub(super) fn vlinks(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             false => cx.out.array(neighbours.len()),
         }
         for neighbour in neighbours {
-            cx.out.bulk(neighbour.name);
+            write_name(cx.out, neighbour.name);
             if with_scores {
                 write_score(cx.out, form.distance(element.vector, neighbour.vector));
             }
@@ -175,7 +177,11 @@ pub(super) fn vrandmember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             cx.reply_null()
         };
     };
-    let name = |number: usize| set.element(number as u32).map(|element| element.name);
+    let name = |number: usize| {
+        set.element(number as u32)
+            .map(|element| element.name)
+            .inspect(|name| eagle_budget::need(name.len()))
+    };
     let (len, wanted) = (
         set.count() as usize,
         count.unwrap_or(1).unsigned_abs() as usize,
@@ -237,7 +243,7 @@ pub(super) fn vrange(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         .take_while(|name| RangeBounds::<[u8]>::contains(&range, *name))
         .take(count)
     {
-        cx.out.bulk(name);
+        write_name(cx.out, name);
         len += 1;
     }
     cx.out.finish_array(header, len);

@@ -6,6 +6,7 @@
 use super::words::{self, option, reply_empty, write_attributes, write_score};
 use crate::command::notify::account::LateAccount;
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{
     Again, Context, Flow, Outcome, SLOTS_WAIT_MAX, reply_error,
 };
@@ -13,13 +14,13 @@ use crate::command::request::errors::CommandError;
 use crate::node::Node;
 use crate::session::CachingFlags;
 use eagle_base::clock::unix_ms;
+use eagle_budget::{Exceeded, Limits};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::vector_set::{Confirmation, VectorSetRef};
 use eagle_core::store::{Access, key_slot};
 use eagle_vector_set::{Filter, FilterError, Form, Hit, Query};
-use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 const DEFAULT_COUNT: usize = 10;
@@ -34,8 +35,8 @@ const TRIES_MAX: usize = 3;
 /// The further hits that a long search keeps, in place of removed ones.
 const SPARE_HITS: usize = 64;
 
-/// No freed block of the pool is used again while a search runs, so it must end.
-const TIME_MAX: Duration = Duration::from_secs(60);
+/// A long search locks no slot. But no freed block of the pool is used again while it runs, so it must end.
+const TIME_MS_MAX: u64 = 60_000;
 const TOO_LONG: CommandError = CommandError::new("ERR the search took more than 60 seconds");
 
 const REPLACED: CommandError =
@@ -92,7 +93,7 @@ fn search(cx: &mut Context<'_>, key: &[u8], set: &VectorSetRef<'_>, mut args: Ar
         request.query.count.min(set.count() as usize),
     );
     let hits = match may_leave {
-        false => Some(query.run(set, count, &timer(TIME_MAX)).ok_or(TOO_LONG)?),
+        false => query.run(set, count, &|_| false),
         // Each step may have to wait for the disk.
         true if cx.node.keyspace.is_paging() => None,
         true => query.run(set, count, &|work| work > SHORT_WORK_MAX),
@@ -110,18 +111,6 @@ fn search(cx: &mut Context<'_>, key: &[u8], set: &VectorSetRef<'_>, mut args: Ar
     }
     request.reply(cx.out, &hits);
     Ok(Flow::Done)
-}
-
-/// Returns a test of whether a search has run for `limit`. It gets the work so far, and seldom reads the clock.
-fn timer(limit: Duration) -> impl Fn(usize) -> bool {
-    const WORK_PER_LOOK: usize = 1 << 20;
-    let (start, next_look) = (Instant::now(), Cell::new(WORK_PER_LOOK));
-    move |work| {
-        if work >= next_look.get() && start.elapsed() < limit {
-            next_look.set(work + WORK_PER_LOOK);
-        }
-        work >= next_look.get()
-    }
 }
 
 fn again_with_lock(cx: &mut Context<'_>) -> Outcome {
@@ -229,7 +218,7 @@ impl Request {
             false => out.array(hits.len() * (1 + details)),
         }
         for hit in hits {
-            out.bulk(hit.element.name);
+            words::write_name(out, hit.element.name);
             if is_map && details > 1 {
                 out.array(details);
             }
@@ -245,6 +234,10 @@ impl Request {
     /// Searches on another thread, until the reply is there or the client is killed.
     fn later(self, cx: &Context<'_>, argv: &[&[u8]], key: Vec<u8>) -> Flow {
         let account = LateAccount::begin(cx, argv);
+        let limits = Limits {
+            time_ms: TIME_MS_MAX,
+            ..budget::limits(cx.thread, &cx.config)
+        };
         let (thread, db, protocol) = (cx.thread.clone(), cx.db(), cx.out.protocol());
         Flow::Later(Box::pin(async move {
             let (permit, node, waiter) =
@@ -252,9 +245,13 @@ impl Request {
             let waiting = Arc::downgrade(&waiter);
             let task = tokio::task::spawn_blocking(move || {
                 let (_permit, mut out) = (permit, Writer::new(protocol));
-                let outcome =
-                    self.run_long(&node, db, &key, &mut out, &|| waiting.strong_count() == 0);
-                (out, outcome)
+                let search =
+                    || self.run_long(&node, db, &key, &mut out, &|| waiting.strong_count() == 0);
+                match eagle_budget::run(limits, search) {
+                    Ok(outcome) => (out, outcome),
+                    Err(Exceeded::Time) => (Writer::new(protocol), Err(TOO_LONG)),
+                    Err(exceeded) => (Writer::new(protocol), Err(budget::refusal(exceeded))),
+                }
             });
             let (mut out, outcome) = match task.await {
                 Ok(done) => done,
@@ -294,10 +291,8 @@ impl Request {
                 }
                 _ => break,
             };
-            let is_late = timer(TIME_MAX);
-            let is_over = |work| is_abandoned() || is_late(work);
             let found = query
-                .run(&set, query.count + SPARE_HITS, &is_over)
+                .run(&set, query.count + SPARE_HITS, &|_| is_abandoned())
                 .ok_or(TOO_LONG)?;
             let best = &found[..found.len().min(query.count)];
             let elements = best.iter().map(|hit| hit.element);
@@ -324,17 +319,5 @@ impl Request {
             }
         }
         Err(REPLACED)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_timer_that_has_run_out_stays_so() {
-        let works = [1, 1 << 30, 1 << 30, 1 << 40];
-        assert_eq!(works.map(timer(Duration::ZERO)), [false, true, true, true]);
-        assert_eq!(works.map(timer(Duration::MAX)), [false; 4]);
     }
 }

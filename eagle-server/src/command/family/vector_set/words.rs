@@ -112,7 +112,13 @@ pub(super) fn write_score(out: &mut Writer, distance: f32) {
     write_double(out, 1.0 - f64::from(distance) / 2.0);
 }
 
+pub(super) fn write_name(out: &mut Writer, name: &[u8]) {
+    eagle_budget::need(name.len());
+    out.bulk(name);
+}
+
 pub(super) fn write_attributes(out: &mut Writer, attributes: &[u8]) {
+    eagle_budget::need(attributes.len());
     out.bulk_or_null(Some(attributes).filter(|attributes| !attributes.is_empty()));
 }
 

@@ -18,6 +18,7 @@ use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
 use crate::command::family::series::by_label::merger;
 use crate::command::request::Request;
+use crate::command::request::budget;
 use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
@@ -102,6 +103,7 @@ pub(in crate::command) fn ask_all_shards(
         request.argv,
         protocol,
         topology.clone(),
+        budget::limits(batch.thread, &batch.config),
     )
     .and_then(|merge| {
         let Lookup::Found(entry) = table().lookup(&words) else {

@@ -1,0 +1,15 @@
+//! The budget of a command.
+
+use crate::config::directive::topic;
+use crate::config::kind::{LONG_MAX, int, memory};
+
+topic! {
+    /// The limits for commands on JSON, filters, sketches, time series and vector sets.
+    Budget at added.budget;
+
+    /// Milliseconds after which a command on JSON, a filter, a sketch, a time series or a vector set fails. 0 sets no limit.
+    command_timeout: u64 = 10_000, "command-timeout", int(0, LONG_MAX), OWN;
+    /// The most memory for all running commands that `command-timeout` applies to. 0 stands for 96 MiB and a quarter of `maxmemory`,
+    /// or for 4 GiB without `maxmemory`.
+    command_max_memory: u64 = 0, "command-max-memory", memory(0, LONG_MAX), OWN;
+}

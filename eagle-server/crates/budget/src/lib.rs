@@ -1,0 +1,212 @@
+//! The budget of a command: limits on its time and its memory.
+//!
+//! Both are measured, not estimated: time by the clock, and memory by the [allocator](CountingAllocator). So a handler declares no
+//! costs. It only passes *checkpoints*, [`spend`] and [`need`], and the functions that read and change values have these built in. A
+//! checkpoint beyond a limit unwinds to [`run`], whose caller undoes the command. Outside `run`, a checkpoint does nothing.
+//!
+//! Code that changes shared state must pass no checkpoint meanwhile, or be [`exempt`].
+
+#![forbid(unsafe_code)]
+
+use eagle_core::process::{CountingAllocator, give_back_heap};
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// The limits are compared after this many steps, or this many more bytes. A command below both reads no clock, and never fails.
+const REVIEW_STEPS: i64 = 4096;
+const REVIEW_BYTES: i64 = 1 << 20;
+const BYTES_PER_STEP: usize = 64;
+
+/// The time limit during a [`Shutdown`].
+const SHUTDOWN_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// After a command that has taken this much, free memory goes back to the system. Otherwise each thread would keep its own peak.
+const GIVEN_BACK_BYTES_MIN: i64 = 32 << 20;
+
+/// The memory of all running commands, as of their last reviews.
+static TOTAL_BYTES: AtomicI64 = AtomicI64::new(0);
+static SHUTDOWNS: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static STEPS_LEFT: Cell<i64> = const { Cell::new(i64::MAX) };
+    /// The allocator's balance at which the next review is due.
+    static BALANCE_MAX: Cell<i64> = const { Cell::new(i64::MAX) };
+    static ACCOUNT: Cell<Option<Account>> = const { Cell::new(None) };
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// 0 sets no limit.
+    pub time_ms: u64,
+    /// For this command together with those on other threads.
+    pub bytes: u64,
+}
+
+/// Why a command was stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exceeded {
+    Time,
+    Memory,
+    Shutdown,
+}
+
+/// Runs `work` until it ends, or passes a checkpoint beyond a limit. Calls must not nest.
+#[inline]
+pub fn run<T>(limits: Limits, work: impl FnOnce() -> T) -> Result<T, Exceeded> {
+    debug_assert!(ACCOUNT.get().is_none(), "budgets do not nest");
+    let base = CountingAllocator::thread_balance();
+    Account {
+        limits,
+        base,
+        started: None,
+        reported: 0,
+        peak: 0,
+    }
+    .resume();
+    let ended = catch_unwind(AssertUnwindSafe(work));
+    if let Some(account) = suspend().filter(|account| account.peak > 0) {
+        TOTAL_BYTES.fetch_sub(account.reported, Relaxed);
+        if account.peak >= GIVEN_BACK_BYTES_MIN {
+            give_back_heap();
+        }
+    }
+    ended.map_err(|payload| {
+        *payload
+            .downcast::<Exceeded>()
+            .unwrap_or_else(|other| resume_unwind(other))
+    })
+}
+
+/// A checkpoint. A step is some nanoseconds of work; the count only decides how often the clock is read.
+#[inline]
+pub fn spend(steps: usize) {
+    check(steps, 0);
+}
+
+/// A checkpoint for work on this many bytes.
+#[inline]
+pub fn spend_bytes(bytes: usize) {
+    check(1 + bytes / BYTES_PER_STEP, 0);
+}
+
+/// A checkpoint before this many bytes are allocated at once.
+#[inline]
+pub fn need(bytes: usize) {
+    check(1 + bytes / BYTES_PER_STEP, bytes as i64);
+}
+
+/// A checkpoint before this many bytes are written to the pool. They count until the command ends, as no block is freed before that.
+#[inline]
+pub fn store(bytes: usize) {
+    if let Some(mut account) = ACCOUNT.get() {
+        account.base -= bytes as i64;
+        ACCOUNT.set(Some(account));
+        BALANCE_MAX.set(BALANCE_MAX.get() - bytes as i64);
+        spend_bytes(bytes);
+    }
+}
+
+/// Runs work that a command does for others, such as a snapshot. It is never stopped, and its time and memory do not count.
+pub fn exempt<T>(work: impl FnOnce() -> T) -> T {
+    let Some(mut account) = suspend() else {
+        return work();
+    };
+    let balance = CountingAllocator::thread_balance();
+    let elapsed = account.started.map(|started| started.elapsed());
+    let ended = catch_unwind(AssertUnwindSafe(work));
+    account.base += CountingAllocator::thread_balance() - balance;
+    account.started = elapsed.map(|elapsed| Instant::now() - elapsed);
+    account.resume();
+    ended.unwrap_or_else(|payload| resume_unwind(payload))
+}
+
+/// Stops the slow commands of all threads, as long as it lives.
+pub struct Shutdown(());
+
+impl Shutdown {
+    pub fn begin() -> Shutdown {
+        SHUTDOWNS.fetch_add(1, Relaxed);
+        Shutdown(())
+    }
+}
+
+impl Drop for Shutdown {
+    fn drop(&mut self) {
+        SHUTDOWNS.fetch_sub(1, Relaxed);
+    }
+}
+
+/// The command that runs on a thread.
+#[derive(Clone, Copy)]
+struct Account {
+    limits: Limits,
+    /// The command's memory is the allocator's balance above this.
+    base: i64,
+    /// The time of the first review.
+    started: Option<Instant>,
+    /// Its part of [`TOTAL_BYTES`], and the highest part so far.
+    reported: i64,
+    peak: i64,
+}
+
+impl Account {
+    #[inline]
+    fn resume(self) {
+        STEPS_LEFT.set(REVIEW_STEPS);
+        BALANCE_MAX.set(self.base + self.reported + REVIEW_BYTES);
+        ACCOUNT.set(Some(self));
+    }
+
+    fn review(&mut self, needed: i64) -> Result<(), Exceeded> {
+        let bytes = (CountingAllocator::thread_balance() + needed - self.base).max(0);
+        let change = bytes - self.reported;
+        if change.abs() >= REVIEW_BYTES {
+            let fits = |total: &i64| change < 0 || *total as u64 <= self.limits.bytes;
+            // A refused command adds nothing, so it does not take others with it.
+            TOTAL_BYTES
+                .try_update(Relaxed, Relaxed, |total| Some(total + change).filter(fits))
+                .map_err(|_| Exceeded::Memory)?;
+            self.reported = bytes;
+            self.peak = self.peak.max(bytes);
+        }
+        let now = Instant::now();
+        let elapsed = now - *self.started.get_or_insert(now);
+        if self.limits.time_ms > 0 && elapsed > Duration::from_millis(self.limits.time_ms) {
+            Err(Exceeded::Time)
+        } else if elapsed > SHUTDOWN_TIME_MAX && SHUTDOWNS.load(Relaxed) > 0 {
+            Err(Exceeded::Shutdown)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[inline]
+fn suspend() -> Option<Account> {
+    STEPS_LEFT.set(i64::MAX);
+    BALANCE_MAX.set(i64::MAX);
+    ACCOUNT.take()
+}
+
+#[inline]
+fn check(steps: usize, needed: i64) {
+    let left = STEPS_LEFT.get() - steps as i64;
+    STEPS_LEFT.set(left);
+    if left < 0 || CountingAllocator::thread_balance() + needed > BALANCE_MAX.get() {
+        review(needed);
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn review(needed: i64) {
+    if let Some(mut account) = suspend() {
+        let reviewed = account.review(needed);
+        account.resume();
+        if let Err(exceeded) = reviewed {
+            resume_unwind(Box::new(exceeded));
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The limits of a command's [budget](eagle_budget), and the errors beyond them.
+
+use super::context::Context;
+use super::errors::CommandError;
+use crate::node::Thread;
+use eagle_base::config::Config;
+use eagle_budget::{Exceeded, Limits};
+
+/// The parts of the default of `command-max-memory`.
+const BYTES_MIN: u64 = 96 << 20;
+const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
+
+#[inline]
+pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
+    thread.with_added(|added| Limits {
+        time_ms: added.budget.command_timeout,
+        bytes: match (added.budget.command_max_memory, config.memory.maxmemory) {
+            (0, 0) => BYTES_WITHOUT_MAXMEMORY,
+            (0, maxmemory) => BYTES_MIN + maxmemory / 4,
+            (bytes, _) => bytes,
+        },
+    })
+}
+
+/// The bytes that are left below `maxmemory`.
+pub(in crate::command) fn free_bytes(cx: &Context<'_>) -> u64 {
+    cx.config
+        .memory
+        .maxmemory
+        .saturating_sub(cx.node.bounded_bytes())
+}
+
+#[cold]
+pub(in crate::command) fn refusal(exceeded: Exceeded) -> CommandError {
+    CommandError::new(match exceeded {
+        Exceeded::Time => "ERR the command needs more time than 'command-timeout' allows",
+        Exceeded::Memory => "ERR the command needs more memory than 'command-max-memory' allows",
+        Exceeded::Shutdown => "ERR the command was stopped because the server is shutting down",
+    })
+}
