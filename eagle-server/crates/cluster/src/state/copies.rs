@@ -1,8 +1,9 @@
 //! Copies: keys that this node has in slots of other shards, because of a move. Clients do not see them.
 //!
-//! A slot is *marked* in `nodes.conf` when its import begins, and when a move takes it from this node. On a primary the
-//! mark stays after the keys are deleted, as an older snapshot may bring them back. The mark is removed when this shard
-//! gets the slot. A replica marks the slots that its primary announces or loses, until it has no keys in them.
+//! A slot is *marked* in `nodes.conf` when its import begins, and when a move or a claim takes it from this node. On a
+//! primary the mark stays after the keys are deleted, as an older snapshot may bring them back. The mark is removed
+//! when this shard gets the slot. A replica marks the slots that its primary announces or loses, until it has no keys
+//! in them.
 //!
 //! If another node fails, the copies may be all that is left of the keys. So a primary deletes them only when no move
 //! needs them, the slot's owner claims the slot in a fresh answer, and the primary's own replicas do not claim it.
@@ -27,7 +28,7 @@ pub(super) struct Copies {
     doomed: Option<(SlotSet, Round)>,
     /// Slots whose deletion has begun, and was logged. Deletion is requested again as long as they have keys.
     deleting: SlotSet,
-    /// On a primary: unmarked slots that another node has claimed, whose keys may not all be deleted yet.
+    /// On a primary: marked slots that another node has claimed outside a move. Their keys are deleted without a poll.
     lost: SlotSet,
 }
 
@@ -81,6 +82,7 @@ impl ClusterState {
     pub(super) fn mark_copies(&mut self, slots: &SlotSet) {
         self.moves.copies.emptied.subtract(slots);
         self.moves.copies.deleting.subtract(slots);
+        self.moves.copies.lost.subtract(slots);
         self.moves.saved.copies.union_with(slots);
         self.pending.topology = true;
         // If a power cut lost the mark, the keys would be taken for those of a key-by-key migration.
@@ -104,10 +106,7 @@ impl ClusterState {
 
     /// This node has become a replica. `keeps_data`: its keys may be used again.
     pub(super) fn forget_copies(&mut self, keeps_data: bool) {
-        // A replica deletes no keys, so a deletion that is under way stops here. The marks resume it after an election.
-        let mut marked = self.copies_in_use();
-        marked.union_with(&self.moves.copies.lost);
-        let marked = keeps_data.then_some(marked);
+        let marked = keeps_data.then(|| self.copies_in_use());
         self.moves.copies = Copies::default();
         self.replace_marks(marked.unwrap_or_default());
     }
@@ -198,6 +197,9 @@ impl ClusterState {
             );
             self.log(level, text);
             if !is_expected {
+                // A crash or a demotion may interrupt the deletion. The marks resume it.
+                self.mark_copies(&lost);
+                self.moves.copies.deleting.union_with(&lost);
                 self.moves.copies.lost.union_with(&lost);
             }
             self.effect(Effect::SlotsLost(lost));
@@ -210,7 +212,9 @@ impl ClusterState {
         slot: u16,
         has_keys: impl FnOnce() -> bool,
     ) -> Result<(), AdminError> {
-        let is_copy = self.copies().contains(slot) && !self.me().slots.contains(slot);
+        let is_copy = self.copies().contains(slot)
+            && !self.me().slots.contains(slot)
+            && !self.moves.copies.lost.contains(slot);
         match self.moves().first() {
             Some(one) if one.stage.is_outgoing() => {
                 Err(AdminError::Refused("Slot export in progress."))
@@ -224,7 +228,6 @@ impl ClusterState {
     pub(super) fn note_set_slot(&mut self, slot: u16) {
         let slots: SlotSet = [slot].into_iter().collect();
         self.stop_defending(&slots);
-        self.moves.copies.lost.remove(slot);
         let comes = self.me().slots.contains(slot) || self.slots.importing_from.contains_key(&slot);
         if comes && self.copies().contains(slot) {
             self.unmark_copies(&slots);

@@ -66,6 +66,12 @@ fn a_replaced_primary_keeps_its_standing_and_its_marks() {
     }
 }
 
+/// In this run, a primary is killed after it has saved the loss of a slot, and before it has deleted the keys.
+#[test]
+fn a_restart_resumes_the_deletion_of_a_claimed_slot() {
+    moves::run(1918..1919, false);
+}
+
 /// `CLUSTER_SIM_FORMING=n` runs n seeds, from `CLUSTER_SIM_SEED` on.
 #[test]
 fn nodes_with_one_line_form_one_cluster() {
