@@ -122,12 +122,12 @@ fn replicas_and_append_only_files_have_no_budget() {
 fn a_large_batch_gives_the_same_value_as_small_ones() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    // The filter grows during the batch.
+    // The batch changes most words of the filter, and then makes it grow.
     run(
         &mut client,
-        "BF.RESERVE one 1e-100 2000; COPY one many; BF.MADD one<5000| #>",
+        "CONFIG SET command-timeout 0; BF.RESERVE one 1e-100 12000; BF.MADD one<11000| x#>; COPY one many; BF.MADD one<1100| #>",
     );
-    let adds: Vec<_> = (0..5000)
+    let adds: Vec<_> = (0..1100)
         .map(|item| words(&format!("BF.ADD many {item}")))
         .collect();
     client.pipeline(&adds);
