@@ -75,6 +75,22 @@ const FURTHER: &[&str] = &[
     "FT.CREATE i SCHEMA f TEXT; FT.SYNUPDATE i g v",
 ];
 
+/// An index of many documents, and examples that run on it.
+const INDEX: &str = r#"FT.CREATE i ON JSON SCHEMA $.f AS f TEXT $.g AS g TAG $.n AS n NUMERIC $.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2; JSON.MSET<2000| d# $ {"f":"word#,v","g":"g#g","n":#,"v":[#,1]}>"#;
+const ON_INDEX: &[&str] = &[
+    "FT.SEARCH i word* RETURN 1 $ SORTBY n LIMIT 0 2000",
+    "FT.SEARCH i v HIGHLIGHT TAGS x y RETURN 1 f LIMIT 0 2000",
+    "FT.AGGREGATE i * LOAD 1 @f APPLY upper(@f) AS u GROUPBY 1 @n REDUCE TOLIST 1 @u WITHCURSOR COUNT 9",
+    "FT.HYBRID i SEARCH v VSIM @v $q KNN 2 K 9 COMBINE RRF 2 WINDOW 9 LOAD 1 @f PARAMS 2 q aaa@aaa@",
+    "FT.PROFILE i SEARCH QUERY word* LIMIT 0 9",
+    "FT.EXPLAINCLI i word*",
+    "FT.ALTER i SCHEMA ADD $.f AS h TEXT",
+    "FT.ALIASADD j i",
+    "FT.TAGVALS i g",
+    "FT.INFO i",
+    "FT.DROPINDEX i DD",
+];
+
 const NUMBERS: [&str; 11] = [
     "0",
     "1e-300",
@@ -103,6 +119,8 @@ pub fn examples(row: &Row) -> Vec<String> {
     let is_of_row = |line: &&&str| split_last(line).1.split(' ').next() == Some(&name);
     let written = examples::EXAMPLES.iter().chain(FURTHER).filter(is_of_row);
     let mut lines: Vec<_> = written.map(|line| (*line).to_owned()).collect();
+    let on_index = ON_INDEX.iter().filter(is_of_row);
+    lines.extend(on_index.map(|command| format!("{INDEX}; {command}")));
     if lines.is_empty() {
         lines = examples::examples(row);
     }
