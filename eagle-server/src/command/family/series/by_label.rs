@@ -18,7 +18,7 @@ use bytes::Bytes;
 use eagle_budget::Limits;
 use eagle_cluster::{SlotSet, Topology};
 use eagle_core::resp::{Protocol, Writer};
-use eagle_core::store::{KeyInfo, SLOTS, ValueType, key_slot};
+use eagle_core::store::{KeyInfo, PREFETCH_MAX, SLOTS, ValueType, key_slot};
 use eagle_series::Error;
 use eagle_series::by_label::{Found, Query};
 use std::sync::Arc;
@@ -118,7 +118,14 @@ fn find(
     }
     let mut found = Vec::new();
     let mut outdated: Vec<&[u8]> = Vec::new();
-    for key in &candidates {
+    let guard = keys.cx.node.keyspace.pin();
+    for (at, key) in candidates.iter().enumerate() {
+        if at % PREFETCH_MAX == 0
+            && let Some(next) = candidates[at..].first_chunk::<PREFETCH_MAX>()
+        {
+            let next = next.each_ref().map(|key| &**key);
+            keys.cx.node.keyspace.prefetch(&guard, keys.cx.db(), &next);
+        }
         match query.read(keys, key)? {
             Some(series) => {
                 if entry.command.name != "ts.queryindex" {
