@@ -274,6 +274,7 @@ impl Node {
     pub fn follow_ring(&self) {
         self.history.keep(&self.keyspace, || {
             let config = self.config.load();
+            self.replicas.set_maxmemory(config.memory.maxmemory);
             let pool = &config.pool;
             let is_logged = config.persistence.appendonly || self.append_log.is_on();
             let is_wanted = match pool.pool_log {

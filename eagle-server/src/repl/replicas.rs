@@ -166,7 +166,7 @@ impl Replica {
         self.took_at_s.store(took_at_s, RELAXED);
     }
 
-    /// Bytes of the stream kept in memory for it, because the log ring no longer has them.
+    /// Bytes of the stream kept for it, because the log ring no longer has them.
     pub fn held_bytes(&self) -> u64 {
         self.unsent.lock().held_bytes()
     }
@@ -203,6 +203,8 @@ pub struct Replicas {
     followers: AtomicUsize,
     /// The thread that empties the ring for slow replicas is running.
     is_kept_up: Mutex<bool>,
+    /// The memory for the streams of all slow replicas. The rest waits in temporary files.
+    spool_bytes_max: AtomicUsize,
     /// Signals every acknowledgement.
     pub acknowledged: Notify,
     /// The stream position just after the last REPLCONF GETACK.
@@ -234,6 +236,7 @@ impl Replicas {
             sent_to: AtomicU64::new(0),
             followers: AtomicUsize::new(0),
             is_kept_up: Mutex::new(false),
+            spool_bytes_max: AtomicUsize::new(usize::MAX),
             acknowledged: Notify::new(),
             asked_at: AtomicU64::new(0),
             left_at_s: AtomicU64::new(now_s),
@@ -243,6 +246,14 @@ impl Replicas {
             partial: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         }
+    }
+
+    pub(crate) fn set_maxmemory(&self, maxmemory: u64) {
+        let bytes = match maxmemory {
+            0 => usize::MAX,
+            _ => (maxmemory / 32) as usize + (4 << 20),
+        };
+        self.spool_bytes_max.store(bytes, RELAXED);
     }
 
     /// Makes a client a replica.
@@ -283,8 +294,15 @@ impl Replicas {
             loop {
                 // Include killed replicas: they hold the ring until their threads notice.
                 let listed = replicas.list.read().clone();
+                let bytes_max = replicas.spool_bytes_max.load(RELAXED) / listed.len().max(1);
                 for replica in listed {
-                    replica.unsent.lock().keep_up();
+                    let mut unsent = replica.unsent.lock();
+                    unsent.keep_up();
+                    if let Some(spool) = unsent.spool() {
+                        // Threads that reply to clients take this lock.
+                        drop(unsent);
+                        spool.trim(bytes_max);
+                    }
                 }
                 let mut runs = replicas.is_kept_up.lock();
                 if !replicas.follow() {

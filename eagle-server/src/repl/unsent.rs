@@ -2,7 +2,7 @@
 //!
 //! It is read from the log ring. The ring overwrites nothing that a replica has not read, so writers would have to
 //! wait for a slow one. Therefore a [thread](super::replicas) checks every few milliseconds. If a replica is halfway
-//! to blocking the ring, or a writer already waits, the thread moves the replica's part to memory, within
+//! to blocking the ring, or a writer already waits, the thread moves the replica's part to a spool, within
 //! `client-output-buffer-limit replica`.
 //!
 //! A record larger than the ring does not wait for anybody. A replica that has not read everything before it loses
@@ -10,9 +10,12 @@
 
 use super::in_step::Direct;
 use super::source::{Recoding, Source};
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use eagle_core::store::{Lapped, RingReader};
+use eagle_persist::spool::{Chunk, Spool};
 use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
 use std::task::Waker;
 
 /// Size of one piece in memory.
@@ -25,7 +28,9 @@ pub struct Unsent {
     /// Set for a replica that needs a recoded stream. Moves to `reader` when the stream is opened.
     pub(super) recoding: Option<Box<Recoding>>,
     /// Moved out of the ring; comes before what `reader` reads next.
-    held: VecDeque<Bytes>,
+    held: VecDeque<Chunk>,
+    /// Has the bytes of `held`, and exists only while there are any.
+    spool: Option<Arc<Spool>>,
     held_bytes: usize,
     /// Something was overwritten before it was read.
     is_lost: bool,
@@ -59,7 +64,7 @@ impl Unsent {
         self.reader.is_some()
     }
 
-    /// Bytes kept in memory for this replica alone.
+    /// Bytes kept for this replica alone.
     pub fn held_bytes(&self) -> u64 {
         self.held_bytes as u64
     }
@@ -90,7 +95,11 @@ impl Unsent {
     /// Keeps bytes that the socket has not taken. They come before what the ring has.
     pub(super) fn put_back(&mut self, bytes: &[u8]) {
         self.held_bytes += bytes.len();
-        self.held.push_front(Bytes::copy_from_slice(bytes));
+        self.held.push_front(put(&mut self.spool, bytes.to_vec()));
+    }
+
+    pub(super) fn spool(&self) -> Option<Arc<Spool>> {
+        self.spool.clone()
     }
 
     /// Whether [`Unsent::take`] has something to return; if not, wakes `waker` when it has.
@@ -104,8 +113,20 @@ impl Unsent {
         while out.len() < len_max
             && let Some(chunk) = self.held.pop_front()
         {
-            self.held_bytes -= chunk.len();
-            out.extend_from_slice(&chunk);
+            match self.spool.as_ref().expect("a chunk is held").take(chunk) {
+                Ok(bytes) => {
+                    self.held_bytes -= bytes.len();
+                    out.extend_from_slice(&bytes);
+                }
+                Err(error) => {
+                    tracing::warn!("Can't read the waiting part of a replica's stream: {error}");
+                    self.close();
+                    self.is_lost = true;
+                }
+            }
+        }
+        if self.held.is_empty() {
+            self.spool = None;
         }
         if self.is_lost {
             return Err(Lapped);
@@ -122,7 +143,7 @@ impl Unsent {
         Ok(())
     }
 
-    /// Moves the unread part of the ring to memory if it fills half of the ring, or a writer waits for room. For a
+    /// Moves the unread part of the ring to the spool if it fills half of the ring, or a writer waits for room. For a
     /// replica that is in step, wakes its task to send the changes that no reply has flushed.
     pub fn keep_up(&mut self) {
         let Some(reader) = &mut self.reader else {
@@ -150,9 +171,15 @@ impl Unsent {
             chunk.truncate(read);
             left -= read;
             self.held_bytes += read;
-            self.held.push_back(chunk.into());
+            self.held.push_back(put(&mut self.spool, chunk));
         }
     }
+}
+
+/// The spool's file is in `dir`, which is the working directory.
+fn put(spool: &mut Option<Arc<Spool>>, bytes: Vec<u8>) -> Chunk {
+    let new = || Arc::new(Spool::new(Path::new(".")));
+    spool.get_or_insert_with(new).put(bytes)
 }
 
 #[cfg(test)]

@@ -100,6 +100,7 @@ class Soak:
         self.worst_miss = 0.0
         self.peak = 0
         self.heap_peak = 0
+        self.waiting_peak = 0
 
     def elapsed(self) -> float:
         return time.monotonic() - self.started
@@ -127,6 +128,7 @@ class Soak:
         least, most = sorted((before, self.charged_bytes()))
         pool, heap, code = (int(memory[part]) for part in PARTS)
         self.heap_peak = max(self.heap_peak, heap)
+        self.waiting_peak = max(self.waiting_peak, int(memory["mem_clients_slaves"]))
         self.peak = max(self.peak, most)
         # In a nearly empty server, the pool's reserve alone is over a tenth.
         if least > self.options.maxmemory * MIB // 2:
@@ -188,6 +190,7 @@ class Soak:
         print(
             f"{self.elapsed():.0f} s: up to {self.peak // MIB} MiB in the group,",
             f"peak RSS {self.kernel_bytes('VmHWM') // MIB} MiB, heap up to {self.heap_peak // MIB} MiB,",
+            f"up to {self.waiting_peak // MIB} MiB waiting for a replica,",
             f"INFO off by up to {self.worst_miss:+.1%}, {info(self.client, 'stats')['evicted_keys']} evicted keys,",
             ", ".join(f"{count} {name}" for name, count in self.counts.items()),
             flush=True,

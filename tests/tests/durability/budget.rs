@@ -1,9 +1,10 @@
-//! The budget of a command, filters within `maxmemory`, and the server around a slow command.
+//! The budget of a command, filters within `maxmemory`, and the server around a slow command or replica.
 
 use eagledb_tests::extremes::{SLOW, begin, hold_slot, run, split_last, words};
 use eagledb_tests::replicas::{LONG, assert_same, digest, follow};
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Launch, memory, wait_until};
+use rustix::process::Signal;
 
 /// Asserts that the last command of each line is refused for a directive's limit, and changes nothing.
 fn assert_refused(directive: &str, limit: &str, lines: &[&str]) {
@@ -254,4 +255,23 @@ fn a_slow_command_stops_neither_other_slots_during_bgsave_nor_sigterm() {
     server.start();
     assert_eq!(run(&mut server.client(), "GET b").text(), "500");
     assert!(run(&mut server.client(), "TOPK.LIST t").items().is_empty());
+}
+
+#[test]
+fn the_writes_that_wait_for_a_slow_replica_stay_out_of_memory() {
+    let launch = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let (primary, replica) = (launch().start(), launch().start());
+    follow(&replica, &primary);
+    let mut client = primary.client();
+    run(&mut client, "CONFIG SET maxmemory 64mb").ok();
+    replica.signal(Signal::STOP);
+    let growth = memory::growth(&primary, || {
+        for number in 0..300 {
+            run(&mut client, &format!("RPUSH l {number}; SET s <500000|x>")).ok();
+        }
+    });
+    replica.signal(Signal::CONT);
+    assert!(growth < 80 << 20, "{growth} bytes");
+    assert_same(&primary, &replica);
+    assert_eq!(client.info("sync_full"), "1");
 }

@@ -18,7 +18,7 @@ pub mod saving;
 pub mod shm_pool;
 mod sink;
 pub mod snapshot;
-mod spool;
+pub mod spool;
 mod staged;
 pub mod transfer;
 

@@ -1,4 +1,4 @@
-//! Bytes of a snapshot that wait to be written: in memory up to a limit, and beyond it in a temporary file.
+//! Waiting bytes of a snapshot or a replica's stream: in memory up to a limit, and beyond it in a temporary file.
 //!
 //! The file has no name, so nothing is left of it however the process ends. The disk space of a chunk is freed as soon
 //! as the chunk is read.
@@ -22,10 +22,10 @@ const BLOCK_BYTES: u64 = 4096;
 const FORGET_BYTES: u64 = 4 << 20;
 
 /// A handle to some bytes in a spool.
-pub(super) struct Chunk(u64);
+pub struct Chunk(u64);
 
 /// A store of chunks. Each is put in once and taken out once, in any order.
-pub(super) struct Spool {
+pub struct Spool {
     dir: PathBuf,
     next: AtomicU64,
     memory: Mutex<BTreeMap<u64, Vec<u8>>>,
@@ -51,7 +51,7 @@ struct Place {
     offset: u64,
     len: usize,
     /// The chunk's hash. The kernel drops pages that it has failed to write, so a later read may return other bytes,
-    /// which must not get into a snapshot.
+    /// which must not get into a snapshot or a replica.
     hash: u64,
 }
 
@@ -89,7 +89,7 @@ impl Spool {
             };
             if let Err(error) = overflow.write(&self.dir, number, &bytes) {
                 tracing::warn!(
-                    "Can't write a temporary file in {}, so the waiting parts of a snapshot stay in memory: {error}",
+                    "Can't write a temporary file in {}, so the waiting parts of a snapshot or a replica's stream stay in memory: {error}",
                     self.dir.display()
                 );
                 overflow.has_failed = true;
@@ -134,7 +134,7 @@ impl Spool {
                 "the disk has lost a part of a temporary file",
             ));
         }
-        // If the file system cannot punch holes, the space is freed when the snapshot ends.
+        // If the file system cannot punch holes, the space is freed when the spool is dropped.
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         let _ = fallocate(
             &*file,
