@@ -1,4 +1,4 @@
-//! Extreme variations of the [examples](crate::examples) of commands, and large values to run them on.
+//! Extreme variations of the examples of commands, and large values to run them on.
 //!
 //! In a line, `<3|text>` stands for the text three times. In that text, `#` counts from 0. The text `%` is `a` or `b` at random.
 

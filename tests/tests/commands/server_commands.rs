@@ -86,7 +86,14 @@ fn every_info_section_has_the_fields_of_redis_in_their_order() {
     ] {
         let expected = fields(&mut redis, section);
         let mut found = fields(&mut eagledb, section);
-        found.retain(|field| field != "eagledb_version" && field != "module");
+        let own = [
+            "eagledb_version",
+            "module",
+            "used_memory_pool",
+            "used_memory_heap",
+            "used_memory_code",
+        ];
+        found.retain(|field| !own.contains(&field.as_str()));
         assert_eq!(found, expected, "INFO {section}");
     }
     for section in ["commandstats", "latencystats"] {
