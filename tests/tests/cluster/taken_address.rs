@@ -1,17 +1,21 @@
 //! A primary is killed, and started again at once with an empty directory, as a container without a volume is.
 
 use eagledb_tests::replicas::{LONG, wait_linked};
-use eagledb_tests::{Cluster, Launch, wait_until};
+use eagledb_tests::{Cluster, Launch, Server, wait_until};
 
 /// A key of the second node.
 const KEY: &str = "world";
 
-#[test]
-fn the_replica_keeps_its_keys_and_takes_over() {
+const STAND: [&str; 4] = ["CONFIG", "SET", "cluster-replica-no-failover", "no"];
+
+/// Three primaries, and the index of the second one's replica, which has `KEY` and has refused the node at its primary's address.
+fn cluster_with_stranger() -> (Cluster, usize) {
     let launch = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
     let mut cluster = Cluster::create(vec![launch(), launch(), launch()]);
     cluster.nodes[1].client().call(&["SET", KEY, "value"]).ok();
     let replica = launch()
+        .option("busy-reply-threshold", "10")
+        .option("cluster-allow-reads-when-down", "yes")
         .option("cluster-replica-validity-factor", "0")
         .option("cluster-replica-no-failover", "yes");
     let replica = cluster.add_replica(replica, 1);
@@ -27,12 +31,43 @@ fn the_replica_keeps_its_keys_and_takes_over() {
             .log()
             .contains("another node answers")
     });
+    (cluster, replica)
+}
 
-    let mut client = cluster.nodes[replica].client();
-    let request = ["CONFIG", "SET", "cluster-replica-no-failover", "no"];
-    client.call(&request).ok();
+fn takes_over_with_the_key(replica: &Server) {
+    let mut client = replica.client();
     wait_until("the replica to take over", LONG, || {
         client.info("role") == "master"
     });
     assert_eq!(client.call(&["DBSIZE"]).int(), 1);
+}
+
+#[test]
+fn the_replica_keeps_its_keys_and_takes_over() {
+    let (cluster, replica) = cluster_with_stranger();
+    cluster.nodes[replica].client().call(&STAND).ok();
+    takes_over_with_the_key(&cluster.nodes[replica]);
+}
+
+/// A script holds a slot, so the elected replica cannot end its link yet.
+#[test]
+fn an_elected_replica_loads_no_snapshot() {
+    let (cluster, replica) = cluster_with_stranger();
+    let replica = &cluster.nodes[replica];
+    let mut holder = replica.client();
+    holder.call(&["READONLY"]).ok();
+    holder.send(&STAND).unwrap();
+    holder
+        .send(&["EVAL_RO", "while true do end", "1", KEY])
+        .unwrap();
+    holder.flush().unwrap();
+    let mut stranger = cluster.nodes[1].client();
+    wait_until("the elected replica to connect again", LONG, || {
+        assert_eq!(stranger.info("sync_full"), "0");
+        replica.log().contains("this node has become a primary")
+    });
+    replica.client().call(&["SCRIPT", "KILL"]).ok();
+    holder.receive().unwrap().ok();
+    holder.receive().unwrap();
+    takes_over_with_the_key(replica);
 }

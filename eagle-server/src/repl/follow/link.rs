@@ -347,6 +347,12 @@ impl Following {
         (recast.as_ref()).is_some_and(|to| to.primary.is_some() && !to.keeps_copy)
     }
 
+    /// Whether the pending role is that of a primary. The data may then be the shard's only copy.
+    pub(crate) fn awaits_promotion(&self) -> bool {
+        let recast = self.recast.lock();
+        recast.as_ref().is_some_and(|to| to.primary.is_none())
+    }
+
     /// Takes the pending role. The caller applies it, with all slots locked, and then calls [`Self::end_recast`].
     pub fn take_recast(&self) -> Option<Recast> {
         self.recast.lock().take()

@@ -220,7 +220,7 @@ fn replace(
     let guard = keyspace.pin();
     let mut worker = keyspace.worker();
     let mut view = keyspace.view(&mut worker, &guard, Access::All, 0);
-    if link.has_ended() {
+    if link.has_ended() || node.following.awaits_promotion() {
         return Err(io::ErrorKind::Interrupted.into());
     }
     let full = |_: StoreError| full(node);

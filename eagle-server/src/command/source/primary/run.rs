@@ -266,7 +266,10 @@ fn check_identity(node: &Node, wire: &mut Wire) -> io::Result<()> {
     let found = node_id(wire)?;
     let topology = cluster.topology();
     let Some(primary) = topology.my_primary().map(|index| topology.node(index)) else {
-        return Ok(());
+        // The link ends when the new role is applied, which may have to wait for a slot.
+        return Err(io::Error::other(
+            "this node has become a primary, so it keeps its data",
+        ));
     };
     let is_other = match found {
         Some(id) => id != primary.id.as_bytes(),
