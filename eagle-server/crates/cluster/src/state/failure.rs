@@ -21,8 +21,13 @@ const TOLD_AT_ONCE_MAX: usize = 32;
 
 impl ClusterState {
     /// The number of voters that makes a quorum: more than half.
+    ///
+    /// A primary whose last slot has moved counts until it has shown that it knows, or a quorum has marked it as failed. A move to
+    /// an empty node would otherwise replace a voter in one step, and the two sides of a partition could each have a quorum.
     pub(super) fn quorum(&self) -> usize {
-        self.nodes.values().filter(|node| node.is_voter()).count() / 2 + 1
+        let nodes = self.nodes.values();
+        let counted = nodes.filter(|node| node.is_voter() || node.is_retiring && !node.is_failed());
+        counted.count() / 2 + 1
     }
 
     /// How long a failure report is valid, and how long a failed voter stays failed.

@@ -72,6 +72,12 @@ fn a_restart_resumes_the_deletion_of_a_claimed_slot() {
     moves::run(1918..1919, false);
 }
 
+/// In this run, a primary's last slot moves to an empty primary while a partition separates the two.
+#[test]
+fn a_move_that_replaces_a_voter_gives_no_quorum_to_both_sides() {
+    moves::run(9408..9409, false);
+}
+
 /// `CLUSTER_SIM_FORMING=n` runs n seeds, from `CLUSTER_SIM_SEED` on.
 #[test]
 fn nodes_with_one_line_form_one_cluster() {
