@@ -7,6 +7,7 @@ costly (costly-...). A case's figure is the better peer's time over EagleDB's. R
   table.py before=OLD after=NEW --minutes 12                       the whole table
   table.py NEW --cases 'app-bullmq|cjson'                          some cases
   table.py NEW --cases '^costly-keys$' --no-peers --seconds 10 --perf    a profile of one case
+  table.py NEW --setup production --cases '^cache-' --seconds 4    with a replica, a file, maxmemory and a user
   table.py NEW --parts memory
 """
 
@@ -25,8 +26,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import memory
-from servers import Server, free_ports, peers
-from workloads import applications, bullmq, costly, sender, specification
+from servers import free_ports, peers
+from workloads import applications, bullmq, cache, costly, sender, setups, specification
 from workloads.measuring import WARM_UP, Bench
 from workloads.model import WORK, Case
 from workloads.report import Report
@@ -46,6 +47,8 @@ def read_options() -> argparse.Namespace:
     parser.add_argument("--cases", default="", metavar="REGEX", help="only the cases and shapes of data whose names match")
     parser.add_argument("--parts", default="memory,cpu", choices=["memory,cpu", "memory", "cpu"], metavar="memory|cpu")
     parser.add_argument("--seconds", type=float, default=0.1, help="of measurement for each case and server (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=2, help="into which a measurement is cut (default: %(default)s)")
+    parser.add_argument("--setup", default=setups.DEFAULT, choices=setups.NAMES, help="the last two are variants of production")
     parser.add_argument("--minutes", type=float, help="fits the length of the measurements to this time for the run, and ends it then")
     parser.add_argument("--full", action="store_true", help="loads all data that a case names, which is up to tens of gigabytes")
     parser.add_argument("--perf", action="store_true", help="records a profile of the first server for each case, beside the results")
@@ -73,7 +76,7 @@ def named(programs: Sequence[str]) -> dict[str, list[str]]:
 def select(options: argparse.Namespace) -> tuple[list[Case], dict[str, str]]:
     wanted = re.compile(options.cases)
     cases, left_out = specification.cases(wanted, options.full)
-    own = [*applications.cases(), *costly.cases()]
+    own = [*cache.cases(), *applications.cases(), *costly.cases()]
     if shutil.which("npm"):
         own += bullmq.cases()
     else:
@@ -141,17 +144,18 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     servers = []
     try:
-        for (name, words), port in zip((ours | theirs).items(), free_ports()):
+        ports = free_ports()
+        for name, words in (ours | theirs).items():
             report.notes[name] = subprocess.run([words[0], "--version"], capture_output=True, text=True, check=True).stdout.strip()
-            servers.append(Server(name, [*words, "--enable-debug-command", "local"], port, options.dir))
-        if "memory" in options.parts:
+            servers.append(setups.make(options.setup, name, [*words, "--enable-debug-command", "local"], ports, options.dir))
+        if "memory" in options.parts and options.setup == setups.DEFAULT:
             keys = MEMORY_KEYS_FULL if options.full else MEMORY_KEYS
             for row in memory.measure(servers, options.cases, keys, keys):
                 report.memory.append(row)
             if report.memory:
                 print(memory.markdown(report.memory, report.ours, report.peers), flush=True)
         with tempfile.TemporaryDirectory() as directory:
-            bench = Bench(servers, Path(directory), options.out if options.perf else None)
+            bench = Bench(servers, Path(directory), options.out if options.perf else None, options.rounds)
             run_cases(cases, bench, report, options, began + 60 * options.minutes if options.minutes else None)
     except KeyboardInterrupt:
         raise SystemExit("interrupted") from None

@@ -10,12 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from servers import Server
-
 from .model import CannotRun, Case, Data, Traffic, once
-from .sender import Sender, write_plan
+from .sender import Endpoint, Sender, write_plan
+from .setups import Single
 
-ROUNDS = 2
 # The warm-up's length, as a share of the measurement's.
 WARM_UP = 0.2
 # Where one pipeline costs more seconds than this, only as many clients send as can be served in the time of the measurement.
@@ -31,18 +29,21 @@ class Sample:
     cpu: float = 0
     seconds: float = 0
     empty_replies: int = 0
+    replica_cpu: float = 0
 
     def add(self, other: "Sample") -> None:
         self.requests += other.requests
         self.cpu += other.cpu
         self.seconds += other.seconds
         self.empty_replies += other.empty_replies
+        self.replica_cpu += other.replica_cpu
 
 
 @dataclass
 class Result:
     case: Case
     samples: dict[str, Sample] = field(default_factory=dict)
+    rounds: list[dict[str, Sample]] = field(default_factory=list)
     # The reasons of the servers that have no sample.
     failures: dict[str, str] = field(default_factory=dict)
     clients: int = 0
@@ -52,34 +53,21 @@ class Result:
     took: float = 0
 
 
-def settled_cpu(server: Server) -> float:
-    """The kernel brings a thread's time up to date when the thread goes to sleep, which takes a moment after its last reply."""
-    time.sleep(0.0003)
-    return server.cpu_seconds()
-
-
-def children_cpu(server: Server) -> float:
-    """Waits for the end of a snapshot, and returns the processor time of all child processes that have ended."""
-    while server.info("persistence")["rdb_bgsave_in_progress"] != "0":
-        time.sleep(0.01)
-    cpu = server.info("cpu")
-    return float(cpu["used_cpu_sys_children"]) + float(cpu["used_cpu_user_children"])
-
-
-def lookups(server: Server) -> tuple[int, int]:
+def lookups(server: Single) -> tuple[int, int]:
     stats = server.info("stats")
     return int(stats["keyspace_hits"]), int(stats["keyspace_misses"])
 
 
 class Bench:
-    def __init__(self, servers: Sequence[Server], directory: Path, profiles: Path | None) -> None:
+    def __init__(self, servers: Sequence[Single], directory: Path, profiles: Path | None, rounds: int) -> None:
+        self.rounds = rounds
         self.servers, self.plan, self.profiles = servers, directory / "plan", profiles
         # The servers that do not have the current data, with the reasons.
         self.unloaded: dict[str, str] = {}
 
-    def in_parallel(self, work: Callable[[Server], object], failures: dict[str, str]) -> None:
+    def in_parallel(self, work: Callable[[Single], object], failures: dict[str, str]) -> None:
         """Does the work for each server that has not failed yet."""
-        def attempt(server: Server) -> None:
+        def attempt(server: Single) -> None:
             try:
                 work(server)
             except CannotRun as reason:
@@ -92,8 +80,8 @@ class Bench:
         depth = max(1, min(PRELOAD_REQUESTS, (traffic.requests or 0) // traffic.clients, int(PRELOAD_BYTES / traffic.mean_bytes())))
         write_plan(self.plan, [replace(traffic, pipeline=depth)])
 
-        def send(server: Server) -> None:
-            with contextlib.closing(Sender(server.port, self.plan)) as sender:
+        def send(server: Single) -> None:
+            with contextlib.closing(Sender(Endpoint(server.port), self.plan)) as sender:
                 sender.send(traffic.requests or 0, traffic.clients)
 
         self.in_parallel(send, failures)
@@ -101,7 +89,7 @@ class Bench:
     def load(self, data: Data) -> None:
         """Starts all servers anew, since one that was emptied keeps memory, statistics and settings from before."""
         self.unloaded = {}
-        self.in_parallel(Server.renew, self.unloaded)
+        self.in_parallel(lambda server: server.renew(), self.unloaded)
         if data.config:
             self.preload(once(*(f"CONFIG SET {key} '{value}'" for key, value in data.config)), self.unloaded)
         for traffic in data.preloads:
@@ -124,15 +112,16 @@ class Bench:
         if case.once_after:
             self.preload(once(*case.once_after), result.failures)
         write_plan(self.plan, [case.traffic, *case.others])
-        senders: dict[Server, Sender] = {}
+        senders: dict[Single, Sender] = {}
         try:
-            self.in_parallel(lambda server: senders.update({server: Sender(server.port, self.plan)}), result.failures)
+            self.in_parallel(lambda server: senders.update({server: Sender(server.endpoint(), self.plan)}), result.failures)
             turns = Turns({server: senders[server] for server in self.servers if server in senders}, result)
-            rounds, requests = (1, 1) if case.once_after is not None else turns.warm_up(seconds)
+            rounds, requests = (1, 1) if case.once_after is not None else turns.warm_up(seconds, self.rounds)
             before = {server: lookups(server) for server in turns.senders}
             with self.profiling(case):
                 for number in range(rounds):
-                    for name, sample in turns.send(requests, backwards=number % 2 == 1).items():
+                    result.rounds.append(turns.send(requests, backwards=number % 2 == 1))
+                    for name, sample in result.rounds[-1].items():
                         result.samples.setdefault(name, Sample()).add(sample)
             result.samples = {name: sample for name, sample in result.samples.items() if name not in result.failures}
             if server := next(iter(turns.senders), None):
@@ -145,12 +134,13 @@ class Bench:
 
     @contextlib.contextmanager
     def profiling(self, case: Case) -> Iterator[None]:
-        """Has perf record the first server, if profiles are wanted."""
-        if not self.profiles:
+        """Has perf record the first server and its replica, if profiles are wanted."""
+        if not self.profiles or case.is_held_out:
             yield
             return
         output = self.profiles / f"{case.name}.perf"
-        perf = subprocess.Popen(["perf", "record", "-q", "-e", "cpu-clock", "-g", "-o", output, "-p", str(self.servers[0].process.pid)])
+        ids = ",".join(str(server.process.pid) for server in self.servers[0].processes())
+        perf = subprocess.Popen(["perf", "record", "-q", "-e", "cpu-clock", "-g", "-o", output, "-p", ids])
         try:
             yield
         finally:
@@ -162,7 +152,7 @@ class Bench:
 class Turns:
     """The servers of one case, which get the same requests one after the other. A server that fails drops out."""
 
-    def __init__(self, senders: dict[Server, Sender], result: Result) -> None:
+    def __init__(self, senders: dict[Single, Sender], result: Result) -> None:
         self.senders, self.result, self.sent = senders, result, 0
         result.clients = 1
 
@@ -171,10 +161,10 @@ class Turns:
         forks = self.result.case.traffic.commands[0].name == "BGSAVE"
         for server, sender in list(self.senders.items())[::-1 if backwards else 1]:
             try:
-                before = (children_cpu(server) if forks else 0) + server.cpu_seconds()
+                before = server.spent(forks)
                 seconds, empty = sender.send(requests, self.result.clients)
-                after = (children_cpu(server) if forks else 0) + settled_cpu(server)
-                samples[server.name] = Sample(requests, after - before, seconds, empty)
+                after = server.spent(forks)
+                samples[server.name] = Sample(requests, after[0] - before[0], seconds, empty, after[1] - before[1])
             except (CannotRun, OSError) as reason:
                 self.result.failures[server.name] = str(reason)
                 del self.senders[server]
@@ -184,7 +174,7 @@ class Turns:
     def mean(self, requests: int, of: Callable[[Sample], float]) -> float:
         return statistics.fmean([of(sample) for sample in self.send(requests).values()] or [1])
 
-    def warm_up(self, seconds: float) -> tuple[int, int]:
+    def warm_up(self, seconds: float, rounds: int) -> tuple[int, int]:
         """Finds how many clients send, and returns the number of rounds and the requests of each.
 
         Where one pipeline takes about as long as a measurement, the second one is the measurement, and no round follows."""
@@ -210,5 +200,5 @@ class Turns:
             requests = whole_pipelines(requests * seconds * WARM_UP / took, bound / 10)
             took = self.mean(requests, lambda sample: sample.seconds)
         wanted = requests * seconds / took
-        rounds = ROUNDS if wanted >= ROUNDS * self.result.clients * depth else 1
+        rounds = rounds if wanted >= rounds * self.result.clients * depth else 1
         return rounds, whole_pipelines(wanted / rounds, (bound - self.sent) / rounds)

@@ -9,6 +9,7 @@ These placeholders in the words of a command are filled in for each request:
 """
 
 import re
+import zlib
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
@@ -16,7 +17,7 @@ from pathlib import Path
 # Downloads, the compiled sender and results. Git ignores the directory.
 WORK = Path(__file__).resolve().parent.parent / ".work"
 
-PACKAGE, APPLICATIONS, COSTLY = "package", "applications", "costly"
+PACKAGE, APPLICATIONS, COSTLY, CACHE = "package", "applications", "costly", "cache"
 
 Words = tuple[bytes, ...]
 
@@ -103,6 +104,11 @@ class Case:
     once_after: tuple[Command, ...] | None = None
     # The share of the case's own data that is loaded.
     scale: float = 1
+
+    @property
+    def is_held_out(self) -> bool:
+        """A fifth of the cases is never profiled, and shows whether tuning for the others carries over."""
+        return self.group != CACHE and zlib.crc32(self.name.encode()) % 5 == 0
 
     @property
     def is_lua(self) -> bool:

@@ -8,11 +8,14 @@ from pathlib import Path
 
 import memory
 
-from .measuring import Result
-from .model import APPLICATIONS, COSTLY, PACKAGE, Case
+from .measuring import Result, Sample
+from .model import APPLICATIONS, CACHE, COSTLY, PACKAGE, Case
+from .sharing import Effect, effect
 
 GROUPS: dict[str, Callable[[Case], bool]] = {
     "all": lambda case: True,
+    "held out": lambda case: case.is_held_out,
+    "cache": lambda case: case.group == CACHE,
     "package": lambda case: case.group == PACKAGE,
     "applications": lambda case: case.group == APPLICATIONS,
     "Lua": lambda case: case.is_lua,
@@ -29,8 +32,14 @@ def cell(number: float | None, form: str = ".2f") -> str:
     return "-" if number is None else format(number, form)
 
 
-def microseconds(result: Result) -> dict[str, float]:
-    return {name: sample.cpu / sample.requests * 1e6 for name, sample in result.samples.items()}
+def microseconds(samples: dict[str, Sample]) -> dict[str, float]:
+    return {name: sample.cpu / sample.requests * 1e6 for name, sample in samples.items()}
+
+
+def at_replicas(result: Result) -> dict[str, float]:
+    """The replicas' microseconds for a request, if the case writes."""
+    samples = {} if effect(result.case) == Effect.READS else result.samples
+    return {name: sample.replica_cpu / sample.requests * 1e6 for name, sample in samples.items() if sample.replica_cpu}
 
 
 def reasons(result: Result) -> str:
@@ -45,24 +54,35 @@ class Report:
         # Facts about the run, such as the servers' versions.
         self.notes: dict[str, str] = {}
 
-    def figures(self, result: Result) -> dict[str, float]:
-        """The better peer's processor time for a request over that of each of our servers."""
-        times = microseconds(result)
+    def ratios(self, times: dict[str, float]) -> dict[str, float]:
+        """The better peer's time over that of each of our servers."""
         best = min((times[name] for name in self.peers if name in times), default=None)
         return {name: best / times[name] for name in self.ours if name in times and best}
 
+    def figures(self, result: Result) -> dict[str, float]:
+        return self.ratios(microseconds(result.samples))
+
+    def spread(self, result: Result) -> str:
+        """The lowest and the highest figure of a round, for the last of our servers."""
+        figures = [figure for samples in result.rounds if (figure := self.ratios(microseconds(samples)).get(self.ours[-1]))]
+        return f"{min(figures):.2f} to {max(figures):.2f}" if len(figures) > 1 else "-"
+
     def line(self, result: Result) -> str:
-        times = "  ".join(f"{name} {time:.2f}" for name, time in microseconds(result).items())
-        figures = " ".join(f"{figure:5.2f}" for figure in self.figures(result).values())
-        return f"{figures} {result.case.name:<70} us: {times}  {reasons(result)}".strip()
+        def part(title: str, times: dict[str, float]) -> str:
+            figures = " ".join(f"{figure:5.2f}" for figure in self.ratios(times).values())
+            return f"{figures} {title} us: " + "  ".join(f"{name} {time:.2f}" for name, time in times.items())
+
+        replicas = f" | {part('replica', times)}" if (times := at_replicas(result)) else ""
+        return f"{part(f'{result.case.name:<70}', microseconds(result.samples))}{replicas}  {reasons(result)}".strip()
 
     def means(self) -> list[dict[str, str | float]]:
         """Only cases that have a figure for all of our servers count, so that their means compare."""
         rows: list[dict[str, str | float]] = []
-        complete = [(result.case, figures) for result in self.results if len(figures := self.figures(result)) == len(self.ours)]
-        for group, belongs in GROUPS.items():
+        groups = {group: [self.figures(result) for result in self.results if belongs(result.case)] for group, belongs in GROUPS.items()}
+        groups["replicas"] = [self.ratios(at_replicas(result)) for result in self.results]
+        for group, members in groups.items():
             for name in self.ours:
-                if values := [figures[name] for case, figures in complete if belongs(case)]:
+                if values := [figures[name] for figures in members if len(figures) == len(self.ours)]:
                     below = {f"below {bound}": sum(value < bound for value in values) for bound in THRESHOLDS}
                     mean = round(statistics.geometric_mean(values), 2)
                     rows.append({"group": group, "server": name, "cases": len(values), "geometric mean": mean, **below})
@@ -73,19 +93,20 @@ class Report:
         return table(list(means[0]), (list(row.values()) for row in means)) if means else ""
 
     def row(self, result: Result) -> list[str]:
-        figures, times = self.figures(result), microseconds(result)
+        figures, times = self.figures(result), microseconds(result.samples)
         sample = next(iter(result.samples.values()))
-        return [result.case.name, *(cell(figures.get(name)) for name in self.ours),
+        return [result.case.name, *(cell(figures.get(name)) for name in self.ours), self.spread(result),
+                *(cell(self.ratios(at_replicas(result)).get(name)) for name in self.ours),
                 *(cell(times.get(name)) for name in (*self.ours, *self.peers)), str(sample.requests), str(result.clients),
                 cell(result.case.scale, ".2g"), cell(result.hit_rate, ".0%"), cell(sample.empty_replies / sample.requests, ".0%")]
 
     def markdown(self) -> str:
         parts = ["# Processor time for a request: the better peer's over EagleDB's\n",
                  "".join(f"- {name}: {note}\n" for name, note in self.notes.items()), self.summary()]
-        head = ["case", *self.ours, *(f"{name}, µs" for name in (*self.ours, *self.peers)), "requests", "clients", "scale", "keys found",
-                "empty replies"]
+        head = ["case", *self.ours, "rounds", *(f"{name}'s replica" for name in self.ours),
+                *(f"{name}, µs" for name in (*self.ours, *self.peers)), "requests", "clients", "scale", "keys found", "empty replies"]
         measured = sorted((result for result in self.results if result.samples), key=lambda r: self.figures(r).get(self.ours[-1], 0))
-        for group in (APPLICATIONS, COSTLY, PACKAGE):
+        for group in (CACHE, APPLICATIONS, COSTLY, PACKAGE):
             if rows := [self.row(result) for result in measured if result.case.group == group]:
                 parts += [f"## Cases: {group}\n", table(head, rows)]
         if self.memory:
@@ -98,9 +119,9 @@ class Report:
 
     def write(self, directory: Path) -> None:
         cases = [{"name": result.case.name, "group": result.case.group, "lua": result.case.is_lua, "scale": result.case.scale,
-                  "figures": self.figures(result), "microseconds": microseconds(result), "clients": result.clients,
+                  "figures": self.figures(result), "microseconds": microseconds(result.samples), "clients": result.clients,
                   "hit_rate": result.hit_rate, "samples": {name: vars(sample) for name, sample in result.samples.items()},
-                  "failures": result.failures, "took": result.took} for result in self.results]
+                  "replica_figures": self.ratios(at_replicas(result)), "failures": result.failures, "took": result.took} for result in self.results]
         content = {"notes": self.notes, "means": self.means(), "cases": cases, "memory": [asdict(row) for row in self.memory],
                    "not_run": self.left_out}
         for name, text in (("table.json", json.dumps(content)), ("table.md", self.markdown())):

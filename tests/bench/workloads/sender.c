@@ -1,7 +1,8 @@
 /* Sends the requests of a plan to a server of this machine, counts the replies, and ends at the first error reply.
  *
- *     sender PORT PLAN
+ *     sender PORT PLAN LOGIN tls|plain
  *
+ * LOGIN is empty, or the request that each client sends first.
  * sender.py writes the plan, in which requests are encoded but for their numbers and values. Once all clients are connected the
  * program prints "ready". For each line "REQUESTS CLIENTS" of its input it then sends so many requests through so many clients, waits
  * for all replies, and prints "done SECONDS EMPTY_REPLIES". A failure is a line "failed REASON".
@@ -9,8 +10,11 @@
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <math.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
+#include <poll.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -52,6 +56,7 @@ struct group {
 struct client {
     struct group *group;
     int socket;
+    SSL *session;
     /* Its place in the cycle of commands, and the next key of each command that goes through the keys in order. */
     long number, command, repeats, cycles, *positions;
     uint64_t key, cursor;
@@ -66,7 +71,8 @@ struct client {
 static int port, poller;
 static long unsent_requests, due_replies, empty_replies, out_size, out_room;
 static uint64_t serial, now_ms;
-static char *out;
+static char *out, *login;
+static SSL_CTX *tls;
 
 static void fail(const char *reason) {
     printf("failed %s\n", reason);
@@ -226,7 +232,7 @@ static void watch(struct client *client, int operation, int events) {
 }
 
 static long send_some(struct client *client, const char *bytes, long size) {
-    long sent = send(client->socket, bytes, size, MSG_DONTWAIT | MSG_NOSIGNAL);
+    long sent = tls ? SSL_write(client->session, bytes, size) : send(client->socket, bytes, size, MSG_DONTWAIT | MSG_NOSIGNAL);
     check(sent >= 0 || errno == EAGAIN);
     return sent < 0 ? 0 : sent;
 }
@@ -252,6 +258,23 @@ static void send_requests(struct client *client, long count) {
     watch(client, EPOLL_CTL_MOD, EPOLLIN | EPOLLOUT);
 }
 
+/* Returns 0 if nothing has come. With TLS it reads one record, so the poller reports the next one. */
+static long receive_some(struct client *client, char *bytes, long room) {
+    long size = tls ? SSL_read(client->session, bytes, room) : recv(client->socket, bytes, room, MSG_DONTWAIT);
+    if (size < 0 && (tls ? SSL_get_error(client->session, size) == SSL_ERROR_WANT_READ : errno == EAGAIN)) return 0;
+    if (size <= 0) fail("the server closed a connection");
+    return size;
+}
+
+/* Sends a short request, and waits for its reply, which must be a status. */
+static void call(struct client *client, const char *request) {
+    char reply[LINE];
+    send_some(client, request, strlen(request));
+    do check(poll(&(struct pollfd){.fd = client->socket, .events = POLLIN}, 1, PATIENCE_MS) == 1);
+    while (!receive_some(client, reply, sizeof reply));
+    if (*reply != '+') fail("the server refuses a client");
+}
+
 static void connect_client(struct client *client) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
     check((client->socket = socket(AF_INET, SOCK_STREAM, 0)) >= 0);
@@ -259,6 +282,13 @@ static void connect_client(struct client *client) {
     /* Closed connections would otherwise use up the ports. */
     setsockopt(client->socket, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
     check(connect(client->socket, (struct sockaddr *)&address, sizeof address) == 0);
+    if (tls) {
+        SSL_free(client->session);
+        client->session = SSL_new(tls);
+        if (!SSL_set_fd(client->session, client->socket) || SSL_connect(client->session) != 1) fail("the TLS handshake has failed");
+        check(fcntl(client->socket, F_SETFL, O_NONBLOCK) == 0);
+    }
+    if (*login) call(client, login);
     watch(client, EPOLL_CTL_ADD, EPOLLIN);
 }
 
@@ -341,9 +371,8 @@ static void take_bytes(struct client *client, char *at, char *end) {
 
 static void receive(struct client *client) {
     static char in[1 << 18];
-    long size = recv(client->socket, in, sizeof in, MSG_DONTWAIT);
-    if (size < 0 && errno == EAGAIN) return;
-    if (size <= 0) fail("the server closed a connection");
+    long size = receive_some(client, in, sizeof in);
+    if (!size) return;
     take_bytes(client, in, in + size);
     if (client->due) return;
     if (client->group->role == COUNTED) send_pipeline(client);
@@ -369,13 +398,6 @@ static void await_replies(void) {
         if (!serve(PATIENCE_MS)) fail("the server does not reply");
 }
 
-/* Waits until the server has accepted a client, so that its queue of connections does not overflow. */
-static void greet(struct client *client) {
-    char reply[7];
-    check(send(client->socket, "PING\r\n", 6, MSG_NOSIGNAL) == 6);
-    if (recv(client->socket, reply, 7, MSG_WAITALL) != 7 || *reply != '+') fail("the server refuses a client");
-}
-
 static struct client *start_group(struct group *group) {
     struct client *clients = allocate(group->clients, sizeof(struct client));
     for (long number = 0; number < group->clients; number++) {
@@ -387,7 +409,8 @@ static struct client *start_group(struct group *group) {
         if (group->role == COUNTED && group->cycle > group->count)
             for (long ahead = fmod(number * 0.6180339887, 1) * group->cycle; ahead; ahead--) advance(client);
         connect_client(client);
-        if (number % 100 == 99 || number == group->clients - 1) greet(client);
+        /* Waits until the server has accepted the clients, so that its queue of connections does not overflow. */
+        if (number % 100 == 99 || number == group->clients - 1) call(client, "PING\r\n");
         if (group->role == BLOCKED) send_requests(client, 1);
         if (group->role == LISTENING) {
             due_replies += group->cycle;
@@ -399,9 +422,14 @@ static struct client *start_group(struct group *group) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 3) fail("usage: sender PORT PLAN");
+    if (count != 5) fail("usage: sender PORT PLAN LOGIN tls|plain");
     setvbuf(stdout, NULL, _IOLBF, 0);
     port = atoi(arguments[1]);
+    login = arguments[3];
+    if (!strcmp(arguments[4], "tls")) {
+        check((tls = SSL_CTX_new(TLS_client_method())) != NULL);
+        SSL_CTX_set_mode(tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    }
     FILE *plan = fopen(arguments[2], "r");
     check(plan != NULL);
     check((poller = epoll_create1(0)) >= 0);

@@ -7,6 +7,7 @@ import re
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from .model import WORK, CannotRun, Command, Traffic
 
@@ -15,13 +16,13 @@ PLACEHOLDER = re.compile(b"__(%s)__" % b"|".join(KINDS))
 
 
 @functools.cache
-def program() -> Path:
-    source = Path(__file__).with_name("sender.c")
-    built = WORK / f"sender-{hashlib.sha256(source.read_bytes()).hexdigest()[:12]}"
+def program(name: str = "sender") -> Path:
+    source = Path(__file__).with_name(f"{name}.c")
+    built = WORK / f"{name}-{hashlib.sha256(source.read_bytes()).hexdigest()[:12]}"
     if not built.exists():
         WORK.mkdir(exist_ok=True)
         partial = built.with_suffix(f".{os.getpid()}")
-        subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-o", partial, source, "-lm"], check=True)
+        subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-o", partial, source, "-lm", "-lssl"], check=True)
         partial.rename(built)
     return built
 
@@ -58,11 +59,19 @@ def write_plan(path: Path, groups: Sequence[Traffic]) -> None:
             plan.writelines(encode(command) for command in group.commands)
 
 
+class Endpoint(NamedTuple):
+    port: int
+    # The command with which each client logs in.
+    login: str = ""
+    has_tls: bool = False
+
+
 class Sender:
     """The clients of a plan, connected to one server. A failure, such as an error reply, raises CannotRun."""
 
-    def __init__(self, port: int, plan: Path) -> None:
-        self.process = subprocess.Popen([program(), str(port), plan], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+    def __init__(self, to: Endpoint, plan: Path) -> None:
+        arguments = [str(to.port), str(plan), to.login and f"{to.login}\r\n", "tls" if to.has_tls else "plain"]
+        self.process = subprocess.Popen([str(program()), *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         assert self.process.stdin and self.process.stdout
         self.input, self.output = self.process.stdin, self.process.stdout
         self.answer()
