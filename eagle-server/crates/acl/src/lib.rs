@@ -38,7 +38,7 @@ pub use identity::Identity;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
-pub use user::{User, key_patterns};
+pub use user::{User, allows_key, key_patterns};
 pub use users::Acl;
 
 // The names that released versions use.

@@ -292,6 +292,12 @@ impl Selector {
         Ok(())
     }
 
+    /// Whether `command` may run in `db`, whatever its first argument.
+    #[inline]
+    pub(super) fn has_command_in(&self, command: usize, db: usize) -> bool {
+        self.databases.has(db) && (self.all_commands || self.has_command(command))
+    }
+
     fn may_run(&self, catalogue: &Catalogue, request: &AccessRequest<'_>) -> bool {
         let row = &catalogue.rows()[request.command];
         if self.all_commands || row.is_open || self.has_command(request.command) {

@@ -266,6 +266,22 @@ impl User {
     }
 }
 
+/// A short cut for [`User::check`], for a request that has one key in `db`, and no channel. If it returns false, only the whole
+/// check can tell.
+#[inline]
+pub fn allows_key(
+    user: &User,
+    command: usize,
+    db: usize,
+    argv: &[&[u8]],
+    key: crate::KeyUse,
+) -> bool {
+    user.selectors().any(|selector| {
+        selector.has_command_in(command, db)
+            && selector.may_use_key(argv[key.position], key.reads, key.writes)
+    })
+}
+
 /// For a request that finds its keys itself: the patterns of the keys that `user` may read with it, or write if it `writes`.
 /// `None` stands for all keys.
 pub fn key_patterns(

@@ -89,11 +89,6 @@ fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
             keys.extend(used);
         }
     }
-    let writes = |flags: KeyFlags| {
-        [KeyFlags::INSERT, KeyFlags::DELETE, KeyFlags::UPDATE]
-            .iter()
-            .any(|flag| flags.has(*flag))
-    };
     let channels = match channels::find(entry, argv) {
         Some((words, positions)) if words.need_permission => positions
             .map(|position| ChannelUse {
@@ -108,15 +103,53 @@ fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
         argv,
         keys: keys
             .iter()
-            .map(|key| KeyUse {
-                position: key.position,
-                reads: key.flags.has(KeyFlags::ACCESS),
-                writes: writes(key.flags),
-            })
+            .map(|key| key_use(key.position, key.flags))
             .collect(),
         channels,
         databases: SmallVec::new(),
     }
+}
+
+#[inline]
+fn key_use(position: usize, flags: KeyFlags) -> KeyUse {
+    const OF_WRITES: [KeyFlags; 3] = [KeyFlags::INSERT, KeyFlags::DELETE, KeyFlags::UPDATE];
+    KeyUse {
+        position,
+        reads: flags.has(KeyFlags::ACCESS),
+        writes: OF_WRITES.iter().any(|flag| flags.has(*flag)),
+    }
+}
+
+/// Whether the command has one key, and the user may do everything to that key that the command can do. Most requests need no
+/// other check.
+#[inline]
+fn allows_only_key(session: &Session, config: &Config, entry: &Entry, argv: &[&[u8]]) -> bool {
+    let Some(position) = entry.only_key.filter(|position| *position < argv.len()) else {
+        return false;
+    };
+    let has_other_db = entry.command.name == "move"
+        || session
+            .multi
+            .as_ref()
+            .is_some_and(|multi| multi.selected().is_some());
+    if has_other_db || session.user.is_gone() {
+        return false;
+    }
+    let flags = entry.command.keys[0].flags;
+    let mut key = key_use(position, flags);
+    if flags.has(KeyFlags::VARIABLE_FLAGS) {
+        (key.reads, key.writes) = (true, true);
+    }
+    let user = session.user.user();
+    let is_allowed = eagle_acl::allows_key(&user, entry.id, session.db.into(), argv, key);
+    debug_assert!(
+        !is_allowed
+            || user
+                .check(catalogue(), &request_of(session, config, entry, argv))
+                .is_ok(),
+        "the short cut allows no more than the whole check"
+    );
+    is_allowed
 }
 
 /// Whether the client may run `argv`, which names `entry`. Callers record a denial with [`note_denial`].
@@ -126,6 +159,9 @@ pub fn check(
     entry: &Entry,
     argv: &[&[u8]],
 ) -> Result<(), Denial> {
+    if session.user.is_unrestricted() || allows_only_key(session, config, entry, argv) {
+        return Ok(());
+    }
     check_request(&session.user, || request_of(session, config, entry, argv))
 }
 
