@@ -116,10 +116,10 @@ impl Context<'_> {
     /// and has not replaced itself.
     pub fn flow_effects(&mut self, argv: &[&[u8]], has_changed: bool) {
         if self.stream.is_wanted() {
-            let effects = std::mem::take(self.effects);
             let is_lazy = self.config.memory.lazyfree_lazy_expire;
             self.stream.push_expired(&self.view, is_lazy);
-            effects.flow(self.stream, self.session.db, argv, has_changed);
+            self.effects
+                .flow(self.stream, self.session.db, argv, has_changed);
         }
     }
 

@@ -8,11 +8,11 @@
 use eagle_base::propagation::Stream;
 use smallvec::SmallVec;
 
-/// A command of the stream: its words, and its database.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Effect {
-    pub db: u8,
-    pub words: Vec<Box<[u8]>>,
+/// A command of the stream: its database, and the number of its words.
+#[derive(Debug)]
+struct Effect {
+    db: u8,
+    words: usize,
 }
 
 /// The effects of the command being run.
@@ -23,6 +23,9 @@ pub struct Effects {
     replaced: bool,
     forced: bool,
     list: SmallVec<[Effect; 1]>,
+    /// The words of all effects, and the length of each. The next command reuses the memory.
+    bytes: Vec<u8>,
+    lengths: Vec<usize>,
 }
 
 impl Effects {
@@ -40,6 +43,8 @@ impl Effects {
         (self.idle, self.replaced, self.forced) = (!wanted, false, false);
         if !self.list.is_empty() {
             self.list.clear();
+            self.bytes.clear();
+            self.lengths.clear();
         }
     }
 
@@ -69,7 +74,13 @@ impl Effects {
     /// Adds a command that follows the one being run.
     pub fn also(&mut self, db: u8, words: &[&[u8]]) {
         if !self.idle {
-            let words = words.iter().map(|word| Box::from(*word)).collect();
+            self.bytes
+                .reserve(words.iter().map(|word| word.len()).sum());
+            for word in words {
+                self.bytes.extend_from_slice(word);
+                self.lengths.push(word.len());
+            }
+            let words = words.len();
             self.list.push(Effect { db, words });
         }
     }
@@ -90,14 +101,33 @@ impl Effects {
     }
 
     /// Writes to the stream: the command that was run, if it is an effect itself, and then the effects that were
-    /// added.
-    pub fn flow(self, stream: &mut Stream, db: u8, argv: &[&[u8]], has_changed: bool) {
+    /// added. None are left afterwards.
+    #[inline]
+    pub fn flow(&mut self, stream: &mut Stream, db: u8, argv: &[&[u8]], has_changed: bool) {
         if self.is_itself(has_changed) {
             stream.push(db, argv);
         }
+        if !self.list.is_empty() {
+            self.flow_added(stream);
+        }
+        self.begin(true);
+    }
+
+    fn flow_added(&mut self, stream: &mut Stream) {
+        /// A larger buffer is freed, as the stream has a second copy of its bytes.
+        const KEPT_BYTES_MAX: usize = 64 << 10;
+        let mut bytes = &self.bytes[..];
+        let mut lengths = self.lengths.iter();
         for effect in &self.list {
-            let words: SmallVec<[&[u8]; 8]> = effect.words.iter().map(|word| &**word).collect();
+            let mut words = SmallVec::<[&[u8]; 8]>::new();
+            for len in lengths.by_ref().take(effect.words) {
+                words.push(&bytes[..*len]);
+                bytes = &bytes[*len..];
+            }
             stream.push(effect.db, &words);
+        }
+        if self.bytes.capacity() > KEPT_BYTES_MAX {
+            *self = Effects::default();
         }
     }
 }

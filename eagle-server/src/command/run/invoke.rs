@@ -78,9 +78,12 @@ pub(super) fn invoke_within(cx: &mut Context<'_>, request: &Request<'_>) -> Flow
     if !cx.stream.is_wanted() {
         return invoke(cx, request, Some(&savepoint));
     }
-    let outer = std::mem::replace(cx.effects, Effects::new(true));
+    let outer = (!cx.effects.is_empty()).then(|| std::mem::take(cx.effects));
+    cx.effects.begin(true);
     let flow = invoke(cx, request, Some(&savepoint));
-    *cx.effects = outer;
+    if let Some(outer) = outer {
+        *cx.effects = outer;
+    }
     // A command that runs others has only their effects.
     cx.effects.none();
     flow
