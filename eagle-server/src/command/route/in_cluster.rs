@@ -31,7 +31,9 @@ pub(super) fn would_overtake(topology: &Topology, session: &Session, out: &Write
 #[inline]
 pub(super) fn is_settled(topology: &Topology, session: &Session, request: &Request<'_>) -> bool {
     let slot = request.only_slot();
-    let is_settled = slot.is_some_and(|slot| topology.is_settled(slot));
+    let is_settled = slot.is_some_and(|slot| {
+        topology.is_settled(slot) || session.is_primary && !topology.is_open_in_shard(slot)
+    });
     if is_settled {
         session.order.stop_retrying();
     }

@@ -12,13 +12,19 @@
 //! everything is applied. That is the usual case, and costs one short system call for all requests that are ready.
 
 use arc_swap::ArcSwapOption;
+use bytes::BytesMut;
+use eagle_core::process::receive;
 use parking_lot::{Condvar, Mutex};
 use rustix::io::ioctl_fionread;
-use std::io::{self, Read};
+use std::io;
 use std::net::TcpStream;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
+
+/// Bytes to read at once.
+const READ_BYTES: usize = 256 << 10;
 
 /// With more than this to apply, the replica lags, and clients do not wait for it. Redis reads a quarter of this before
 /// it serves other clients.
@@ -70,15 +76,22 @@ impl Arrivals {
         self.note_applied(0);
     }
 
-    /// Waits for bytes, and reads them.
-    pub(super) fn read(&self, mut socket: &TcpStream, into: &mut [u8]) -> io::Result<usize> {
+    /// Waits for bytes, and appends them to `into`.
+    pub(super) fn read(&self, socket: &TcpStream, into: &mut BytesMut) -> io::Result<usize> {
+        if into.capacity() - into.len() < READ_BYTES / 2 {
+            into.reserve(READ_BYTES);
+        } else if into.is_empty() {
+            // The start of the buffer is still in the processor's cache.
+            let _ = into.try_reclaim(into.capacity() + 1);
+        }
         if self.stage.load(SeqCst) == CLOSED {
-            return socket.read(into);
+            socket.peek(&mut [0])?;
+            return receive(socket.as_fd(), into, READ_BYTES);
         }
         self.stage.store(WAITING, SeqCst);
         socket.peek(&mut [0])?;
         self.stage.store(READING, SeqCst);
-        let read = socket.read(into);
+        let read = receive(socket.as_fd(), into, READ_BYTES);
         let count = *read.as_ref().unwrap_or(&0);
         self.taken.fetch_add(count as u64, SeqCst);
         self.stage.store(APPLYING, SeqCst);
@@ -180,7 +193,7 @@ mod tests {
         let (applied, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
         std::thread::scope(|threads| {
             threads.spawn(|| {
-                let mut bytes = [0; 100];
+                let mut bytes = BytesMut::new();
                 while let Ok(count @ 1..) = arrivals.read(&wire, &mut bytes) {
                     applied.fetch_add(count as u64, SeqCst);
                     arrivals.note_applied(0);

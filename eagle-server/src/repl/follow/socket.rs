@@ -13,9 +13,6 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// Bytes to read at once.
-const READ_BYTES: usize = 256 << 10;
-
 /// How to connect to the primary.
 #[derive(Clone, Debug)]
 pub struct Dialing {
@@ -36,7 +33,7 @@ pub(super) struct Socket {
 struct Tls {
     session: ClientConnection,
     /// Room for encrypted bytes.
-    records: Vec<u8>,
+    records: BytesMut,
     /// The primary has sent close_notify.
     is_closed: bool,
 }
@@ -60,7 +57,7 @@ impl Socket {
                 tcp: stream.sock,
                 tls: Some(Box::new(Tls {
                     session: stream.conn,
-                    records: vec![0; READ_BYTES],
+                    records: BytesMut::new(),
                     is_closed: false,
                 })),
             },
@@ -75,17 +72,12 @@ impl Socket {
     /// connection is an error.
     pub fn read(&mut self, arrivals: &Arrivals, buffer: &mut BytesMut) -> io::Result<()> {
         let count = match &mut self.tls {
-            None => {
-                let len = buffer.len();
-                buffer.resize(len + READ_BYTES, 0);
-                let read = arrivals.read(&self.tcp, &mut buffer[len..]);
-                buffer.truncate(len + *read.as_ref().unwrap_or(&0));
-                read?
-            }
+            None => arrivals.read(&self.tcp, buffer)?,
             Some(tls) if tls.is_closed => 0,
             Some(tls) => {
+                tls.records.clear();
                 let count = arrivals.read(&self.tcp, &mut tls.records)?;
-                tls.decrypt(count, buffer).map_err(of_tls)?;
+                tls.decrypt(buffer).map_err(of_tls)?;
                 count
             }
         };
@@ -113,9 +105,9 @@ impl Socket {
 }
 
 impl Tls {
-    /// Decrypts the first `count` bytes of `records`, and appends the plaintext of all complete records.
-    fn decrypt(&mut self, count: usize, buffer: &mut BytesMut) -> io::Result<()> {
-        let mut records = &self.records[..count];
+    /// Decrypts `records`, and appends the plaintext of all complete records.
+    fn decrypt(&mut self, buffer: &mut BytesMut) -> io::Result<()> {
+        let mut records = &self.records[..];
         while !records.is_empty() && !self.is_closed {
             self.session.read_tls(&mut records)?;
             let state = self.session.process_new_packets();

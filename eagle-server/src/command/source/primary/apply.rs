@@ -8,7 +8,7 @@
 //! the connection ends with [`ErrorKind::InvalidData`], and the replication ID is discarded. A write that replies an
 //! error ends the connection with [`FailedWrite`].
 
-use crate::command::gate::{disk, run, take_usage};
+use crate::command::gate::{disk, named_at, run, take_usage};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
@@ -22,8 +22,9 @@ use crate::repl::{History, Link, selected_word, tells_of_slots};
 use crate::session::{ClientInfo, Routing, Session};
 use eagle_base::propagation::filler::{padding, stand_in};
 use eagle_base::propagation::{Carried, Fate};
-use eagle_core::resp::{Protocol, Writer};
-use eagle_core::store::Access;
+use eagle_core::resp::{Ahead, Protocol, Writer};
+use eagle_core::store::{Access, Intent};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
@@ -241,12 +242,13 @@ impl<'t> Applier<'t> {
         *batch.stream.carried() = self.carried.take();
         let mut done = 0;
         let mut outcome = Ok(false);
+        let mut framing = std::mem::take(&mut self.framing);
         for index in 0..BATCH_MAX {
             let input = &wire.bytes()[done..];
             if index % disk::STREAM_AHEAD == 0 && node.paging.is_on() {
                 disk::read_for_stream(&batch, self.session.db, input);
             }
-            match self.next(&mut batch, input) {
+            match self.next(&mut batch, &mut framing, input) {
                 Ok(Some(consumed)) => done += consumed,
                 Ok(None) => {
                     outcome = Ok(true);
@@ -259,6 +261,8 @@ impl<'t> Applier<'t> {
                 }
             }
         }
+        framing.forget_ahead();
+        self.framing = framing;
         self.carried = batch.stream.carried().take();
         drop(batch);
         self.thread.end_turn();
@@ -267,16 +271,26 @@ impl<'t> Applier<'t> {
     }
 
     /// Runs the next request. Returns its length, or `None` if it has not arrived completely.
-    fn next(&mut self, batch: &mut Batch<'_>, input: &[u8]) -> io::Result<Option<usize>> {
+    fn next(
+        &mut self,
+        batch: &mut Batch<'_>,
+        framing: &mut Framing,
+        input: &[u8],
+    ) -> io::Result<Option<usize>> {
         let (more, is_open) = padding(&input[self.padding..]);
         self.padding += more;
         if is_open {
             return Ok(None);
         }
         let input = &input[self.padding..];
+        if self.padding > 0 {
+            framing.forget_ahead();
+        } else if let Some(ahead) = framing.look_ahead(input) {
+            prefetch(batch, self.session.db, ahead, input);
+        }
         // The primary has accepted the request already, perhaps with another `proto-max-bulk-len`.
         let own_max = batch.config.clients.proto_max_bulk_len as usize;
-        let piece = self.framing.next(input, own_max.max(ARGUMENT_BYTES_MAX));
+        let piece = framing.next(input, own_max.max(ARGUMENT_BYTES_MAX));
         let consumed = match piece.map_err(|OutOfStep| self.out_of_step(input))? {
             Piece::Request(consumed) => consumed,
             Piece::SignOfLife if self.padding > 0 => return Err(self.out_of_step(input)),
@@ -288,14 +302,10 @@ impl<'t> Applier<'t> {
             let before = stand_in(self.padding).ok_or_else(|| self.out_of_step(input))?;
             bytes = Cow::Owned([&before[..], &input[..consumed]].concat());
         }
-        let framing = std::mem::take(&mut self.framing);
-        let argv: Vec<&[u8]> = framing.argv(input).iter().collect();
-        let done = self
-            .check(batch, &argv)
-            .and_then(|()| self.request(batch, &bytes, &argv));
-        drop(argv);
-        self.framing = framing;
-        done.map(|()| Some(std::mem::take(&mut self.padding) + consumed))
+        let argv: SmallVec<[&[u8]; 16]> = framing.argv(input).iter().collect();
+        self.check(batch, &argv)?;
+        self.request(batch, &bytes, &argv)?;
+        Ok(Some(std::mem::take(&mut self.padding) + consumed))
     }
 
     /// Fails with [`ErrorKind::Unsupported`] if the request is an [obstacle]. If it is to be left out instead, fails with
@@ -493,6 +503,18 @@ impl Drop for Applier<'_> {
         let node = &self.thread.node;
         self.session.discard(&node.watch, node.keyspace.watchers());
         node.clients.remove(self.session.info.id);
+    }
+}
+
+/// Hashes the keys of the next requests, and prefetches their data.
+fn prefetch(batch: &mut Batch<'_>, db: u8, ahead: &Ahead, input: &[u8]) {
+    let keyspace = &batch.thread.node.keyspace;
+    let keys = ahead.keys(input, named_at);
+    batch.known.clear();
+    keyspace.prefetch_for(Intent::Change, batch.guard, db, keys, &mut batch.known);
+    // A run would keep its slot locked between two requests, where this thread may sleep or lock another slot.
+    if batch.known.has_run() {
+        batch.known.clear();
     }
 }
 

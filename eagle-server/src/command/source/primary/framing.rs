@@ -3,7 +3,8 @@
 //! The parser accepts inline commands and does not check every line end, but a primary sends only well-formed arrays.
 //! So if anything else arrives, this node is out of step: it is reading the inside of a value as requests.
 
-use eagle_core::resp::{Argv, Limits, Parser, Step};
+use eagle_core::resp::{Ahead, Argv, Limits, Parser, Step, Syntax};
+use eagle_core::store::PREFETCH_MAX;
 
 /// The next item in the stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,12 +22,41 @@ pub(super) enum Piece {
 pub(super) struct OutOfStep;
 
 #[derive(Default)]
-pub(super) struct Framing(Parser);
+pub(super) struct Framing {
+    parser: Parser,
+    ahead: Ahead,
+    /// The present request was found by `ahead`, not by `parser`.
+    is_ahead: bool,
+}
 
 impl Framing {
+    /// Finds and returns the next requests of `input`, unless some from the last search are left.
+    pub fn look_ahead(&mut self, input: &[u8]) -> Option<&Ahead> {
+        /// This syntax checks every line end.
+        const LIMITS: Limits = Limits {
+            syntax: Syntax::Valkey,
+            ..Limits::REPLICATION
+        };
+        if !self.ahead.is_empty() || self.parser.is_mid_request() {
+            return None;
+        }
+        self.ahead.find(input, PREFETCH_MAX, &LIMITS);
+        Some(&self.ahead)
+    }
+
+    /// Call it unless the next input begins behind the present request.
+    pub fn forget_ahead(&mut self) {
+        self.ahead.clear();
+    }
+
     /// Looks at the start of `input`, which has everything from the last call if that returned [`Piece::Part`].
     pub fn next(&mut self, input: &[u8], argument_bytes_max: usize) -> Result<Piece, OutOfStep> {
-        if !self.0.is_mid_request() {
+        let found = self.ahead.take();
+        self.is_ahead = found.is_some();
+        if let Some(consumed) = found {
+            return Ok(Piece::Request(consumed));
+        }
+        if !self.parser.is_mid_request() {
             match input.first() {
                 None => return Ok(Piece::Part),
                 Some(b'*') => {}
@@ -38,7 +68,7 @@ impl Framing {
             bulk_bytes_max: argument_bytes_max,
             ..Limits::REPLICATION
         };
-        match self.0.next(input, &limits) {
+        match self.parser.next(input, &limits) {
             Ok(Step::Incomplete { .. }) => Ok(Piece::Part),
             Ok(Step::Command { consumed }) if ends_lines(&input[..consumed], &self.argv(input)) => {
                 Ok(Piece::Request(consumed))
@@ -49,7 +79,11 @@ impl Framing {
 
     /// The arguments of the request just found at the start of `input`.
     pub fn argv<'a>(&'a self, input: &'a [u8]) -> Argv<'a> {
-        self.0.argv(input)
+        if self.is_ahead {
+            self.ahead.argv(input)
+        } else {
+            self.parser.argv(input)
+        }
     }
 }
 
@@ -77,7 +111,15 @@ mod tests {
     const MAX: usize = 1 << 20;
 
     fn next(input: &[u8]) -> Result<Piece, OutOfStep> {
-        Framing::default().next(input, MAX)
+        let piece = Framing::default().next(input, MAX);
+        let mut framing = Framing::default();
+        framing.look_ahead(input);
+        assert_eq!(
+            framing.next(input, MAX),
+            piece,
+            "looking ahead changes nothing"
+        );
+        piece
     }
 
     #[test]
