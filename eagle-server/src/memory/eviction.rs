@@ -11,8 +11,8 @@ use std::time::Duration;
 const CANDIDATES_MAX: usize = 32;
 
 /// The most evictions in a round, and the most keys that are sampled for a round of several.
-const ROUND_MAX: usize = 8;
-const ROUND_SAMPLES_MAX: usize = 64;
+const ROUND_MAX: usize = 16;
+const ROUND_SAMPLES_MAX: usize = 80;
 
 /// A round evicts at most one key in this many. Among few keys, those that are written meanwhile would be better victims.
 const ROUND_SHARE: u64 = 256;
@@ -111,10 +111,8 @@ mod tests {
             (samples, Vec::from_iter(taken.map(|best| best.score)))
         };
         assert_eq!(round(100), (5, vec![149]));
-        for first in [141, 133, 125] {
-            assert_eq!(round(1 << 20), (40, (first..first + 8).rev().collect()));
-        }
-        assert_eq!(round(1 << 20), (40, (118..125).rev().collect()));
+        assert_eq!(round(1 << 20), (80, (133..149).rev().collect()));
+        assert_eq!(round(1 << 20), (80, (118..133).rev().collect()));
     }
 
     #[test]

@@ -98,6 +98,7 @@ impl Evictor<'_> {
                 },
             }
             if self.fits(bytes_max) {
+                self.finish_round(config, bytes_max, now_ms);
                 break Room::Enough;
             }
             if time_max.is_some_and(|max| started.elapsed() >= max) {
@@ -111,6 +112,18 @@ impl Evictor<'_> {
             .latency
             .record("eviction-cycle", now_ms / 1000, took_ms, threshold_ms);
         room
+    }
+
+    /// Evicts the other victims of the round while they are in the processor's cache, so that the next writes find room.
+    fn finish_round(&mut self, config: &Config, bytes_max: u64, now_ms: u64) {
+        /// Eviction gets ahead of need by at most one part in this many of the limit.
+        const LEAD_SHARE: u64 = 4096;
+        let _guard = self.node.keyspace.pin();
+        while !self.candidates.coming().is_empty()
+            && !self.fits(bytes_max - bytes_max / LEAD_SHARE)
+            && !self.node.keyspace.has_trash()
+            && self.evict_one(config, now_ms) == Some(true)
+        {}
     }
 
     /// Without eviction: whether the data fits. The memory of deleted values is available, even if it is not freed
