@@ -4,11 +4,14 @@ use crate::net::workers::worker::{Incoming, Pool};
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::config::special::BindAddress;
+use socket2::Socket;
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpListener, UnixListener};
 
 /// A bound socket, not yet accepting.
@@ -127,36 +130,57 @@ pub fn bind_unix(path: &Path, mode: u32) -> io::Result<Listener> {
 impl Listener {
     /// Accepts connections until the listener is dropped or shutdown is requested.
     pub async fn accept_all(self, node: Arc<Node>, pool: Arc<Pool>) {
-        loop {
-            let accepted = tokio::select! {
-                biased;
-                () = node.shutdown.requested() => break,
-                accepted = self.accept() => accepted,
-            };
-            match accepted {
-                Ok(incoming) => pool.assign(incoming),
-                // CONFIG SET of a port or of `bind` has shut the socket down.
-                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => break,
-                Err(error) => {
-                    // Out of descriptors: the connection stays in the backlog, so do not spin on it.
-                    tracing::warn!("Accepting client connection: {error}");
-                    tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-                }
+        let watched = match self {
+            Listener::Tcp(listener) => {
+                accept_from(listener.into_std(), &node, &pool, |socket| {
+                    Incoming::Tcp(socket.into())
+                })
+                .await
             }
-        }
-        if let Listener::Unix(_, path) = &self {
-            let _ = std::fs::remove_file(path);
+            Listener::Tls(listener) => {
+                accept_from(listener.into_std(), &node, &pool, |socket| {
+                    Incoming::Tls(socket.into())
+                })
+                .await
+            }
+            Listener::Unix(listener, path) => {
+                let incoming =
+                    |socket: Socket| Incoming::Unix(socket.into(), path.display().to_string());
+                let watched = accept_from(listener.into_std(), &node, &pool, incoming).await;
+                let _ = std::fs::remove_file(path);
+                watched
+            }
+        };
+        if let Err(error) = watched {
+            tracing::error!("Can't wait for client connections: {error}");
         }
     }
+}
 
-    async fn accept(&self) -> io::Result<Incoming> {
-        match self {
-            Listener::Tcp(listener) => Ok(Incoming::Tcp(listener.accept().await?.0.into_std()?)),
-            Listener::Tls(listener) => Ok(Incoming::Tls(listener.accept().await?.0.into_std()?)),
-            Listener::Unix(listener, path) => Ok(Incoming::Unix(
-                listener.accept().await?.0.into_std()?,
-                path.display().to_string(),
-            )),
+/// Tokio's own `accept` would register each socket with this thread's runtime, which never serves it.
+async fn accept_from(
+    listener: io::Result<impl Into<Socket>>,
+    node: &Node,
+    pool: &Pool,
+    incoming: impl Fn(Socket) -> Incoming,
+) -> io::Result<()> {
+    #[expect(deprecated, reason = "the descriptor of a `Socket` never changes")]
+    let listener = AsyncFd::with_interest(listener?.into(), Interest::READABLE)?;
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = node.shutdown.requested() => return Ok(()),
+            accepted = listener.async_io(Interest::READABLE, Socket::accept) => accepted,
+        };
+        match accepted {
+            Ok((socket, _)) => pool.assign(incoming(socket)),
+            // CONFIG SET of a port or of `bind` has shut the socket down.
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(()),
+            Err(error) => {
+                // Out of descriptors: the connection stays in the backlog, so do not spin on it.
+                tracing::warn!("Accepting client connection: {error}");
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
         }
     }
 }

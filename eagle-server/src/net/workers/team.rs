@@ -102,14 +102,14 @@ impl Team {
         self.heirs[index].load(Ordering::Relaxed)
     }
 
-    /// Hands a connection to the next worker in turn, and one that has been served before to the next worker in use. Skips
+    /// Hands a connection to the next worker in use, and one that needs a TLS handshake to the next of all workers. Skips
     /// stuck or stalled workers if another one is available.
     pub(in crate::net) fn assign(&self, arrival: Arrival) {
         let (count, now) = (self.members.len(), now_ns());
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         let first = match arrival {
-            Arrival::New(_) => turn % count,
-            Arrival::Moved(_) => self.nth_in_use(turn),
+            Arrival::New(Incoming::Tls(_)) => turn % count,
+            Arrival::New(_) | Arrival::Moved(_) => self.nth_in_use(turn),
         };
         let in_turn = (first..first + count).map(|index| &self.members[index % count]);
         let mut able = in_turn.filter(|member| !member.is_stuck());
