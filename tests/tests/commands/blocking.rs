@@ -396,3 +396,31 @@ fn clients_follow_a_slot_that_leaves() {
     let reply = client.receive_within(PATIENCE).expect("a reply").text();
     assert!(reply.starts_with("CLUSTERDOWN"), "{reply}");
 }
+
+/// With the default assignment of workers, a client that blocks has no task.
+#[test]
+fn a_parked_client_times_out_sends_more_and_hangs_up() {
+    let server = Launch::eagledb().option("worker-threads", "2").start();
+    let mut own = server.client();
+    let mut blocked = 0;
+    let [gone, mut eager, mut patient] = [(); 3].map(|()| {
+        let mut client = server.client();
+        send(&mut client, &["BLPOP", "queue", "1000"]);
+        blocked += 1;
+        wait_blocked(&mut own, blocked);
+        client
+    });
+    // The worker's timer is set to a later deadline.
+    assert!(server.client().call(&["BLPOP", "other", "0.01"]).is_nil());
+    send(&mut eager, &["ECHO", "behind"]);
+    drop(gone);
+    wait_blocked(&mut own, 2);
+    let long = "x".repeat(4 << 20);
+    own.call(&["RPUSH", "queue", "short", &long, "left"]);
+    assert_eq!(
+        [receive(&mut eager), receive(&mut eager)],
+        ["queue short", "behind"]
+    );
+    assert!(receive(&mut patient) == format!("queue {long}"));
+    assert_eq!(patient.call(&["LPOP", "queue"]).text(), "left");
+}

@@ -1,4 +1,4 @@
-//! Like requests of a pipeline run as a series, and the sockets of many clients are read together. Clients must not be able
+//! Plain requests of a pipeline run as a series, and the sockets of many clients are read together. Clients must not be able
 //! to tell either from requests that come one at a time.
 
 use std::time::Duration;
@@ -35,14 +35,18 @@ const FORMS: [&str; 20] = [
     "ZSCORE K V",
 ];
 
-/// Bursts of requests of one form: for one key, for a few, or for many.
+/// Bursts of requests of one form or of all: for one key, for a few, or for many.
 fn bursts(seed: u64) -> Vec<Vec<String>> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut requests = Vec::new();
     for _ in 0..120 {
-        let form = FORMS[random.random_range(0..FORMS.len())];
+        let mut form = FORMS[random.random_range(0..FORMS.len())];
+        let is_mixed = random.random_bool(0.5);
         let keys = [1, 3, 60][random.random_range(0..3)];
         for _ in 0..random.random_range(1..40) {
+            if is_mixed {
+                form = FORMS[random.random_range(0..FORMS.len())];
+            }
             let words = form.split(' ').map(|word| match word {
                 "K" => format!("key{}", random.random_range(0..keys)),
                 "V" if random.random_ratio(1, 50) => "v".repeat(1500),
@@ -141,6 +145,45 @@ fn a_pipeline_is_refused_for_the_same_slots_and_keys_as_single_requests() {
         let is_unserved = |reply: &Reply| reply.error().is_some_and(|text| text.contains("slot"));
         assert!(single.iter().any(is_unserved));
         assert_same(&requests, &single, &pipelined);
+    }
+}
+
+/// A read that has passed the gates must not let the write behind it through, and a cache must get each invalidation.
+#[test]
+fn a_pipeline_meets_the_same_gates_as_single_requests() {
+    let requests = bursts(4);
+    let (loading, requests) = (&requests[..300], &requests[300..1300]);
+    for (setting, sign) in [
+        ("CONFIG SET min-replicas-to-write 1", "NOREPLICAS"),
+        ("CONFIG SET maxmemory 1", "OOM"),
+        ("ACL SETUSER default -incr -hget", "NOPERM"),
+        (
+            "ACL SETUSER default resetkeys %R~key[0-3]* %W~key[2-5]*",
+            "NOPERM",
+        ),
+        ("CLIENT TRACKING on", "invalidate"),
+    ] {
+        let [single, pipelined] = [1, 100].map(|depth| {
+            let server = Launch::eagledb().start();
+            let mut client = server.client();
+            client.call(&["HELLO", "3"]);
+            client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+            replies(&mut client, loading, 100);
+            client.call(&Vec::from_iter(setting.split(' '))).ok();
+            // PING ends a series.
+            for part in requests.chunks(depth) {
+                part.iter()
+                    .for_each(|request| client.send(request).unwrap());
+                client.send(&["PING"]).unwrap();
+            }
+            client.send(&["QUIT"]).unwrap();
+            client.flush().unwrap();
+            String::from_utf8(client.rest())
+                .unwrap()
+                .replace("+PONG\r\n", "")
+        });
+        assert!(single.contains(sign), "{setting}");
+        assert!(pipelined == single, "{setting}");
     }
 }
 

@@ -1,45 +1,129 @@
-//! No ordinary setting makes the server send each reply by a system call of its own.
+//! No ordinary setting makes the server read each request, or send each reply, by a system call of its own.
 
-use eagledb_tests::{Launch, skip, tool};
-use std::time::Duration;
+use eagledb_tests::replicas::{LONG, follow, wait_linked, wait_online};
+use eagledb_tests::{Certificates, Client, Launch, Server, skip, wait_until};
+use rustix::process::Signal;
+use tempfile::NamedTempFile;
 
-const REQUESTS: usize = 4000;
+const CLIENTS: usize = 60;
+/// A connection is parked after some rounds.
+const ROUNDS: usize = 12;
+/// The most calls for a request, if sockets are read and written in batches.
+const CALLS_MAX: f64 = 0.4;
 
-/// The calls of sendto(2) while 50 clients send GET without a pipeline. Replies in a batch go through io_uring instead.
-fn single_sends(setting: &str) -> usize {
-    let trace = tempfile::NamedTempFile::new().unwrap();
-    let output = format!("--output={}", trace.path().display());
-    let strace = [
-        "strace",
-        "--daemonize",
-        "--follow-forks",
-        "--trace=sendto",
-        &output,
-    ];
-    let launch = Launch::eagledb().option("worker-threads", "1");
-    let server = launch.config_file(setting).under(&strace).start();
-    let line = format!("-p {} -c 50 -n {REQUESTS} -q GET app:key", server.port());
-    let words: Vec<&str> = line.split(' ').collect();
-    tool::run("redis-benchmark", &words, "", Duration::from_secs(300)).success();
-    std::fs::read_to_string(trace.path())
-        .unwrap()
-        .matches("sendto(")
-        .count()
+const CACHE: [&str; 2] = ["GET app:key", "SET app:key value EX 100"];
+const QUEUE: [&str; 2] = ["BRPOP app:jobs 1000", "LPUSH app:jobs job"];
+
+/// A server whose calls for sockets are recorded.
+struct Traced {
+    server: Server,
+    trace: NamedTempFile,
+}
+
+impl Traced {
+    fn start(launch: Launch) -> Traced {
+        let trace = NamedTempFile::new().unwrap();
+        let output = format!("--output={}", trace.path().display());
+        let calls = "--trace=sendto,sendmsg,writev,recvfrom,recvmsg,io_uring_enter,epoll_ctl";
+        let strace = [
+            "strace",
+            "--daemonize",
+            "--follow-forks",
+            "--signal=none",
+            calls,
+            &output,
+        ];
+        let server = launch.option("worker-threads", "1").under(&strace).start();
+        Traced { server, trace }
+    }
+
+    fn calls(&self) -> Vec<String> {
+        let trace = std::fs::read_to_string(self.trace.path()).unwrap();
+        let calls = trace.lines().filter(|line| line.contains(" = "));
+        calls.map(str::to_owned).collect()
+    }
+
+    /// The calls for a request, while each half of the clients sends one of the `requests` without a pipeline.
+    fn calls_per_request(&self, requests: [&str; 2]) -> f64 {
+        let mut clients: Vec<Client> = (0..CLIENTS).map(|_| self.server.client()).collect();
+        let [before, after] = [(); 2].map(|()| {
+            (0..ROUNDS).for_each(|_| self.round(&mut clients, requests));
+            self.calls().len()
+        });
+        (after - before) as f64 / (ROUNDS * CLIENTS) as f64
+    }
+
+    /// The server is stopped while the clients send, so that the size of a batch does not depend on the machine's load.
+    fn round(&self, clients: &mut [Client], requests: [&str; 2]) {
+        self.server.signal(Signal::STOP);
+        for (number, client) in clients.iter_mut().enumerate() {
+            client
+                .send(&Vec::from_iter(requests[2 * number / CLIENTS].split(' ')))
+                .unwrap();
+            client.flush().unwrap();
+        }
+        self.server.signal(Signal::CONT);
+        for client in clients {
+            assert_eq!(client.receive().unwrap().error(), None);
+        }
+    }
+
+    #[track_caller]
+    fn assert_batched(&self, name: &str, calls_max: f64) {
+        for requests in [CACHE, QUEUE] {
+            let calls = self.calls_per_request(requests);
+            assert!(
+                calls < calls_max,
+                "{name}, {requests:?}: {calls:.2} calls for a request"
+            );
+        }
+    }
 }
 
 #[test]
-fn replies_leave_in_batches_under_each_ordinary_setting() {
-    if single_sends("") >= REQUESTS {
-        return skip("replies are not sent through io_uring here");
+fn sockets_are_served_in_batches_under_each_ordinary_setting() {
+    let plain = Traced::start(Launch::eagledb().option("repl-diskless-sync-delay", "0"));
+    plain.calls_per_request(CACHE);
+    if !plain.calls().iter().any(|call| call.contains("io_uring")) {
+        return skip("io_uring is not allowed here");
     }
+    // Each setting stays on, so a failure names the first one that costs calls.
+    let mut admin = plain.server.client();
     for setting in [
-        "maxmemory 1gb",
-        "maxmemory-clients 100mb",
-        "appendonly yes",
-        "notify-keyspace-events KEA",
-        "user default on nopass ~app:* +@all -@dangerous",
+        "PING",
+        "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru maxmemory-clients 100mb",
+        "CONFIG SET appendonly yes notify-keyspace-events KEA latency-monitor-threshold 100",
+        "FT.CREATE index PREFIX 1 other: SCHEMA text TEXT",
+        "CLIENT TRACKING on BCAST PREFIX other:",
+        "ACL SETUSER default resetkeys ~app:* -keys",
     ] {
-        let sends = single_sends(setting);
-        assert!(sends < REQUESTS * 9 / 10, "{setting}: {sends} calls");
+        assert_eq!(
+            admin.call(&Vec::from_iter(setting.split(' '))).error(),
+            None
+        );
+        plain.assert_batched(setting, CALLS_MAX);
     }
+    let replica = Launch::eagledb().start();
+    follow(&replica, &plain.server);
+    wait_linked(&replica);
+    wait_online(&plain.server);
+    plain.assert_batched("a replica", CALLS_MAX);
+
+    let launch = Launch::eagledb()
+        .cluster_node(60_000)
+        .option("cluster-lossless", "yes");
+    let node = Traced::start(launch.option("cluster-slot-stats-enabled", "yes"));
+    let mut admin = node.server.client();
+    admin.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).ok();
+    wait_until("the node to serve", LONG, || {
+        admin.call(&["GET", "key"]).error().is_none()
+    });
+    node.assert_batched(
+        "a lossless cluster node with statistics of slots",
+        CALLS_MAX,
+    );
+
+    // Each TLS client is read by itself, and once more when it blocks.
+    let encrypted = Traced::start(Launch::eagledb().tls(&Certificates::make()));
+    encrypted.assert_batched("TLS", 1.5 + CALLS_MAX);
 }

@@ -22,7 +22,7 @@ pub(in crate::command) struct Request<'r> {
     pub entry: &'static Entry,
     /// All words, the command's name included. Keys are named as they are kept.
     pub argv: &'r [&'r [u8]],
-    /// The like requests behind it, which may run with it.
+    /// The requests behind it, which may run with it.
     pub series: Option<&'r Series<'r>>,
     flags: Flags,
     traits: Traits,

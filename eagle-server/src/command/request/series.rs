@@ -1,4 +1,4 @@
-//! The requests behind the present one in a read buffer, if they are for the same command. `run/series.rs` runs them.
+//! The requests behind the present one in a read buffer. `run/series.rs` runs them.
 
 use eagle_core::resp::{Ahead, Argv};
 use eagle_core::store::HashedKeys;
@@ -22,11 +22,10 @@ pub(crate) struct Series<'r> {
 }
 
 impl<'r> Series<'r> {
-    /// The series that the present request of `ahead` begins, if the next one has the same `name`.
+    /// The series that the present request of `ahead` begins, if another request follows.
     #[inline]
-    pub(crate) fn behind(ahead: &'r Ahead, name: &[u8], input: &'r [u8]) -> Option<Series<'r>> {
-        let (next, _) = ahead.waiting(0, input)?;
-        is_named(&next[0], name).then(|| Series {
+    pub(crate) fn behind(ahead: &'r Ahead, input: &'r [u8]) -> Option<Series<'r>> {
+        (!ahead.is_empty()).then(|| Series {
             ahead,
             input,
             ran: Cell::new(0),

@@ -24,6 +24,7 @@ use crate::command::run::execute::execute_locked;
 use crate::command::run::full_pool::{self, WAIT_FOR_ROOM};
 use crate::command::run::large_keys;
 use crate::command::run::lock::{NotLocked, PUT_OFF, Plan, lock};
+use crate::command::run::pause::are_indexes_behind;
 use crate::command::run::routing::{self, WAIT};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::node::Node;
@@ -96,14 +97,6 @@ pub(super) fn run_or_send(
     flow
 }
 
-/// Whether the search indexes are far behind, in keys or in bytes.
-#[inline(always)]
-fn are_indexes_behind(batch: &Batch<'_>) -> bool {
-    let node = &batch.thread.node;
-    node.keyspace.journal_is_behind()
-        || batch.config.memory.maxmemory != 0 && node.indexes().memory.holds_writers(&node.keyspace)
-}
-
 /// Whether a request must wait while the search indexes are far behind: it may write a key that they cover.
 #[cold]
 fn waits_for_indexes(node: &Node, request: &Request<'_>) -> bool {
@@ -129,7 +122,9 @@ fn attempt(
     is_again: bool,
 ) -> Result<Flow, Again> {
     let thread = batch.thread;
-    if !plan.is_lock_free() && are_indexes_behind(batch) && waits_for_indexes(&thread.node, request)
+    if !plan.is_lock_free()
+        && are_indexes_behind(&thread.node, &batch.config)
+        && waits_for_indexes(&thread.node, request)
     {
         session.lock_wait.put_off();
         return Ok(PUT_OFF);

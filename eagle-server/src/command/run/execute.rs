@@ -19,7 +19,7 @@ use crate::command::request::spec::Traits;
 use crate::command::request::table::Entry;
 use crate::node::Thread;
 use crate::session::Session;
-use eagle_core::resp::Writer;
+use eagle_core::resp::{Mark, Writer};
 use eagle_core::store::View;
 
 /// Runs one command with what was locked for `plan`, and releases that. `is_again`: the handler has run before.
@@ -70,22 +70,23 @@ pub(in crate::command) fn execute_locked<'b>(
     let keyspace = &thread.node.keyspace;
     // Creates the view and does nothing else: it is large, and so it is created in place.
     let view = || keyspace.view_with(locks, &mut worker, guard, now_ms, wait_max);
-    let ((ended, again), deferred) = in_context(batch, session, out, request.entry, view, |cx| {
-        cx.is_again = is_again;
-        if let Some(queue) = request.queue() {
-            cx.queue = queue;
-        }
-        request.tell(&mut cx.view, cx.session.db);
-        if is_lock_free && request.may_have_several_keys() {
-            cx.view.note_seen(&thread.seen);
-        }
-        let mut ended = invoke_first(cx, request, is_lock_free || is_shared);
-        if let (Some((series, held)), Ok(Flow::Done), None) = (series, &ended, cx.again) {
-            ended = Ok(series::go_on(cx, series, request, held, mark));
-        }
-        cx.replies_later = matches!(ended, Ok(Flow::Later(_)));
-        (ended, cx.again)
-    });
+    let ((ended, again), deferred) =
+        in_context(batch, session, out, request.entry, view, |cx, reply_at| {
+            cx.is_again = is_again;
+            if let Some(queue) = request.queue() {
+                cx.queue = queue;
+            }
+            request.tell(&mut cx.view, cx.session.db);
+            if is_lock_free && request.may_have_several_keys() {
+                cx.view.note_seen(&thread.seen);
+            }
+            let mut ended = invoke_first(cx, request, is_lock_free || is_shared);
+            if let (Some((series, held)), Ok(Flow::Done), None) = (series, &ended, cx.again) {
+                ended = Ok(series::go_on(cx, series, request, held, reply_at));
+            }
+            cx.replies_later = matches!(ended, Ok(Flow::Later(_)));
+            (ended, cx.again)
+        });
     drop(worker);
     if let Some((series, _)) = series {
         series::give_back(series, batch);
@@ -162,7 +163,7 @@ fn after_unwinding(
 }
 
 /// Runs `work` in a context with a view, then [ends](end) the request. The context is large: it is created in place
-/// and never moved.
+/// and never moved. `work` also gets the start of the reply, and advances it if it runs further requests.
 #[inline(always)]
 pub(super) fn in_context<'a, T>(
     batch: &'a mut Batch<'_>,
@@ -170,7 +171,7 @@ pub(super) fn in_context<'a, T>(
     out: &'a mut Writer,
     entry: &'static Entry,
     view: impl FnOnce() -> View<'a>,
-    work: impl FnOnce(&mut Context<'a>) -> T,
+    work: impl FnOnce(&mut Context<'a>, &mut Mark) -> T,
 ) -> (T, Option<Box<DeferredEvents>>) {
     let thread = batch.thread;
     let is_logged = thread.node.keeps_stream() && !session.is_file;
@@ -207,8 +208,8 @@ pub(super) fn in_context<'a, T>(
         // In import mode, the source server decides when a key has expired.
         cx.view.set_now_ms(0);
     }
-    let reply_at = cx.out.mark();
-    let result = work(&mut cx);
+    let mut reply_at = cx.out.mark();
+    let result = work(&mut cx, &mut reply_at);
     batch.clock = cx.clock;
     if !cx.is_quiet() {
         let deferred = end(&mut cx, reply_at);

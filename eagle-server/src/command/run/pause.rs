@@ -4,7 +4,9 @@ use super::batch::Batch;
 use crate::command::request::Request;
 use crate::command::request::context::{Flow, Hold};
 use crate::command::request::spec::{Flags, Traits};
+use crate::node::Node;
 use crate::session::{PauseMode, Session};
+use eagle_base::config::Config;
 use std::sync::atomic::Ordering;
 
 /// How often a request that waits for a dataset to be loaded checks whether clients are refused by now.
@@ -48,4 +50,11 @@ fn held_by(
             ends_with_client: true,
         })
     })
+}
+
+/// Whether the search indexes are so far behind, in keys or in bytes, that writes to their keys must wait.
+#[inline(always)]
+pub(in crate::command) fn are_indexes_behind(node: &Node, config: &Config) -> bool {
+    node.keyspace.journal_is_behind()
+        || config.memory.maxmemory != 0 && node.indexes().memory.holds_writers(&node.keyspace)
 }

@@ -1,4 +1,4 @@
-//! Running a [series](Series): requests for the same command that follow each other in a read buffer, each with one key.
+//! Running a [series](Series): plain reads and writes that follow each other in a read buffer, each with one key.
 //!
 //! The first request takes the whole way through gates, route and locks. The gates would say the same of the others, so
 //! these run at once in the first one's context, and only what can differ from request to request is checked again.
@@ -8,17 +8,22 @@
 //! request takes the whole way.
 
 use super::invoke::invoke_first;
+use super::pause::are_indexes_behind;
 use crate::command::notify::end::end;
 use crate::command::request::Request;
 use crate::command::request::context::{Context, Flow};
-use crate::command::request::keys;
+use crate::command::request::forwarding::Forwarding;
 use crate::command::request::series::{Series, is_named};
 use crate::command::request::spec::{Flags, Scope, Traits};
+use crate::command::request::table::{Entry, table};
+use crate::command::request::{keys, permission};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing;
 use crate::command::service::headroom;
+use crate::command::service::replication::lacks_replicas;
 use crate::node::{Node, unix_ms};
-use crate::session::{ReplyMode, Session};
+use crate::session::{CachingFlags, ReplyMode, Session};
+use eagle_cluster::lossless::Admission;
 use eagle_core::resp::Mark;
 use eagle_core::store::{Access, HashedKey, Locks, Section};
 use std::time::Duration;
@@ -52,8 +57,20 @@ pub(super) fn give_back(series: &Series<'_>, batch: &mut Batch<'_>) {
     batch.now_ms = batch.now_ms.max(series.now_ms.get());
 }
 
-/// Whether a request may begin a series: the gates and the route depend on nothing but its command and its slot. Call it
-/// before the request is routed.
+/// Whether the gates and the route of a command depend on nothing but its key, and on whether it writes.
+#[inline]
+fn is_plain(entry: &Entry) -> bool {
+    let fits = match entry.command.scope {
+        Scope::LockFree => entry.has(Flags::READONLY),
+        Scope::Keys => entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING),
+        Scope::Patterns | Scope::All => false,
+    };
+    fits && (entry.is(Traits::OF_VALUES) || entry.has(Flags::FAST))
+        && entry.parent.is_none()
+        && entry.subcommands.is_empty()
+}
+
+/// Whether a request may begin a series. Call it before the request is routed.
 #[inline(never)]
 pub(in crate::command) fn may_begin(
     batch: &Batch<'_>,
@@ -61,24 +78,25 @@ pub(in crate::command) fn may_begin(
     request: &Request<'_>,
     series: &Series<'_>,
 ) -> bool {
-    let (node, entry) = (&*batch.thread.node, request.entry);
+    let node = &*batch.thread.node;
     series.topology_version.set(topology_version(node));
-    let fits = match entry.command.scope {
-        Scope::LockFree => entry.has(Flags::READONLY),
-        Scope::Keys => entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING),
-        Scope::Patterns | Scope::All => false,
-    };
-    fits && request.only_key().is_some()
-        && (entry.is(Traits::OF_VALUES) || entry.has(Flags::FAST))
-        && entry.parent.is_none()
+    let is_forwarded = node.cluster.is_some() && routing::is_on(&batch.config, session);
+    request.only_key().is_some()
+        && is_plain(request.entry)
         && session.reply == ReplyMode::On
-        && !(session.asking || session.imports || session.is_primary)
+        && !(session.asking || session.caching_said || session.imports || session.is_primary)
         && session.demand.is_none()
         && session.order.under_way() == 0
-        && !is_observed(node, session)
+        && !node.monitors.any()
         && !node.tap.is_open()
         && !node.paging.is_on()
-        && !(node.cluster.is_some() && routing::is_on(&batch.config, session))
+        && !(is_forwarded
+            && (session.info.caching.flags().has(CachingFlags::ON)
+                || !goes_to_owner(request.entry)))
+}
+
+fn goes_to_owner(entry: &Entry) -> bool {
+    matches!(entry.command.forwarding(), Forwarding::Owner)
 }
 
 /// Runs the requests that follow `first`, which has run in `cx` and is not yet committed; its reply starts at
@@ -89,12 +107,12 @@ pub(super) fn go_on<'a>(
     series: &'a Series<'a>,
     first: &Request<'_>,
     held: Held<'a, '_>,
-    mut reply_at: Mark,
+    reply_at: &mut Mark,
 ) -> Flow {
-    let (entry, name) = (first.entry, first.argv[0]);
-    let writes = entry.has(Flags::WRITE);
+    let (mut entry, mut name) = (first.entry, first.argv[0]);
     let known = &mut *series.known.borrow_mut();
     let mut words = [&[][..]; WORDS_MAX];
+    let mut flow = Flow::Done;
     while let Some((next, bytes)) = series.next() {
         let Some(argv) = words.get_mut(..next.len()) else {
             break;
@@ -102,10 +120,21 @@ pub(super) fn go_on<'a>(
         for (place, word) in argv.iter_mut().zip(next.iter()) {
             *place = word;
         }
-        let is_like = is_named(argv[0], name) && entry.command.accepts(argv.len());
-        let Some(key) = keys::only(entry, argv).filter(|_| is_like) else {
+        if !is_named(argv[0], name) {
+            let Some(other) = other_command(cx, argv[0], held) else {
+                break;
+            };
+            (entry, name) = (other, argv[0]);
+        }
+        let Some(key) = keys::only(entry, argv).filter(|_| entry.command.accepts(argv.len()))
+        else {
             break;
         };
+        if !cx.session.user.is_unrestricted()
+            && permission::check(cx.session, &cx.config, entry, argv).is_err()
+        {
+            break;
+        }
         let Some(key) = known.take(key) else {
             break;
         };
@@ -114,10 +143,13 @@ pub(super) fn go_on<'a>(
             Some(slot) => slot == key.slot(),
             None => !known.goes_on(key.slot(), argv[argv.len() - 1]),
         };
-        let is_ready = match writes {
-            true => fits_run && begin_write(cx, &key, held, reply_at),
-            false => fits_run && cx.is_quiet(),
-        };
+        let writes = entry.has(Flags::WRITE);
+        let is_ready = fits_run
+            && if writes {
+                begin_write(cx, &key, held, *reply_at)
+            } else {
+                begin_read(cx, *reply_at)
+            };
         // A write has its lock by now, so a slot that is settled stays so. A read checks again afterwards.
         if !is_ready || !is_undisturbed(cx, series) || !is_settled(cx, key.slot()) {
             break;
@@ -125,26 +157,59 @@ pub(super) fn go_on<'a>(
         cx.now_ms = cx.node.expiry_clock.not_before(cx.now_ms);
         cx.view.set_now_ms(cx.now_ms);
         cx.view.know(key);
-        reply_at = cx.out.mark();
+        if !std::ptr::eq(cx.entry, entry) {
+            cx.entry = entry;
+            cx.session.info.set_active(Some(entry.id), cx.now_ms);
+        }
+        *reply_at = cx.out.mark();
         let request = Request::with_key(entry, argv, Some(key));
         let ended = invoke_first(cx, &request, true);
         let holds = cx.again.take().is_none() && (writes || has_same_topology(cx, series));
-        let (Ok(flow), true) = (ended, holds) else {
-            forget_attempt(cx, reply_at);
+        let (Ok(ended), true) = (ended, holds) else {
+            forget_attempt(cx, *reply_at);
             break;
         };
         series.note_ran(bytes);
-        if !matches!(flow, Flow::Done) {
-            series.now_ms.set(cx.now_ms);
-            return flow;
+        if !matches!(ended, Flow::Done) {
+            flow = ended;
+            break;
         }
     }
     series.now_ms.set(cx.now_ms);
-    Flow::Done
+    flow
 }
 
-/// Commits the last write, whose reply starts at `reply_at`, and locks `key` for the next. Returns whether the next one
-/// may run.
+/// The command with this name, if it may follow that of `cx`.
+#[inline(never)]
+fn other_command(cx: &Context<'_>, name: &[u8], held: Held<'_, '_>) -> Option<&'static Entry> {
+    let node = cx.node;
+    let entry = table()
+        .command(name)
+        .filter(|entry| is_plain(entry) && goes_to_owner(entry))?;
+    let writes = entry.has(Flags::WRITE);
+    // The section of a run was locked for the kind of its first request.
+    let fits_run = held.slot.is_none() || writes == cx.entry.has(Flags::WRITE);
+    // The gates that the earlier commands may not have needed.
+    let is_held = node.loading.is_aside()
+        || node.loading.is_shown()
+        || writes
+            && cx.config.replication.min_replicas_to_write != 0
+            && lacks_replicas(node, &cx.config);
+    (fits_run && !is_held).then_some(entry)
+}
+
+/// Commits the last request if it is a write; its reply starts at `reply_at`. Returns whether a read may run next.
+#[inline]
+fn begin_read(cx: &mut Context<'_>, reply_at: Mark) -> bool {
+    if !cx.entry.has(Flags::WRITE) {
+        return needs_no_end(cx);
+    }
+    end_write(cx, reply_at);
+    renew(cx, None);
+    cx.ready.is_empty()
+}
+
+/// Commits the last request if it is a write, and locks `key`. Returns whether a write may run next.
 #[inline]
 fn begin_write<'a>(
     cx: &mut Context<'a>,
@@ -157,8 +222,11 @@ fn begin_write<'a>(
     if held.section.is_some() && keyspace.awaited().covers(key.key()) {
         return false;
     }
-    let deferred = end(cx, reply_at);
-    debug_assert!(deferred.is_none(), "a write has its slot locked");
+    if cx.entry.has(Flags::WRITE) {
+        end_write(cx, reply_at);
+    } else if !needs_no_end(cx) {
+        return false;
+    }
     let locks = match held.section {
         _ if !cx.ready.is_empty() || !has_room(cx) => None,
         Some(section) => Some(section.lend()),
@@ -168,11 +236,7 @@ fn begin_write<'a>(
     if locks.as_ref().is_some_and(Locks::are_shared) {
         cx.thread.stats.shared_changes.add(1);
     }
-    cx.view
-        .renew(locks.unwrap_or_else(|| keyspace.lock(Access::LockFree)));
-    let is_logged = node.keeps_stream();
-    cx.effects.begin(is_logged);
-    cx.stream.begin(is_logged);
+    renew(cx, locks);
     if held.section.is_none() && keyspace.may_expire(cx.db()) {
         cx.now_ms = unix_ms();
     }
@@ -182,6 +246,31 @@ fn begin_write<'a>(
         && !node.slots_in_transfer.any()
         && !node.following.is_replica()
         && !node.saving.is_troubled()
+        && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
+}
+
+/// Whether the last request, a read, has left nothing to commit or to report.
+#[inline]
+fn needs_no_end(cx: &Context<'_>) -> bool {
+    // After a write the view keeps its empty transaction, but without a lock it changes nothing.
+    let is_unchanged = cx.view.is_untouched() || !cx.view.may_write() && !cx.view.has_met();
+    is_unchanged && cx.events.is_empty() && cx.effects.is_empty() && cx.stream.is_empty()
+}
+
+#[inline]
+fn end_write(cx: &mut Context<'_>, reply_at: Mark) {
+    let deferred = end(cx, reply_at);
+    debug_assert!(deferred.is_none(), "a write has its slot locked");
+}
+
+/// Prepares the context for the next request, which has these locks or none.
+#[inline(always)]
+fn renew<'a>(cx: &mut Context<'a>, locks: Option<Locks<'a>>) {
+    cx.view
+        .renew(locks.unwrap_or_else(|| cx.node.keyspace.lock(Access::LockFree)));
+    let is_logged = cx.node.keeps_stream();
+    cx.effects.begin(is_logged);
+    cx.stream.begin(is_logged);
 }
 
 /// Whether a write needs nothing evicted first.
@@ -200,18 +289,12 @@ fn is_undisturbed(cx: &Context<'_>, series: &Series<'_>) -> bool {
     node.config.shared().version() == series.config_version.get()
         && has_same_topology(cx, series)
         && node.pause.current(cx.now_ms).is_none()
-        && !is_observed(node, cx.session)
+        && !node.monitors.any()
         && !client.is_killed()
         && client.outbox.bytes() == 0
         && cx.out.len() < REPLY_BYTES_MAX
         && !cx.out.has_overflowed()
         && !cx.session.closing
-}
-
-/// Whether each request must be checked against ACL rules, or shown to other clients.
-#[inline]
-fn is_observed(node: &Node, session: &Session) -> bool {
-    !session.user.is_unrestricted() || node.tracking.any() || node.monitors.any()
 }
 
 /// Whether no slot has begun to move since before the first request was routed.
@@ -228,7 +311,11 @@ fn topology_version(node: &Node) -> Option<u64> {
 #[inline]
 fn is_settled(cx: &Context<'_>, slot: u16) -> bool {
     let cluster = cx.node.cluster.as_deref();
-    cluster.is_none_or(|cluster| cx.thread.topology(cluster).is_settled(slot))
+    cluster.is_none_or(|cluster| {
+        let gate = &cx.thread.lossless;
+        cx.thread.topology(cluster).is_settled(slot)
+            && (!gate.is_on() || matches!(gate.admit(|| Some(slot)), Admission::Run))
+    })
 }
 
 /// Removes the last traces of a request that must take the whole way. Its changes are undone already.

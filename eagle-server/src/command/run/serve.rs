@@ -135,7 +135,7 @@ fn serve_key(
         batch.clock = Moment::now();
         let view = || view;
         let ((served, left), deferred) =
-            in_context(batch, &mut session, &mut out, task.entry, view, |cx| {
+            in_context(batch, &mut session, &mut out, task.entry, view, |cx, _| {
                 let served = run_task(cx, &waiter, task, &words, key);
                 (
                     served,

@@ -1,8 +1,10 @@
 //! A client that is in the node's registries, and its removal from them.
 
+use crate::command::blocking::ParkedWait;
 use crate::node::Node;
 use crate::session::Session;
 use crate::tracking::TurnChanges;
+use eagle_metrics::SlotUsage;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
@@ -12,6 +14,10 @@ pub(in crate::net) struct Admitted {
     session: Session,
     /// The changes of the client's current turn, while the turn is kept open for a slow reply.
     pub(in crate::net) turn_changes: TurnChanges,
+    /// Set while the client is blocked and its connection is parked.
+    pub(in crate::net) parked_wait: Option<ParkedWait>,
+    /// The slot of a blocked request and its usage so far. They are counted together with the reply.
+    pub(in crate::net) awaited_slot: Option<(u16, SlotUsage)>,
     node: Arc<Node>,
 }
 
@@ -20,6 +26,8 @@ impl Admitted {
         Admitted {
             session,
             turn_changes: TurnChanges::default(),
+            parked_wait: None,
+            awaited_slot: None,
             node,
         }
     }
@@ -43,6 +51,7 @@ impl DerefMut for Admitted {
 
 impl Drop for Admitted {
     fn drop(&mut self) {
+        self.parked_wait = None;
         let node = &self.node;
         if !self.turn_changes.is_empty() {
             node.tell_caches(|tracking, to| tracking.broadcast(&self.turn_changes, to));

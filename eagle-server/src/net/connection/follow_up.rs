@@ -5,7 +5,7 @@ use crate::command::blocking::Blocked;
 use crate::net::connection::state::{Connection, Event, Progress};
 use crate::net::connection::stream::ClientStream;
 use crate::net::workers::reactor::READ_BYTES;
-use crate::session::Alert;
+use crate::session::{Alert, Answer};
 use eagle_base::clock::unix_ms;
 use eagle_metrics::SlotUsage;
 use socket2::SockRef;
@@ -112,18 +112,23 @@ impl Connection {
                 Event::Other(answer) => break answer,
             }
         };
-        if let Some((slot, usage)) = self.awaited_slot.take() {
+        self.note_answer(&answer);
+        // The node that has served the client has confirmed the answer.
+        self.queue_replies();
+        self.replies.push_message(answer.reply.into());
+        Next::Turn
+    }
+
+    /// Does all that the answer to a blocking command needs, except sending it.
+    pub(in crate::net) fn note_answer(&mut self, answer: &Answer) {
+        if let Some((slot, usage)) = self.session.awaited_slot.take() {
             let usage = SlotUsage {
                 bytes_out: answer.reply.len() as u64,
                 ..usage
             };
             self.thread.node.slot_stats.add(slot, usage);
         }
-        // The node that has served the client has confirmed the answer.
-        self.queue_replies();
-        self.replies.push_message(answer.reply.into());
         self.note_written();
         self.session.closing |= answer.closing;
-        Next::Turn
     }
 }

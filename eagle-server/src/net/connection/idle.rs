@@ -64,7 +64,6 @@ impl Idle {
             input_size: self.input_size,
             used_at_ms: self.used_at_ms,
             session: self.session,
-            awaited_slot: None,
             out: self.out,
             replies,
             held_for: self.held_for,

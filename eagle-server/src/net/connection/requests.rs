@@ -123,10 +123,10 @@ impl Requests {
         }
     }
 
-    /// The series that the present request begins, which is called `name`. `input` begins where that request ends.
+    /// The series that the present request begins. `input` begins where that request ends.
     #[inline]
-    pub(in crate::net) fn series<'a>(&'a self, name: &[u8], input: &'a [u8]) -> Option<Series<'a>> {
-        Series::behind(&self.ahead, name, input)
+    pub(in crate::net) fn series<'a>(&'a self, input: &'a [u8]) -> Option<Series<'a>> {
+        Series::behind(&self.ahead, input)
     }
 
     /// Makes the next request, which has run in a series, the present one. Returns its length.

@@ -42,8 +42,6 @@ pub(in crate::net) struct Connection {
     /// When `input` was last more than half full (Unix milliseconds).
     pub(in crate::net) used_at_ms: u64,
     pub(in crate::net) session: Box<Admitted>,
-    /// The slot of a blocked request and its usage so far. They are counted together with the reply.
-    pub(in crate::net) awaited_slot: Option<(u16, eagle_metrics::SlotUsage)>,
     pub(in crate::net) out: Writer,
     pub(in crate::net) replies: Replies,
     /// While the connection is parked: `out` is held until the disk has the replication stream up to this position. 0

@@ -4,7 +4,7 @@ use crate::net::connection::encrypted::EncryptedStream;
 use crate::net::connection::follow_up::Next;
 use crate::net::connection::idle::Detached;
 use crate::net::connection::parking::Parking;
-use crate::net::connection::state::{Connection, Event, Progress, poll_read};
+use crate::net::connection::state::{Connection, Event, Progress, UnfinishedWork, poll_read};
 use crate::net::connection::stream::ClientStream;
 use crate::net::workers::reactor::{READ_BYTES, Reactor};
 use crate::net::workers::seat::Seat;
@@ -83,6 +83,13 @@ pub(in crate::net) fn start(
 ) {
     // Replies that were held for the disk are now sent with the rest.
     connection.held_for = 0;
+    if let Some(wait) = connection.session.parked_wait.take() {
+        connection.requests.forget_ahead();
+        connection.unfinished = Some(UnfinishedWork {
+            progress: Progress::Blocked(Box::new(wait.unpark(connection.thread.clone()))),
+            has_ended_turn: true,
+        });
+    }
     // A slow script may begin before the task does.
     let parking = Parking::new(&connection);
     parking.put(Box::new(connection));
@@ -166,8 +173,11 @@ impl Connection {
             let Ok(written) = connection.write_now(&mut stream).await else {
                 return true;
             };
-            if !matches!(progress, Progress::Drained { .. }) {
-                waits.calm = 0;
+            match &progress {
+                Progress::Drained { .. } => {}
+                Progress::Blocked(blocked) if blocked.can_park() && connection.input.is_empty() => {
+                }
+                _ => waits.calm = 0,
             }
             let room = match connection.follow_up(&mut stream, progress, written).await {
                 Next::Turn => continue,

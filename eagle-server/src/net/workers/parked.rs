@@ -1,6 +1,7 @@
 //! Serving a connection without its task, while it is parked or a script blocks its thread.
 
 use crate::command::Batch;
+use crate::command::blocking::Timeouts;
 use crate::net::connection::state::{Connection, Progress, UnfinishedWork};
 use crate::net::connection::task::CREDIT_MAX;
 use crate::net::workers::group::{Cause, Place, Visit};
@@ -44,8 +45,9 @@ impl Connection {
         batch: &mut Batch<'_>,
         socket: &Socket,
         visit: &Visit,
+        timeouts: &Arc<Timeouts>,
     ) -> Served {
-        match visit.cause {
+        let served = match visit.cause {
             Cause::Bytes => self.serve_requests(batch, socket, false),
             Cause::Received => {
                 self.credit = CREDIT_MAX.min(self.credit + 1);
@@ -53,6 +55,69 @@ impl Connection {
             }
             Cause::Alert => self.serve_alerts(batch, socket, &visit.place),
             Cause::Unknown => self.serve_all(batch, socket, &visit.place),
+        };
+        match served {
+            Served::Idle if self.session.parked_wait.is_some() => {
+                self.serve_answer(socket, &visit.place)
+            }
+            Served::Unfinished if self.park_wait(timeouts) => {
+                // The visit has stopped before it could see the end of the stream, or read the last bytes.
+                if visit.cause != Cause::Received {
+                    let served = self.serve_requests(batch, socket, true);
+                    if served != Served::Idle {
+                        return served;
+                    }
+                }
+                if !self.reply_now(socket) {
+                    return Served::Unfinished;
+                }
+                self.serve_answer(socket, &visit.place)
+            }
+            served => served,
+        }
+    }
+
+    /// If the last request in the read buffer has blocked, lets the client wait without a task. Returns whether it does.
+    #[inline(never)]
+    fn park_wait(&mut self, timeouts: &Arc<Timeouts>) -> bool {
+        let Some(mut work) = self.unfinished.take_if(|_| self.input.is_empty()) else {
+            return false;
+        };
+        if let Progress::Blocked(blocked) = work.progress {
+            match blocked.park(timeouts) {
+                Ok(wait) => {
+                    self.session.parked_wait = Some(wait);
+                    return true;
+                }
+                Err(blocked) => work.progress = Progress::Blocked(Box::new(blocked)),
+            }
+        }
+        self.unfinished = Some(work);
+        false
+    }
+
+    /// Replies the answer of a blocked client if it has come. Otherwise the answer will wake `place`.
+    #[inline(never)]
+    fn serve_answer(&mut self, socket: &Socket, place: &Arc<Place>) -> Served {
+        let waker = Waker::from(place.clone());
+        let wait = self.session.parked_wait.as_mut();
+        let Some(Poll::Ready((answer, ticket))) = wait.map(|wait| wait.poll(&self.thread, &waker))
+        else {
+            return Served::Idle;
+        };
+        self.session.parked_wait = None;
+        self.collect_mail();
+        // Replies leave together, so the ticket of earlier ones that are still here counts.
+        let earlier = self.session.ticket.get().filter(|_| !self.out.is_empty());
+        self.session.ticket.set(earlier.or(ticket));
+        self.note_answer(&answer);
+        // The answer was built within the client's output limit.
+        self.out.set_bytes_max(usize::MAX);
+        self.out.raw(&answer.reply);
+        if self.reply_now(socket) && !answer.closing {
+            Served::Idle
+        } else {
+            Served::Unfinished
         }
     }
 
@@ -74,6 +139,7 @@ impl Connection {
             || self.session.info.outbox.bytes() > 0
             || self.tls.is_some()
             || self.has_stepped_aside()
+            || self.session.parked_wait.is_some()
     }
 
     /// Whether the first request in the read buffer has waited for the disk, and has not run yet.
@@ -152,6 +218,10 @@ impl Connection {
     /// Runs the requests in the read buffer, and replies.
     #[inline(always)]
     fn serve_input(&mut self, batch: &mut Batch<'_>, socket: &Socket) -> Served {
+        if self.session.parked_wait.is_some() {
+            // The requests must wait, and only a task can stop reading.
+            return Served::Unfinished;
+        }
         self.collect_mail();
         batch.renew();
         let progress = self.process_in(batch);

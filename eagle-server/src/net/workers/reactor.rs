@@ -12,8 +12,8 @@
 //!                       anything but whole requests, short replies and messages
 //! ```
 //!
-//! It gets a [task](crate::net::connection::task) when the reactor cannot finish something: the client blocks, is paused, or does not read
-//! its replies.
+//! It gets a [task](crate::net::connection::task) when the reactor cannot finish something: the client is paused, sends requests
+//! behind a blocked one, or does not read its replies. A client that is only blocked stays parked, and its answer causes a visit.
 //!
 //! Rules:
 //!
@@ -28,6 +28,7 @@
 //!    hook serves the other connections meanwhile.
 
 use crate::command::Batch;
+use crate::command::blocking::Timeouts;
 use crate::net::connection::idle::Detached;
 use crate::net::connection::replies::Replies;
 use crate::net::connection::state::Connection;
@@ -79,6 +80,7 @@ pub(in crate::net) struct Reactor {
     /// An empty queue of replies, which is lent to each connection for its visit.
     replies: Cell<Option<Replies>>,
     pub(in crate::net) sending: Sending,
+    pub(in crate::net) timeouts: Arc<Timeouts>,
     /// Has one permit, so the thread's TLS handshakes take turns and do not hold up the reactor.
     pub(in crate::net) handshakes: Semaphore,
 }
@@ -107,6 +109,7 @@ impl Reactor {
             receiving: Receiving::new(),
             replies: Cell::new(None),
             sending: Sending::new(),
+            timeouts: Arc::default(),
             handshakes: Semaphore::new(1),
         })
     }
@@ -197,7 +200,7 @@ impl Reactor {
         let mut connection = idle.attach(self.thread.clone(), self.empty_replies());
         // A panic in a command must end only its own connection, as in a task, and not all of the thread.
         let served = catch_unwind(AssertUnwindSafe(|| {
-            connection.serve_parked(batch, &socket, visit)
+            connection.serve_parked(batch, &socket, visit, &self.timeouts)
         }));
         match served {
             Ok(Served::Idle) if connection.can_detach() => {

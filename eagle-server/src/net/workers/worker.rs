@@ -174,6 +174,7 @@ async fn serve(node: Arc<Node>, seat: Rc<Seat>, group: AsyncFd<Arc<Group>>) {
     thread.park(Rc::<Reactor>::downgrade(&reactor));
     spawn_local(reactor.clone().run());
     spawn_local(reactor.clone().send_held());
+    spawn_local(reactor.timeouts.clone().run(node.clone()));
     spawn_local(give_back_when_asked(thread.clone()));
     let mut debug_sleep = pin!(node.halt.obey());
     let mut shutdown = pin!(node.shutdown.requested());

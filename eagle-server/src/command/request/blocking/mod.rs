@@ -47,10 +47,12 @@
 //! the shard may have stalled and recovered since it blocked.
 
 mod abroad;
+mod parked;
 mod role;
 mod timeout;
 
 pub use abroad::Abroad;
+pub(crate) use parked::{ParkedWait, Timeouts};
 pub(in crate::command) use role::reads_from_replicas;
 pub use role::{disconnect_all, redirection, wait_refusal};
 pub use timeout::{milliseconds, seconds, seconds_in};
@@ -181,12 +183,12 @@ impl Context<'_> {
         };
         let (waiter, answer) = self.node.blocked.add(self.node.keyspace.awaited(), arrival);
         let wait = WaitHere {
-            thread: self.thread.clone(),
+            node: self.thread.node.clone(),
             waiter,
             answer,
         };
         Ok(Flow::Blocked(Box::new(Blocked {
-            wait: Wait::Here(wait),
+            wait: Wait::Here(wait, self.thread.clone()),
             is_silent: false,
         })))
     }
@@ -249,14 +251,14 @@ pub struct Blocked {
 }
 
 enum Wait {
-    Here(WaitHere),
+    Here(WaitHere, Rc<Thread>),
     /// At another node.
     Elsewhere(Pin<Box<dyn Future<Output = Answer>>>),
 }
 
 /// A wait for keys of this node.
 struct WaitHere {
-    thread: Rc<Thread>,
+    node: Arc<Node>,
     waiter: Arc<Waiter>,
     answer: oneshot::Receiver<Answer>,
 }
@@ -279,7 +281,7 @@ impl Blocked {
     /// What the client gets in the end.
     pub async fn answer(self) -> Answer {
         let mut answer = match self.wait {
-            Wait::Here(wait) => wait.answer().await,
+            Wait::Here(wait, thread) => wait.answer(&thread).await,
             Wait::Elsewhere(wait) => wait.await,
         };
         if self.is_silent {
@@ -290,7 +292,7 @@ impl Blocked {
 }
 
 impl WaitHere {
-    async fn answer(mut self) -> Answer {
+    async fn answer(mut self, thread: &Rc<Thread>) -> Answer {
         let answer = match self.waiter.deadline_ms {
             None => (&mut self.answer).await,
             Some(deadline_ms) => {
@@ -298,37 +300,43 @@ impl WaitHere {
                     biased;
                     answer = &mut self.answer => answer,
                     () = tokio::time::sleep(until_after(deadline_ms)) => {
-                        give_up(&self.thread.node, &self.waiter);
+                        give_up(&self.node, &self.waiter);
                         // Whoever was first has answered.
                         (&mut self.answer).await
                     }
                 }
             }
         };
-        let answer = answer.unwrap_or_else(|_| timed_out(self.waiter.protocol));
+        let (answer, ticket) = self.with_ticket(thread, answer.ok());
+        if ticket.is_some() {
+            Confirmation::new(thread, &self.waiter.client, ticket)
+                .given()
+                .await;
+        }
+        answer
+    }
+
+    /// The answer for the client, and the ticket that lossless failover must confirm first.
+    fn with_ticket(&self, thread: &Thread, answer: Option<Answer>) -> (Answer, Option<Ticket>) {
+        let answer = answer.unwrap_or_else(|| timed_out(self.waiter.protocol));
         let task = self.waiter.task.downcast_ref::<Task>();
         // An error shows no data. It may be the redirection after a failover.
         let Some(task) = task.filter(|task| task.is_lossless && !answer.reply.starts_with(b"-"))
         else {
-            return answer;
+            return (answer, None);
         };
         let served_with = *task.ticket.lock();
-        match served_with.map_or_else(|| new_ticket(&self.thread), Ok) {
-            Ok(ticket) => {
-                Confirmation::new(&self.thread, &self.waiter.client, Some(ticket))
-                    .given()
-                    .await
-            }
-            Err(error) => return error_answer(&self.waiter, &error, false),
+        match served_with.map_or_else(|| new_ticket(thread), Ok) {
+            Ok(ticket) => (answer, Some(ticket)),
+            Err(error) => (error_answer(&self.waiter, &error, false), None),
         }
-        answer
     }
 }
 
 impl Drop for WaitHere {
     fn drop(&mut self) {
         if let Some(claim) = self.waiter.claim() {
-            let node = &self.thread.node;
+            let node = &self.node;
             claim.leave(&node.blocked, node.keyspace.awaited());
         }
     }
