@@ -165,6 +165,87 @@ LINES
   seq 10000 | sed 's/.*/watch a&\nmulti\nincr a&\nhset b& f v\nexec/' | cli 0 --pipe >/dev/null
 }
 
+# Prints 96 numbers, which redis-benchmark draws anew for each request.
+vector() {
+  printf "0.${r}e8 -0.${r}e8 %.0s" {1..48}
+}
+
+# The types that Redis has in modules.
+modules() {
+  local kind blob
+  cli 0 json.set document '$' '{"name":"a","count":1,"tags":["b"],"inner":{"price":1.5}}' >/dev/null
+  cli 0 cms.initbydim counts 2000 5 >/dev/null
+  cli 0 topk.reserve top 10 >/dev/null
+  cli 0 tdigest.create digest >/dev/null
+  cli 0 ft.create words prefix 1 article: schema body text kind tag price numeric sortable >/dev/null
+  each 10000 <<LINES
+json.set json:$r \$ {"name":"$r","count":1,"tags":["red","green"],"inner":{"price":1.5}}
+json.get json:$r
+json.get document \$.inner.price
+json.set document \$.name "$r"
+json.numincrby document \$.count 1
+bf.add seen $r
+bf.exists seen $r
+bf.madd seen a$r b$r c$r
+cf.addnx cuckoo $r
+cf.exists cuckoo $r
+cms.incrby counts $r 1
+cms.query counts $r
+topk.add top $r
+tdigest.add digest 1$r
+tdigest.quantile digest 0.99
+ts.add sensor:$r * 1$r on_duplicate last labels room $r
+ts.add sensor * 1$r on_duplicate last
+ts.get sensor
+ts.range sensor - + count 20 aggregation avg 10
+ts.mget filter room=$r
+hset article:$r body common,running,w$r,w$r kind k$r,red price 1$r
+ft.search words w$r|w$r
+ft.search words @kind:{k$r}
+LINES
+  load 500 ft.search words 'common run* @price:[1000000000000 1000000005000]' sortby price
+  load 300 ft.aggregate words '@price:[0 1000000002000]' groupby 1 @price reduce count 0
+  for kind in q8 noquant bin; do
+    each 3000 <<LINES
+vadd vectors:$kind values 96 $(vector) element:$r $kind
+vsim vectors:$kind values 96 $(vector)
+LINES
+  done
+  # Any four digits are a small FLOAT32.
+  blob=$(printf "$r%.0s" {1..32})
+  for kind in "hnsw cosine" "hnsw l2" "flat ip"; do
+    cli 0 ft.create "$kind" prefix 1 "$kind:" schema v vector "${kind% *}" 6 type float32 dim 96 distance_metric "${kind#* }" >/dev/null
+    load 3000 -r 2000000000 hset "$kind:$r" v "$blob"
+    load 1000 -r 2000000000 ft.search "$kind" '*=>[KNN 10 @v $v]' params 2 v "$blob" dialect 2
+  done
+}
+
+# A cluster node with a replica, an append-only file, maxmemory and a user with rules.
+production() {
+  local number workers value user=(--user app -a secret)
+  for number in 0 1; do
+    start $number --cluster-enabled yes --appendonly yes --maxmemory 2gb --maxmemory-policy allkeys-lru --repl-diskless-sync-delay 0
+  done
+  cli 0 acl setuser app on '>secret' '~app:*' +@all -@dangerous '+config|get' >/dev/null
+  cli 0 cluster addslotsrange 0 16383 >/dev/null
+  cli 1 cluster meet 127.0.0.1 "$port" >/dev/null
+  until_true says 1 0-16383 cluster nodes
+  cli 1 cluster replicate "$(cli 0 cluster myid)" >/dev/null
+  until_true says 1 master_link_status:up info replication
+  until_true says 0 cluster_state:ok cluster info
+  value=$(printf 'v%.0s' {1..200})
+  load 150000 "${user[@]}" set "app:$r" "$value" ex 3600
+  load 150000 "${user[@]}" get "app:$r"
+  load 50000 "${user[@]}" hset "app:user:$r" name "$r" profile "$value"
+  seq 10000 49999 | sed 's/.*/*2\r\n$3\r\nget\r\n$6\r\na&\r\n*2\r\n$4\r\nincr\r\n$6\r\nb&\r/' | cli 0 --pipe >/dev/null
+  redis-benchmark -p "$port" -q -n 20000 brpop jobs 5 >/dev/null &
+  workers=$!
+  redis-benchmark -p "$port" -q -n 20100 -c 10 lpush jobs "$value" >/dev/null
+  wait $workers
+  redis-benchmark -p "$port" -q -n 3000 -k 0 get key >/dev/null 2>&1
+  stop 1 0
+}
+
 listeners() {
   local number listeners=()
   for number in 1 2 3 4 5; do
@@ -183,6 +264,7 @@ echo "== commands"
 start 0
 usual 100000
 families
+modules
 listeners
 
 echo "== files and replicas"
@@ -215,6 +297,10 @@ if command -v openssl >/dev/null; then
   redis-benchmark -p "$port" -q -n 500 -k 0 --tls --insecure -t get >/dev/null 2>&1
   stop 3
 fi
+
+echo "== as in production"
+rm -r "${work:?}"/[0-9]
+production
 
 echo "== a cluster"
 rm -r "${work:?}"/[0-9]
