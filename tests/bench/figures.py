@@ -199,7 +199,7 @@ def engine(parts, options, verdicts=None, variant=LOGGED):
 
 def speed(options, verdicts):
     print("\nthe engine by itself: speed")
-    engine(["stall", "scaling", "prefetch"], options, verdicts)
+    engine(["stall", "scaling", "ring", "prefetch"], options, verdicts)
     runs = {what: [] for what, _ in UNDO}
     # In turns, so that a drift of the machine hits both.
     for _ in range(options.rounds):

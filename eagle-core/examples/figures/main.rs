@@ -1,7 +1,7 @@
 //! Figures of the storage engine by itself, without a server: what `tests/bench/figures.py` cannot see from outside.
 //!
 //! ```text
-//! cargo run --release -p eagle-core --example figures -- index load-factor stall undo scaling prefetch snapshot
+//! cargo run --release -p eagle-core --example figures -- index load-factor stall undo scaling ring prefetch snapshot
 //! ```
 //!
 //! Each line printed is one figure: part, what, value. `scale=N` makes the data N times smaller. What two builds have to be
@@ -16,13 +16,14 @@ use eagle_core::store::{Access, Guard, Keyspace, PoolOptions, StringForm, Ttl, W
 type Part = (&'static str, fn(u64));
 
 /// The parts.
-const PARTS: [Part; 7] = [
+const PARTS: [Part; 8] = [
     ("index", memory::index),
     ("load-factor", memory::load_factor),
     ("snapshot", memory::snapshot),
     ("stall", speed::stall),
     ("undo", speed::undo),
     ("scaling", speed::scaling),
+    ("ring", speed::ring),
     ("prefetch", speed::prefetch),
 ];
 

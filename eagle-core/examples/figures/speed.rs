@@ -4,7 +4,9 @@ use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use eagle_core::store::{Access, AddRule, Guard, Keyspace, StringForm, Ttl, Worker, key_slot};
+use eagle_core::store::{
+    Access, AddRule, Guard, Keyspace, RingRecord, StringForm, Ttl, Worker, key_slot,
+};
 
 use super::{Random, figure, fill, name, open, set};
 
@@ -182,6 +184,53 @@ pub(super) fn scaling(scale: u64) {
         let pick = (one_slot, 10_000);
         figure("scaling", &what, speed_up(&keyspace, writes, pick));
     }
+}
+
+/// Writes of 200 bytes with a record in the log ring, as with a replica or an append-only file.
+pub(super) fn ring(scale: u64) {
+    let keys = 500_000 / scale;
+    let keyspace = open(2 << 30);
+    fill(&keyspace, &mut keyspace.worker(), keys, 200);
+    let record = RingRecord::as_it_is(&[b'r'; 271]);
+    let rate = |threads| {
+        per_second(threads, |thread, done| {
+            let mut worker = keyspace.worker();
+            let mut random = Random(thread << 32);
+            let mut count = 0;
+            while !done.load(Relaxed) {
+                let guard = keyspace.pin();
+                let names = [(); 16].map(|()| name(random.below(keys)));
+                keyspace.prefetch(&guard, 0, &names.each_ref().map(|key| &key[..]));
+                for key in names {
+                    let slots = [key_slot(&key)];
+                    let mut view = keyspace.view(&mut worker, &guard, Access::Slots(&slots), 0);
+                    view.set_string(0, &key, &[b'v'; 200], StringForm::Auto, Ttl::Clear)
+                        .expect("room");
+                    view.commit_logged(&record);
+                }
+                count += 16;
+            }
+            count
+        })
+    };
+    for (with, kept_bytes) in [("without", None), ("with", Some(16 << 20))] {
+        keyspace
+            .resize_ring(&keyspace.pin(), kept_bytes)
+            .expect("room");
+        let (one, two): (Vec<f64>, Vec<f64>) = (0..RUNS).map(|_| (rate(1), rate(2))).unzip();
+        let one = median(one);
+        figure("ring", &format!("a write {with} the ring, us"), 1e6 / one);
+        figure(
+            "ring",
+            &format!("2 threads / 1, {with} the ring"),
+            median(two) / one,
+        );
+    }
+    // A transaction also writes three entries of its own log under the lock.
+    let held = micros_per_call(|| {
+        black_box(keyspace.append_to_ring(&record));
+    });
+    figure("ring", "a record under the ring's lock, us", held);
 }
 
 /// Random numbers per second of all threads together.

@@ -650,6 +650,16 @@ impl Heap {
         }
     }
 
+    /// Prefetches the words that [`Heap::release`] changes. Its atomic operations would wait for one cache miss after the other.
+    #[inline]
+    pub fn prefetch_release(&self, place: Offset) {
+        let (head, index) = self.geometry.bitmap_word(place);
+        // SAFETY: the block is still busy, hence its slab is not released.
+        if let Some(slab) = unsafe { self.slabs.at(head) } {
+            slab.prefetch(index);
+        }
+    }
+
     /// Updates the state of a slab after blocks were released.
     #[cold]
     fn settle_given(&self, class: u8, head: u32) {

@@ -250,6 +250,21 @@ impl Mapping {
             && self.write_to_file(at, bytes).is_ok()
     }
 
+    /// Prepares a range whose content nobody needs any more. Its pages that have left the memory come back as zeros, where a store
+    /// would wait until the disk has read them.
+    pub fn expect_overwrite(&self, bytes: Range<u64>) {
+        static ZEROS: [u8; 64 << 10] = [0; _];
+        let pages = pages_within(bytes, self.page_bytes);
+        if self.kind != MediumKind::File || pages.is_empty() {
+            return;
+        }
+        for run in self.runs(pages, false).unwrap_or_default() {
+            for at in run.clone().step_by(ZEROS.len()) {
+                self.write(at, &ZEROS[..ZEROS.len().min((run.end - at) as usize)]);
+            }
+        }
+    }
+
     /// Writes bytes by a system call, which returns an error where a store would end the process.
     pub fn write_to_file(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         let file = self.file.as_ref().ok_or(io::ErrorKind::Unsupported)?;

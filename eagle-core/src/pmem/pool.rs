@@ -614,6 +614,9 @@ impl Shared {
             .fetch_add(bytes as i64, Ordering::Relaxed);
         let shared = self.clone();
         guard.defer(move || {
+            for block in retired.iter().filter(|block| block.frames == 0) {
+                shared.heap.prefetch_release(block.at);
+            }
             for block in &retired {
                 match block.frames {
                     0 => shared.heap.release(block.at, block.bit),

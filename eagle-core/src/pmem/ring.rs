@@ -62,6 +62,8 @@ pub const PIECE_BYTES: u64 = if cfg!(test) { 256 } else { 4096 };
 /// The floor rises by this much at a time. A ring is larger by this than what it must keep, and a multiple of it.
 const STEP_BYTES: u64 = if cfg!(test) { PIECE_BYTES } else { PAGE_BYTES };
 
+const PREFETCHED_BYTES_MAX: u64 = 512;
+
 /// The least and the most that a ring can be told to keep.
 const KEPT_BYTES_MIN: u64 = STEP_BYTES;
 pub const KEPT_BYTES_MAX: u64 = 512 << 20;
@@ -138,8 +140,6 @@ struct Producer {
     head: u64,
     floor: u64,
     state: u32,
-    /// CRC of the head's piece so far; `None` if some of its bytes are missing.
-    piece: Option<u32>,
     wakers: Vec<Waker>,
     /// Positions of the readers that hold, by their numbers.
     holds: Vec<(u64, u64)>,
@@ -167,6 +167,13 @@ impl Place {
     fn check_at(self, piece: u64) -> Offset {
         let index = piece % (self.bytes / PIECE_BYTES);
         self.data.plus(self.bytes + index * 8)
+    }
+
+    /// The word that belongs at [`Place::check_at`].
+    fn checksum(self, medium: &Medium, piece: u64) -> u64 {
+        let mut bytes = [0; PIECE_BYTES as usize];
+        self.read(medium, piece * PIECE_BYTES, &mut bytes);
+        u64::from(crc32c::crc32c(&bytes)) << 32 | piece & 0xffff_ffff
     }
 
     /// The part of the ring that starts at stream position `at`: at most `len` bytes, up to the end of the block.
@@ -216,7 +223,7 @@ impl Ring {
         if !sound {
             return Err("the figures of the log ring".into());
         }
-        let mut producer = Producer {
+        let producer = Producer {
             place,
             head,
             // A record larger than the ring may have raised the floor above the head, and then not been completed.
@@ -228,7 +235,6 @@ impl Ring {
             state: NO_STATE,
             ..Producer::default()
         };
-        producer.read_piece(medium);
         Ok(Ring {
             head: AtomicU64::new(head),
             floor: AtomicU64::new(producer.floor),
@@ -296,13 +302,17 @@ impl Ring {
     #[cold]
     fn set_floor(&self, medium: &Medium, producer: &mut Producer, floor: u64) {
         producer.rescue_below(medium, floor);
-        producer.floor = floor;
+        let before = std::mem::replace(&mut producer.floor, floor);
         self.floor.store(floor, Ordering::Relaxed);
         // A reader that sees a byte stored after this also sees this floor.
         fence(Ordering::Release);
         medium.store(RING_FLOOR, floor);
         medium.flush(RING_FLOOR, 8, Site::Ring);
         medium.fence(Site::Ring);
+        if floor <= producer.head {
+            let (at, len) = producer.place.stretch(before, floor - before);
+            medium.map().expect_overwrite(at.raw()..at.raw() + len);
+        }
     }
 }
 
@@ -317,17 +327,18 @@ impl Producer {
         self.wakers.drain(..).for_each(Waker::wake);
     }
 
-    /// Computes the checksum of the piece that the head is in.
-    fn read_piece(&mut self, medium: &Medium) {
-        self.piece = None;
-        let begin = self.head / PIECE_BYTES * PIECE_BYTES;
-        if self.place.bytes == 0 || begin < self.floor {
-            return;
-        }
-        let mut bytes = [0; PIECE_BYTES as usize];
-        let bytes = &mut bytes[..(self.head - begin) as usize];
-        self.place.read(medium, begin, bytes);
-        self.piece = Some(crc32c::crc32c(bytes));
+    /// Stores the checksum of a piece that was just completed. One pass over it costs less than one for each record.
+    #[inline(never)]
+    fn seal_piece(&self, medium: &Medium, number: u64) {
+        let is_whole = number * PIECE_BYTES >= self.floor;
+        let word = if is_whole {
+            self.place.checksum(medium, number)
+        } else {
+            0
+        };
+        let check = self.place.check_at(number);
+        medium.store(check, word);
+        medium.flush(check, 8, Site::Ring);
     }
 }
 
@@ -368,10 +379,7 @@ impl Append<'_> {
         let producer = &mut *self.producer;
         // Only the end of a record that is larger than the ring is kept.
         let lost = producer.floor.saturating_sub(at).min(bytes.len() as u64);
-        if lost > 0 {
-            producer.piece = None;
-            at += lost;
-        }
+        at += lost;
         let mut rest = &bytes[lost as usize..];
         while !rest.is_empty() {
             let into_piece = at % PIECE_BYTES;
@@ -380,20 +388,15 @@ impl Append<'_> {
             let (to, _) = producer.place.stretch(at, len);
             self.medium.write_shared(to, part);
             self.medium.flush(to, part.len(), Site::Ring);
-            producer.piece = match (producer.piece, into_piece) {
-                (_, 0) => Some(crc32c::crc32c(part)),
-                (Some(crc), _) => Some(crc32c::crc32c_append(crc, part)),
-                (None, _) => None,
-            };
+            // The next record is probably as long, and its commit would wait for these lines under the lock.
+            for ahead in
+                (1..=len.min(PREFETCHED_BYTES_MAX).div_ceil(64)).map(|line| len + 64 * line)
+            {
+                self.medium.prefetch(to.plus(ahead));
+            }
             (at, rest) = (at + len, later);
             if at.is_multiple_of(PIECE_BYTES) {
-                let number = at / PIECE_BYTES - 1;
-                let word = producer
-                    .piece
-                    .map_or(0, |crc| u64::from(crc) << 32 | number & 0xffff_ffff);
-                let check = producer.place.check_at(number);
-                self.medium.store(check, word);
-                self.medium.flush(check, 8, Site::Ring);
+                producer.seal_piece(self.medium, at / PIECE_BYTES - 1);
             }
         }
         at
@@ -522,7 +525,6 @@ impl Pool {
         producer.floor = floor;
         ring.floor.store(floor, Ordering::Release);
         ring.is_on.store(bytes != 0, Ordering::Release);
-        producer.read_piece(self.medium());
         if bytes == 0 {
             producer.holds.clear();
             producer.rescues.clear();
@@ -612,7 +614,6 @@ impl Pool {
         tx.write_bytes(RING_LABEL, label)?;
         Ok(Rebased {
             ring: self.ring(),
-            medium: self.medium(),
             producer,
             head,
         })
@@ -622,7 +623,6 @@ impl Pool {
 /// A stream that a transaction is replacing.
 pub struct Rebased<'r> {
     ring: &'r Ring,
-    medium: &'r Medium,
     producer: MutexGuard<'r, Producer>,
     head: u64,
 }
@@ -638,7 +638,6 @@ impl Rebased<'_> {
         producer.holds.clear();
         producer.rescues.clear();
         producer.forget_archiver();
-        producer.read_piece(self.medium);
         ring.head.store(head, Ordering::Release);
         ring.floor.store(head, Ordering::Release);
         producer.wake();
@@ -654,13 +653,10 @@ pub fn check(pool: &Pool) -> Vec<String> {
     if place.bytes == 0 {
         return faults;
     }
-    let mut bytes = [0; PIECE_BYTES as usize];
     for number in producer.floor.div_ceil(PIECE_BYTES)..producer.head / PIECE_BYTES {
         let word = pool.load_u64(place.check_at(number), Ordering::Relaxed);
-        place.read(pool.medium(), number * PIECE_BYTES, &mut bytes);
         // Zero means no checksum: the piece came into this ring in parts.
-        let wanted = u64::from(crc32c::crc32c(&bytes)) << 32 | number & 0xffff_ffff;
-        if word != 0 && word != wanted {
+        if word != 0 && word != place.checksum(pool.medium(), number) {
             faults.push(format!(
                 "log ring: bytes from {} do not match their checksum",
                 number * PIECE_BYTES

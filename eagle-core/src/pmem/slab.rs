@@ -94,6 +94,11 @@ impl Slab {
         self.free.load(Ordering::Acquire).max(0) as u32
     }
 
+    #[inline]
+    pub fn prefetch(&self, word: usize) {
+        crate::sync::prefetch(self.busy.as_ptr().wrapping_add(word));
+    }
+
     /// The busy bits of a word.
     pub fn busy_bits(&self, word: usize) -> u64 {
         self.busy[word].load(Ordering::Relaxed)
