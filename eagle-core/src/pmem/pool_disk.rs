@@ -50,6 +50,8 @@ pub(super) struct DiskWatch {
     before: Reclaim,
     failure: Option<Failure>,
     is_lost: bool,
+    /// The end of the pages that [`PoolDisk::keep_in_memory`] has locked.
+    kept_end: u64,
 }
 
 #[derive(Debug)]
@@ -75,6 +77,7 @@ impl DiskWatch {
             },
             failure: None,
             is_lost: false,
+            kept_end: 0,
         }
     }
 }
@@ -204,11 +207,41 @@ impl PoolDisk<'_> {
             return Rewrite::Failed;
         }
         map.release(self.pool.medium().end());
+        watch.kept_end = 0;
         (watch.before, watch.failure) = (counters, None);
         match self.pool.write_superblock(|_| ()) {
             Ok(()) => Rewrite::Done,
             Err(_) => Rewrite::Failed,
         }
+    }
+
+    /// Locks the pool's pages in memory as they are used, if its heap has at most `bytes_max` bytes; otherwise unlocks them. Call it
+    /// periodically, and with 0 before paging begins. Returns whether they are locked; `None` while the disk is busy or failing.
+    pub fn keep_in_memory(&self, bytes_max: u64) -> Option<bool> {
+        let end = self.pool.medium().end();
+        let mut watch = self
+            .pool
+            .shared()
+            .disk
+            .try_lock()
+            .filter(|watch| watch.failure.is_none())?;
+        // The page table before the heap is sparse, and would count in full.
+        let start = self.pool.heap().geometry.page(0).raw();
+        if bytes_max > 0
+            && end - start <= bytes_max
+            && (watch.kept_end == end || self.map().lock(watch.kept_end.max(start)..end))
+        {
+            watch.kept_end = end;
+        } else if std::mem::take(&mut watch.kept_end) > 0 {
+            self.map().release(end);
+        }
+        Some(watch.kept_end > 0)
+    }
+
+    /// Bytes of the pool that the kernel has taken out of memory, and that were not needed since; `None` if it does not tell. The
+    /// time grows with the pool.
+    pub fn reclaimed_bytes(&self) -> Option<u64> {
+        Some(self.map().reclaimed_pages()? * self.map().page_bytes())
     }
 
     /// How many syncs have failed.

@@ -2,6 +2,7 @@
 //! drops cold pages. This has its own thread, so that no client waits while room is made.
 
 use super::placement::Placement;
+use super::residence::Residence;
 use crate::node::Node;
 use eagle_base::process::affinity::Work;
 use eagle_base::process::reconfigure::worker_count;
@@ -79,6 +80,7 @@ struct Keeper<'n> {
     rest: Duration,
     pace: Pace,
     placement: Placement,
+    residence: Residence,
 }
 
 impl<'n> Keeper<'n> {
@@ -94,6 +96,7 @@ impl<'n> Keeper<'n> {
             rest: SHORT_REST,
             pace: Pace::new(),
             placement: Placement::new(),
+            residence: Residence::default(),
         }
     }
 
@@ -118,6 +121,8 @@ impl<'n> Keeper<'n> {
         let is_on = keyspace.is_paging();
         // Paging ends at a smaller size than it starts at; otherwise a single key could toggle it.
         let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };
+        self.residence
+            .follow(self.node, if is_wanted || is_on { 0 } else { bound });
         let (pool, bound) = (human_bytes(pool), human_bytes(bound));
         if is_wanted && !is_on && self.start_readers(scope) {
             self.is_surveying = keyspace.set_paging(true);

@@ -8,3 +8,4 @@ mod placement;
 mod pool_disk;
 mod read_ahead;
 mod rebalancing;
+mod residence;

@@ -23,6 +23,11 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
             figures.cold_bytes,
         ),
         (
+            "eagledb_pool_reclaimed_bytes",
+            "Pool space that the system has taken out of memory although the pool fits.",
+            node.paging.reclaimed_bytes.load(Ordering::Relaxed),
+        ),
+        (
             "eagledb_pool_shared_bytes",
             "Pool space whose blocks on the disk a copy of the file shares.",
             node.paging.shared_bytes.load(Ordering::Relaxed),

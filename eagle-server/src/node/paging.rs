@@ -35,6 +35,10 @@ pub struct Paging {
     pub is_behind: AtomicBool,
     /// Disk writes fail, so no page can be dropped, and memory is exhausted.
     pub(crate) is_out_of_memory: AtomicBool,
+    /// The pool fits, and its pages are locked in memory.
+    pub(crate) is_locked: AtomicBool,
+    /// Bytes that the kernel has taken out of memory although the pool fits.
+    pub(crate) reclaimed_bytes: AtomicU64,
     /// When a read of the pool has failed last, in Unix milliseconds; 0 if none has.
     pub(crate) read_failed_at_ms: AtomicU64,
     /// Bytes of the pool's file whose disk blocks are shared with a copy of the file.

@@ -48,6 +48,7 @@ mod released_data;
 mod replica_append_only;
 mod replication;
 mod replication_page;
+mod residence;
 mod restore_checks;
 mod role_changes;
 mod room;

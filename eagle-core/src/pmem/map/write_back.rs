@@ -115,9 +115,7 @@ impl Mapping {
     /// process may lock so much. Returns whether they are locked; then so are those that come into memory later.
     pub fn hold(&self, end: u64) -> bool {
         const STEP_BYTES: u64 = 64 << 20;
-        let flags = mm::MlockFlags::ONFAULT;
-        // SAFETY: the range is mapped, and locking changes no contents.
-        let mut is_held = unsafe { mm::mlock_with(self.address(0), end as usize, flags) }.is_ok();
+        let mut is_held = self.lock(0..end);
         for at in (0..end).step_by(STEP_BYTES as usize) {
             let runs = self.runs(at..end.min(at + STEP_BYTES), true);
             is_held &= runs.is_ok();
@@ -126,6 +124,13 @@ impl Mapping {
             }
         }
         is_held
+    }
+
+    /// Locks the mapped pages of a range, and those that are mapped later. Returns whether the process may do that.
+    pub fn lock(&self, bytes: Range<u64>) -> bool {
+        let len = (bytes.end - bytes.start) as usize;
+        // SAFETY: the range is mapped, and locking changes no contents.
+        unsafe { mm::mlock_with(self.address(bytes.start), len, mm::MlockFlags::ONFAULT) }.is_ok()
     }
 
     /// Ends the lock of [`Mapping::hold`].

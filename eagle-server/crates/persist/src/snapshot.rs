@@ -158,7 +158,7 @@ pub(super) fn fill(
     incremental_fsync: bool,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
 ) -> io::Result<Draft> {
-    let out = Staged::new(draft, incremental_fsync, keyspace.is_paging());
+    let out = Staged::new(draft, incremental_fsync || keyspace.is_paging());
     let dir = path.parent().unwrap_or(Path::new("."));
     stream_in(dir, keyspace, form, progress, out, at_cut, |_| Ok(None))?
         .0

@@ -14,20 +14,17 @@ pub(super) struct Staged {
     waiting: Vec<u8>,
     syncs: bool,
     unsynced: usize,
-    /// Synced data is dropped from the page cache.
-    forgets: bool,
 }
 
 impl Staged {
-    /// Starts to write a temporary file. `syncs`: sync it every few megabytes. `forgets`: also drop it from the page
+    /// Starts to write a temporary file. `syncs`: sync it every few megabytes, and drop it from the page
     /// cache then, where it would push out pages of the pool.
-    pub(super) fn new(draft: Draft, syncs: bool, forgets: bool) -> Staged {
+    pub(super) fn new(draft: Draft, syncs: bool) -> Staged {
         Staged {
             draft,
             waiting: Vec::new(),
             syncs,
             unsynced: 0,
-            forgets,
         }
     }
 
@@ -53,12 +50,10 @@ impl Write for Staged {
         self.draft.write_all(&self.waiting)?;
         self.unsynced += self.waiting.len();
         self.waiting.clear();
-        if (self.syncs || self.forgets) && self.unsynced >= FSYNC_BYTES {
+        if self.syncs && self.unsynced >= FSYNC_BYTES {
             self.unsynced = 0;
             disk::sync_data(self.draft.file())?;
-            if self.forgets {
-                disk::forget(self.draft.file());
-            }
+            disk::forget(self.draft.file());
         }
         Ok(())
     }
@@ -75,7 +70,7 @@ mod tests {
         let folder = folder();
         let path = folder.path().join("file");
         let draft = Draft::create(folder.path().join("draft"), &path, 0o600).unwrap();
-        let mut staged = Staged::new(draft, true, true);
+        let mut staged = Staged::new(draft, true);
         let mut expected = Vec::new();
         for round in 0..20_u8 {
             let len = match round % 10 {

@@ -30,6 +30,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The most to read from the ring at once. Usually that is everything, so the file ends between two records.
 const CHUNK_BYTES: u64 = 16 << 20;
+/// With `appendfsync always`, the file is dropped from the page cache after this many bytes.
+const CACHED_BYTES: u64 = 4 << 20;
 /// Buffer capacity to keep.
 const ROOM_BYTES: usize = 2 << 20;
 /// How often to check a busy stream if no reply waits for the disk. Being woken for each change would slow down the
@@ -324,7 +326,11 @@ impl AofWriter<'_> {
                     );
                     std::process::exit(1);
                 }
+                let before = self.synced.unwrap_or(0);
                 self.note_synced(&file, bytes, position);
+                if position / CACHED_BYTES != before / CACHED_BYTES {
+                    disk::forget(file.file());
+                }
             }
             Fsync::Never if !is_wanted => {}
             Fsync::Always | Fsync::EverySecond | Fsync::Never => {
@@ -356,10 +362,10 @@ impl AofWriter<'_> {
     fn begin_sync(&mut self, file: Arc<GrowingFile>, bytes: u64, position: u64) {
         let (waker, synced) = (self.waker.clone(), file.clone());
         let thread = std::thread::Builder::new().name("append-sync".to_owned());
-        let forgets = self.log.keyspace.is_paging();
         let spawned = thread.spawn(move || {
             let outcome = synced.sync();
-            if forgets && outcome.is_ok() {
+            // In the page cache, the file would push out pages of the pool.
+            if outcome.is_ok() {
                 disk::forget(synced.file());
             }
             waker.wake();

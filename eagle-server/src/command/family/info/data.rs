@@ -376,6 +376,14 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_write_errors", disk.write_errors()),
         ("pool_read_errors", disk.read_errors().0),
         ("pool_shared_bytes", shared.load(Ordering::Relaxed)),
+        (
+            "pool_locked",
+            cx.node.paging.is_locked.load(Ordering::Relaxed).into(),
+        ),
+        (
+            "pool_reclaimed_bytes",
+            cx.node.paging.reclaimed_bytes.load(Ordering::Relaxed),
+        ),
     ]);
     let (keyspace, written) = (&cx.node.keyspace, &cx.node.paging.written_bytes);
     let gaps = usage.pages.saturating_sub(usage.used);
