@@ -168,6 +168,7 @@ fn serve(
     }
     raise_descriptor_limit(&config)?;
     let tls = LiveTls::start(&config)?;
+    eagle_cluster::outbound::follow_source(&config);
     write_pidfile(&settings);
     let service_manager = ServiceManager::find(&settings);
 

@@ -54,6 +54,7 @@ mod search_amid_changes;
 mod sharing;
 mod sketches;
 mod slot_moves;
+mod source_address;
 mod taken_address;
 mod time_series;
 mod tls_cluster;

@@ -172,6 +172,27 @@ fn files_stay_short() {
     );
 }
 
+/// A connection that is opened elsewhere would ignore `bind-source-addr`.
+#[test]
+fn one_file_opens_connections() {
+    const CALLS: [&str; 4] = [
+        "TcpStream::connect",
+        "TcpSocket",
+        "connect_timeout(",
+        "Domain::",
+    ];
+    let server = workspace().join("eagle-server");
+    let opens = |code: &str| CALLS.iter().any(|call| code.contains(call));
+    let files = sources();
+    let found: Vec<&str> = files
+        .iter()
+        .filter_map(|file| file.strip_prefix(&server).ok()?.to_str())
+        .filter(|name| !name.contains("tests") && !places_of(&server.join(name), opens).is_empty())
+        .collect();
+    let listening = "crates/base/src/process/socket.rs";
+    assert_eq!(found, [listening, "crates/cluster/src/outbound/dial.rs"]);
+}
+
 #[test]
 fn the_rules_see_what_they_should() {
     let code = "use crate::{a, b::{c, d}};\nuse crate::pmem::Pool; fn f() { crate::sync::y() }";

@@ -4,7 +4,7 @@ use super::client::{self, Client};
 use super::outcome::shell_word;
 use clap::{ArgAction, Args};
 use eagle_base::config::Secret;
-use eagle_cluster::proxy::Login;
+use eagle_cluster::outbound::{Login, auth_request, needs_no_password};
 use eagle_core::process::title::TitleArea;
 use eagle_core::resp::Reply;
 use eagle_tls::{BlockingStream, ClientFiles, Connector};
@@ -175,7 +175,7 @@ impl Access {
         let name = self.tls.sni.as_deref().unwrap_or(host);
         let connector = self.tls.connector()?;
         let socket = client::connect(host, port)?;
-        Client::over(match connector {
+        client::over(match connector {
             Some(connector) => handshake(socket, connector, name)?,
             None => BlockingStream::Plain(socket),
         })
@@ -187,10 +187,10 @@ impl Access {
         let password = self.password();
         let reply = match (&self.user, &password) {
             (None, None) => client.request(&["PING"]),
-            (None, Some(password)) => client.request(&[b"AUTH", password.as_bytes()]),
-            (Some(user), _) => {
+            (user, _) => {
                 let password = password.as_ref().map_or(&[][..], Secret::as_bytes);
-                client.request(&[b"AUTH", user.as_bytes(), password])
+                let auth = auth_request(user.as_deref().map(str::as_bytes), password);
+                client.send(&auth).and_then(|()| client.receive())
             }
         };
         let reply = reply.map_err(|error| {
@@ -214,12 +214,7 @@ impl Access {
             "NOAUTH" => denied("it requires a password: set REDISCLI_AUTH or give --pass"),
             "DENIED" => denied("it is in protected mode, and accepts only local connections"),
             _ if refusal.contains("max number of clients") => Err(io::Error::other(refusal)),
-            _ if !has_tried => Ok(false),
-            _ if refusal.contains("without any password")
-                || refusal.contains("no password is set") =>
-            {
-                Ok(false)
-            }
+            _ if !has_tried || needs_no_password(&refusal) => Ok(false),
             _ => {
                 denied("it does not accept this user and password (--user, --pass, REDISCLI_AUTH)")
             }
@@ -263,7 +258,7 @@ fn handshake(socket: TcpStream, connector: &Connector, name: &str) -> io::Result
 /// Whether a server replies to a PING in plain text. Nothing else is sent, least of all a password.
 fn answers_without_tls(address: SocketAddr) -> bool {
     let reply = client::connect(&address.ip().to_string(), address.port())
-        .and_then(|socket| Client::over(BlockingStream::Plain(socket)))
+        .and_then(|socket| client::over(BlockingStream::Plain(socket)))
         .and_then(|mut client| client.request(&["PING"]));
     match reply {
         // Some servers answer plain text on their TLS port with ERR.

@@ -14,6 +14,7 @@ pub mod moves;
 mod namespace;
 mod node_flags;
 mod node_id;
+pub mod outbound;
 pub mod proxy;
 pub mod route;
 pub mod seeds;

@@ -2,16 +2,13 @@
 //!
 //! The test connects only to those addresses, and sends no password, since another server may be listening.
 
-use super::proxy::{ask, error_text};
+use super::outbound::{Client, error_text, within};
 use super::{Cluster, Entrance, NetworkAddress};
-use bytes::BytesMut;
-use eagle_tls::Stream;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// How often to look for changed addresses, and the pause between two attempts.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -71,8 +68,7 @@ struct Probe {
 impl Probe {
     async fn run(self) {
         for attempt in 1..=ATTEMPTS_MAX {
-            let finding = timeout(ATTEMPT_TIME_MAX, self.attempt()).await;
-            match finding.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            match within(ATTEMPT_TIME_MAX, self.attempt()).await {
                 Ok(finding) => return self.report(finding),
                 Err(error) if attempt == ATTEMPTS_MAX => self.report(Finding::Silence(error)),
                 Err(_) => sleep(PAUSE).await,
@@ -81,16 +77,14 @@ impl Probe {
     }
 
     async fn attempt(&self) -> io::Result<Finding> {
-        let host = self.address.host();
-        let socket = TcpStream::connect((host, self.port)).await?;
         let tls = self.cluster.links().tls().filter(|_| self.has_tls);
         let connector = tls.and_then(|tls| tls.connector());
-        if self.has_tls && connector.is_none() {
-            return Ok(Finding::Unknown("this node has no TLS".to_owned()));
-        }
         let asking = async {
-            self.ask(Stream::connect(socket, connector.as_ref(), host).await?)
-                .await
+            let client = Client::open(self.address.host(), self.port, connector.as_ref()).await?;
+            if self.has_tls && connector.is_none() {
+                return Ok(Finding::Unknown("this node has no TLS".to_owned()));
+            }
+            self.ask(client).await
         };
         match asking.await {
             // Clients may trust other certificate authorities than nodes do, so a TLS error proves nothing.
@@ -101,9 +95,8 @@ impl Probe {
         }
     }
 
-    async fn ask(&self, mut stream: Stream) -> io::Result<Finding> {
-        let mut input = BytesMut::new();
-        let answer = ask(&mut stream, &mut input, &[b"CLUSTER", b"MYID"]).await?;
+    async fn ask(&self, mut client: Client) -> io::Result<Finding> {
+        let answer = client.call(&[b"CLUSTER", b"MYID"]).await?;
         let error = error_text(&answer).unwrap_or_default();
         if let Some(code) = RETICENT.iter().find(|code| error.starts_with(**code)) {
             return Ok(Finding::Unknown(format!("it replies {code}")));
@@ -112,7 +105,7 @@ impl Probe {
         if answer != format!("$40\r\n{id}\r\n") {
             return Ok(Finding::Elsewhere);
         }
-        let answer = ask(&mut stream, &mut input, &[b"CLIENT", b"INFO"]).await?;
+        let answer = client.call(&[b"CLIENT", b"INFO"]).await?;
         let info = String::from_utf8_lossy(&answer);
         let local = info
             .split(' ')

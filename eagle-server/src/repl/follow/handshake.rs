@@ -1,6 +1,7 @@
 //! The start of a connection to the primary: this node introduces itself and says which data it has.
 
 use super::wire::Wire;
+use eagle_cluster::outbound::configured_auth;
 use eagle_core::resp::{Reply, ReplyLimits};
 pub use eagle_persist::transfer::AS_VALKEY;
 use std::io::{self, ErrorKind};
@@ -50,12 +51,8 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
         )));
     }
     tracing::info!("Master replied to PING, replication can continue...");
-    if !own.password.is_empty() {
-        let login: &[&[u8]] = match own.user {
-            b"" => &[b"AUTH", own.password],
-            user => &[b"AUTH", user, own.password],
-        };
-        wire.send(&[login])?;
+    if let Some(auth) = configured_auth(own.user, own.password) {
+        wire.send_encoded(&auth)?;
         let reply = wire.line()?;
         if reply[0] == b'-' {
             return Err(io::Error::other(format!(

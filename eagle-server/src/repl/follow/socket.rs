@@ -6,11 +6,11 @@
 use super::arrivals::Arrivals;
 use bytes::BytesMut;
 use eagle_base::config::special::PrimaryAddress;
+use eagle_cluster::outbound::{ConnectError, Dial};
 use eagle_tls::{BlockingStream, Connector, explained};
 use rustls::ClientConnection;
-use socket2::{Domain, Protocol, Type};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, TcpStream};
 use std::time::Duration;
 
 /// How to connect to the primary.
@@ -41,17 +41,18 @@ struct Tls {
 impl Socket {
     /// Resolves the name, connects and makes the handshake. This may block for long.
     pub fn connect(primary: &PrimaryAddress, dialing: &Dialing) -> io::Result<Socket> {
-        let mut outcome = Err(ErrorKind::AddrNotAvailable.into());
-        for address in (primary.host.as_str(), primary.port).to_socket_addrs()? {
-            outcome = connect_to(address, dialing);
-            if outcome.is_ok() {
-                break;
-            }
-        }
-        let tcp = outcome?;
-        tcp.set_nodelay(true)?;
-        let stream = BlockingStream::connect(tcp, dialing.connector.as_ref(), &primary.host);
-        Ok(match stream.map_err(of_tls)? {
+        let dial = Dial {
+            host: &primary.host,
+            port: primary.port,
+            connector: dialing.connector.as_ref(),
+            source: dialing.source,
+            timeout: dialing.timeout,
+        };
+        let stream = dial.open_blocking().map_err(|error| match error {
+            ConnectError::Tls(error) => of_tls(error),
+            other => other.into(),
+        });
+        Ok(match stream? {
             BlockingStream::Plain(tcp) => Socket { tcp, tls: None },
             BlockingStream::Tls(stream) => Socket {
                 tcp: stream.sock,
@@ -124,18 +125,4 @@ impl Tls {
 /// Drops the kind of a TLS error: `InvalidData` would mean that this node is out of step with its primary.
 fn of_tls(error: io::Error) -> io::Error {
     io::Error::other(format!("{error} (tls-replication is on)"))
-}
-
-fn connect_to(address: SocketAddr, dialing: &Dialing) -> io::Result<TcpStream> {
-    let socket = socket2::Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    let fits = |source: &IpAddr| source.is_ipv4() == address.is_ipv4();
-    if let Some(source) = dialing.source.filter(fits) {
-        socket.bind(&SocketAddr::new(source, 0).into())?;
-    }
-    socket.connect_timeout(&address.into(), dialing.timeout)?;
-    Ok(socket.into())
 }

@@ -153,8 +153,12 @@ impl Wire {
         for words in requests {
             request(&mut bytes, words);
         }
+        self.send_encoded(&bytes)
+    }
+
+    pub(super) fn send_encoded(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.said_at = Instant::now();
-        self.socket.write_all(&bytes)
+        self.socket.write_all(bytes)
     }
 
     /// Stops sending REPLCONF ACK: this primary would reply with errors, in the middle of its stream.
@@ -191,8 +195,7 @@ impl Wire {
         if !self.is_due() {
             return Ok(());
         }
-        self.said_at = Instant::now();
-        self.socket.write_all(b"\n")
+        self.send_encoded(b"\n")
     }
 
     /// Restarts the timeout, because this node was too busy to read.

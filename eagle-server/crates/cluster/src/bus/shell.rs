@@ -5,6 +5,7 @@ use super::FrameSplitter;
 use super::complaints::Complaints;
 use super::gate::End;
 use super::secret::{Admission, Guard};
+use crate::outbound::{ConnectError, Dial};
 use crate::service::Cluster;
 use crate::sharing::{Sharing, wire};
 use crate::state::LinkId;
@@ -244,22 +245,17 @@ pub(crate) async fn connect(
 
 /// Connects, and makes the handshake if `tls-cluster` is set.
 async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
-    let socket = match ip.parse::<IpAddr>() {
-        Ok(ip) => tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, cport))).await,
-        Err(_) => Ok(Err(io::ErrorKind::InvalidInput.into())),
-    };
-    let Ok(Ok(socket)) = socket else {
-        tracing::trace!("Unable to connect to cluster node {ip}:{cport}");
-        return None;
-    };
-    socket.set_nodelay(true).ok()?;
+    // The bus resolves no names.
+    ip.parse::<IpAddr>().ok()?;
     let connector = links.tls().and_then(|tls| tls.cluster_connector());
-    let stream = Stream::connect(socket, connector.as_ref(), ip).await;
-    let complain = |error| {
-        let text = format!("Unable to connect to cluster node {ip}:{cport} with TLS: {error}");
-        links.complaints.warn(text);
+    let dial = Dial::new(ip, cport, connector.as_ref(), CONNECT_TIMEOUT);
+    let complain = |error| match error {
+        ConnectError::Tls(error) => links.complaints.warn(format!(
+            "Unable to connect to cluster node {ip}:{cport} with TLS: {error}"
+        )),
+        _ => tracing::trace!("Unable to connect to cluster node {ip}:{cport}"),
     };
-    stream.map_err(complain).ok()
+    dial.open().await.map_err(complain).ok()
 }
 
 /// `name` identifies the link's peer in the log.

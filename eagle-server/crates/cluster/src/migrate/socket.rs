@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep_until, timeout};
+use bytes::Bytes;
+use tokio::time::{Instant, sleep_until};
 
-use eagle_tls::{Connector, Stream};
+use crate::outbound::{Client, within};
+use eagle_tls::Connector;
 
 /// The most unused connections per thread.
 const IDLE_MAX: usize = 64;
@@ -20,8 +20,6 @@ const IDLE_MAX: usize = 64;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The most bytes per write. The time limit applies to each write.
 const WRITE_BYTES_MAX: usize = 64 * 1024;
-/// The longest reply line accepted; no Redis sends longer ones.
-const LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// The key of the connection cache: a request can only use a connection with the same target.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +35,7 @@ pub struct Target {
 /// One connection.
 #[derive(Debug)]
 pub struct Socket {
-    stream: BufReader<Stream>,
+    client: Client,
     /// The database selected on this connection, if known.
     pub db: Option<i64>,
     /// The versions of payloads that the other server has refused.
@@ -45,67 +43,35 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Connects within `limit`. A TLS handshake, if there is a connector, may take as long again.
+    /// Connects and encrypts within `limit`. Each transfer logs in itself, with the credentials of its request.
     pub async fn connect(
         target: &Target,
         connector: Option<&Connector>,
         limit: Duration,
     ) -> io::Result<Socket> {
         let port = target.port.ok_or(io::ErrorKind::InvalidInput)?;
-        let stream = within(limit, TcpStream::connect((&*target.host, port))).await?;
-        stream.set_nodelay(true)?;
-        let stream = within(limit, Stream::connect(stream, connector, &target.host)).await?;
         Ok(Socket {
-            stream: BufReader::new(stream),
+            client: within(limit, Client::open(&target.host, port, connector)).await?,
             db: None,
             refused_versions: Vec::new(),
         })
     }
 
     pub fn is_tls(&self) -> bool {
-        self.stream.get_ref().is_tls()
+        self.client.stream.is_tls()
     }
 
     /// Sends all of `bytes`.
     pub async fn write(&mut self, bytes: &[u8], limit: Duration) -> io::Result<()> {
         for chunk in bytes.chunks(WRITE_BYTES_MAX) {
-            within(limit, self.stream.write_all(chunk)).await?;
+            within(limit, self.client.send(chunk)).await?;
         }
-        within(limit, self.stream.flush()).await
+        Ok(())
     }
 
     /// Reads one line, without its end.
-    pub async fn read_line(&mut self, limit: Duration) -> io::Result<Vec<u8>> {
-        within(limit, read_line(&mut self.stream)).await
-    }
-}
-
-async fn read_line(stream: &mut BufReader<Stream>) -> io::Result<Vec<u8>> {
-    let mut line = Vec::new();
-    loop {
-        let available = stream.fill_buf().await?;
-        if available.is_empty() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        let end = memchr::memchr(b'\n', available);
-        let taken = end.map_or(available.len(), |at| at + 1);
-        line.extend_from_slice(&available[..taken]);
-        stream.consume(taken);
-        if end.is_some() {
-            let end = line.len() - if line.ends_with(b"\r\n") { 2 } else { 1 };
-            line.truncate(end);
-            return Ok(line);
-        }
-        if line.len() > LINE_BYTES_MAX {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-    }
-}
-
-async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    match timeout(limit, work).await {
-        Ok(result) => result,
-        Err(_) => Err(io::ErrorKind::TimedOut.into()),
+    pub async fn read_line(&mut self, limit: Duration) -> io::Result<Bytes> {
+        within(limit, self.client.receive_line()).await
     }
 }
 

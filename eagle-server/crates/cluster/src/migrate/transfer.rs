@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use super::socket::{Socket, SocketCache, Target};
 use super::version::{fitting, is_about_version, later_version};
+use crate::outbound::auth_request;
 use eagle_tls::Connector;
 
 /// Send the collected commands once they are this long.
@@ -255,10 +256,8 @@ impl Exchange<'_> {
     async fn send_prologue(&mut self) -> Result<usize, Failure> {
         let mut commands = 0;
         if let Some(credentials) = &self.transfer.credentials {
-            let mut words: Vec<&[u8]> = vec![b"AUTH"];
-            words.extend(credentials.username.iter().map(|name| name.as_slice()));
-            words.push(&credentials.password);
-            let request = auth_request(&words);
+            let user = credentials.username.as_ref().map(|name| &name[..]);
+            let request = auth_request(user, &credentials.password);
             self.write(&request).await?;
             commands += 1;
         }
@@ -358,24 +357,6 @@ impl Exchange<'_> {
         self.refused.get_or_insert(TransferError::Refused(text));
         false
     }
-}
-
-/// Encodes a request in a buffer that is wiped after use. It is allocated in its final size, as growing it would
-/// leave copies of the secret in memory.
-fn auth_request(words: &[&[u8]]) -> Zeroizing<Vec<u8>> {
-    const WORD_OVERHEAD_BYTES: usize = 32;
-    let bytes: usize = words
-        .iter()
-        .map(|word| word.len() + WORD_OVERHEAD_BYTES)
-        .sum();
-    let mut out = Zeroizing::new(Vec::with_capacity(bytes + WORD_OVERHEAD_BYTES));
-    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
-        out.extend_from_slice(b"\r\n");
-    }
-    out
 }
 
 #[cfg(test)]

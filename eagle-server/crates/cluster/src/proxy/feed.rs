@@ -84,7 +84,7 @@ impl Feed {
         };
         let connecting = connect(&host, port, dialect, &login);
         let why = match timeout_at(until, connecting).await {
-            Ok(Ok(connected)) => self.serve(connected.stream).await,
+            Ok(Ok(connected)) => self.serve(connected.client.stream).await,
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the node did not accept a connection in time".to_owned(),
         };

@@ -17,10 +17,11 @@
 //! request for it.
 
 use super::Dialect;
-use super::connect::{ConnectError, ConnectionName, REFUSED, connect, error_text, hear, say};
+use super::connect::{ConnectionName, connect};
 use super::forwarded_request::encode;
 use super::pool::Pool;
-use bytes::{Bytes, BytesMut};
+use crate::outbound::{ConnectError, error_text};
+use bytes::Bytes;
 use eagle_tls::Stream;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -186,20 +187,19 @@ impl Fence {
     /// Sends the node a CLIENT KILL for each broken connection.
     async fn end_broken(&self, pool: &Pool) -> Result<(), ConnectError> {
         let (host, port) = (self.address.ip().to_string(), self.address.port());
-        let mut stream = connect(&host, port, Dialect::default(), &pool.login())
+        let mut client = connect(&host, port, Dialect::default(), &pool.login())
             .await?
-            .stream;
+            .client;
         let names = self.state.lock().broken.clone();
         let asked_at = Instant::now();
         let requests: Vec<Bytes> = names.iter().map(ConnectionName::encode_kill).collect();
-        say(&mut stream, &requests.concat()).await?;
-        let mut input = BytesMut::new();
+        client.send(&requests.concat()).await?;
         for name in names {
-            if let Some(text) = error_text(&hear(&mut stream, &mut input).await?) {
+            if let Some(text) = error_text(&client.receive_short().await?) {
                 if text.starts_with("BUSY ") {
-                    let said = format!("{REFUSED}{text}");
-                    self.state.lock().busy = Some((asked_at, said));
-                    return Err(ConnectError::Refused(text));
+                    let refusal = ConnectError::Refused(text);
+                    self.state.lock().busy = Some((asked_at, refusal.to_string()));
+                    return Err(refusal);
                 }
                 tracing::warn!(
                     "{} does not let this node end a broken connection, whose requests may still run: {text}",

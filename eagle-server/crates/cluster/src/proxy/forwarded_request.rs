@@ -1,9 +1,9 @@
 //! A forwarded request, or a whole transaction, which is forwarded as one.
 
 use super::Dialect;
-use super::connect::REFUSED;
 use super::order::Ticket;
 use super::redirection::Redirection;
+use crate::outbound::REFUSED;
 use bytes::{BufMut, Bytes, BytesMut};
 use memchr::memmem;
 use tokio::sync::oneshot;

@@ -20,11 +20,12 @@
 //! A write with an unknown outcome may still run. The [fence](super::fence) of the node's address then holds back the
 //! queue of each lane to it.
 
-use super::connect::{ConnectError, Connected, Login, connect, say_some};
+use super::connect::{Connected, connect, say_some};
 use super::fence::{Fence, LOOK_EVERY, UNCONFIRMED};
 use super::forwarded_request::{Answered, Fate, ForwardedRequest};
 use super::pool::{LaneKey, Peer, Pool};
 use super::redirection::Redirection;
+use crate::outbound::{ConnectError, Login};
 use bytes::{Bytes, BytesMut};
 use eagle_core::resp::{ReplyLimits, ReplyScanner, ReplyStep};
 use eagle_tls::Stream;
@@ -153,7 +154,7 @@ pub(super) async fn run(lane: Rc<Lane>, pool: Rc<Pool>) {
         match lane.connect(&pool).await {
             Ok((connected, login)) => {
                 let mut wire = Wire::new(&lane, &pool, login, connected.address);
-                let mut stream = connected.stream;
+                let mut stream = connected.client.stream;
                 let why = wire.serve(&mut stream).await;
                 if wire.leaves_writes() {
                     wire.fence.raise(&stream, connected.name.ok(), &pool);

@@ -1,10 +1,10 @@
 //! Lanes to fake nodes that reply as a test says, late, or never.
 
-use super::connect::Login;
 use super::{
     Dialect, ForwardedRequest, LinkError, NamedScript, Order, Peer, Pool, ProxyShared, encode,
     encode_transaction,
 };
+use crate::outbound::Login;
 use bytes::Bytes;
 use eagle_core::resp::Protocol;
 use std::cell::RefCell;

@@ -6,12 +6,13 @@
 //! `cluster-proxy-dedicated-connections` limits how many are in use, over all threads.
 
 use super::Dialect;
-use super::connect::{ConnectError, ConnectionName, Login, ask, connect, say};
+use super::connect::{ConnectionName, connect};
 use super::fence::Fence;
 use super::forwarded_request::encode;
 use super::pool::{Pool, ProxyShared};
-use bytes::{Bytes, BytesMut};
-use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep};
+use crate::outbound::{Client, Login};
+use bytes::Bytes;
+use eagle_core::resp::{Protocol, ReplyLimits};
 use eagle_core::text::integer::parse_i64;
 use eagle_tls::Stream;
 use memchr::{memchr, memmem};
@@ -22,14 +23,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an unused link is kept.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// The most unused links of one thread to one node.
 const IDLE_MAX: usize = 16;
-const READ_BYTES: usize = 4 * 1024;
 
 /// Why there is no link.
 #[derive(Debug)]
@@ -57,20 +56,14 @@ impl From<io::Error> for LinkError {
     }
 }
 
-impl From<ConnectError> for LinkError {
-    fn from(error: ConnectError) -> LinkError {
-        LinkError::Failed(error.to_string())
-    }
-}
-
 /// Gets the connection's ID by HELLO. Unlike CLIENT INFO, HELLO works while a slow script runs, and for users with few
 /// permissions.
-async fn id_by_greeting(stream: &mut Stream, protocol: Protocol) -> Result<i64, LinkError> {
+async fn id_by_greeting(client: &mut Client, protocol: Protocol) -> Result<i64, LinkError> {
     let version: &[u8] = match protocol {
         Protocol::Resp2 => b"2",
         Protocol::Resp3 => b"3",
     };
-    let answer = ask(stream, &mut BytesMut::new(), &[b"HELLO", version]).await?;
+    let answer = client.call(&[b"HELLO", version]).await?;
     id_said(&answer)
         .ok_or_else(|| LinkError::Failed("the node's reply to HELLO has no client ID".to_owned()))
 }
@@ -101,9 +94,7 @@ pub struct Link {
 
 #[derive(Debug)]
 struct Wire {
-    stream: Stream,
-    input: BytesMut,
-    scanner: ReplyScanner,
+    client: Client,
     host: String,
     port: u16,
     dialect: Dialect,
@@ -120,10 +111,10 @@ impl Wire {
     /// Whether nothing unexpected has arrived, and the connection has not ended.
     fn is_quiet(&self) -> bool {
         // TLS may have read ahead: data after the last reply, or the peer's close notification.
-        if matches!(&self.stream, Stream::Tls(tls) if !tls.get_ref().1.wants_read()) {
+        if matches!(&self.client.stream, Stream::Tls(tls) if !tls.get_ref().1.wants_read()) {
             return false;
         }
-        let nothing = self.stream.socket().try_read(&mut [0]);
+        let nothing = self.client.stream.socket().try_read(&mut [0]);
         nothing.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 }
@@ -142,32 +133,17 @@ impl Link {
 
     pub(super) fn abandon(self, pool: &Rc<Pool>) {
         let wire = self.wire;
-        wire.fence.raise(&wire.stream, wire.name, pool);
+        wire.fence.raise(&wire.client.stream, wire.name, pool);
     }
 
     /// Sends encoded requests.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        say(&mut self.wire.stream, bytes).await
+        self.wire.client.send(bytes).await
     }
 
     /// The next reply. This may be cancelled and called again.
     pub async fn receive(&mut self) -> io::Result<Bytes> {
-        let wire = &mut self.wire;
-        loop {
-            match wire.scanner.next(&wire.input, &ReplyLimits::default()) {
-                Ok(ReplyStep::Whole { len }) => return Ok(wire.input.split_to(len).freeze()),
-                Ok(ReplyStep::Incomplete { need_hint }) => {
-                    wire.input.reserve(need_hint.max(READ_BYTES));
-                    if wire.stream.read_buf(&mut wire.input).await? == 0 {
-                        return Err(io::Error::new(
-                            io::ErrorKind::UnexpectedEof,
-                            "the node closed the connection",
-                        ));
-                    }
-                }
-                Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
-            }
-        }
+        self.wire.client.receive(&ReplyLimits::default()).await
     }
 
     /// The request that selects database `db`, unless that is selected. It must be sent next.
@@ -233,17 +209,16 @@ impl Links {
             }
         }
         let connecting = async {
-            let mut connected = connect(host, port, dialect, login).await?;
+            let connected = connect(host, port, dialect, login).await;
+            let mut connected = connected.map_err(|error| LinkError::Failed(error.to_string()))?;
             let id = match &connected.name {
                 Ok(name) => name.id,
-                Err(_) => id_by_greeting(&mut connected.stream, dialect.protocol).await?,
+                Err(_) => id_by_greeting(&mut connected.client, dialect.protocol).await?,
             };
             Ok(Wire {
-                stream: connected.stream,
+                client: connected.client,
                 name: connected.name.ok(),
                 fence: self.shared.fences.at(connected.address),
-                input: BytesMut::new(),
-                scanner: ReplyScanner::new(),
                 host: host.to_owned(),
                 port,
                 dialect,
@@ -279,7 +254,7 @@ impl Links {
     /// Keeps a link with nothing pending for reuse.
     pub fn give_back(self: &Rc<Links>, link: Link) {
         let mut wire = link.wire;
-        if !wire.input.is_empty() {
+        if wire.client.has_unread() {
             return;
         }
         wire.unused_since = Instant::now();

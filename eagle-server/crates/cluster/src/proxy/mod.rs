@@ -61,8 +61,7 @@ mod relay;
 #[cfg(test)]
 mod relay_tests;
 
-pub use connect::Login;
-pub(super) use connect::{ask, error_text};
+pub use crate::outbound::Login;
 pub use dialect::Dialect;
 pub use forwarded_request::{
     Answered, EXEC_ABORTED, Fate, ForwardedRequest, NamedScript, as_script, encode,

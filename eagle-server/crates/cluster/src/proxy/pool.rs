@@ -1,11 +1,11 @@
 //! The lanes and links of one worker thread.
 
 use super::Dialect;
-use super::connect::Login;
 use super::fence::Fences;
 use super::forwarded_request::ForwardedRequest;
 use super::lane::{self, Lane};
 use super::link::{Link, LinkError, Links};
+use crate::outbound::Login;
 use hashbrown::{Equivalent, HashMap};
 use std::cell::RefCell;
 use std::hash::{Hash, Hasher};

@@ -24,8 +24,8 @@
 //! If an owner's reply does not match the requests, the connection is closed. A new one then subscribes to all
 //! channels again.
 
-use super::connect::Login;
 use super::forwarded_request::encode;
+use crate::outbound::Login;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Tests of the [relay](super::relay) with fake nodes.
 
-use super::connect::Login;
 use super::feed::Feed;
 use super::relay::*;
+use crate::outbound::Login;
 use eagle_core::resp::Reply;
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,9 +1,9 @@
 //! One attempt to export slots: one connection to the target, from ESTABLISH to the grant.
 
 use super::copier::Copier;
-use super::link::{LOST, Link, call_with_slots, silence};
+use super::link::{Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
-use super::{CAPABILITY, CONFIRMS, Failure, UNSAVED, pause, refusal, safety};
+use super::{CAPABILITY, CONFIRMS, Cause, Failure, UNSAVED, pause, refusal, safety};
 use crate::command::request::types::pieces::STEP_BYTES;
 use crate::node::{Node, unix_ms};
 use eagle_cluster::Cluster;
@@ -121,19 +121,21 @@ impl<'a> Attempt<'a> {
     pub fn run(mut self) -> Result<Link<'a>, Failure> {
         match self.send_all().and_then(|()| self.grant()) {
             Ok(()) => Ok(self.link),
-            Err(Failure::Passing(why)) if !self.heard.capability => Err(self.judge(why)),
+            Err(Failure::Passing(cause, why)) if !self.heard.capability => {
+                Err(self.judge(cause, why))
+            }
             Err(failure) => Err(failure),
         }
     }
 
     /// The failure of an attempt that has broken off for this reason, if the target is not known to be an EagleDB.
-    fn judge(&self, why: String) -> Failure {
+    fn judge(&self, cause: Cause, why: String) -> Failure {
         let explain = || refusal::explain(self.node, self.job, &self.out);
-        match why.starts_with(LOST).then(explain).flatten() {
+        match (cause == Cause::ConnectionLost).then(explain).flatten() {
             Some(reason) => Failure::Lasting(reason),
             // Valkey does not tell whether another attempt is of use, and makes none itself.
             None if self.heard.anything => Failure::Lasting(why),
-            None => Failure::Passing(why),
+            None => Failure::Passing(cause, why),
         }
     }
 
@@ -183,6 +185,7 @@ impl<'a> Attempt<'a> {
         match self.heard.failover {
             true => Ok(()),
             false => Err(Failure::Passing(
+                Cause::Other,
                 "Timed out before streaming completed".into(),
             )),
         }
@@ -250,7 +253,7 @@ impl<'a> Attempt<'a> {
         });
         match granted.ok_or(Failure::Stopped)? {
             Ok(()) => {}
-            Err(NOT_NOW) => return Err(Failure::Passing(NOT_NOW.into())),
+            Err(NOT_NOW) => return Err(Failure::Passing(Cause::NotReady, NOT_NOW.into())),
             Err(why) => return Err(Failure::Lasting(why.into())),
         }
         // The target has read all before it, so the socket takes it. If not, the target gives up, which is found out later.
@@ -321,6 +324,7 @@ impl<'a> Attempt<'a> {
     fn check_unsent(&self, unsent: usize) -> Result<(), Failure> {
         if unsent > UNSENT_BYTES_MAX {
             return Err(Failure::Passing(
+                Cause::Other,
                 "The target is slower than the writers of the slots".into(),
             ));
         }
@@ -332,9 +336,12 @@ impl<'a> Attempt<'a> {
         // As for a replica, the limit is never below the size of the backlog.
         let bytes_max = (limit.hard_bytes_max).max(config.replication.repl_backlog_size);
         match limit.hard_bytes_max != 0 && unsent as u64 > bytes_max {
-            true => Err(Failure::Passing(format!(
-                "{LOST} to target: it has stopped reading, and {unsent} bytes exceed the client-output-buffer-limit of replicas"
-            ))),
+            true => Err(Failure::Passing(
+                Cause::ConnectionLost,
+                format!(
+                    "Connection lost to target: it has stopped reading, and {unsent} bytes exceed the client-output-buffer-limit of replicas"
+                ),
+            )),
             false => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
 //! Reading the changes of the keyspace from the log ring, request by request.
 
-use super::Failure;
+use super::{Cause, Failure};
 use crate::command::request::args::parse_integer;
 use crate::command::request::table::{Lookup, table};
 use crate::command::request::types::pieces::Change;
@@ -65,8 +65,12 @@ impl Changes {
         keyspace: &Keyspace,
         mut visit: impl FnMut(&Change<'_>),
     ) -> Result<(), Failure> {
-        let lapped =
-            || Failure::Passing("Changes were lost from the log ring before they were read".into());
+        let lapped = || {
+            Failure::Passing(
+                Cause::Other,
+                "Changes were lost from the log ring before they were read".into(),
+            )
+        };
         if !keyspace.ring_is_on() {
             return Err(lapped());
         }

@@ -14,10 +14,10 @@
 //! Each step locks one slot, reads the ring to its head, and then reads keys. So every change of a key comes either before the
 //! key is read, or is seen after it was sent. A step is short, as large values go in [pieces](Pieces).
 
-use super::Failure;
 use super::changes::Changes;
 use super::outgoing::Outgoing;
 use super::pause::LOCK_WAIT_MAX;
+use super::{Cause, Failure};
 use crate::command::request::databases;
 use crate::command::request::keys::{self, KeyRef};
 use crate::command::request::spec::{KeyFlags, Scope};
@@ -143,6 +143,7 @@ impl<'a> Copier<'a> {
         }
         match self.progress.stale_bytes > STALE_BYTES_MAX {
             true => Err(Failure::Passing(
+                Cause::Other,
                 "Keys change faster than they can be sent".into(),
             )),
             false => Ok(()),

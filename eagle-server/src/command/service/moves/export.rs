@@ -2,8 +2,8 @@
 
 use super::attempt::Attempt;
 use super::begin::{end_in, keep};
-use super::link::{Link, is_not_ready, rest};
-use super::{Failure, nap, pause};
+use super::link::{Link, rest};
+use super::{Cause, Failure, nap, pause};
 use crate::node::{Node, unix_ms};
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
@@ -22,7 +22,9 @@ pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
     while !job.is_over() && !node.shutdown.is_requested() {
         let outcome = match job.phase() {
             Phase::Granted => settle(node, cluster, job, None),
-            _ if !cluster.topology().is_ok() => Err(Failure::Passing(NOT_NOW.to_owned())),
+            _ if !cluster.topology().is_ok() => {
+                Err(Failure::Passing(Cause::NotReady, NOT_NOW.to_owned()))
+            }
             _ => Attempt::begin(node, cluster, job).and_then(|attempt| {
                 attempts += 1;
                 let outcome = attempt
@@ -39,15 +41,15 @@ pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
         let patience_s = node.config.load().replication.repl_timeout;
         let is_patient = reached_at.elapsed().as_secs() < patience_s.into();
         // Only attempts that reach the target count. Without retries, a job waits only for nodes that are not ready yet.
-        let may_retry = |why: &str| match retries_max(node) {
-            0 => attempts == 0 && (why == NOT_NOW || is_not_ready(why)),
+        let may_retry = |cause| match retries_max(node) {
+            0 => attempts == 0 && cause == Cause::NotReady,
             retries => attempts <= retries,
         };
         match outcome {
             Ok(()) | Err(Failure::Stopped) => {}
-            Err(Failure::Passing(_)) if job.is_unwanted.load(Relaxed) => drop(job.cancel()),
-            Err(Failure::Passing(why)) if is_patient && may_retry(&why) => retry(job, why),
-            Err(Failure::Passing(why) | Failure::Lasting(why)) => drop(job.fail(&why)),
+            Err(Failure::Passing(..)) if job.is_unwanted.load(Relaxed) => drop(job.cancel()),
+            Err(Failure::Passing(cause, why)) if is_patient && may_retry(cause) => retry(job, why),
+            Err(Failure::Passing(_, why) | Failure::Lasting(why)) => drop(job.fail(&why)),
         }
     }
 }
@@ -115,7 +117,7 @@ fn settle(
             }
             Handover::TakenBack => {
                 let why = "Unpaused before migration completed: the target did not take the slots";
-                return Err(Failure::Passing(why.into()));
+                return Err(Failure::Passing(Cause::Other, why.into()));
             }
         }
         if has_left {

@@ -12,7 +12,7 @@ pub(super) fn run(node: &Node, job: &Job) {
         match take_functions(node, job).and_then(|()| ask(node, job)) {
             Ok(()) | Err(Failure::Stopped) => return,
             Err(Failure::Lasting(why)) => drop(job.fail(&why)),
-            Err(Failure::Passing(why)) => {
+            Err(Failure::Passing(_, why)) => {
                 job.status().message = why;
                 rest();
             }

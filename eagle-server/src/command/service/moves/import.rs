@@ -4,7 +4,7 @@
 
 use super::begin::end_in;
 use super::safety::{self, Part};
-use super::{Failure, pause, wait_until};
+use super::{Cause, Failure, pause, wait_until};
 use crate::node::{Node, unix_ms};
 use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
@@ -20,7 +20,7 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
     if !is_claiming {
         match claim(node, cluster, job) {
             Ok(()) | Err(Failure::Stopped) => {}
-            Err(Failure::Passing(why)) => job.break_off(&why),
+            Err(Failure::Passing(_, why)) => job.break_off(&why),
             Err(Failure::Lasting(why)) => drop(job.fail(&why)),
         }
     }
@@ -63,7 +63,7 @@ fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Fail
     let taken = cluster
         .act(|state, now_ms| job.begin_claim(|| state.take_move(job.name, asked_ms, now_ms)));
     let taken = taken.ok_or(Failure::Stopped)?;
-    taken.map_err(|why| Failure::Passing(why.to_owned()))
+    taken.map_err(|why| Failure::Passing(Cause::Other, why.to_owned()))
 }
 
 /// Sends `CLUSTER SYNCSLOTS word` to the source, if it is still connected.

@@ -1,8 +1,8 @@
 //! The function libraries that come with CLUSTER MIGRATION IMPORT, as in Redis 8.8: the target takes those of the source,
 //! in place of its own of the same names, and keeps its others.
 
-use super::Failure;
 use super::link::Link;
+use super::{Cause, Failure};
 use crate::command::notify::end::commit;
 use crate::node::{Node, unix_ms};
 use eagle_cluster::moves::Job;
@@ -56,7 +56,10 @@ fn load(node: &Node, job: &Job, codes: &[&[u8]]) -> Result<(), Failure> {
         return Err(Failure::Stopped);
     }
     if node.following.is_replica() || node.pause.current(unix_ms()).is_some() {
-        return Err(Failure::Passing("This node takes no writes now".into()));
+        return Err(Failure::Passing(
+            Cause::Other,
+            "This node takes no writes now".into(),
+        ));
     }
     let (engines, mut new) = (Engines::default(), Libraries::default());
     for code in codes {

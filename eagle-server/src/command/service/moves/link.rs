@@ -1,20 +1,19 @@
 //! A connection to the other node of a move. It never blocks for long: its thread must keep reading the log ring.
 
-use super::Failure;
 use super::outgoing::Outgoing;
+use super::{Cause, Failure};
 use crate::node::{Node, unix_ms};
 use crate::session::ClientInfo;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role};
-use eagle_core::resp::{Reply, ReplyLimits};
-use eagle_tls::BlockingStream;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use eagle_cluster::outbound::{BlockingClient, Dial, configured_auth};
+use eagle_core::resp::Reply;
+use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use zeroize::Zeroizing;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -27,14 +26,10 @@ const LOOK: Duration = Duration::from_micros(500);
 /// Errors of a node that will soon be ready.
 const PASSING_ERRORS: [&str; 3] = ["TRYAGAIN", "LOADING", "BUSY"];
 
-/// How the reason of a failure begins if the connection was closed or has broken.
-pub(super) const LOST: &str = "Connection lost";
-
 pub(super) struct Link<'a> {
     node: &'a Node,
     job: &'a Job,
-    stream: BlockingStream,
-    received: Vec<u8>,
+    client: BlockingClient,
     /// What the other node said to this one's password, if it refused it.
     login_error: Option<String>,
     /// Writers may be waiting, so replies are awaited only briefly.
@@ -69,29 +64,29 @@ impl<'a> Link<'a> {
         let connector = connector.as_ref().or(login.connector.as_ref());
         let connect = || {
             let address = address_of(node, job, connector.is_some());
-            let address = address.ok_or(ErrorKind::AddrNotAvailable)?;
-            let socket = TcpStream::connect_timeout(&address, CONNECT_TIME_MAX)?;
-            socket.set_nodelay(true)?;
-            let host = address.ip().to_string();
-            let stream = BlockingStream::connect(socket, connector, &host)?;
+            let (ip, port) = address.ok_or(ErrorKind::AddrNotAvailable)?;
+            let stream =
+                Dial::new(&ip.to_string(), port, connector, CONNECT_TIME_MAX).open_blocking()?;
             stream.socket().set_nonblocking(true)?;
-            io::Result::Ok(stream)
+            BlockingClient::over(stream, || false)
         };
         let peer = peer_of(job);
-        let failed = |error| Failure::Passing(format!("Unable to connect to {peer} node: {error}"));
+        let failed = |error| {
+            Failure::Passing(
+                Cause::Other,
+                format!("Unable to connect to {peer} node: {error}"),
+            )
+        };
         let mut link = Link {
             node,
             job,
-            stream: connect().map_err(failed)?,
-            received: Vec::new(),
+            client: connect().map_err(failed)?,
             login_error: None,
             is_in_haste,
             listed: None,
         };
-        if !login.password.is_empty() {
-            let user = Some(&login.username[..]).filter(|name| !name.is_empty());
-            let words = [Some(&b"AUTH"[..]), user, Some(&login.password[..])];
-            match link.call(&words.into_iter().flatten().collect::<Vec<_>>()) {
+        if let Some(auth) = configured_auth(&login.username, &login.password) {
+            match link.call_encoded(&auth) {
                 // The other node may need no password.
                 Err(Failure::Lasting(error)) => link.login_error = Some(error),
                 reply => drop(reply?),
@@ -102,7 +97,7 @@ impl<'a> Link<'a> {
 
     /// Shows the connection in CLIENT LIST, with the flag `E`. CLIENT KILL then breaks it.
     pub fn list_as_export(&mut self) -> Result<(), Failure> {
-        let (socket, clients) = (self.stream.socket(), &self.node.clients);
+        let (socket, clients) = (self.client.socket(), &self.node.clients);
         let ends = socket
             .peer_addr()
             .and_then(|peer| Ok((peer, socket.local_addr()?)));
@@ -123,9 +118,14 @@ impl<'a> Link<'a> {
 
     /// Sends a request and waits for its reply. An error reply is a failure.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Reply, Failure> {
-        let mut bytes = Zeroizing::new(Vec::new());
+        let mut bytes = Vec::new();
         request(&mut bytes, words);
-        let (began, mut sent) = (Instant::now(), 0);
+        self.call_encoded(&bytes)
+    }
+
+    fn call_encoded(&mut self, bytes: &[u8]) -> Result<Reply, Failure> {
+        let began = Instant::now();
+        let mut sent = 0;
         let timeout = match self.job.phase() {
             // Writers wait, and the bus may tell meanwhile what was asked.
             Phase::Granted => CONNECT_TIME_MAX,
@@ -150,8 +150,9 @@ impl<'a> Link<'a> {
 
     fn refusal(&self, error: &[u8]) -> Failure {
         let error = String::from_utf8_lossy(error).into_owned();
+        let is_not_ready = PASSING_ERRORS.iter().any(|code| error.starts_with(code));
         match &self.login_error {
-            _ if is_not_ready(&error) => Failure::Passing(error),
+            _ if is_not_ready => Failure::Passing(Cause::NotReady, error),
             Some(why) if error.starts_with("NOAUTH") || error.starts_with("NOPERM") => {
                 let peer = peer_of(self.job);
                 Failure::Lasting(format!("Failed to AUTH to {peer} node: {why}"))
@@ -168,16 +169,8 @@ impl<'a> Link<'a> {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<usize, Failure> {
-        let mut count = 0;
-        while count < bytes.len() {
-            match unless_waiting(self.job, self.stream.write(&bytes[count..]))? {
-                Some(written @ 1..) => count += written,
-                _ => break,
-            }
-        }
-        // TLS may have kept bytes of this write or of an earlier one.
-        unless_waiting(self.job, self.stream.flush())?;
-        Ok(count)
+        let sent = self.client.try_send(bytes);
+        sent.map_err(|error| lost(self.job, &error))
     }
 
     /// The next reply or message of the other node, if one has arrived.
@@ -189,52 +182,35 @@ impl<'a> Link<'a> {
         {
             return Err(lost(self.job, &"CLIENT KILL has closed it"));
         }
-        let mut bytes = [0; 4096];
         loop {
-            let parsed = Reply::parse(&self.received, &ReplyLimits::default());
-            match parsed {
-                Ok(Some((reply, len))) => {
-                    self.received.drain(..len);
-                    return Ok(Some(reply));
-                }
-                Ok(None) if self.received.len() <= REPLY_BYTES_MAX => {}
+            match self.client.take_reply() {
+                Ok(Some(reply)) => return Ok(Some(reply)),
+                Ok(None) if self.client.received().len() <= REPLY_BYTES_MAX => {}
                 _ => {
                     return Err(Failure::Lasting(
                         "The other node sends no valid reply".into(),
                     ));
                 }
             }
-            // All that has arrived, so that a long reply is not parsed again for each part.
-            let before = self.received.len();
-            while self.received.len() <= REPLY_BYTES_MAX {
-                match unless_waiting(self.job, self.stream.read(&mut bytes)) {
-                    Ok(Some(count @ 1..)) => self.received.extend_from_slice(&bytes[..count]),
-                    _ if self.received.len() > before => break,
-                    Ok(None) => return Ok(None),
-                    Ok(Some(0)) => return Err(lost(self.job, &"it was closed")),
-                    Err(failure) => return Err(failure),
-                }
+            let read = self.client.try_read().map_err(|error| match error.kind() {
+                ErrorKind::UnexpectedEof => lost(self.job, &"it was closed"),
+                _ => lost(self.job, &error),
+            });
+            if read?.is_none() {
+                return Ok(None);
             }
         }
     }
 }
 
-/// `None` if the socket is not ready.
-fn unless_waiting<T>(job: &Job, outcome: io::Result<T>) -> Result<Option<T>, Failure> {
-    match outcome {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-            Ok(None)
-        }
-        Err(error) => Err(lost(job, &error)),
-    }
-}
-
 fn lost(job: &Job, error: &dyn std::fmt::Display) -> Failure {
     let peer = peer_of(job);
-    Failure::Passing(format!(
-        "{LOST} to {peer} ({error}). CLUSTER GETSLOTMIGRATIONS there may tell why"
-    ))
+    Failure::Passing(
+        Cause::ConnectionLost,
+        format!(
+            "Connection lost to {peer} ({error}). CLUSTER GETSLOTMIGRATIONS there may tell why"
+        ),
+    )
 }
 
 /// The role of the job's other node.
@@ -245,21 +221,19 @@ fn peer_of(job: &Job) -> &'static str {
     }
 }
 
-/// Whether an error reply says that the other node will soon be ready.
-pub(super) fn is_not_ready(error: &str) -> bool {
-    PASSING_ERRORS.iter().any(|code| error.starts_with(code))
-}
-
 /// The other node has said nothing for `repl-timeout` seconds.
 pub(super) fn silence() -> Failure {
-    Failure::Passing("Timed out after too long with no interaction".into())
+    Failure::Passing(
+        Cause::Other,
+        "Timed out after too long with no interaction".into(),
+    )
 }
 
-fn address_of(node: &Node, job: &Job, has_tls: bool) -> Option<SocketAddr> {
+fn address_of(node: &Node, job: &Job, has_tls: bool) -> Option<(IpAddr, u16)> {
     let topology = node.cluster.as_ref()?.topology();
     let (index, peer) = topology.nodes().find(|(_, other)| other.id == job.peer)?;
     let port = topology.ports(index).of_kind(has_tls);
-    Some(SocketAddr::new(peer.ip.as_str().parse().ok()?, port))
+    Some((peer.ip.as_str().parse().ok()?, port))
 }
 
 /// Sends `CLUSTER`, then `before`, the job's slots as `SLOTSRANGE first last ...`, and `after`.

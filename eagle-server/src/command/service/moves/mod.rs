@@ -49,11 +49,21 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(in crate::command) enum Failure {
     /// Another attempt may succeed.
-    Passing(String),
+    Passing(Cause, String),
     /// None will.
     Lasting(String),
     /// The job was ended by others, or the server shuts down.
     Stopped,
+}
+
+/// The kind of a passing failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::command) enum Cause {
+    /// One of the two nodes will soon be ready.
+    NotReady,
+    /// The connection was closed or has broken.
+    ConnectionLost,
+    Other,
 }
 
 /// The capability by which two EagleDB nodes know each other (`CLUSTER SYNCSLOTS CAPA`). Valkey ignores it.

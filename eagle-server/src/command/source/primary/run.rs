@@ -153,7 +153,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     node.follow_ring();
     let config = node.config.snapshot();
     let dialing = Dialing {
-        source: config.network.bind_source_addr.parse().ok(),
+        source: eagle_cluster::outbound::source(),
         timeout: Duration::from_secs(config.replication.repl_timeout.into()),
         connector: node.tls.replication_connector(),
     };
