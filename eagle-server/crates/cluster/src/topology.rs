@@ -288,6 +288,16 @@ pub mod holdings {
         slots
     }
 
+    /// Gives each of the `open` slots to the one node that must answer for it. Slots without an owner stay in `open`.
+    pub fn divide(topology: &Topology, open: &mut SlotSet) -> Vec<(NodeIndex, SlotSet)> {
+        let share = |node: &NodeIndex| {
+            let slots = owned(topology, *node, open);
+            open.subtract(&slots);
+            (!slots.is_empty()).then_some((*node, slots))
+        };
+        topology.serving.iter().filter_map(share).collect()
+    }
+
     /// The slots that this node is moving key by key, each with its target.
     pub fn migrating(topology: &Topology) -> impl Iterator<Item = (u16, NodeIndex)> {
         topology

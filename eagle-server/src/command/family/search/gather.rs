@@ -240,18 +240,10 @@ impl Progress {
                 assigned.push((node, share));
                 continue;
             }
-            for node in topology.serving() {
-                let slots = holdings::owned(topology, node, &share.slots);
-                if !slots.is_empty() {
-                    share.slots.subtract(&slots);
-                    assigned.push((
-                        node,
-                        Share {
-                            slots,
-                            answered_keys: share.answered_keys.clone(),
-                        },
-                    ));
-                }
+            for (node, slots) in holdings::divide(topology, &mut share.slots) {
+                let mut part = share.clone();
+                part.slots = slots;
+                assigned.push((node, part));
             }
             if !share.slots.is_empty() {
                 return Err(UNSERVED);

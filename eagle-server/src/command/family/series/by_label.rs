@@ -16,7 +16,7 @@ use crate::command::run::lock::PUT_OFF;
 use crate::session::Session;
 use bytes::Bytes;
 use eagle_budget::Limits;
-use eagle_cluster::{SlotSet, Topology};
+use eagle_cluster::{SlotSet, Topology, holdings};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{KeyInfo, PREFETCH_MAX, SLOTS, ValueType, key_slot};
 use eagle_series::Error;
@@ -177,20 +177,17 @@ pub(super) fn answer(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// The slots whose keys were all on this node at two moments.
 fn complete_slots(before: &Topology, after: &Topology) -> SlotSet {
-    let mut slots = SlotSet::new();
-    for slot in (0..SLOTS as u16).filter(|slot| before.is_settled(*slot) && after.is_settled(*slot))
-    {
-        slots.insert(slot);
-    }
-    slots
+    let is_complete = |slot: &u16| before.is_settled(*slot) && after.is_settled(*slot);
+    (0..SLOTS as u16).filter(is_complete).collect()
 }
 
 fn require_all(covered: &SlotSet, topology: &Topology) -> Result<(), Error> {
     if !topology.is_ok() {
         return Err(Error::Text("CLUSTERDOWN The cluster is down"));
     }
-    let is_whole = covered.len() == SLOTS
-        || (0..SLOTS as u16).all(|slot| covered.contains(slot) || topology.owner(slot).is_none());
+    let mut open = SlotSet::full();
+    open.subtract(covered);
+    let is_whole = holdings::divide(topology, &mut open).is_empty();
     is_whole.then_some(()).ok_or(MOVING)
 }
 

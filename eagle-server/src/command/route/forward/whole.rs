@@ -34,7 +34,7 @@ use crate::session::Session;
 use bytes::Bytes;
 use eagle_cluster::proxy::encode;
 use eagle_cluster::{Cluster, NodeFlags, NodeIndex, Topology};
-use eagle_core::resp::{Protocol, Writer};
+use eagle_core::resp::Writer;
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -72,17 +72,14 @@ pub(in crate::command) fn whole(
     let mut asker = Asker {
         batch,
         session,
-        protocol: out.protocol(),
+        out,
         topology: &topology,
     };
     let asked = asker.gather(request, gather)?;
-    Some(asked.map(|ended| match ended {
-        MergedReply::Ready(reply) => {
-            out.raw(&reply);
-            Flow::Done
-        }
-        MergedReply::Flow(flow) if entry.has(Flags::WRITE) => alone(flow),
-        MergedReply::Flow(flow) => flow,
+    Some(asked.map(|flow| match flow {
+        Flow::Done => flow,
+        _ if entry.has(Flags::WRITE) => alone(flow),
+        _ => flow,
     }))
 }
 
@@ -114,22 +111,16 @@ pub(in crate::command) fn ask_all_shards(
         let mut asker = Asker {
             batch,
             session,
-            protocol,
+            out,
             topology: &topology,
         };
-        Ok(asker
-            .ask(
-                &topology.serving(),
-                &[&Request::with_key(entry, &words, None)],
-            )?
-            .merged(merge))
+        let part = Request::with_key(entry, &words, None);
+        asker.ask(&topology.serving(), &[&part], Box::new(merge))
     });
-    match asked {
-        Ok(MergedReply::Flow(flow)) => return flow,
-        Ok(MergedReply::Ready(reply)) => out.raw(&reply),
-        Err(error) => refuse(batch, session, out, Some(request.entry), &error),
-    }
-    Flow::Done
+    asked.unwrap_or_else(|error| {
+        refuse(batch, session, out, Some(request.entry), &error);
+        Flow::Done
+    })
 }
 
 /// The nodes to which clients may be connected.
@@ -142,53 +133,15 @@ fn with_clients(topology: &Topology) -> Vec<NodeIndex> {
 
 type Pending = Pin<Box<dyn Future<Output = Bytes>>>;
 
+/// Makes the client's reply from one reply for each request, node by node.
+type Merger = Box<dyn FnOnce(&[Bytes]) -> Bytes>;
+
 /// The client that asks, and the topology that names the nodes.
 struct Asker<'s, 'b> {
     batch: &'s mut Batch<'b>,
     session: &'s mut Session,
-    protocol: Protocol,
+    out: &'s mut Writer,
     topology: &'s Topology,
-}
-
-/// The replies of the nodes that a request was sent to.
-enum NodeReplies {
-    /// One for each request, node by node. Not all may be there yet.
-    Expected {
-        replies: Vec<Pending>,
-        are_ready: bool,
-    },
-    /// It is to be tried again.
-    Paused(Flow),
-}
-
-/// The merged reply of all nodes, or the flow that yields it later.
-enum MergedReply {
-    Ready(Bytes),
-    Flow(Flow),
-}
-
-impl NodeReplies {
-    /// Makes the reply of all replies. An error among them is the reply.
-    fn merged(self, merge: impl FnOnce(&[Bytes]) -> Bytes + 'static) -> MergedReply {
-        let (replies, are_ready) = match self {
-            NodeReplies::Paused(flow) => return MergedReply::Flow(flow),
-            NodeReplies::Expected { replies, are_ready } => (replies, are_ready),
-        };
-        let all = async move {
-            let mut done = Vec::with_capacity(replies.len());
-            for reply in replies {
-                done.push(reply.await);
-            }
-            match done.iter().find(|reply| reply.starts_with(b"-")) {
-                Some(error) => error.clone(),
-                None => merge(&done),
-            }
-        };
-        match are_ready {
-            true => MergedReply::Ready(super::split::ready(Box::pin(all)).unwrap_or(NONSENSE)),
-            false => MergedReply::Flow(Flow::Forwarded(Box::pin(all))),
-        }
-    }
 }
 
 impl Asker<'_, '_> {
@@ -197,76 +150,59 @@ impl Asker<'_, '_> {
         &mut self,
         request: &Request<'_>,
         gather: Gather,
-    ) -> Option<Result<MergedReply, CommandError>> {
-        let (entry, argv) = (request.entry, request.argv);
-        let (topology, protocol) = (self.topology, self.protocol);
-        Some(match gather {
-            Gather::Scan => {
-                // With an invalid cursor the command runs here, and its handler replies the error.
-                let cursor = argv.get(1).and_then(|word| parse_cursor(word).ok())?;
-                let Some(step) = Step::at(&topology.shards(), cursor) else {
-                    let end = Bytes::from_static(b"*2\r\n$1\r\n0\r\n*0\r\n");
-                    return Some(Ok(MergedReply::Ready(end)));
-                };
-                let at = step.at.to_string();
-                let mut words = argv.to_vec();
-                words[1] = at.as_bytes();
-                let asked = self.ask(&[step.node], &[&Request::with_key(entry, &words, None)]);
-                asked.map(|replies| replies.merged(move |replies| step.finish(&replies[0])))
-            }
+    ) -> Option<Result<Flow, CommandError>> {
+        let protocol = self.out.protocol();
+        let nodes = match gather {
+            Gather::Names | Gather::Counts | Gather::Patterns => with_clients(self.topology),
+            _ => self.topology.serving(),
+        };
+        let merge: Merger = match gather {
+            Gather::Scan => return self.scan(request),
             Gather::Draw => {
                 let Lookup::Found(size) = table().lookup(&[b"dbsize"]) else {
                     return Some(Err(NO_SIZE));
                 };
                 let size = Request::with_key(size, &[b"DBSIZE"], None);
-                let asked = self.ask(&topology.serving(), &[&size, request]);
-                asked.map(|replies| replies.merged(draw))
+                return Some(self.ask(&nodes, &[&size, request], Box::new(draw)));
             }
-            Gather::Keys => {
-                let asked = self.ask(&topology.serving(), &[request]);
-                asked.map(|replies| replies.merged(join))
-            }
-            Gather::Keyspace => {
-                let asked = self.ask(&topology.serving(), &[request]);
-                asked.map(|replies| replies.merged(move |replies| keyspace(protocol, replies)))
-            }
-            Gather::First => {
-                let asked = self.ask(&topology.serving(), &[request]);
-                asked.map(|replies| replies.merged(|replies| replies[0].clone()))
-            }
-            Gather::Names => {
-                let asked = self.ask(&with_clients(topology), &[request]);
-                asked.map(|replies| replies.merged(names))
-            }
-            Gather::Counts => {
-                let asked = self.ask(&with_clients(topology), &[request]);
-                asked.map(|replies| replies.merged(move |replies| counts(protocol, replies)))
-            }
-            Gather::Patterns => {
-                let asked = self.ask(&with_clients(topology), &[request]);
-                let sum = merge_all(protocol, Merge::Sum, Vec::new());
-                asked.map(|replies| replies.merged(sum))
-            }
-            Gather::Merged(merge) => {
-                let asked = self.ask(&topology.serving(), &[request]);
-                asked.map(|replies| {
-                    replies.merged(move |replies| merge_all(protocol, merge, Vec::new())(replies))
-                })
-            }
-        })
+            Gather::Keys => Box::new(join),
+            Gather::Keyspace => Box::new(move |replies| keyspace(protocol, replies)),
+            Gather::First => Box::new(|replies| replies[0].clone()),
+            Gather::Names => Box::new(names),
+            Gather::Counts => Box::new(move |replies| counts(protocol, replies)),
+            Gather::Patterns => Box::new(merge_all(protocol, Merge::Sum, Vec::new())),
+            Gather::Merged(merge) => Box::new(merge_all(protocol, merge, Vec::new())),
+        };
+        Some(self.ask(&nodes, &[request], merge))
     }
 
-    /// Sends the requests to each of `nodes`. This node goes first: if a request must wait here, nothing has been sent
-    /// yet.
+    /// With an invalid cursor the command runs here, and its handler replies the error.
+    fn scan(&mut self, request: &Request<'_>) -> Option<Result<Flow, CommandError>> {
+        let cursor = parse_cursor(request.argv.get(1)?).ok()?;
+        let Some(step) = Step::at(&self.topology.shards(), cursor) else {
+            self.out.raw(b"*2\r\n$1\r\n0\r\n*0\r\n");
+            return Some(Ok(Flow::Done));
+        };
+        let at = step.at.to_string();
+        let mut words = request.argv.to_vec();
+        words[1] = at.as_bytes();
+        let part = Request::with_key(request.entry, &words, None);
+        let merge: Merger = Box::new(move |replies| step.finish(&replies[0]));
+        Some(self.ask(&[step.node], &[&part], merge))
+    }
+
+    /// Sends the requests to each of `nodes`, and merges the replies unless one is an error. This node goes first: if a request
+    /// must wait here, nothing has been sent yet.
     fn ask(
         &mut self,
         nodes: &[NodeIndex],
         requests: &[&Request<'_>],
-    ) -> Result<NodeReplies, CommandError> {
-        let dialect = dialect(self.session, self.protocol);
+        merge: Merger,
+    ) -> Result<Flow, CommandError> {
+        let dialect = dialect(self.session, self.out.protocol());
         let routes = self.topology.routes();
         if self.session.order.must_wait(routes, dialect) {
-            return Ok(NodeReplies::Paused(WAIT));
+            return Ok(WAIT);
         }
         let is_here = |node: &NodeIndex| *node == self.topology.myself();
         let mut lanes = Vec::new();
@@ -278,20 +214,20 @@ impl Asker<'_, '_> {
                 routes,
             };
             if !lane.has_room(self.batch, self.session) {
-                return Ok(NodeReplies::Paused(WAIT));
+                return Ok(WAIT);
             }
             lanes.push(lane);
         }
         let (mut replies, mut are_ready): (Vec<Pending>, bool) = (Vec::new(), lanes.is_empty());
         for request in requests.iter().filter(|_| nodes.iter().any(is_here)) {
-            let mut out = Writer::new(self.protocol);
+            let mut out = Writer::new(self.out.protocol());
             match run_or_send(self.batch, self.session, &mut out, request) {
                 Flow::Done => replies.push(Box::pin(ready(out.take()))),
                 Flow::Later(reply) => {
                     are_ready = false;
                     replies.push(Box::pin(async { Bytes::from(reply.await) }));
                 }
-                flow => return Ok(NodeReplies::Paused(flow)),
+                flow => return Ok(flow),
             }
         }
         if !are_ready && let Some(own) = replies.pop() {
@@ -313,13 +249,26 @@ impl Asker<'_, '_> {
                     // The lanes had room just now. The requests already sent are safe to repeat.
                     flow => {
                         self.session.order.split(false);
-                        return Ok(NodeReplies::Paused(flow));
+                        return Ok(flow);
                     }
                 }
             }
         }
         self.session.order.split(false);
-        Ok(NodeReplies::Expected { replies, are_ready })
+        let merged = Box::pin(async move {
+            let mut done = Vec::with_capacity(replies.len());
+            for reply in replies {
+                done.push(reply.await);
+            }
+            let error = done.iter().find(|reply| reply.starts_with(b"-"));
+            error.cloned().unwrap_or_else(|| merge(&done))
+        });
+        if !are_ready {
+            return Ok(Flow::Forwarded(merged));
+        }
+        self.out
+            .raw(&super::split::ready(merged).unwrap_or(NONSENSE));
+        Ok(Flow::Done)
     }
 }
 
