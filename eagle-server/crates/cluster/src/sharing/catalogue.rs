@@ -94,6 +94,12 @@ impl Catalogue {
         }
         wins
     }
+
+    /// Takes all entries that win, and returns their keys.
+    pub(super) fn merge_all(&mut self, other: &Catalogue) -> Vec<Key> {
+        let taken = other.iter().filter(|(key, entry)| self.merge(key, entry));
+        taken.map(|(key, _)| key.clone()).collect()
+    }
 }
 
 #[cfg(test)]
@@ -102,9 +108,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn pull(nodes: &mut [Catalogue], to: usize, from: usize) {
-        for (key, entry) in nodes[from].clone().iter() {
-            nodes[to].merge(key, entry);
-        }
+        let theirs = nodes[from].clone();
+        nodes[to].merge_all(&theirs);
     }
 
     proptest! {

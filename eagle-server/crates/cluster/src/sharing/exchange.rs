@@ -1,22 +1,17 @@
-//! The shared values of a running node: their file, and their exchange with other nodes.
+//! The bus as the transport of a [`Spread`], for users, libraries and settings.
 //!
-//! A node sends its own changes to all nodes at once. Each node also sends a status with a digest of its catalogue, when that
-//! changes and every few seconds. A node whose digest differs from a peer's asks one such peer a second for all entries. So a node
-//! that has missed a change gets it from any node that has it.
+//! Each node sends a status with its digest, when that changes and every few seconds. It asks one due peer a second for all entries.
 //!
 //! These frames are sent and accepted only on links whose peer has proved the bus secret.
 
-use super::catalogue::{Catalogue, Key};
-use super::wire;
+use super::{Catalogue, Change, Contact, Key, RETRY_PAUSE, Spread, Subject, file, wire};
 use crate::state::Direction;
 use crate::{Cluster, NodeId};
 use bytes::Bytes;
 use eagle_base::clock::unix_ms;
 use eagle_base::log::user_data;
-use eagle_base::whole_file::{Draft, sync_folder};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_64;
@@ -28,14 +23,9 @@ const INBOX_BYTES_MAX: usize = 64 << 20;
 const STATUS_PERIOD: Duration = Duration::from_secs(10);
 /// How long the status of a peer counts.
 const STATUS_AGE_MAX: Duration = Duration::from_secs(30);
-/// The pause between two pulls, and between two attempts to write the file.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The most problems in a status, and the most characters of each.
 const PROBLEMS_MAX: usize = 32;
 const PROBLEM_CHARS_MAX: usize = 300;
-
-/// A key with its new value, or with `None` to delete it.
-pub type Change = (Key, Option<Bytes>);
 
 /// The state, and the frames that wait for [`exchange`]. The bus never waits for the lock of the state.
 #[derive(Default)]
@@ -62,18 +52,11 @@ pub struct Report {
     pub problems: Vec<String>,
 }
 
-struct Peer {
-    digest: u64,
-    problems: Vec<String>,
-    heard_at: Instant,
-}
-
 /// The shared values of this node.
 #[derive(Default)]
 pub struct State {
     path: PathBuf,
-    catalogue: Catalogue,
-    digest: u64,
+    spread: Spread,
     /// The users and settings that the server has put in force or has refused, with their versions.
     pub applied: BTreeMap<Key, super::Version>,
     /// Why values are not in force on this node.
@@ -82,7 +65,8 @@ pub struct State {
     store_error: Option<String>,
     /// Changes of this node that have yet to be sent.
     unsent: Catalogue,
-    peers: BTreeMap<NodeId, Peer>,
+    /// The problems in the last status of each node.
+    peers: BTreeMap<NodeId, Vec<String>>,
     /// For each node: the link and the hash of the last status sent to it, and the time.
     told: BTreeMap<NodeId, (u64, u64, Instant)>,
     retried_at: Option<Instant>,
@@ -96,25 +80,19 @@ pub fn lock(cluster: &Cluster) -> MutexGuard<'_, State> {
 impl State {
     /// Reads the file at `path`, if it exists.
     pub fn open(&mut self, path: PathBuf) -> Result<(), String> {
-        let shown = path.display();
-        self.catalogue = match std::fs::read(&path) {
-            Ok(bytes) => wire::read_file(&bytes).ok_or_else(|| {
-                format!("{shown} is damaged. Remove it, and this node gets the shared values from the other nodes")
-            })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Catalogue::default(),
-            Err(error) => return Err(format!("Can't read {shown}: {error}")),
-        };
-        (self.path, self.digest) = (path, xxh3_64(&wire::entries(&self.catalogue)));
+        self.spread = Spread::new(Subject::Values);
+        self.spread.merge(&file::read(&path, "shared values")?);
+        self.path = path;
         Ok(())
     }
 
     pub fn catalogue(&self) -> &Catalogue {
-        &self.catalogue
+        self.spread.catalogue()
     }
 
     /// Changes whenever the catalogue does.
     pub fn digest(&self) -> u64 {
-        self.digest
+        self.spread.digest()
     }
 
     /// Makes changes at this node, `origin`, and stores them durably. After an error, nothing has changed.
@@ -122,13 +100,10 @@ impl State {
         if changes.is_empty() {
             return Ok(());
         }
-        let (mut next, mut unsent) = (self.catalogue.clone(), self.unsent.clone());
+        let mut next = self.spread.clone();
         let only_deletes = changes.iter().all(|(_, value)| value.is_none());
-        for (key, value) in changes {
-            let entry = next.change(key.clone(), value, origin, unix_ms());
-            unsent.merge(&key, &entry);
-        }
-        let entries = wire::entries(&next);
+        let new = next.change(changes, origin, unix_ms());
+        let entries = next.entries();
         if entries.len() > CATALOGUE_BYTES_MAX && !only_deletes {
             return Err(format!(
                 "The shared values would exceed {} MiB",
@@ -136,15 +111,17 @@ impl State {
             ));
         }
         self.store(&entries)?;
-        (self.catalogue, self.unsent, self.digest) = (next, unsent, xxh3_64(&entries));
+        self.spread = next;
+        self.unsent.merge_all(&new);
         Ok(())
     }
 
     /// Forgets all entries, for a node that leaves its cluster.
     pub fn clear(&mut self) {
-        if self.catalogue.iter().next().is_some() {
+        if self.catalogue().iter().next().is_some() {
             *self = State {
                 path: std::mem::take(&mut self.path),
+                spread: Spread::new(Subject::Values),
                 ..State::default()
             };
             self.store_merged();
@@ -152,23 +129,15 @@ impl State {
     }
 
     fn store(&mut self, entries: &[u8]) -> Result<(), String> {
-        let write = || {
-            let mut draft =
-                Draft::create(self.path.with_added_extension("tmp"), &self.path, 0o600)?;
-            draft.write_all(&wire::file(entries))?;
-            draft.replace()?;
-            sync_folder(&self.path)
-        };
-        write().map_err(|error| format!("Can't write {}: {error}", self.path.display()))?;
+        file::write(&self.path, entries)
+            .map_err(|error| format!("Can't write {}: {error}", self.path.display()))?;
         self.store_error = None;
         Ok(())
     }
 
     /// Stores a catalogue that stays in force even if that fails.
     fn store_merged(&mut self) {
-        let entries = wire::entries(&self.catalogue);
-        self.digest = xxh3_64(&entries);
-        if let Err(error) = self.store(&entries) {
+        if let Err(error) = self.store(&self.spread.entries()) {
             if self.store_error.is_none() {
                 tracing::warn!("{error}");
             }
@@ -196,41 +165,28 @@ impl State {
 
     /// The status of another node; `None` if it has sent none lately.
     pub fn report_of(&self, id: &NodeId) -> Option<Report> {
-        self.peers.get(id).map(|peer| Report {
-            is_current: peer.digest == self.digest,
-            problems: peer.problems.clone(),
+        self.peers.get(id).map(|problems| Report {
+            is_current: self.spread.agrees(id),
+            problems: problems.clone(),
         })
     }
 
     /// Whether this node reaches other nodes, and all of them have reported the same entries as it has.
     pub fn is_current(&self) -> bool {
-        let agrees = |id| {
-            self.peers
-                .get(id)
-                .is_some_and(|peer| peer.digest == self.digest)
-        };
-        !self.told.is_empty() && self.told.keys().all(agrees)
+        !self.told.is_empty() && self.told.keys().all(|id| self.spread.agrees(id))
     }
 
-    /// Returns whether any entry was new.
-    fn merge(&mut self, theirs: &Catalogue) -> bool {
-        let mut has_changed = false;
-        for (key, entry) in theirs.iter() {
-            if self.catalogue.merge(key, entry) {
-                has_changed = true;
-                let (kind, name) = (key.0.word(), user_data(key.1.escape_ascii()));
-                let verb = if entry.value.is_some() {
-                    "set"
-                } else {
-                    "removed"
-                };
-                tracing::info!(
-                    "Node {} has {verb} the shared {kind} '{name}'",
-                    entry.version.origin
-                );
-            }
+    fn merge(&mut self, theirs: &Catalogue) {
+        let taken = self.spread.merge(theirs);
+        for (key, entry) in taken.iter().filter_map(|key| Some((key, theirs.get(key)?))) {
+            let (kind, name) = (key.0.word(), user_data(key.1.escape_ascii()));
+            let verb = entry.value.as_ref().map_or("removed", |_| "set");
+            let origin = entry.version.origin;
+            tracing::info!("Node {origin} has {verb} the shared {kind} '{name}'");
         }
-        has_changed
+        if !taken.is_empty() {
+            self.store_merged();
+        }
     }
 
     fn note_status(&mut self, sender: NodeId, body: &[u8]) {
@@ -238,35 +194,31 @@ impl State {
             return;
         };
         let text = String::from_utf8_lossy(text);
-        let peer = Peer {
-            digest: u64::from_be_bytes(*digest),
-            problems: text.lines().take(PROBLEMS_MAX).map(str::to_owned).collect(),
-            heard_at: Instant::now(),
-        };
-        if self.peers.insert(sender, peer).is_none() {
+        let problems = text.lines().take(PROBLEMS_MAX).map(str::to_owned).collect();
+        let contact = Contact::Digest(u64::from_be_bytes(*digest));
+        self.spread.note(sender, contact, Instant::now());
+        if self.peers.insert(sender, problems).is_none() {
             // It may have dropped this node's status while it did not share.
             self.told.remove(&sender);
         }
     }
 
-    /// The peer to ask for its entries, if it is time for that. Also repeats a write that has failed.
+    /// The peer to ask for its entries, if it is time for that. Also forgets silent peers, and repeats a write that has failed.
     fn retry(&mut self) -> Option<NodeId> {
-        let is_due = self.store_error.is_some()
-            || self.peers.values().any(|peer| peer.digest != self.digest);
+        let now = Instant::now();
+        self.spread.retain(|_, at| now < at + STATUS_AGE_MAX);
+        self.peers.retain(|id, _| self.spread.contact(id).is_some());
+        let due = self.peers.keys().filter(|id| self.spread.is_due(id, now));
+        let chosen = due.copied().min_by_key(|_| rand::random::<u32>());
+        let is_due = self.store_error.is_some() || chosen.is_some();
         if !is_due || self.retried_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
             return None;
         }
-        self.retried_at = Some(Instant::now());
+        self.retried_at = Some(now);
         if self.store_error.is_some() {
             self.store_merged();
         }
-        let others = self
-            .peers
-            .iter()
-            .filter(|(_, peer)| peer.digest != self.digest);
-        others
-            .map(|(id, _)| *id)
-            .min_by_key(|_| rand::random::<u32>())
+        chosen
     }
 }
 
@@ -289,24 +241,21 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
         link.map(|link| links.send(*link, frame.clone())).is_some()
     };
     let state = &mut *lock(cluster);
-    let (mut has_changed, mut pulling) = (false, Vec::new());
+    let mut arrived = Catalogue::default();
+    let mut pulling = Vec::new();
     let messages = frames.iter().filter_map(|frame| wire::read_frame(frame));
     // A node that was removed from the cluster may still know the secret.
     for (sender, message, body) in messages.filter(|(sender, ..)| routes.contains_key(sender)) {
         match message {
             wire::STATUS => state.note_status(sender, body),
             wire::PULL if !pulling.contains(&sender) => pulling.push(sender),
-            wire::ENTRIES => {
-                has_changed |= wire::read_entries(body).is_some_and(|theirs| state.merge(&theirs))
-            }
+            wire::ENTRIES => drop(arrived.merge_all(&wire::read_entries(body).unwrap_or_default())),
             _ => {}
         }
     }
-    if has_changed {
-        state.store_merged();
-    }
+    state.merge(&arrived);
     if !pulling.is_empty() {
-        let frame = wire::frame(myself, wire::ENTRIES, &wire::entries(&state.catalogue));
+        let frame = wire::frame(myself, wire::ENTRIES, &state.spread.entries());
         for id in &pulling {
             send(id, &frame);
         }
@@ -318,14 +267,11 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
             send(id, &frame);
         }
     }
-    state
-        .peers
-        .retain(|_, peer| peer.heard_at.elapsed() < STATUS_AGE_MAX);
     if let Some(id) = state.retry() {
         send(&id, &wire::frame(myself, wire::PULL, &[]));
     }
     let problems = state.own_report().problems.join("\n");
-    let status = [&state.digest.to_be_bytes()[..], problems.as_bytes()].concat();
+    let status = [&state.digest().to_be_bytes()[..], problems.as_bytes()].concat();
     let (hash, frame) = (xxh3_64(&status), wire::frame(myself, wire::STATUS, &status));
     state
         .told

@@ -64,16 +64,14 @@ pub(in crate::command) fn find(
         return in_pool();
     }
     let shared = SHARED.read().find(db, name);
-    shared.or_else(|| {
-        in_pool().filter(|schema| SHARED.read().catalogue.get(db, &schema.name).is_none())
-    })
+    shared.or_else(|| in_pool().filter(|schema| SHARED.read().entry(db, &schema.name).is_none()))
 }
 
 /// All indexes that clients know in a database.
 pub(in crate::command) fn all(view: &View<'_>, db: u8) -> Vec<Arc<Schema>> {
     let mut all = indexing::definitions(view, db);
     let shared = SHARED.read();
-    all.retain(|schema| shared.catalogue.get(db, &schema.name).is_none());
+    all.retain(|schema| shared.entry(db, &schema.name).is_none());
     all.extend(shared.of_db(db).cloned());
     all
 }
@@ -228,7 +226,7 @@ fn differences(node: &Node, view: &View<'_>) -> Differences {
 impl Differences {
     fn add(&mut self, db: u8, in_pool: &[Arc<Schema>], shared: &Shared) {
         for schema in in_pool {
-            match shared.catalogue.get(db, &schema.name) {
+            match shared.entry(db, &schema.name) {
                 None => self.unrecorded.push(Edit::define(db, schema.clone())),
                 Some(entry) if entry.value.is_none() => self.missing.push(Edit::drop(db, schema)),
                 Some(_) => {}
@@ -266,7 +264,7 @@ pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
         let mut shared = SHARED.write();
         found
             .unrecorded
-            .retain(|edit| shared.catalogue.get(edit.db, &edit.name).is_none());
+            .retain(|edit| shared.entry(edit.db, &edit.name).is_none());
         // With time 0 they lose against any change that another node knows of.
         shared.record(cluster, &found.unrecorded, 0);
         found.missing

@@ -5,13 +5,11 @@ use super::definitions::Edit;
 use super::peers::MALFORMED;
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
-use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_cluster::Cluster;
-use eagle_cluster::sharing::IndexCatalogue;
+use eagle_cluster::sharing::{self, Catalogue, Entry, Key, Kind, Spread, Subject, file};
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
@@ -21,14 +19,31 @@ pub(in crate::command) static SHARED: LazyLock<RwLock<Shared>> = LazyLock::new(R
 /// The path of the file, and the digest of the catalogue in it. Queries never wait for this lock.
 static FILE: Mutex<Option<(PathBuf, u64)>> = Mutex::new(None);
 
-#[derive(Default)]
 pub(in crate::command) struct Shared {
-    pub(super) catalogue: IndexCatalogue,
+    pub(super) spread: Spread,
     /// The decoded values of the catalogue, by database and name.
     schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
 }
 
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared {
+            spread: Spread::new(Subject::Indexes),
+            schemas: BTreeMap::new(),
+        }
+    }
+}
+
+fn key_of(db: u8, name: &[u8]) -> Key {
+    (Kind::Index, [&[db], name].concat().into())
+}
+
 impl Shared {
+    /// The last change of an index. After a drop it has no value.
+    pub(super) fn entry(&self, db: u8, name: &[u8]) -> Option<&Entry> {
+        self.spread.catalogue().get(&key_of(db, name))
+    }
+
     pub fn of_db(&self, db: u8) -> impl Iterator<Item = &Arc<Schema>> {
         let from = self.schemas.range((db, Vec::new())..);
         from.map_while(move |((of, _), schema)| (*of == db).then_some(schema))
@@ -50,24 +65,30 @@ impl Shared {
             self.set((edit.db, edit.name.clone()), edit.schema.clone());
         }
         let value = |edit: &Edit| edit.schema.as_ref().map(|schema| schema.encode().into());
-        let changes = edits
-            .iter()
-            .map(|edit| (edit.db, &edit.name[..], value(edit)));
+        let change = |edit: &Edit| (key_of(edit.db, &edit.name), value(edit));
+        let changes = edits.iter().map(change).collect();
         let topology = cluster.topology();
-        self.catalogue
-            .change(changes, topology.node(topology.myself()).id, now_ms)
+        let origin = topology.node(topology.myself()).id;
+        sharing::entries(&self.spread.change(changes, origin, now_ms))
     }
 
     /// Takes the entries of another node that are newer.
     pub(super) fn merge(&mut self, entries: &[u8]) -> Result<(), CommandError> {
-        for (db, name) in self.catalogue.merge(entries).ok_or(MALFORMED)? {
-            let value = self
-                .catalogue
-                .get(db, &name)
-                .and_then(|entry| entry.value.as_deref());
+        let are_indexes = |theirs: &Catalogue| theirs.iter().all(|(key, _)| key.0 == Kind::Index);
+        let theirs = sharing::read_entries(entries).filter(are_indexes);
+        self.take(&theirs.ok_or(MALFORMED)?);
+        Ok(())
+    }
+
+    fn take(&mut self, theirs: &Catalogue) {
+        for key in self.spread.merge(theirs) {
+            let (Kind::Index, [db, name @ ..]) = (key.0, &key.1[..]) else {
+                continue;
+            };
+            let value = theirs.get(&key).and_then(|entry| entry.value.as_deref());
             match value.map(Schema::decode).transpose() {
                 Ok(schema) if schema.as_ref().is_none_or(|schema| schema.name == name) => {
-                    self.set((db, name), schema.map(Arc::new));
+                    self.set((*db, name.to_vec()), schema.map(Arc::new));
                 }
                 _ => tracing::warn!(
                     "This version cannot read the cluster's definition of the index '{}'",
@@ -75,7 +96,6 @@ impl Shared {
                 ),
             }
         }
-        Ok(())
     }
 
     fn set(&mut self, key: (u8, Vec<u8>), schema: Option<Arc<Schema>>) {
@@ -87,7 +107,7 @@ impl Shared {
 }
 
 pub(super) fn digest() -> u64 {
-    SHARED.read().catalogue.digest()
+    SHARED.read().spread.digest()
 }
 
 /// Reads the file of a cluster node. Call it before any client is served.
@@ -98,16 +118,8 @@ pub(crate) fn restore(node: &Node) -> Result<(), String> {
     let config = node.config.snapshot();
     let name = format!("{}.indexes", config.cluster.cluster_config_file);
     let path = Path::new(&config.process.dir).join(name);
-    let shown = path.display();
-    match std::fs::read(&path) {
-        Ok(bytes) => IndexCatalogue::entries_in(&bytes)
-            .and_then(|entries| SHARED.write().merge(&entries).ok())
-            .ok_or_else(|| format!(
-                "{shown} is damaged. Remove it, and this node gets the definitions of indexes from the other nodes"
-            ))?,
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(format!("Can't read {shown}: {error}")),
-    }
+    let stored = file::read(&path, "definitions of indexes")?;
+    SHARED.write().take(&stored);
     *FILE.lock() = Some((path, digest()));
     Ok(())
 }
@@ -120,15 +132,9 @@ pub(in crate::command) fn store() -> Result<(), CommandError> {
     };
     let (bytes, digest) = {
         let shared = SHARED.read();
-        (shared.catalogue.file(), shared.catalogue.digest())
+        (shared.spread.entries(), shared.spread.digest())
     };
-    let write = || {
-        let mut draft = Draft::create(path.with_added_extension("tmp"), path, 0o600)?;
-        draft.write_all(&bytes)?;
-        draft.replace()?;
-        sync_folder(path)
-    };
-    write().map_err(|error| {
+    file::write(path, &bytes).map_err(|error| {
         CommandError::owned(format!(
             "ERR The definitions of indexes have changed, but their file cannot be written: {error}"
         ))

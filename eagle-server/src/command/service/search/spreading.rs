@@ -1,8 +1,7 @@
-//! Bringing the definitions of indexes to all nodes of a cluster.
+//! Client connections as the transport of a [`Spread`], for the definitions of indexes.
 //!
-//! A command sends its change to all nodes before it replies. In the background, a node calls each node that has not confirmed
-//! the digest of its present catalogue, and the two merge their entries. In a cluster that has never had an index, no node calls
-//! another.
+//! A command sends its change to all nodes before it replies. In the background, a node calls each node that is due, and the two
+//! merge their entries.
 
 use super::peers::{self, Failure, Sender, join_all};
 use super::shared::{self, SHARED};
@@ -10,10 +9,10 @@ use super::{cursors, definitions, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
 use eagle_cluster::proxy::Pool;
+use eagle_cluster::sharing::{Contact, RETRY_PAUSE, Spread};
 use eagle_cluster::{NodeFlags, NodeId, Topology, TopologyNode};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -23,10 +22,6 @@ use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 const PERIOD: Duration = Duration::from_millis(100);
 /// How long an exchange with one node may take.
 const EXCHANGE_MAX: Duration = Duration::from_secs(2);
-/// The pause before an exchange or a change of the pool is tried again.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long a node's answer counts. The node may lose its files, or be replaced by another server.
-const CONTACT_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The message of FT._SYNC, and of its reply.
 #[derive(Serialize, Deserialize)]
@@ -36,22 +31,9 @@ pub(in crate::command) struct Offer {
     entries: Vec<u8>,
 }
 
-/// The result of the last exchange with a node.
-#[derive(Clone, Copy, PartialEq)]
-enum Contact {
-    /// A command waits for the result.
-    Awaited,
-    Digest(u64),
-    Foreign,
-    Failed,
-}
-
-static CONTACTS: Mutex<BTreeMap<NodeId, (Contact, Instant)>> = Mutex::new(BTreeMap::new());
-
 /// Forgets all definitions, for a node that leaves its cluster.
 pub(in crate::command) fn forget() {
     *SHARED.write() = Default::default();
-    CONTACTS.lock().clear();
 }
 
 /// Stores the catalogue, and puts it in force on this node.
@@ -75,12 +57,12 @@ pub(in crate::command) async fn answer(
     offered: u64,
 ) -> Result<Offer, CommandError> {
     settle(node).await?;
-    let catalogue = &SHARED.read().catalogue;
-    let digest = catalogue.digest();
+    let spread = &SHARED.read().spread;
+    let digest = spread.digest();
     let entries = if digest == offered {
         Vec::new()
     } else {
-        catalogue.entries()
+        spread.entries()
     };
     Ok(Offer { digest, entries })
 }
@@ -109,7 +91,7 @@ pub(in crate::command) async fn exchange(
         .as_ref()
         .is_ok_and(|digest| *digest != shared::digest())
     {
-        let all = SHARED.read().catalogue.entries();
+        let all = SHARED.read().spread.entries();
         outcome = offer(all).await;
     }
     let contact = match outcome {
@@ -117,7 +99,7 @@ pub(in crate::command) async fn exchange(
         Err(Failure::Foreign) => Contact::Foreign,
         Err(_) => Contact::Failed,
     };
-    CONTACTS.lock().insert(peer.id, (contact, Instant::now()));
+    SHARED.write().spread.note(peer.id, contact, Instant::now());
     outcome.map(drop)
 }
 
@@ -147,61 +129,51 @@ pub(in crate::command) async fn spread(
 /// Whether a search command must wait, because this node has yet to ask a primary for its definitions. So a node that is new or
 /// has restarted does not answer from an old catalogue. Starts the exchanges.
 pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> bool {
-    let (mut contacts, mut waits) = (CONTACTS.lock(), false);
-    for index in topology
-        .serving()
-        .into_iter()
-        .filter(|index| *index != topology.myself())
-    {
-        let peer = topology.node(index);
-        match contacts.get(&peer.id) {
-            Some((Contact::Awaited, at)) => waits |= at.elapsed() < EXCHANGE_MAX,
-            Some((contact, at)) if *contact != Contact::Foreign || at.elapsed() < EXCHANGE_MAX => {}
-            _ => {
-                contacts.insert(peer.id, (Contact::Awaited, Instant::now()));
-                let (sender, peer) = (Sender::of(thread), peer.clone());
-                spawn_local(async move { exchange(&sender, &peer, &[]).await });
-                waits = true;
-            }
+    // `None` if the primary must be asked.
+    let is_awaited = |spread: &Spread, peer: &TopologyNode| match spread.contact(&peer.id)? {
+        (Contact::Foreign, at) if at.elapsed() >= EXCHANGE_MAX => None,
+        (contact, at) => Some(contact == Contact::Awaited && at.elapsed() < EXCHANGE_MAX),
+    };
+    let shared = SHARED.read();
+    if other_primaries(topology).all(|peer| is_awaited(&shared.spread, peer) == Some(false)) {
+        return false;
+    }
+    drop(shared);
+    let spread = &mut SHARED.write().spread;
+    for peer in other_primaries(topology) {
+        if is_awaited(spread, peer).is_none() {
+            spread.note(peer.id, Contact::Awaited, Instant::now());
+            let (sender, peer) = (Sender::of(thread), peer.clone());
+            spawn_local(async move { exchange(&sender, &peer, &[]).await });
         }
     }
-    waits
+    true
+}
+
+fn other_primaries(topology: &Topology) -> impl Iterator<Item = &TopologyNode> {
+    let serving = topology.serving().into_iter();
+    let others = serving.filter(|index| *index != topology.myself());
+    others.map(|index| topology.node(index))
 }
 
 /// Fails if a primary is known to have no search.
 pub(in crate::command) fn require_eagledb(topology: &Topology) -> Result<(), CommandError> {
-    let contacts = CONTACTS.lock();
-    let mut primaries = topology
-        .serving()
-        .into_iter()
-        .map(|index| topology.node(index));
-    let foreign =
-        primaries.find(|node| matches!(contacts.get(&node.id), Some((Contact::Foreign, _))));
+    let spread = &SHARED.read().spread;
+    let foreign = other_primaries(topology)
+        .find(|node| matches!(spread.contact(&node.id), Some((Contact::Foreign, _))));
     foreign.map_or(Ok(()), |node| Err(Failure::Foreign.into_error(node)))
 }
 
 /// The nodes that may lack entries of this node.
 fn due(topology: &Topology) -> Vec<&TopologyNode> {
-    let digest = shared::digest();
-    if digest == 0 {
-        return Vec::new();
+    let now = Instant::now();
+    let is_due = |peer: &&TopologyNode| SHARED.read().spread.is_due(&peer.id, now);
+    let peers: Vec<_> = others(topology).filter(is_due).collect();
+    if !peers.is_empty() {
+        let known: BTreeSet<NodeId> = topology.nodes().map(|(_, node)| node.id).collect();
+        SHARED.write().spread.retain(|id, _| known.contains(id));
     }
-    let mut contacts = CONTACTS.lock();
-    if contacts.len() >= topology.nodes().count() {
-        contacts.retain(|id, _| topology.nodes().any(|(_, node)| node.id == *id));
-    }
-    let is_due = |node: &&TopologyNode| {
-        contacts.get(&node.id).is_none_or(|(contact, at)| {
-            let is_settled = [Contact::Foreign, Contact::Digest(digest)].contains(contact);
-            at.elapsed()
-                >= if is_settled {
-                    CONTACT_AGE_MAX
-                } else {
-                    RETRY_PAUSE
-                }
-        })
-    };
-    others(topology).filter(is_due).collect()
+    peers
 }
 
 /// The background thread's connections to other nodes.
