@@ -15,7 +15,7 @@
 //!
 //! The upper-case words are subcommands of `CLUSTER SYNCSLOTS`, as in Valkey 9. The code is in three places:
 //!
-//! - `state/moves.rs` and `state/claims.rs` decide who owns the slots, and keep what must survive a restart ([`SavedMoves`]).
+//! - `state/moves/` decides who owns the slots, and keeps what must survive a restart ([`SavedMoves`]).
 //! - This module has the [jobs](Job): the progress of each move, for operators and for the threads that do the work.
 //! - `command/service/moves` sends the keys; `command/gate/importing.rs` admits them on the target.
 

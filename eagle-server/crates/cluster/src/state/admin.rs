@@ -4,7 +4,8 @@
 //! passes in the facts about the keyspace: whether it is empty, and how many keys a slot has.
 
 use super::effect::{Effect, LogLevel};
-use super::lossless::WITNESS;
+use super::lossless::{LosslessEvent, WITNESS};
+use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::address::IpText;
@@ -161,7 +162,7 @@ impl ClusterState {
         // The shard's record may name a node that was dropped without this command, or by version 0.1.0.
         let unknown = NodeId::parse(id).filter(|id| self.lookup(id).is_none());
         if let Some(id) = unknown.filter(|id| self.is_in_own_record(id)) {
-            self.note_forgotten(id);
+            self.notify_lossless(LosslessEvent::Forgotten(id));
             return Ok(());
         }
         let key = match self.known(id) {
@@ -186,7 +187,7 @@ impl ClusterState {
 
     /// Keeps a forgotten node from being added again by gossip.
     pub(super) fn blacklist_node(&mut self, id: NodeId, ttl_ms: u64) {
-        self.note_forgotten(id);
+        self.notify_lossless(LosslessEvent::Forgotten(id));
         self.blacklist
             .insert(id, self.now_ms.saturating_add(ttl_ms));
     }
@@ -290,7 +291,7 @@ impl ClusterState {
             }
             SlotChange::GiveTo { node, has_keys } => self.give_slot(slot, node, has_keys),
         }
-        self.note_set_slot(slot);
+        self.notify_moves(MoveEvent::SetSlot(slot));
         self.slots_changed();
         // After a power cut, the other nodes announce their slots again, and an interrupted resharding is restarted. So
         // only this node's own claims need an fsync.
@@ -482,7 +483,7 @@ impl ClusterState {
 
     /// Makes this replica an empty primary, in a shard of its own.
     fn leave_shard(&mut self) {
-        self.lose_completeness();
+        self.notify_lossless(LosslessEvent::LeftShard);
         self.become_primary(self.myself);
         let shard_id = NodeId::random(&mut self.rng);
         self.me_mut().shard_id = Some(shard_id);
@@ -519,7 +520,7 @@ impl ClusterState {
             self.remove_node(key);
         }
         self.unassign_all(self.myself);
-        self.reset_lossless(hard);
+        self.notify_lossless(LosslessEvent::Reset { takes_new_id: hard });
         if hard {
             (self.current_epoch, self.last_vote_epoch) = (0, 0);
             let id = NodeId::random(&mut self.rng);

@@ -1,5 +1,7 @@
 //! Periodic work, ten times a second: connections, pings, failure detection, elections.
 
+use super::lossless::LosslessEvent;
+use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::NodeFlags;
@@ -34,11 +36,10 @@ impl ClusterState {
         for key in others {
             self.watch(key);
         }
-        self.tick_loss();
-        self.tick_lossless();
+        self.notify_lossless(LosslessEvent::Tick);
         self.tick_departure();
         self.tick_manual();
-        self.tick_moves();
+        self.notify_moves(MoveEvent::Tick);
         self.tick_joining();
         self.tick_election();
         self.tick_orphans();

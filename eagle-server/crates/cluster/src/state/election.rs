@@ -18,6 +18,7 @@
 //! [`ReplicationView`]: super::ReplicationView
 
 use super::effect::{Effect, LogLevel};
+use super::lossless::LosslessEvent;
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use crate::NodeFlags;
@@ -144,7 +145,7 @@ impl ClusterState {
                 let news = Body::Fail(failed.id);
                 self.broadcast(MessageFlags::default(), &news);
             }
-            self.pass_on_record();
+            self.notify_lossless(LosslessEvent::Campaigning);
             self.broadcast(flags, &Body::AuthRequest);
             if self.me().is_voter() {
                 self.last_vote_epoch = epoch;
@@ -237,7 +238,7 @@ impl ClusterState {
     }
 
     /// This replica's primary is back, and knows a later epoch than that of the election, or pings in the same one. The primary may be
-    /// about to take that epoch (`raise.rs`), and would then take its slots back from the winner.
+    /// about to take that epoch (`moves/raise.rs`), and would then take its slots back from the winner.
     pub(super) fn give_way_to_primary(&mut self, sender: NodeKey, header: &Header, is_ping: bool) {
         let known = header.current_epoch;
         let is_outdated =
@@ -273,7 +274,7 @@ impl ClusterState {
         );
         self.election.abandon();
         self.end_manual();
-        self.end_loss();
+        self.notify_lossless(LosslessEvent::DataSettled);
         let shard_id = self.shard_of(self.myself);
         let slots = self.slots.kept_by(self.node(primary));
         self.become_primary(self.myself);

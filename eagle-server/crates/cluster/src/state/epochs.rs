@@ -2,6 +2,7 @@
 //! wins.
 
 use super::effect::LogLevel;
+use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 
@@ -32,8 +33,7 @@ impl ClusterState {
         let may_be_stale =
             !self.me().replicas.is_empty() || !self.moves().is_empty() || self.has_successor();
         if self.me().serves_slots() && may_be_stale {
-            self.raise.above(self.me().config_epoch);
-            return self.advance_moves();
+            return self.notify_moves(MoveEvent::EpochCollision);
         }
         let epoch = self.next_epoch();
         self.me_mut().config_epoch = epoch;

@@ -11,6 +11,7 @@
 
 use super::admin::AdminError;
 use super::effect::{Effect, LogLevel};
+use super::lossless::LosslessEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::bus::{Body, Header, MessageFlags};
@@ -73,7 +74,7 @@ impl ClusterState {
                 self.bump_epoch();
                 let epoch = self.me().config_epoch;
                 self.become_primary_in_place_of(primary, epoch);
-                self.force_term();
+                self.notify_lossless(LosslessEvent::TookOver);
             }
             (Takeover::Forced, _) => {
                 self.log(LogLevel::Warning, "Forced failover user request accepted.");

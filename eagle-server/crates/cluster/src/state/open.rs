@@ -7,13 +7,11 @@ use super::forming::Forming;
 use super::health::HealthClock;
 use super::joining::Joining;
 use super::links::Link;
-use super::lossless::Lossless;
-use super::lost_data::Loss;
+use super::lossless::{Lossless, LosslessEvent};
 use super::manual::Manual;
-use super::moves::Moves;
+use super::moves::{MoveEvent, Moves};
 use super::node::{Node, NodeKey};
 use super::profile::Profile;
-use super::raise::Raise;
 use super::rounds::Rounds;
 use super::slots::SlotTable;
 use super::succession::{Departure, Farewell};
@@ -131,11 +129,9 @@ pub struct ClusterState {
     /// Until this time this primary waits for an election, after it has declared its own failure.
     pub(super) leaving_until_ms: u64,
     pub(super) joining: Joining,
-    pub(super) loss: Option<Loss>,
     pub(super) lossless: Lossless,
     pub(super) manual: Manual,
     pub(super) moves: Moves,
-    pub(super) raise: Raise,
     pub(super) rounds: Rounds,
     /// Primaries without a working replica, and since when.
     pub(super) orphans: BTreeMap<NodeKey, u64>,
@@ -192,12 +188,10 @@ impl ClusterState {
             farewell: None,
             departure: None,
             leaving_until_ms: 0,
-            loss: None,
             joining: Joining::default(),
             lossless: Lossless::default(),
             manual: Manual::default(),
             moves: Moves::load(&saved.moves),
-            raise: Raise::default(),
             rounds: Rounds::default(),
             orphans: BTreeMap::new(),
             blacklist: BTreeMap::new(),
@@ -222,7 +216,7 @@ impl ClusterState {
                 .unwrap_or_else(|| NodeId::random(&mut state.rng));
             state.me_mut().shard_id = Some(shard_id);
         }
-        state.resume_claims();
+        state.notify_moves(MoveEvent::Started);
         state.begin_joining(false);
         state.apply_config();
         state.save(true);
@@ -389,10 +383,7 @@ impl ClusterState {
 
     /// The effects since the last call, in order.
     pub fn drain_effects(&mut self) -> Vec<Effect> {
-        if self.pending.topology {
-            self.count_seats();
-        }
-        self.advance_lossless();
+        self.notify_lossless(LosslessEvent::Draining);
         if cfg!(debug_assertions) {
             self.check_moves();
         }

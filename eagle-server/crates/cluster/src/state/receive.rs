@@ -2,7 +2,8 @@
 
 use super::effect::{Effect, LinkId, LogLevel};
 use super::links::Direction;
-use super::lossless::Marks;
+use super::lossless::{LosslessEvent, Marks};
+use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::NodeFlags;
@@ -63,7 +64,7 @@ impl ClusterState {
             .lookup(&header.sender)
             .filter(|key| *key != self.myself)
         {
-            self.note_marks(key, Marks(marks(frame)));
+            self.notify_lossless(LosslessEvent::Heard(key, Marks(marks(frame))));
         }
     }
 
@@ -96,7 +97,7 @@ impl ClusterState {
             }
             if let (Sender::Known(key), None) = (&sender, header.primary) {
                 // Send any UPDATE before the pong, on the same link: a primary takes a pong as consent to its claim
-                // (`raise.rs`).
+                // (`moves/raise.rs`).
                 self.correct_on(link, *key, header);
             }
             self.send_pong(link);
@@ -124,8 +125,7 @@ impl ClusterState {
             (_, Sender::Stranger | Sender::Myself | Sender::Impostor(_)) => {}
         }
         if is_awaited {
-            self.advance_moves();
-            self.poll_for_deletion();
+            self.notify_moves(MoveEvent::Answered);
         }
     }
 
@@ -286,7 +286,7 @@ impl ClusterState {
                 module: MODULE,
                 payload,
                 ..
-            } => self.on_lossless(sender, header, &payload),
+            } => self.notify_lossless(LosslessEvent::Message(sender, header, &payload)),
             // There are no modules here.
             Body::Update(_) | Body::Module { .. } => {}
             Body::ManualFailoverStart => self.on_manual_start(sender),

@@ -1,6 +1,8 @@
 //! Roles: which node is a replica of which.
 
 use super::effect::{Effect, LogLevel};
+use super::lossless::LosslessEvent;
+use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::bus::{Body, Header, MessageFlags, SlotClaim};
@@ -168,11 +170,12 @@ impl ClusterState {
             me.flags |= NodeFlags::REPLICA;
         }
         // With lossless failover, the new primary may hand back before it has replaced this node's keys.
-        self.forget_copies(has_my_data || self.is_lossless());
+        let keeps_data = has_my_data || self.is_lossless();
+        self.notify_moves(MoveEvent::BecameReplica { keeps_data });
         if !has_my_data {
             // With any other offset, other nodes would list this replica for clients before it has the data.
             self.replication.offset = 0;
-            self.end_loss();
+            self.notify_lossless(LosslessEvent::DataSettled);
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();

@@ -216,7 +216,7 @@ impl ClusterState {
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
             shard_id: self.me().shard_id,
-            moves: self.moves.saved.clone(),
+            moves: self.moves.saved().clone(),
         };
         // The file ends with the line of the variables.
         let mut text = file.to_string();

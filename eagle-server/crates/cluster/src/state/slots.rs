@@ -14,6 +14,8 @@
 //! is known, and the older one is not believed.
 
 use super::effect::{LinkId, LogLevel};
+use super::lossless::LosslessEvent;
+use super::moves::MoveEvent;
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use crate::bus::{Body, Header, MessageFlags, SlotClaim};
@@ -125,7 +127,7 @@ impl ClusterState {
         }
         let my_primary = self.me().primary.unwrap_or(self.myself);
         let is_overtaken = config_epoch < self.node(claimant).config_epoch;
-        self.note_claim(claimant, claimed);
+        self.notify_moves(MoveEvent::Claimed(claimant, claimed));
         let (defended, yielded) = (self.defended_from(claimant), self.yielded_to(claimant));
         let withholds = self.withholds_from(claimant, config_epoch, claimed);
         let mut taken_from_us = SlotSet::new();
@@ -155,7 +157,7 @@ impl ClusterState {
                 continue;
             }
             if is_mine && defended.contains(slot) {
-                self.raise.above(config_epoch);
+                self.notify_moves(MoveEvent::Contested(config_epoch));
                 continue;
             }
             if owner == Some(my_primary) {
@@ -170,7 +172,8 @@ impl ClusterState {
             self.save(false);
         }
         if !taken_from_us.is_empty() {
-            self.distrust_answers();
+            self.notify_moves(MoveEvent::ShardLostSlots);
+            self.notify_lossless(LosslessEvent::ShardLostSlots);
         }
         self.act_on_taken(my_primary, claimant, &taken_from_us, claimed.len());
     }
@@ -215,15 +218,15 @@ impl ClusterState {
             self.become_replica_of(primary, all_is_ours && primary == claimant);
             if is_other_shard && primary != claimant {
                 // This node may be elected again before its new primary has replaced its keys.
-                self.mark_copies(taken_from_us);
+                self.notify_moves(MoveEvent::ReplicaLost(taken_from_us));
             }
         } else if self.me().is_primary() {
-            self.note_lost(taken_from_us.clone(), claimant);
+            self.notify_moves(MoveEvent::PrimaryLost(claimant, taken_from_us));
             if !taken_from_us.is_empty() {
                 self.log_if_empty(claimant);
             }
         } else if !self.follow_primary_of_primary() && is_other_shard && !taken_from_us.is_empty() {
-            self.mark_copies(taken_from_us);
+            self.notify_moves(MoveEvent::ReplicaLost(taken_from_us));
         }
         if !keeps_open_slots {
             (self.slots.migrating_to).retain(|slot, _| !taken_from_us.contains(*slot));

@@ -4,11 +4,11 @@
 //! failed meanwhile. Redis, Valkey and EagleDB 0.1.0 take no such request, so their primary declares its own failure.
 
 use super::effect::LogLevel;
+use super::lossless::LosslessEvent;
 use super::manual::Manual;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::bus::Header;
-use crate::lossless::message::Message;
 use crate::{NodeFlags, NodeId};
 
 /// How long a primary that shuts down waits for its replicas to tell their offsets.
@@ -92,7 +92,7 @@ impl ClusterState {
                 has_chosen: true,
                 ..departure
             });
-            return self.tell(self.node(heir).id, &Message::Succeed);
+            return self.notify_lossless(LosslessEvent::HeirChosen(self.node(heir).id));
         }
         for key in replicas {
             if let Some(link) = self.node(key).outbound {

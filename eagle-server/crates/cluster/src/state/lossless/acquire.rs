@@ -211,7 +211,7 @@ impl ClusterState {
         let is_fit = latest.members.is_empty()
             || latest.members.contains(&self.my_id()) && self.is_complete();
         // A shard without members has given no guarantee yet, but a replica may hold more all the same.
-        let must_compare = latest.members.is_empty() && self.loss.is_some();
+        let must_compare = latest.members.is_empty() && self.lossless.loss.is_some();
         if is_fit && !must_compare || !self.lossless.settings.is_on {
             return self.begin_term(term, latest);
         }

@@ -88,7 +88,7 @@ impl ClusterState {
         Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable)
     }
 
-    pub(in crate::state) fn note_marks(&mut self, key: NodeKey, marks: Marks) {
+    pub(super) fn note_marks(&mut self, key: NodeKey, marks: Marks) {
         let node = self.node_mut(key);
         let before = (node.is_witness(), node.is_foreign());
         node.marks = Some(marks);
@@ -103,7 +103,7 @@ impl ClusterState {
 
     /// In a cluster with a witness, every node votes that can. So the witness decides between two machines, wherever the
     /// primaries are.
-    pub(in crate::state) fn count_seats(&mut self) {
+    pub(super) fn count_seats(&mut self) {
         let has_witness = self.nodes.values().any(Node::is_witness);
         for node in self.nodes.values_mut() {
             node.has_seat = has_witness && !node.in_handshake() && !node.is_foreign();

@@ -37,7 +37,7 @@ impl ClusterState {
     }
 
     /// CLUSTER FORGET, here or at another node.
-    pub(in crate::state) fn note_forgotten(&mut self, id: NodeId) {
+    pub(super) fn note_forgotten(&mut self, id: NodeId) {
         if self.own_record().is_none() || self.lossless.forgotten.contains(&id) {
             return;
         }

@@ -90,7 +90,7 @@ impl ClusterState {
     }
 
     /// Before an election: the primary may have failed before all keepers had the record that names this replica.
-    pub(in crate::state) fn pass_on_record(&mut self) {
+    pub(super) fn pass_on_record(&mut self) {
         if let Some(record) = self
             .own_record()
             .filter(|record| !record.members.is_empty())

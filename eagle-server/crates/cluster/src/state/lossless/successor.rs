@@ -10,6 +10,7 @@
 
 use crate::lossless::Rules;
 use crate::state::effect::LogLevel;
+use crate::state::moves::MoveEvent;
 use crate::state::node::NodeKey;
 use crate::state::open::ClusterState;
 use crate::state::rounds::Round;
@@ -95,7 +96,7 @@ impl ClusterState {
         }
     }
 
-    pub(in crate::state) fn ask_successor_again(&mut self) {
+    pub(super) fn ask_successor_again(&mut self) {
         if let Some(successor) = &mut self.lossless.successor {
             successor.round = None;
         }
@@ -119,7 +120,7 @@ impl ClusterState {
                 self.save(true);
             }
             Some(key) if self.held_term().is_some() => {
-                self.raise.above(self.node(key).config_epoch);
+                self.notify_moves(MoveEvent::Contested(self.node(key).config_epoch));
             }
             Some(key) if self.is_superseded() && self.owns_the_rest(key) => self.keep_the_rest(),
             Some(_) => {}

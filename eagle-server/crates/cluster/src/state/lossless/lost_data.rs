@@ -1,15 +1,15 @@
 //! A node that has lost data, as by a power cut, must not overwrite a replica that has more.
 //!
 //! Such a primary serves no client and no replica until it has asked its replicas how much they hold. If one holds more, the
-//! primary [asks it to take over](super::succession). With lossless failover the shard's record decides first, and this comparison
-//! only if no member is complete (`lossless/acquire.rs`).
+//! primary [asks it to take over](crate::state::succession). With lossless failover the shard's record decides first, and this comparison
+//! only if no member is complete (`acquire.rs`).
 
-use super::effect::LogLevel;
-use super::node::NodeKey;
-use super::open::ClusterState;
 use crate::NodeId;
 use crate::lossless::Holding;
 use crate::lossless::message::Message;
+use crate::state::effect::LogLevel;
+use crate::state::node::NodeKey;
+use crate::state::open::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A silent replica is awaited for this many node timeouts, as it may be starting too.
@@ -46,7 +46,7 @@ impl ClusterState {
     pub(super) fn note_loss(&mut self, offset: u64) {
         let replicas = self.me().replicas.iter().map(|key| self.node(*key));
         let failed = replicas.filter(|node| node.is_failed());
-        self.loss = Some(Loss {
+        self.lossless.loss = Some(Loss {
             left: Holding {
                 offset,
                 ..Holding::default()
@@ -58,22 +58,25 @@ impl ClusterState {
     }
 
     pub(super) fn end_loss(&mut self) {
-        if self.loss.take().is_some() {
+        if self.lossless.loss.take().is_some() {
             self.pending.health = true;
             self.save(true);
         }
     }
 
     /// Whether this primary must not serve yet. Lossless failover refuses by its own rules.
-    pub(super) fn compares_data(&self) -> bool {
+    pub(in crate::state) fn compares_data(&self) -> bool {
         let me = self.me();
-        self.loss.is_some() && me.serves_slots() && !me.replicas.is_empty() && !self.is_lossless()
+        self.lossless.loss.is_some()
+            && me.serves_slots()
+            && !me.replicas.is_empty()
+            && !self.is_lossless()
     }
 
     /// Answers this replica's primary.
     pub(super) fn on_compare(&mut self, sender: NodeKey, keys: u64) {
         let offset = self.replication.offset;
-        let holding = match &self.loss {
+        let holding = match &self.lossless.loss {
             _ if self.me().primary != Some(sender) => return,
             Some(loss) => loss.left,
             // Any keys are those of another shard, or a part of a snapshot.
@@ -88,14 +91,14 @@ impl ClusterState {
     }
 
     pub(super) fn on_holds(&mut self, sender: NodeId, holding: Holding) {
-        if let Some(loss) = &mut self.loss {
+        if let Some(loss) = &mut self.lossless.loss {
             loss.answers.insert(sender, holding);
         }
     }
 
     /// `None` if the replica has not answered, or this node has lost nothing.
     fn holding_of(&self, replica: NodeKey) -> Option<Holding> {
-        let loss = self.loss.as_ref()?;
+        let loss = self.lossless.loss.as_ref()?;
         let node = self.node(replica);
         let mut holding = if node.marks.is_none() || node.takes_requests() {
             *loss.answers.get(&node.id)?
@@ -113,7 +116,7 @@ impl ClusterState {
 
     /// The replica that holds the most, if that is more than this node has left.
     pub(super) fn fuller_replica(&self) -> Option<NodeKey> {
-        let mut most = self.loss.as_ref()?.left;
+        let mut most = self.lossless.loss.as_ref()?.left;
         let mut found = None;
         for key in &self.me().replicas {
             let counts = |held: &Holding| held.exceeds(&most) && !self.is_given_up(*key);
@@ -128,19 +131,19 @@ impl ClusterState {
     /// Whether a replica may still tell that it holds more.
     pub(super) fn awaits_holdings(&self) -> bool {
         let is_awaited = |key: &NodeKey| self.holding_of(*key).is_none() && !self.is_given_up(*key);
-        self.loss.is_some() && self.me().replicas.iter().any(is_awaited)
+        self.lossless.loss.is_some() && self.me().replicas.iter().any(is_awaited)
     }
 
     fn is_given_up(&self, replica: NodeKey) -> bool {
         let node = self.node(replica);
         let is_outdated = |loss: &Loss| loss.outdated.contains(&node.id);
-        let wait_ms = if self.loss.as_ref().is_some_and(is_outdated) {
+        let wait_ms = if self.lossless.loss.as_ref().is_some_and(is_outdated) {
             FAILED_WAIT_MS
         } else {
             SILENT_TIMEOUTS * self.config.node_timeout_ms
         };
         // The time for which this node was loading or paused does not count.
-        let listened_ms = self.ticks * super::lossless::TICK_MS;
+        let listened_ms = self.ticks * super::TICK_MS;
         let silent_ms = self.now_ms.saturating_sub(node.data_received_ms);
         // A node that is cut off cannot tell who has failed.
         let is_heard = self.heard_ms() + self.config.node_timeout_ms >= self.now_ms;
@@ -148,7 +151,7 @@ impl ClusterState {
     }
 
     pub(super) fn tick_loss(&mut self) {
-        if self.loss.is_none() {
+        if self.lossless.loss.is_none() {
             return;
         }
         if self.me().is_replica() {
@@ -176,7 +179,7 @@ impl ClusterState {
             .and_then(|key| self.holding_of(key))
             .is_some_and(|held| held.is_whole);
         // A whole copy is as good as that of any failover, so silent replicas get only a moment.
-        let is_enough = is_whole && self.ticks * super::lossless::TICK_MS > FAILED_WAIT_MS;
+        let is_enough = is_whole && self.ticks * super::TICK_MS > FAILED_WAIT_MS;
         if self.awaits_holdings() && !is_enough {
             return;
         }
@@ -191,7 +194,7 @@ impl ClusterState {
     /// Asks a replica that holds more to take over. Call it in each tick until it has.
     pub(super) fn yield_to(&mut self, replica: NodeKey) {
         let is_new = |loss: &mut Loss| loss.heir.replace(replica) != Some(replica);
-        if self.loss.as_mut().is_some_and(is_new) {
+        if self.lossless.loss.as_mut().is_some_and(is_new) {
             let way = if self.is_lossless() {
                 "TAKEOVER"
             } else {

@@ -1,6 +1,6 @@
 //! Claims of moving slots. No node writes to such slots until the claim is *confirmed*, so a lost claim loses no write.
 //!
-//! The target makes a claim when the source has [granted](super::moves) the slots. The source makes one to take the slots back from
+//! The target makes a claim when the source has [granted](super) the slots. The source makes one to take the slots back from
 //! a target that has failed. The *peer* is the other node of the move.
 //!
 //! ```text
@@ -8,7 +8,7 @@
 //!      '--- too late ---> lost <--- a better claim ---'
 //! ```
 //!
-//! A claim is confirmed by a [round](super::rounds) of pings that carry it, if within half a node timeout
+//! A claim is confirmed by a [round](crate::state::rounds) of pings that carry it, if within half a node timeout
 //!
 //! 1. a majority of the voters has answered, so no replica with an older view can be elected;
 //! 2. this node's replicas show the slots as their primary's, so a failover keeps them;
@@ -24,12 +24,12 @@
 //! claim only while it is fresh, and only then defends it against the source, which may have raised its epoch for
 //! another move.
 
-use super::effect::LogLevel;
-use super::moves::Handover;
-use super::node::NodeKey;
-use super::open::ClusterState;
-use super::rounds::Round;
+use super::Handover;
 use crate::moves::{Move, Stage};
+use crate::state::effect::LogLevel;
+use crate::state::node::NodeKey;
+use crate::state::open::ClusterState;
+use crate::state::rounds::Round;
 use crate::{NodeId, SlotSet};
 
 /// The longest time for which a claim is fresh, in milliseconds. A Valkey source resumes serving the slots after twice
@@ -354,15 +354,14 @@ impl ClusterState {
     /// Restarts all rounds after this node has lost slots. An UPDATE names only one node, so the answers that follow it
     /// do not prove that no other better claim exists.
     pub(super) fn distrust_answers(&mut self) {
-        self.raise.start_over();
-        self.ask_successor_again();
+        self.moves.raise.start_over();
         for claim in &mut self.moves.claims {
             claim.round_until_ms = 0;
         }
     }
 
     /// This node's slots that `claimant` does not get, even with a higher epoch. This node raises its own epoch instead.
-    pub(super) fn defended_from(&self, claimant: NodeKey) -> SlotSet {
+    pub(in crate::state) fn defended_from(&self, claimant: NodeKey) -> SlotSet {
         let (id, shard) = (self.node(claimant).id, self.shard_of(claimant));
         let mut defended = SlotSet::new();
         // A source that has become this node's replica may replace this node in a failover.
@@ -385,7 +384,7 @@ impl ClusterState {
     /// This node's slots that `claimant` gets even with an equal epoch: all of them if `claimant` was elected in this
     /// node's place, otherwise those whose writes are paused for a move. Only one of a move's two nodes yields to the
     /// other, or both might lose the slots: the target yields, unless it already serves them.
-    pub(super) fn yielded_to(&self, claimant: NodeKey) -> SlotSet {
+    pub(in crate::state) fn yielded_to(&self, claimant: NodeKey) -> SlotSet {
         // Newly elected voters may not know this node's reserved epoch, so its successor may get the same epoch.
         if self.node(claimant).succeeds == Some(self.myself) {
             return self.me().slots.clone();
@@ -425,8 +424,9 @@ impl ClusterState {
         self.poll_targets();
         self.poll_for_deletion();
         self.rounds.asks_again = false;
-        let is_asking =
-            self.raise.is_wanted() || self.moves.copies.awaits_answers() || self.has_successor();
+        let is_asking = self.moves.raise.is_wanted()
+            || self.moves.copies.awaits_answers()
+            || self.has_successor();
         if self.moves().is_empty() && !is_asking {
             self.rounds.forget();
         }

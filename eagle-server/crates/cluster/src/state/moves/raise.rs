@@ -11,9 +11,9 @@
 //!
 //! An administrator's commands (BUMPEPOCH, SETSLOT NODE, FAILOVER TAKEOVER) raise the epoch at once, as in Redis.
 
-use super::effect::LogLevel;
-use super::open::ClusterState;
-use super::rounds::Round;
+use crate::state::effect::LogLevel;
+use crate::state::open::ClusterState;
+use crate::state::rounds::Round;
 
 #[derive(Debug, Default)]
 pub(super) struct Raise {
@@ -50,15 +50,15 @@ impl ClusterState {
     /// Advances the raising of the epoch, if a higher epoch is needed.
     pub(super) fn advance_raise(&mut self) {
         let mine = self.me().config_epoch;
-        if self.me().is_replica() || self.raise.floor < Some(mine) {
-            self.raise.floor = None;
+        if self.me().is_replica() || self.moves.raise.floor < Some(mine) {
+            self.moves.raise.floor = None;
         }
-        let floor = self.raise.floor.max(self.epoch_to_beat());
+        let floor = self.moves.raise.floor.max(self.epoch_to_beat());
         let Some(floor) = floor.filter(|floor| *floor >= mine) else {
-            return self.raise.start_over();
+            return self.moves.raise.start_over();
         };
         if !self.grants_allow_raise() || !self.successor_allows_raise() {
-            return self.raise.start_over();
+            return self.moves.raise.start_over();
         }
         let Reserved { epoch, round, .. } = self.reserve_above(floor);
         let replicas = self.me().replicas.clone();
@@ -74,7 +74,7 @@ impl ClusterState {
             "rule 6 of moves: the epoch only rises, to one that was reserved"
         );
         self.me_mut().config_epoch = epoch;
-        self.raise = Raise::default();
+        self.moves.raise = Raise::default();
         self.log(
             LogLevel::Verbose,
             format!("My config epoch is {epoch} now."),
@@ -85,7 +85,7 @@ impl ClusterState {
     }
 
     fn reserve_above(&mut self, floor: u64) -> Reserved {
-        let reserved = self.raise.reserved.filter(|one| one.epoch > floor);
+        let reserved = self.moves.raise.reserved.filter(|one| one.epoch > floor);
         if let Some(reserved) = reserved.filter(|one| self.now_ms <= one.until_ms) {
             return reserved;
         }
@@ -94,6 +94,6 @@ impl ClusterState {
             round: self.rounds.begin(),
             until_ms: self.now_ms + self.config.node_timeout_ms / 2,
         };
-        *self.raise.reserved.insert(reserved)
+        *self.moves.raise.reserved.insert(reserved)
     }
 }

@@ -8,13 +8,13 @@
 //! If another node fails, the copies may be all that is left of the keys. So a primary deletes them only when no move
 //! needs them, the slot's owner claims the slot in a fresh answer, and the primary's own replicas do not claim it.
 
-use super::admin::AdminError;
-use super::effect::{Effect, LogLevel};
-use super::node::NodeKey;
-use super::open::ClusterState;
-use super::rounds::Round;
 use crate::SlotSet;
 use crate::moves::Stage;
+use crate::state::admin::AdminError;
+use crate::state::effect::{Effect, LogLevel};
+use crate::state::node::NodeKey;
+use crate::state::open::ClusterState;
+use crate::state::rounds::Round;
 use std::collections::BTreeMap;
 
 /// What this process knows of the marked slots.
@@ -207,7 +207,7 @@ impl ClusterState {
     }
 
     /// Whether an administrator may change a slot by hand: not while slots move, or while it has keys that are only copies.
-    pub(super) fn may_set_slot(
+    pub(in crate::state) fn may_set_slot(
         &self,
         slot: u16,
         has_keys: impl FnOnce() -> bool,
@@ -237,7 +237,7 @@ impl ClusterState {
     }
 
     /// The slots whose keys clients must not see.
-    pub(super) fn hidden_slots(&self) -> SlotSet {
+    pub(in crate::state) fn hidden_slots(&self) -> SlotSet {
         let mut hidden = self.copies_in_use();
         hidden.subtract(self.slots_of_my_shard());
         hidden

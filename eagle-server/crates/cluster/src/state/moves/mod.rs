@@ -4,19 +4,23 @@
 //!
 //! 1. The source *grants* the slots when the target has all their keys. The grant is on disk before the target hears of it.
 //!    From then on the source changes no key of the slots, also after a restart, until it has taken them back.
-//! 2. The target [claims](super::claims) the slots, and changes no key of them until the claim is confirmed.
-//! 3. The source gives the slots up to a claim in a higher epoch. It keeps their keys as [copies](super::copies)
+//! 2. The target [claims] the slots, and changes no key of them until the claim is confirmed.
+//! 3. The source gives the slots up to a claim in a higher epoch. It keeps their keys as [copies]
 //!    until the target's import has ended, or the slots have gone on to another node.
 //! 4. The source takes the slots back if the target's import has ended, and a later answer of the target does not claim them.
 //!    If the target has claimed them before, or has the source's epoch, a replica of the target may still hold that claim. The
 //!    source then makes a claim of its own, as in rule 5.
 //! 5. The source also takes the slots back if the target has failed or is no longer a primary, and it has heard of no
 //!    claim for a node timeout. For this the source makes a claim of its own, which must be confirmed.
-//! 6. While the source still claims granted slots, it [raises](super::raise) its epoch only if the new epoch cannot
+//! 6. While the source still claims granted slots, it [raises](raise) its epoch only if the new epoch cannot
 //!    take the slots from a node that serves them.
+//!
+//! The state is private to this folder. The rest of the bus changes it only by a [`MoveEvent`].
 
-use super::claims::{Claim, Taken};
-use super::copies::Copies;
+mod claims;
+mod copies;
+mod raise;
+
 use super::effect::{Effect, LogLevel};
 use super::lossless::WITNESS;
 use super::manual::Manual;
@@ -25,6 +29,9 @@ use super::open::ClusterState;
 use super::rounds::Round;
 use crate::moves::{Move, SavedMoves, Stage};
 use crate::{NodeId, SlotSet};
+use claims::{Claim, Taken};
+use copies::Copies;
+use raise::Raise;
 use std::collections::BTreeMap;
 
 /// A move cannot begin or go on for now, but may soon.
@@ -32,12 +39,38 @@ pub const NOT_NOW: &str = "The cluster is down, or this node is handing over to 
 
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    pub saved: SavedMoves,
+    saved: SavedMoves,
     /// The source's observations of each granted move, by the move's name.
     doubts: BTreeMap<NodeId, Doubt>,
-    pub claims: Vec<Claim>,
-    pub taken: Vec<Taken>,
-    pub copies: Copies,
+    claims: Vec<Claim>,
+    taken: Vec<Taken>,
+    copies: Copies,
+    raise: Raise,
+}
+
+pub(super) enum MoveEvent<'a> {
+    /// `nodes.conf` has been read.
+    Started,
+    Tick,
+    /// A pong has come that a round was waiting for.
+    Answered,
+    /// Another primary has this node's config epoch.
+    EpochCollision,
+    /// This node keeps slots that another node claims in this epoch.
+    Contested(u64),
+    /// A node's claim is about to be applied.
+    Claimed(NodeKey, &'a SlotSet),
+    /// A claim has taken slots from this shard.
+    ShardLostSlots,
+    /// This node has lost the slots to that node, and stays a primary.
+    PrimaryLost(NodeKey, &'a SlotSet),
+    /// This replica may have keys in slots that have gone to another shard.
+    ReplicaLost(&'a SlotSet),
+    BecameReplica {
+        keeps_data: bool,
+    },
+    /// An administrator has run SETSLOT.
+    SetSlot(u16),
 }
 
 /// What the source has seen of a granted move since this process started.
@@ -76,6 +109,10 @@ impl Moves {
         }
     }
 
+    pub fn saved(&self) -> &SavedMoves {
+        &self.saved
+    }
+
     /// The slots of all moves in this stage.
     pub fn slots_in(&self, stage: Stage) -> SlotSet {
         let mut slots = SlotSet::new();
@@ -85,7 +122,7 @@ impl Moves {
         slots
     }
 
-    pub fn find(&self, name: NodeId) -> Option<&Move> {
+    fn find(&self, name: NodeId) -> Option<&Move> {
         self.saved.moves.iter().find(|one| one.name == name)
     }
 
@@ -97,6 +134,28 @@ impl Moves {
 }
 
 impl ClusterState {
+    pub(super) fn notify_moves(&mut self, event: MoveEvent<'_>) {
+        match event {
+            MoveEvent::Started => self.resume_claims(),
+            MoveEvent::Tick => self.tick_moves(),
+            MoveEvent::Answered => {
+                self.advance_moves();
+                self.poll_for_deletion();
+            }
+            MoveEvent::EpochCollision => {
+                self.moves.raise.above(self.me().config_epoch);
+                self.advance_moves();
+            }
+            MoveEvent::Contested(epoch) => self.moves.raise.above(epoch),
+            MoveEvent::Claimed(claimant, slots) => self.note_claim(claimant, slots),
+            MoveEvent::ShardLostSlots => self.distrust_answers(),
+            MoveEvent::PrimaryLost(claimant, slots) => self.note_lost(slots.clone(), claimant),
+            MoveEvent::ReplicaLost(slots) => self.mark_copies(slots),
+            MoveEvent::BecameReplica { keeps_data } => self.forget_copies(keeps_data),
+            MoveEvent::SetSlot(slot) => self.note_set_slot(slot),
+        }
+    }
+
     /// The moves in progress.
     pub fn moves(&self) -> &[Move] {
         &self.moves.saved.moves
@@ -164,7 +223,7 @@ impl ClusterState {
         self.check(self.moves.find(name).ok_or("The migration has ended")?)
     }
 
-    pub(super) fn check(&self, one: &Move) -> Result<(), &'static str> {
+    fn check(&self, one: &Move) -> Result<(), &'static str> {
         let peer = self.lookup(&one.peer).filter(|key| *key != self.myself);
         let owns = |key: NodeKey| self.node(key).slots.contains_all(&one.slots);
         match (one.stage.is_outgoing(), peer) {
@@ -191,7 +250,7 @@ impl ClusterState {
     }
 
     /// Whether slots may change their owner now.
-    pub(super) fn is_steady(&self) -> Result<(), &'static str> {
+    fn is_steady(&self) -> Result<(), &'static str> {
         let yields = matches!(self.manual, Manual::Yields { .. });
         (self.health.ok && !yields && self.lossless_allows_handover())
             .then_some(())
@@ -300,7 +359,7 @@ impl ClusterState {
     }
 
     /// Pings each target again whose last answer has not settled its move.
-    pub(super) fn poll_targets(&mut self) {
+    fn poll_targets(&mut self) {
         let granted = self.moves().iter().filter(|it| it.stage == Stage::Granted);
         for one in granted.cloned().collect::<Vec<_>>() {
             match self.lookup(&one.peer) {
@@ -346,7 +405,7 @@ impl ClusterState {
 
     /// Whether the target of a granted move serves the slots that it claims, and so will not yield them. After the
     /// import has ended, only a claim in a round's answer counts: any other message may have been sent before that end.
-    pub(super) fn is_served_by_target(&self, one: &Move) -> bool {
+    fn is_served_by_target(&self, one: &Move) -> bool {
         let Some(doubt) = self.moves.doubts.get(&one.name) else {
             return false;
         };
@@ -356,7 +415,7 @@ impl ClusterState {
     }
 
     /// Takes note of a claim before it is applied.
-    pub(super) fn note_claim(&mut self, claimant: NodeKey, claimed: &SlotSet) {
+    fn note_claim(&mut self, claimant: NodeKey, claimed: &SlotSet) {
         let id = self.node(claimant).id;
         let is_claimed = |one: &&Move| {
             one.stage == Stage::Granted && one.peer == id && one.slots.intersects(claimed)
@@ -368,7 +427,7 @@ impl ClusterState {
     }
 
     /// Whether rule 6 allows a new epoch. A claim that takes the slots back has conditions of its own.
-    pub(super) fn grants_allow_raise(&self) -> bool {
+    fn grants_allow_raise(&self) -> bool {
         self.moves().iter().all(|one| {
             let doubt = self.moves.doubts.get(&one.name);
             one.stage != Stage::Granted
