@@ -42,7 +42,7 @@ pub const CRATES: [Layers; 3] = [
     Layers {
         crate_dir: "eagle-server/crates/base",
         layers: &[
-            &["process"],
+            &["process", "released"],
             &["config"],
             &[
                 "build",

@@ -2,6 +2,7 @@
 //! top-level folder has only known entries. The layers are those of `eagledb_tests::code::layers`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::code::layers::{CRATES, FLOORS, Floors, Layers};
@@ -9,6 +10,7 @@ use eagledb_tests::code::sources::{
     code_of_line, crate_paths, cycle, imports_of, inner_imports_of, paths_behind, places_of,
     sources, words,
 };
+use regex::bytes::Regex;
 
 const UNSAFE_FOLDERS: [&str; 5] = [
     "eagle-core/src/pmem",
@@ -130,6 +132,27 @@ fn unsafe_code_stays_in_its_folders() {
         "unsafe outside {UNSAFE_FOLDERS:?}:\n{}",
         faults.join("\n")
     );
+}
+
+/// The lines of the product that match, outside the files whose paths match `exempt`.
+fn places_in_product(pattern: &str, exempt: &str) -> Vec<String> {
+    let [pattern, exempt] = [pattern, exempt].map(|text| Regex::new(text).unwrap());
+    let mut files = sources();
+    files.retain(|file| {
+        let path = file.strip_prefix(workspace()).unwrap().to_string_lossy();
+        !path.contains("tests") && !exempt.is_match(path.as_bytes())
+    });
+    let places = |file: &PathBuf| places_of(file, |code| pattern.is_match(code.as_bytes()));
+    files.iter().flat_map(places).collect()
+}
+
+/// The administrative commands are exempt: they ask which product another server is.
+#[test]
+fn only_the_tables_tell_dialects_apart() {
+    let by_name = r"(?x-u) (is|like)_(redis|valkey)\b | product(\(\))?(\.\w+)?\s[!=]=
+        | ([!=]=\s | matches!.* | let\s) (Dialect|Family)::[RV] | (Dialect|Family)::[RV]\w+\)?\s(=>|\||if)";
+    let faults = places_in_product(by_name, r"/(dialect|released)\.rs|crates/admin/");
+    assert!(faults.is_empty(), "add a row to dialect.rs: {faults:#?}");
 }
 
 #[test]

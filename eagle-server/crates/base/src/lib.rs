@@ -10,5 +10,6 @@ pub mod log;
 pub mod ordered;
 pub mod process;
 pub mod propagation;
+mod released;
 pub mod shared;
 pub mod whole_file;

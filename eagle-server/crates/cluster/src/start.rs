@@ -8,7 +8,7 @@ use super::lossless::Rules;
 use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, Profile, forming};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::unix_ms;
-use eagle_base::config::{Config, EndpointType, Settings};
+use eagle_base::config::{Config, Differences, EndpointType, Settings};
 use eagle_base::process::socket;
 use eagle_core::store::Keyspace;
 use eagle_tls::LiveTls;
@@ -160,7 +160,7 @@ pub const PROFILE_DIRECTIVES: &[&str] = &[
 /// Applies the directives that came after Redis 7.0. Call it at the start, and when they change.
 #[doc(hidden)]
 pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Settings) {
-    let (added, manners) = (&settings.added.heartbeats, settings.config.manners());
+    let added = &settings.added.heartbeats;
     let profile = Profile {
         human_name: HumanName::parse(added.cluster_announce_human_nodename.as_bytes())
             .unwrap_or_default(),
@@ -177,8 +177,7 @@ pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Settings) {
         manual_timeout_ms: added.cluster_manual_failover_timeout,
         ping_interval_ms: Some(added.cluster_ping_interval).filter(|ms| *ms != 0),
         gossip_percent: added.cluster_message_gossip_perc as usize,
-        groups_by_shard_id: manners.groups_by_shard_id(),
-        is_like_valkey: manners.clusters_like_valkey(),
+        dialect: Differences::of(&settings.config),
     };
     cluster.act(|state, _| state.set_profile(profile));
 }

@@ -22,6 +22,7 @@ mod value;
 
 pub use document::Pieces;
 pub use draft::Changes;
+use eagle_protocol::Family;
 pub use parse::Parsed;
 pub use print::Text;
 pub use requests::{Request, Requests};
@@ -40,13 +41,6 @@ fn reply_bytes_max(pieces: &dyn Pieces) -> usize {
     (16 << 20) + 64 * pieces.bytes() as usize
 }
 
-/// The module whose replies and errors a command gives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
-    Redis,
-    Valkey,
-}
-
 /// How a request is treated.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
@@ -55,47 +49,26 @@ pub struct Rules {
     pub is_trusted: bool,
 }
 
+impl std::ops::Deref for Rules {
+    type Target = Family;
+
+    #[inline]
+    fn deref(&self) -> &Family {
+        &self.family
+    }
+}
+
 impl Rules {
-    fn is_redis(self) -> bool {
-        self.family == Family::Redis
-    }
-
-    fn either<T>(self, redis: T, valkey: T) -> T {
-        if self.is_redis() { redis } else { valkey }
-    }
-
-    fn error(self, redis: &'static str, valkey: &'static str) -> Error {
-        self.either(redis, valkey).into()
-    }
-
     fn depth_max(self) -> usize {
-        DEPTH_MAX - usize::from(self.is_redis() && !self.is_trusted)
-    }
-
-    fn too_deep(self) -> Error {
-        self.error(
-            "ERR recursion limit exceeded",
-            "LIMIT Document path nesting limit is exceeded",
-        )
-    }
-
-    /// The error for a key of another type.
-    pub fn wrong_type(self) -> &'static str {
-        self.either(
-            "Existing key has wrong Redis type",
-            "WRONGTYPE Not a JSON document key",
-        )
+        DEPTH_MAX - usize::from(self.depth_limit_is_exclusive() && !self.is_trusted)
     }
 
     fn check_text(self, text: &[u8]) -> Result<(), Error> {
-        match self.is_redis()
-            && !self.is_trusted
-            && !text.is_ascii()
-            && str::from_utf8(text).is_err()
-        {
-            true => Err("Couldn't parse as UTF-8 string".into()),
-            false => Ok(()),
+        let is_checked = self.requires_utf8() && !self.is_trusted && !text.is_ascii();
+        if is_checked && str::from_utf8(text).is_err() {
+            return Err("Couldn't parse as UTF-8 string".into());
         }
+        Ok(())
     }
 }
 

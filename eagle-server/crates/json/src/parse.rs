@@ -65,10 +65,12 @@ pub(crate) fn parse(text: &[u8], rules: Rules, width: Option<Width>) -> Result<P
         .rev()
         .take_while(|byte| **byte != b'\n')
         .count();
-    Err(match rules.family {
-        Family::Redis => format!("{cause} at line {line} column {column}").into(),
-        Family::Valkey if cause == TOO_DEEP => rules.too_deep(),
-        Family::Valkey => "SYNTAXERR Failed to parse JSON string due to syntax error".into(),
+    Err(match cause {
+        _ if rules.errors_have_position() => {
+            format!("{cause} at line {line} column {column}").into()
+        }
+        TOO_DEEP => rules.too_deep().into(),
+        _ => "SYNTAXERR Failed to parse JSON string due to syntax error".into(),
     })
 }
 
@@ -274,7 +276,7 @@ impl Parser<'_> {
 
     fn number(&mut self, first: u8) -> Step {
         let (start, is_negative, mut digits) = (self.at - 1, first == b'-', 0);
-        let keeps_text = self.rules.family == Family::Valkey;
+        let keeps_text = self.rules.keeps_text_of_numbers();
         self.at = start + usize::from(is_negative);
         let whole_at = self.at;
         if self.digits(&mut digits)? > 1 && self.text[whole_at] == b'0' {

@@ -140,7 +140,7 @@ impl<'a> Printer<'a> {
         depth: usize,
     ) -> Result<(), Error> {
         self.out.push(b'[');
-        let mut is_open = self.family == Family::Valkey && depth > 0;
+        let mut is_open = self.family.breaks_line_in_empty_result() && depth > 0;
         for (at, value) in values.enumerate() {
             self.child(at, depth)?;
             self.value(value, depth + 1)?;
@@ -178,13 +178,9 @@ fn print_string(out: &mut Vec<u8>, mut rest: &[u8], family: Family) {
         let Some((byte, tail)) = tail.split_first() else {
             return out.push(b'"');
         };
-        match (
-            b"\"\\\x08\x0c\n\r\t".iter().position(|known| known == byte),
-            family,
-        ) {
-            (Some(at), _) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[at]]),
-            (None, Family::Redis) => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
-            (None, Family::Valkey) => out.extend_from_slice(format!("\\u{byte:04X}").as_bytes()),
+        match b"\"\\\x08\x0c\n\r\t".iter().position(|known| known == byte) {
+            Some(at) => out.extend_from_slice(&[b'\\', b"\"\\bfnrt"[at]]),
+            None => out.extend_from_slice(family.escape(*byte).as_bytes()),
         }
         eagle_budget::spend(1);
         rest = tail;

@@ -3,6 +3,7 @@
 use eagle_core::resp::Writer;
 use eagle_core::text::double::{DoubleForm, parse_f64};
 use eagle_core::text::integer::parse_i64;
+use eagle_protocol::Family;
 use std::ops::RangeInclusive;
 
 use crate::draft::Draft;
@@ -19,8 +20,7 @@ pub enum Found<'v> {
 
 /// The server in which a command runs.
 pub trait Server {
-    /// Whether commands behave as those of Valkey's module do.
-    fn is_valkey(&self) -> bool;
+    fn family(&self) -> Family;
     /// Whether the command comes from a primary or from an append-only file.
     fn is_following(&self) -> bool;
     fn doubles(&self) -> DoubleForm;

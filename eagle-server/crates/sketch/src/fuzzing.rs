@@ -2,6 +2,7 @@
 
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::double::DoubleForm;
+use eagle_protocol::Family;
 
 use crate::{
     Bytes, Call, Command, Defaults, Edit, Field, Found, Input, Kind, Server, bloom, count_min,
@@ -56,12 +57,12 @@ pub(crate) const COMMANDS: &[(&str, usize, Command)] = &[
 #[derive(Clone, Default)]
 pub(crate) struct Key {
     pub(crate) value: Option<(Kind, Vec<u8>)>,
-    pub(crate) is_valkey: bool,
+    pub(crate) family: Family,
 }
 
 impl Server for Key {
-    fn is_valkey(&self) -> bool {
-        self.is_valkey
+    fn family(&self) -> Family {
+        self.family
     }
 
     fn is_following(&self) -> bool {
@@ -135,7 +136,7 @@ impl Key {
         let value = Some((kind, loading.value));
         Some(Key {
             value,
-            is_valkey: false,
+            family: Family::Redis,
         })
     }
 
@@ -218,7 +219,10 @@ pub(crate) fn damage(key: &mut Key, place: usize, bits: u64) {
 pub fn requests(input: &[u8]) {
     let mut key = Key {
         value: None,
-        is_valkey: input.first() == Some(&b'V'),
+        family: match input.first() {
+            Some(b'V') => Family::Valkey,
+            _ => Family::Redis,
+        },
     };
     for line in input.split(|byte| *byte == b'\n').take(32) {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();

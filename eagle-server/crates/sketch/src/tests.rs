@@ -1,5 +1,6 @@
 //! Properties of all types, on values in the heap. The replies that were compared with Redis are in `tests/cases/sketches`.
 
+use eagle_protocol::Family;
 use proptest::prelude::*;
 
 use crate::fuzzing::{COMMANDS, Key, damage, requests};
@@ -72,7 +73,7 @@ proptest! {
     #[test]
     fn a_damaged_payload_is_refused_or_works(session in 0..6usize, damages in prop::collection::vec((0..400usize, bits()), 1..4)) {
         let mut key = Key::after(SESSIONS[session].0);
-        key.is_valkey = session == 1;
+        key.family = match session { 1 => Family::Valkey, _ => Family::Redis };
         damages.into_iter().for_each(|(place, bits)| damage(&mut key, place, bits));
         SESSIONS[session].1.split('\n').for_each(|line| drop(key.ask(line)));
         key.assert_reloads();
@@ -200,7 +201,7 @@ fn valkeys_bitmap_in_another_place_is_refused() {
 fn valkeys_family_has_the_numbers_and_sizes_of_its_module() {
     let mut key = Key {
         value: None,
-        is_valkey: true,
+        family: Family::Valkey,
     };
     assert!(key.ask("BF.RESERVE nan 1").contains("range"));
     assert_eq!(key.ask("BF.RESERVE 0.01 +1 EXPANSION 02"), "+OK");

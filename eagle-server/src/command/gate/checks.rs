@@ -15,7 +15,7 @@ use crate::command::service::replication::lacks_replicas;
 use crate::command::service::saving;
 use crate::node::Node;
 use crate::session::Session;
-use eagle_base::config::Permission;
+use eagle_base::config::{Differences, Permission};
 use eagle_core::resp::Protocol;
 
 type Checked = Result<(), CommandError>;
@@ -197,7 +197,7 @@ pub(super) fn allowed_among_messages(session: &Session, request: &Request<'_>) -
 #[cold]
 pub(super) fn allowed_while_loading(node: &Node, request: &Request<'_>) -> Checked {
     let is_also_served = || {
-        let names = node.config.load().manners().also_served_while_loading();
+        let names = Differences::of(&node.config.load()).also_served_while_loading;
         names.contains(&&*request.entry.full_name)
     };
     let is_refused = node.loading.is_aside() && request.has(Flags::NO_ASYNC_LOADING)

@@ -8,6 +8,7 @@ use crate::command::request::context::Again;
 use crate::command::request::namespace as names;
 use crate::command::request::spec::{Categories, Flags, Scope};
 use crate::command::service::moves;
+use eagle_base::config::Differences;
 use eagle_cluster::Cluster;
 use eagle_cluster::route::{DOWN, DOWN_READ_ONLY, Route};
 use eagle_script::Refusal;
@@ -66,7 +67,7 @@ impl ScriptHost<'_, '_> {
                 self.cx.again = Some(Again::AtOwnerOf(slot));
                 return Err(Refusal::Stop);
             }
-            _ => return told(self.cx.config.manners().script_key_is_elsewhere()),
+            _ => return told(Differences::of(&self.cx.config).script_key_is_elsewhere),
         }
         Ok(())
     }

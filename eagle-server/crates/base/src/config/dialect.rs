@@ -1,8 +1,8 @@
 //! Dialects: which server EagleDB imitates, and the single table of the differences between those servers.
 //!
 //! Every dialect has all commands, options and bug fixes of any of these servers. The table holds only conflicts: the
-//! same request with different replies. A handler reads a row ([`Config::manners`](super::Config::manners)) and never
-//! checks which dialect is active.
+//! same request with different replies. A handler reads a row of [`Differences`], and never checks which dialect is active.
+//! A new row is one line at the end of this file.
 //!
 //! No row may reject a write from a primary or an append-only file, or change its effect: a server of any dialect may
 //! have accepted that write. A handler that rejects a request because of a row first checks `Session::is_primary`.
@@ -10,6 +10,7 @@
 use super::kind::choices;
 use eagle_core::resp::Syntax;
 use eagle_core::text::double::DoubleForm;
+use eagle_protocol::Family;
 
 choices! {
     /// The server whose replies EagleDB imitates.
@@ -72,69 +73,55 @@ const VALKEY_DEFAULTS: &[(&str, &str)] = &[
     ("syslog-ident", "valkey"),
 ];
 
-/// Makes [`Manners`] of rows `name: Type = [Redis 7.0, Redis 8.0, Valkey 9.1];`.
+/// Makes the table of rows `name: Type = [Redis 7.0, Redis 8.0, Valkey 9.1];`.
 macro_rules! differences {
-    ($($(#[$doc:meta])* $name:ident: $type:ty = [$redis70:expr, $redis80:expr, $valkey91:expr $(,)?];)+) => {
-        /// One dialect's column of the table.
+    (
+        $($(#[$old_doc:meta])* $old:ident: $old_type:ty = [$old70:expr, $old80:expr, $old91:expr $(,)?];)+
+        @end_of_manners
+        $($(#[$doc:meta])* $name:ident: $type:ty = [$redis70:expr, $redis80:expr, $valkey91:expr $(,)?];)+
+    ) => {
+        /// A view of the first rows of a dialect's column. It is released, so it cannot grow.
         #[derive(Debug)]
-        pub struct Manners {
-            $($(#[$doc])* pub $name: $type,)+
-        }
+        pub struct Manners { $($(#[$old_doc])* pub $old: $old_type,)+ }
 
-        static COLUMNS: [Manners; 3] = [
-            Manners { $($name: $redis70,)+ },
-            Manners { $($name: $redis80,)+ },
-            Manners { $($name: $valkey91,)+ },
+        /// One dialect's column of the table, with all rows.
+        #[derive(Debug)]
+        pub struct Differences { manners: Manners, $($(#[$doc])* pub $name: $type,)+ }
+
+        pub(crate) static COLUMNS: [Differences; 3] = [
+            Differences { manners: Manners { $($old: $old70,)+ }, $($name: $redis70,)+ },
+            Differences { manners: Manners { $($old: $old80,)+ }, $($name: $redis80,)+ },
+            Differences { manners: Manners { $($old: $old91,)+ }, $($name: $valkey91,)+ },
         ];
     };
 }
 
-impl Manners {
-    /// Whether a cluster node behaves like Valkey where that differs from Redis: it shows zones in CLUSTER SLOTS and SHARDS,
-    /// counts the bytes of the bus, and refuses to move a slot to itself.
-    #[doc(hidden)]
-    pub fn clusters_like_valkey(&self) -> bool {
-        self.product == VALKEY
+impl Differences {
+    #[inline]
+    pub fn of(config: &super::Config) -> &'static Differences {
+        Differences::column(config.process.dialect)
     }
 
-    /// Whether CLUSTER SHARDS groups nodes by the IDs of their shards, which came after 7.0.
-    #[doc(hidden)]
-    pub fn groups_by_shard_id(&self) -> bool {
-        self.lists_later_directives
+    #[inline]
+    pub fn column(dialect: Dialect) -> &'static Differences {
+        &COLUMNS[dialect as usize]
     }
+}
 
-    /// Commands that are served while data are loaded, besides those with the flag `loading`.
-    #[doc(hidden)]
-    pub fn also_served_while_loading(&self) -> &'static [&'static str] {
-        const OF_VALKEY: &[&str] = &[
-            "cluster|shards",
-            "cluster|slots",
-            "cluster|info",
-            "cluster|myid",
-            "cluster|myshardid",
-            "cluster|nodes",
-        ];
-        match self.lists_later_directives {
-            true if self.product == VALKEY => OF_VALKEY,
-            true => &OF_VALKEY[..2],
-            false => &[],
-        }
-    }
+impl std::ops::Deref for Differences {
+    type Target = Manners;
 
-    /// The error of a script that uses a key of another node.
-    pub fn script_key_is_elsewhere(&self) -> &'static str {
-        match self.product == VALKEY {
-            true => "Attempted to access a non local key in a cluster node",
-            false => "Script attempted to access a non local key in a cluster node",
-        }
+    #[inline]
+    fn deref(&self) -> &Manners {
+        &self.manners
     }
 }
 
 impl Dialect {
-    /// This dialect's column of the table of differences.
+    /// The view of this dialect's column.
     #[inline]
     pub fn manners(self) -> &'static Manners {
-        &COLUMNS[self as usize]
+        Differences::column(self)
     }
 }
 
@@ -423,4 +410,36 @@ differences! {
     keyslot_without_cluster: bool = [false, false, true];
     /// CLUSTER SHARDS has the `id` of each shard.
     names_shards: bool = [false, false, true];
+
+    @end_of_manners
+
+    /// CLUSTER SHARDS lists a replaced primary in the shard of its successor.
+    groups_by_shard_id: bool = [false, true, true];
+    /// CLUSTER SLOTS and SHARDS show availability zones.
+    shows_zones: bool = [false, false, true];
+    /// Reports list replicas by their IDs.
+    sorts_replicas: bool = [false, false, true];
+    counts_bus_bytes: bool = [false, false, true];
+    resets_bus_counters: bool = [false, false, true];
+    refuses_move_to_itself: bool = [false, false, true];
+    hides_keys_of_ended_moves: bool = [false, false, true];
+    replicas_list_imports: bool = [false, false, true];
+    /// Clients that may read from replicas stay blocked when their cluster node changes its role.
+    keeps_blocked_readers: bool = [false, false, true];
+    primary_in_log: &'static str = ["master", "master", "primary"];
+    mode_in_info: &'static str = ["redis_mode", "redis_mode", "server_mode"];
+    /// Commands that are served while data are loaded, besides those with the flag `loading`.
+    also_served_while_loading: &'static [&'static str] = [
+        &[],
+        &["cluster|shards", "cluster|slots"],
+        &["cluster|shards", "cluster|slots", "cluster|info", "cluster|myid", "cluster|myshardid", "cluster|nodes"],
+    ];
+    /// The error of a script that uses a key of another node.
+    script_key_is_elsewhere: &'static str = [
+        "Script attempted to access a non local key in a cluster node",
+        "Script attempted to access a non local key in a cluster node",
+        "Attempted to access a non local key in a cluster node",
+    ];
+    /// The column in the table for JSON and Bloom filters.
+    modules: Family = [Family::Redis, Family::Redis, Family::Valkey];
 }

@@ -356,7 +356,7 @@ impl ClusterState {
             .ok_or_else(|| AdminError::DontKnowNode(text(id)))?;
         if self.node(key).is_replica() {
             Err(NOT_A_PRIMARY)
-        } else if key == self.myself && self.profile.is_like_valkey {
+        } else if key == self.myself && self.profile.dialect.refuses_move_to_itself {
             Err(AdminError::Refused("Target node is myself"))
         } else {
             Ok(key)

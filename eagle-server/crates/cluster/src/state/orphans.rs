@@ -48,10 +48,8 @@ impl ClusterState {
         let kept = self.working_replicas(self.node(primary));
         let kept = kept.filter(|replica| !replica.is_unreachable()).count();
         if is_me && kept > self.config.migration_barrier {
-            let (id, role) = (
-                self.named(orphan),
-                ["master", "primary"][usize::from(self.profile.is_like_valkey)],
-            );
+            let id = self.named(orphan);
+            let role = self.profile.dialect.primary_in_log;
             self.log(
                 LogLevel::Warning,
                 format!("Migrating to orphaned {role} {id}"),

@@ -9,6 +9,7 @@ use crate::address::HumanName;
 use crate::bus::details::Details;
 use crate::bus::{Extension, Header, MessageFlags};
 use crate::{NodeFlags, NodeId};
+use eagle_base::config::{Dialect, Differences};
 
 /// In each message of EagleDB: the sender knows all extensions of details. Redis and Valkey use only the three lowest flags.
 pub(super) const TAKES_DETAILS: MessageFlags = MessageFlags(0x40);
@@ -30,10 +31,7 @@ pub(crate) struct Profile {
     pub ping_interval_ms: Option<u64>,
     /// `cluster-message-gossip-perc`.
     pub gossip_percent: usize,
-    /// CLUSTER SHARDS lists a replaced primary in the shard of its successor.
-    pub groups_by_shard_id: bool,
-    /// Replies and log lines are those of Valkey, where they differ from those of Redis.
-    pub is_like_valkey: bool,
+    pub dialect: &'static Differences,
 }
 
 impl Default for Profile {
@@ -45,8 +43,7 @@ impl Default for Profile {
             manual_timeout_ms: 5000,
             ping_interval_ms: None,
             gossip_percent: 10,
-            groups_by_shard_id: false,
-            is_like_valkey: false,
+            dialect: Differences::column(Dialect::Redis70),
         }
     }
 }

@@ -178,7 +178,7 @@ impl ClusterState {
     /// Valkey lists replicas by their IDs, so that all nodes give the same reply. Redis lists them as it has learnt of them.
     fn listed_replicas(&self, primary: NodeKey) -> Vec<NodeKey> {
         let mut replicas = self.node(primary).replicas.clone();
-        if self.profile.is_like_valkey {
+        if self.profile.dialect.sorts_replicas {
             replicas.sort_by_key(|key| self.node(*key).id);
         }
         replicas
@@ -427,7 +427,7 @@ impl ClusterState {
         let mut primaries: Vec<NodeKey> = primaries.copied().collect();
         // A primary that was replaced while it was away has no slots. It is listed in the shard of its successor.
         let mut replaced: BTreeMap<NodeId, Vec<NodeKey>> = BTreeMap::new();
-        if self.profile.groups_by_shard_id {
+        if self.profile.dialect.groups_by_shard_id {
             let serving = primaries.iter().filter(|key| self.node(**key).is_voter());
             replaced.extend(serving.map(|key| (self.shard_of(*key), Vec::new())));
             primaries.retain(|key| match replaced.get_mut(&self.shard_of(*key)) {

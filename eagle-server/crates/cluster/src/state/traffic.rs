@@ -35,7 +35,7 @@ impl ClusterState {
     /// `CONFIG RESETSTAT`. Only Valkey resets the counters of the bus.
     #[doc(hidden)]
     pub fn reset_counters(&mut self) {
-        if self.profile.is_like_valkey {
+        if self.profile.dialect.resets_bus_counters {
             self.counters = Counters::default();
         }
     }
@@ -43,7 +43,7 @@ impl ClusterState {
     /// Appends the lines that count bytes. Only Valkey has them.
     pub(super) fn write_bytes_info(&self, text: &mut String) {
         use MessageKind::{Module, Publish, PublishShard};
-        if !self.profile.is_like_valkey {
+        if !self.profile.dialect.counts_bus_bytes {
             return;
         }
         let all = MessageKind::ALL.map(|(kind, _)| kind);

@@ -49,17 +49,12 @@ fn insert(call: &Call<'_>, index: Option<i64>, texts: &[&[u8]]) -> Outcome {
     let results = call.each(&matches, Kind::Array, |place| {
         let len = editor.len(place);
         let at = match index.unwrap_or(len as i64) {
-            ..0 if len == 0 && !call.rules.is_redis() => 0,
+            ..0 if len == 0 && call.rules.empty_array_takes_negative_index() => 0,
             index @ ..0 => index + len as i64,
             index => index,
         };
         let at = usize::try_from(at).ok().filter(|at| *at <= len);
-        let at = at.ok_or_else(|| {
-            call.rules.error(
-                "ERR index out of bounds",
-                "OUTOFBOUNDARIES Array index is out of bounds",
-            )
-        })?;
+        let at = at.ok_or(call.rules.out_of_bounds())?;
         editor.splice(place, at..at, &new);
         editor.note("JSON.ARRINSERT", place, |_| {
             [at.to_string().into_bytes()]
@@ -74,7 +69,7 @@ fn insert(call: &Call<'_>, index: Option<i64>, texts: &[&[u8]]) -> Outcome {
 
 pub fn arrpop(call: &Call<'_>) -> Outcome {
     let (shape, args) = match call.args {
-        [format, name, rest @ ..] if is(format, "FORMAT") && call.rules.is_redis() => {
+        [format, name, rest @ ..] if is(format, "FORMAT") && call.rules.has_format_option() => {
             (Some(Shape::parse(name, "STRINGS")?), rest)
         }
         args => (None, args),
@@ -87,17 +82,15 @@ pub fn arrpop(call: &Call<'_>) -> Outcome {
         return Err("Legacy paths are supported only with FORMAT STRINGS".into());
     }
     let index = call.integer(1).or_else(|error| {
-        if args.len() < 2 || call.rules.is_redis() {
+        if args.len() < 2 || call.rules.arrpop_ignores_invalid_index() {
             Ok(-1)
         } else {
             Err(error)
         }
     })?;
     let (document, path) = (call.existing()?, call.path()?);
-    let (matches, mut editor) = (
-        call.targets(document, &path, Kind::Array)?,
-        Editor::new(call, false),
-    );
+    let matches = call.targets(document, &path, Kind::Array)?;
+    let mut editor = Editor::new(call, false);
     let results = call.each(&matches, Kind::Array, |place| -> Result<Reply, Error> {
         let len = editor.len(place) as i64;
         let at = if index < 0 { index + len } else { index }
@@ -118,15 +111,12 @@ pub fn arrpop(call: &Call<'_>) -> Outcome {
 pub fn arrtrim(call: &Call<'_>) -> Outcome {
     let (start, stop) = (call.integer(1)?, call.integer(2)?);
     let (document, path) = (call.existing()?, call.path()?);
-    let (matches, mut editor) = (
-        call.targets(document, &path, Kind::Array)?,
-        Editor::new(call, false),
-    );
+    let matches = call.targets(document, &path, Kind::Array)?;
+    let mut editor = Editor::new(call, false);
     let results = call.each(&matches, Kind::Array, |place| {
         let len = editor.len(place);
-        // Only Redis counts negative indexes from the end.
         let [start, stop] = [start, stop].map(|at| {
-            if at < 0 && call.rules.is_redis() {
+            if at < 0 && call.rules.ranges_count_from_end() {
                 (at + len as i64).max(0)
             } else {
                 at

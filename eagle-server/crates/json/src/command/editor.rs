@@ -45,7 +45,7 @@ impl<'a> Editor<'a> {
                 .iter()
                 .any(|new| deepest + levels + new.depth > self.call.rules.depth_max())
         {
-            return Err(self.call.rules.too_deep());
+            return Err(self.call.rules.too_deep().into());
         } else if count > 1
             && bytes.saturating_mul(count - 1) > COPIED_BYTES_MAX
             && !self.call.rules.is_trusted
@@ -119,7 +119,8 @@ impl<'a> Editor<'a> {
 
     /// Removes the member or element at a place, which exists.
     pub fn remove(&mut self, place: &[Key<'_>]) {
-        let (Some((last, parent)), swaps) = (place.split_last(), self.call.rules.is_redis()) else {
+        let swaps = self.call.rules.last_member_fills_gap();
+        let Some((last, parent)) = place.split_last() else {
             return;
         };
         self.draft
@@ -205,7 +206,7 @@ impl Call<'_> {
         legacy: Legacy,
     ) -> Reply {
         match path.is_legacy {
-            true if legacy == Legacy::Last || self.rules.is_redis() => {
+            true if legacy == Legacy::Last || self.rules.legacy_write_replies_last() => {
                 results.into_iter().flatten().next_back()
             }
             true => results

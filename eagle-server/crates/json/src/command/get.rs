@@ -68,7 +68,7 @@ impl<'a> Shaper<'a> {
     }
 
     pub fn reply(&mut self, value: Value<'a>) -> Result<Reply, Error> {
-        let (is_resp, is_valkey) = (self.shape == Shape::Resp, !self.call.rules.is_redis());
+        let is_resp = self.shape == Shape::Resp;
         let is_nested = matches!(value.kind(), Kind::String | Kind::Array | Kind::Object);
         if self.shape == Shape::Text || self.shape == Shape::Shallow && is_nested {
             let mut printer = Printer::unbounded(self.document, self.call.rules.family);
@@ -88,7 +88,7 @@ impl<'a> Shaper<'a> {
                 Reply::Simple(if value.tag == TRUE { "true" } else { "false" })
             }
             (Kind::Boolean, _) => Reply::Bool(value.tag == TRUE),
-            (Kind::Number, _) if is_resp && is_valkey => {
+            (Kind::Number, _) if is_resp && self.call.rules.resp_floats_are_text() => {
                 Reply::Bulk(valkey_float(value.float()).into())
             }
             (Kind::Number, _) => Reply::Double(value.float()),
@@ -105,7 +105,7 @@ impl<'a> Shaper<'a> {
                 let mut items = vec![Reply::Simple("{")];
                 for (name, child) in children {
                     let pair = [self.bulk(name)?, self.reply(child)?];
-                    if is_valkey {
+                    if self.call.rules.resp_nests_members() {
                         items.push(Reply::Array(pair.into()))
                     } else {
                         items.extend(pair)
@@ -137,15 +137,17 @@ pub fn get(call: &Call<'_>) -> Outcome {
     let mut words = call.args.iter().copied();
     while let Some(word) = words.next() {
         let missing = || {
-            call.rules
-                .either(call.wrong_arity(), "SYNTAXERR Command syntax error".into())
+            if call.rules.missing_value_is_arity_error() {
+                return call.wrong_arity();
+            }
+            call.rules.syntax_error().into()
         };
         match word {
             _ if is(word, "INDENT") => layout.indent = words.next().ok_or_else(missing)?,
             _ if is(word, "NEWLINE") => layout.newline = words.next().ok_or_else(missing)?,
             _ if is(word, "SPACE") => layout.space = words.next().ok_or_else(missing)?,
             _ if is(word, "NOESCAPE") => {}
-            _ if !is(word, "FORMAT") || !call.rules.is_redis() => texts.push(word),
+            _ if !is(word, "FORMAT") || !call.rules.has_format_option() => texts.push(word),
             _ if !call.is_resp3 && texts.is_empty() => return Err(NO_FORMAT.into()),
             _ => shape = Shape::parse(words.next().ok_or_else(missing)?, "STRING")?,
         }
@@ -187,18 +189,16 @@ fn print_many(
 ) -> Outcome {
     let is_legacy = texts.iter().all(|text| Path::is_legacy(text, call.rules));
     let mut seen = std::collections::HashSet::new();
-    texts.retain(|text| !call.rules.is_redis() || seen.insert(*text));
+    let skips = call.rules.get_skips_repeated_and_invalid_paths();
+    texts.retain(|text| !skips || seen.insert(*text));
     let parse = |text| Path::parse(text, call.rules).map(|path| Path { is_legacy, ..path });
-    // Redis leaves out the paths that it cannot parse.
     let paths = texts
         .into_iter()
         .map(parse)
-        .filter(|path| path.is_ok() || !call.rules.is_redis());
+        .filter(|path| path.is_ok() || !skips);
     let paths: Vec<Path<'_>> = paths.collect::<Result<_, _>>()?;
-    let (mut selector, mut printer) = (
-        Selector::new(document, call.rules, false),
-        Printer::new(document, call.rules.family),
-    );
+    let mut selector = Selector::new(document, call.rules, false);
+    let mut printer = Printer::new(document, call.rules.family);
     printer.layout = layout;
     printer.out.push(b'{');
     for (at, path) in paths.iter().enumerate() {
@@ -216,23 +216,16 @@ fn print_many(
 }
 
 fn expanded(shaper: Shaper<'_>, texts: &[&[u8]]) -> Outcome {
-    let (texts, rules) = (
-        if texts.is_empty() {
-            &[&b"."[..]]
-        } else {
-            texts
-        },
-        shaper.call.rules,
-    );
+    let root = [&b"."[..]];
+    let texts = if texts.is_empty() { &root } else { texts };
+    let rules = shaper.call.rules;
     let paths: Vec<_> = texts
         .iter()
         .map(|text| Path::parse(text, rules).ok())
         .collect();
-    let (mut selector, mut shaper, mut all) = (
-        Selector::new(shaper.document, rules, false),
-        shaper,
-        Vec::new(),
-    );
+    let mut selector = Selector::new(shaper.document, rules, false);
+    let mut shaper = shaper;
+    let mut all = Vec::new();
     for path in &paths {
         let found = path
             .as_ref()
@@ -259,7 +252,7 @@ pub fn get_of_many(call: &Call<'_>) -> Outcome {
         // The errors of limits are reported in both families.
         Err(error) if error == REPLY_TOO_LONG || error == crate::TOO_MUCH_WORK => Err(error),
         Err(error)
-            if call.rules.is_redis()
+            if call.rules.mget_hides_errors()
                 || error == NO_PATH
                 || error == "SYNTAXERR Invalid JSON path" =>
         {

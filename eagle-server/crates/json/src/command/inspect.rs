@@ -21,11 +21,12 @@ impl Call<'_> {
         let matches = self.read(selector, path)?;
         let values = || matches.iter().map(|found: &Match<'p>| found.value);
         if !path.is_legacy {
-            let other = if kind == Kind::Object && self.name == "json.objkeys" {
-                self.rules.either(Reply::Null, Reply::Array(Vec::new()))
-            } else {
-                Reply::Null
-            };
+            let other =
+                if self.name == "json.objkeys" && self.rules.objkeys_of_other_type_is_empty() {
+                    Reply::Array(Vec::new())
+                } else {
+                    Reply::Null
+                };
             let each = |value: Value<'p>| {
                 if value.kind() == kind {
                     fact(selector, value)
@@ -36,18 +37,18 @@ impl Call<'_> {
             return Reply::Array(values().map(each).collect::<Result<_, _>>()?).alone();
         }
         match values()
-            .take(self.rules.either(1, usize::MAX))
+            .take(self.rules.legacy_matches_read())
             .find(|value| value.kind() == kind)
         {
             Some(value) => fact(selector, value)?.alone(),
-            None if self.rules.is_redis() => refuse(values().next()),
+            None if !self.rules.explains_misses() => refuse(values().next()),
             None => Err(self.none_of(kind, &matches)),
         }
     }
 
     fn length(&self, kind: Kind, refuse: impl Fn(Option<Value<'_>>) -> Outcome) -> Outcome {
         self.at_most(1)?;
-        if self.document.is_none() && (self.is_legacy() || !self.rules.is_redis()) {
+        if self.document.is_none() && (self.is_legacy() || self.rules.missing_key_is_null()) {
             return Reply::Null.alone();
         } else if self.document.is_none() && kind == Kind::Object {
             return Err(self.none_of(kind, &[]));
@@ -66,17 +67,13 @@ impl Call<'_> {
     fn measures(&self, figure: fn(Value<'_>, Measure) -> usize) -> Outcome {
         self.at_most(1)?;
         let Some(document) = self.document.map(Document) else {
-            return self
-                .rules
-                .either(
-                    if self.is_legacy() {
-                        Reply::Integer(0)
-                    } else {
-                        Reply::Array(Vec::new())
-                    },
-                    Reply::Null,
-                )
-                .alone();
+            return if self.rules.missing_key_is_null() {
+                Reply::Null.alone()
+            } else if self.is_legacy() {
+                Reply::Integer(0).alone()
+            } else {
+                Reply::Array(Vec::new()).alone()
+            };
         };
         let path = self.path()?;
         let (mut selector, mut replies) = (Selector::new(document, self.rules, false), Vec::new());
@@ -114,14 +111,12 @@ pub fn objlen(call: &Call<'_>) -> Outcome {
 
 pub fn objkeys(call: &Call<'_>) -> Outcome {
     call.at_most(1)?;
-    if call.document.is_none() && (call.is_legacy() || !call.rules.is_redis()) {
+    if call.document.is_none() && (call.is_legacy() || call.rules.missing_key_is_null()) {
         return Reply::Null.alone();
     }
     let (document, path) = (call.existing()?, call.path()?);
-    let (mut selector, mut shaper) = (
-        Selector::new(document, call.rules, false),
-        Shaper::new(call, document, Shape::Text),
-    );
+    let mut selector = Selector::new(document, call.rules, false);
+    let mut shaper = Shaper::new(call, document, Shape::Text);
     let refuse = |first: Option<Value<'_>>| {
         first.map_or(
             Reply::Null.alone(),
@@ -156,8 +151,10 @@ pub fn type_of(call: &Call<'_>) -> Outcome {
         let path = call.path()?;
         let matches = call.read(&mut Selector::new(document, call.rules, false), &path)?;
         let name = |name: &'static str| {
-            call.rules
-                .either(Reply::Bulk(name.into()), Reply::Simple(name))
+            if call.rules.type_is_simple_string() {
+                return Reply::Simple(name);
+            }
+            Reply::Bulk(name.into())
         };
         let mut names = matches
             .iter()
@@ -175,7 +172,7 @@ pub fn type_of(call: &Call<'_>) -> Outcome {
             .map_or(Reply::Null.alone(), names),
     )?
     .reply;
-    if call.is_resp3 && call.rules.is_redis() {
+    if call.is_resp3 && call.rules.type_is_nested_in_resp3() {
         Reply::Array(vec![reply])
     } else {
         reply
@@ -194,13 +191,12 @@ pub fn arrindex(call: &Call<'_>) -> Outcome {
             Ok(0)
         }
     };
-    let (start, end, is_redis) = (bound(2)?, bound(3)?, call.rules.is_redis());
-    let sought = parse(call.word(1)?, call.rules, None)
-        .map_err(|error| call.rules.either(format!("ERR {error}").into(), error))?;
+    let (start, end) = (bound(2)?, bound(3)?);
+    let is_strict = call.rules.arrindex_tells_integers_from_floats();
+    let sought =
+        parse(call.word(1)?, call.rules, None).map_err(|error| call.rules.invalid_value(&error))?;
     let path = call.path()?;
-    let document = call
-        .existing()
-        .map_err(|error| call.rules.either(call.no_path(), error))?;
+    let document = Document(call.document.ok_or(call.rules.no_key_to_search())?);
     let selector = &mut Selector::new(document, call.rules, false);
     call.facts(
         (selector, &path),
@@ -208,23 +204,18 @@ pub fn arrindex(call: &Call<'_>) -> Outcome {
         |first| call.not_a("array", first),
         |selector, array| {
             let len = array.count() as i64;
-            let (start, end) = match is_redis {
-                true => (
-                    if start < 0 {
-                        start + len
-                    } else {
-                        start.min(len - 1)
-                    },
-                    if end <= 0 { end + len } else { end },
-                ),
-                false => (start, if end == 0 || end == -1 { len } else { end }),
+            let (start, end) = if call.rules.ranges_count_from_end() {
+                let start = if start < 0 { start + len } else { start };
+                (start.min(len - 1), if end <= 0 { end + len } else { end })
+            } else {
+                (start, if end == 0 || end == -1 { len } else { end })
             };
             let range = start.max(0)..end.min(len);
             selector.spend(range.clone().count())?;
             let mut elements = document.children(array, range.start as usize).zip(range);
             Ok(Reply::Integer(
                 elements
-                    .find(|((_, element), _)| document.equal(*element, sought.value(), is_redis))
+                    .find(|((_, element), _)| document.equal(*element, sought.value(), is_strict))
                     .map_or(-1, |(_, at)| at),
             ))
         },

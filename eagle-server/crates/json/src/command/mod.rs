@@ -93,15 +93,13 @@ impl Reply {
 
 impl<'a> Call<'a> {
     fn wrong_arity(&self) -> Error {
-        let name = self
-            .rules
-            .either(self.name.to_owned(), self.name.to_uppercase());
+        let name = self.rules.name_in_arity_error(self.name);
         format!("ERR wrong number of arguments for '{name}' command").into()
     }
 
     /// Valkey refuses more arguments; Redis ignores them.
     fn at_most(&self, count: usize) -> Result<(), Error> {
-        if self.args.len() > count && !self.rules.is_redis() {
+        if self.args.len() > count && self.rules.refuses_extra_arguments() {
             Err(self.wrong_arity())
         } else {
             Ok(())
@@ -118,12 +116,7 @@ impl<'a> Call<'a> {
             .ok()
             .and_then(|text| text.parse::<i64>().ok());
         let number = number.filter(|number| itoa::Buffer::new().format(*number).as_bytes() == word);
-        number.ok_or_else(|| {
-            self.rules.error(
-                "Couldn't parse as integer",
-                "WRONGTYPE Value is not an integer",
-            )
-        })
+        number.ok_or_else(|| self.rules.not_an_integer().into())
     }
 
     /// The first argument; by default the root, in the legacy syntax.
@@ -140,16 +133,12 @@ impl<'a> Call<'a> {
     }
 
     fn existing(&self) -> Result<Document<'a>, Error> {
-        const REDIS: &str = "ERR could not perform this operation on a key that doesn't exist";
-        self.document.map(Document).ok_or_else(|| {
-            self.rules
-                .error(REDIS, "NONEXISTENT Document key does not exist")
-        })
+        Ok(Document(self.document.ok_or(self.rules.no_key())?))
     }
 
     /// Valkey's error for a path that has ended early.
     fn check_miss(&self, found: &Selection<'_>, is_legacy: bool) -> Result<(), Error> {
-        Err(match found.miss.filter(|_| !self.rules.is_redis()) {
+        Err(match found.miss.filter(|_| self.rules.explains_misses()) {
             Some(Miss::NoArray) => "WRONGTYPE JSON element is not an array".into(),
             Some(Miss::OutOfBounds) => "OUTOFBOUNDARIES Array index is out of bounds".into(),
             Some(Miss::NoContainer) if is_legacy => "SYNTAXERR Invalid JSON path".into(),
@@ -172,7 +161,7 @@ impl<'a> Call<'a> {
     }
 
     fn no_path(&self) -> Error {
-        self.rules.error("ERR Path does not exist", NO_PATH)
+        self.rules.no_path().into()
     }
 
     /// The error if a legacy path selects no value of a kind.
@@ -184,13 +173,11 @@ impl<'a> Call<'a> {
             Kind::Number => "a number",
             Kind::Boolean | Kind::Null => "a bool",
         };
-        match self.rules.is_redis() {
-            true if kind == Kind::Number => {
-                "ERR Path does not exist or does not contains a number".into()
-            }
-            true => format!("ERR Path does not exist or not {noun}").into(),
-            false if matches.is_empty() => NO_PATH.into(),
-            false => format!("WRONGTYPE JSON element is not {noun}").into(),
+        match (self.rules.explains_misses(), kind) {
+            (false, Kind::Number) => "ERR Path does not exist or does not contains a number".into(),
+            (false, _) => format!("ERR Path does not exist or not {noun}").into(),
+            (true, _) if matches.is_empty() => NO_PATH.into(),
+            (true, _) => format!("WRONGTYPE JSON element is not {noun}").into(),
         }
     }
 
@@ -198,11 +185,8 @@ impl<'a> Call<'a> {
         match value.kind() {
             Kind::Null => "null",
             Kind::Boolean => "boolean",
-            Kind::Number
-                if value.integer().is_some() || value.tag == UNSIGNED && self.rules.is_redis() =>
-            {
-                "integer"
-            }
+            Kind::Number if value.integer().is_some() => "integer",
+            Kind::Number if value.tag == UNSIGNED && self.rules.unsigned_is_integer() => "integer",
             Kind::Number => "number",
             Kind::String => "string",
             Kind::Array => "array",

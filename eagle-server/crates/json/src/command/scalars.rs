@@ -36,7 +36,7 @@ fn result(
     old: Value<'_>,
     operand: Value<'_>,
 ) -> Result<Vec<u8>, Error> {
-    let (is_redis, mut out) = (call.rules.is_redis(), Vec::new());
+    let mut out = Vec::new();
     let exact = old
         .integer()
         .zip(operand.integer())
@@ -61,11 +61,11 @@ fn result(
     };
     match exact {
         Some(Some(number)) => value::write_integer(&mut out, number),
-        Some(None) if is_redis => return Err("ERR numeric overflow".into()),
-        _ if !float.is_finite() => {
-            return Err(call.rules.error("ERR result is not a number", overflow));
+        Some(None) if call.rules.integer_overflow_fails() => {
+            return Err("ERR numeric overflow".into());
         }
-        _ if is_redis => write_float(&mut out, float),
+        _ if !float.is_finite() => return Err(call.rules.infinite_result(overflow).into()),
+        _ if call.rules.results_are_shortest_floats() => write_float(&mut out, float),
         _ if operation == Operation::Multiply
             && float.fract() == 0.0
             && float.abs() < i64::MAX as f64 =>
@@ -82,27 +82,20 @@ fn result(
 }
 
 fn calculate(call: &Call<'_>, operation: Operation) -> Outcome {
-    const NO_NUMBER: &str = "WRONGTYPE Value is not a number";
-    let operand = parse(call.word(1)?, call.rules, None).map_err(|error| {
-        call.rules
-            .either(format!("ERR {error}").into(), NO_NUMBER.into())
-    });
-    let operand = operand.and_then(|operand| {
-        Some(operand)
-            .filter(|operand| operand.value().kind() == Kind::Number)
-            .ok_or_else(|| call.rules.error("bad input number", NO_NUMBER))
-    });
-    if let (Err(error), false) = (&operand, call.rules.is_redis()) {
-        return Err(error.clone());
+    let operand: Result<_, Error> = match parse(call.word(1)?, call.rules, None) {
+        Ok(operand) if operand.value().kind() == Kind::Number => Ok(operand),
+        Ok(_) => Err(call.rules.not_a_number().into()),
+        Err(error) => Err(call.rules.invalid_operand(&error).into()),
+    };
+    if call.rules.checks_operand_first() {
+        operand.as_ref().map_err(Error::clone)?;
     }
-    let is_typed = call.is_resp3 && call.rules.is_redis();
+    let is_typed = call.is_resp3 && call.rules.results_are_numbers_in_resp3();
     let (document, mut path) = (call.existing()?, call.path()?);
     path.is_legacy &= !is_typed;
     // Replicas get the results, as the families round and overflow differently.
-    let (matches, mut editor) = (
-        call.targets(document, &path, Kind::Number)?,
-        Editor::new(call, false),
-    );
+    let matches = call.targets(document, &path, Kind::Number)?;
+    let mut editor = Editor::new(call, false);
     let results = call.each(&matches, Kind::Number, |place| {
         let new = result(
             call,
@@ -147,7 +140,7 @@ fn calculate(call: &Call<'_>, operation: Operation) -> Outcome {
 
 pub fn toggle(call: &Call<'_>) -> Outcome {
     if call.args.len() > 1
-        || call.args.is_empty() && call.rules.is_redis() && !call.rules.is_trusted
+        || call.args.is_empty() && call.rules.toggle_needs_path() && !call.rules.is_trusted
     {
         return Err(call.wrong_arity());
     }
@@ -183,16 +176,12 @@ pub fn strappend(call: &Call<'_>) -> Outcome {
     let (document, path) = (call.existing()?, Path::parse(path, call.rules)?);
     let matches = call.targets(document, &path, Kind::String)?;
     let mut editor = Editor::new(call, path.is_plain() && call.args.len() <= 2);
-    if call.rules.is_redis() && places(&matches, Kind::String).next().is_none() {
+    if !call.rules.checks_operand_first() && places(&matches, Kind::String).next().is_none() {
         return Reply::Array(vec![Reply::Null; matches.len()]).alone();
     }
-    let suffix = [parse(text, call.rules, None)
-        .map_err(|error| call.rules.either(format!("ERR {error}").into(), error))?];
+    let suffix = [parse(text, call.rules, None).map_err(|error| call.rules.invalid_value(&error))?];
     if suffix[0].value().kind() != Kind::String {
-        return Err(call.rules.either(
-            call.expected("string"),
-            "WRONGTYPE Value is not a string".into(),
-        ));
+        return Err(call.rules.not_a_string().into());
     }
     editor.admit(places(&matches, Kind::String), 0, &suffix)?;
     // A path may select one string many times, and each time copies the string.
@@ -227,19 +216,21 @@ pub fn clear(call: &Call<'_>) -> Outcome {
     let (document, path) = (call.existing()?, call.path()?);
     let found = Selector::new(document, call.rules, true).select(&path.steps)?;
     call.check_miss(&found, path.is_legacy)?;
-    let (mut editor, mut count, is_redis) = (Editor::new(call, false), 0, call.rules.is_redis());
+    let mut editor = Editor::new(call, false);
+    let mut count = 0;
+    let clears_all = call.rules.clears_strings_and_booleans();
     for found in &found.matches {
         let (old, mut new) = (found.value, Vec::new());
         match old.kind() {
             Kind::Array if old.count() > 0 => new = value::container(ARRAY, 0, &[]),
             Kind::Object if old.count() > 0 => new = value::container(OBJECT, 0, &[]),
             Kind::Number if old.float() == 0.0 => continue,
-            Kind::Number if is_redis || old.integer().is_some() => {
+            Kind::Number if !call.rules.clear_keeps_floats() || old.integer().is_some() => {
                 value::write_integer(&mut new, 0)
             }
             Kind::Number => write_float(&mut new, 0.0),
-            Kind::Boolean if !is_redis && old.tag == TRUE => new.push(FALSE),
-            Kind::String if !is_redis && old.count() > 0 => value::plain(b"").write(&mut new),
+            Kind::Boolean if clears_all && old.tag == TRUE => new.push(FALSE),
+            Kind::String if clears_all && old.count() > 0 => value::plain(b"").write(&mut new),
             _ => continue,
         }
         count += usize::from(editor.set(&found.place, Value::of(&new)));

@@ -30,7 +30,7 @@ fn options(call: &Call<'_>) -> Result<Options, Error> {
         match word {
             _ if is(word, "NX") && is_free => options.only_new = true,
             _ if is(word, "XX") && is_free => options.only_old = true,
-            _ if is(word, "FORMAT") && call.rules.is_redis() => {
+            _ if is(word, "FORMAT") && call.rules.has_format_option() => {
                 match *words.next().ok_or_else(|| call.wrong_arity())? {
                     b"JSON" | b"STRING" => options.are_rare = true,
                     b"BSON" => return Err("ERR FORMAT BSON is not supported".into()),
@@ -54,24 +54,17 @@ fn options(call: &Call<'_>) -> Result<Options, Error> {
                 );
                 options.are_rare = true;
             }
-            _ => {
-                return call.at_most(3).and(Err(call
-                    .rules
-                    .error("ERR syntax error", "SYNTAXERR Command syntax error")));
-            }
+            _ => return call.at_most(3).and(Err(call.rules.syntax_error().into())),
         }
     }
     Ok(options)
 }
 
 fn not_at_root(call: &Call<'_>) -> Error {
-    match call.name {
-        "json.mset" if !call.rules.is_redis() => "SYNTAXERR Command syntax error".into(),
-        _ => call.rules.error(
-            "ERR new objects must be created at the root",
-            "SYNTAXERR A new Valkey key's path must be root",
-        ),
+    if call.name == "json.mset" && call.rules.mset_below_missing_root_is_syntax_error() {
+        return call.rules.syntax_error().into();
     }
+    call.rules.not_at_root().into()
 }
 
 fn replace(call: &Call<'_>, new: Parsed, is_plain: bool) -> Outcome {
@@ -95,7 +88,7 @@ fn select<'p>(
     let mut found = Selector::new(document, call.rules, true).select(&path.steps)?;
     call.check_miss(&found, path.is_legacy)?;
     match found.miss {
-        _ if call.rules.is_redis() => {}
+        _ if !call.rules.explains_misses() => {}
         Some(Miss::NoObject) => {
             return Err("ERROR Cannot insert a member into a non-object value".into());
         }
@@ -132,7 +125,7 @@ fn outermost<'m, 'p>(matches: &'m [Match<'p>]) -> Vec<&'m [Key<'p>]> {
 
 pub fn set(call: &Call<'_>) -> Outcome {
     let (options, is_root) = (options(call)?, Path::is_root(call.path_text()));
-    if call.document.is_none() && !is_root && !call.rules.is_redis() {
+    if call.document.is_none() && !is_root && call.rules.set_checks_root_first() {
         return Err(not_at_root(call));
     }
     let new = parse(call.word(1)?, call.rules, options.width)?;
@@ -147,7 +140,8 @@ pub fn set(call: &Call<'_>) -> Outcome {
     let found = select(call, document, &path, &options)?;
     let is_refused = options.only_new && !found.matches.is_empty()
         || options.only_old && !found.vacant.is_empty();
-    if is_refused || found.matches.is_empty() && found.vacant.is_empty() && call.rules.is_redis() {
+    let is_unmatched = found.matches.is_empty() && found.vacant.is_empty();
+    if is_refused || is_unmatched && call.rules.set_without_match_is_null() {
         return Reply::Null.alone();
     }
     let mut editor = Editor::new(call, path.is_plain() && !options.are_rare);
@@ -234,7 +228,7 @@ fn merge_at<'p>(editor: &mut Editor<'_>, place: &mut Vec<Key<'p>>, patch: Value<
 }
 
 pub fn del(call: &Call<'_>) -> Outcome {
-    delete(call, call.rules.is_redis())
+    delete(call, call.rules.del_removes_empty_document())
 }
 
 /// JSON.DEL as RedisJSON 2 runs it: a document stays when its last child is deleted.
@@ -258,7 +252,7 @@ fn delete(call: &Call<'_>, removes_empty: bool) -> Outcome {
     let mut found = Selector::new(document, call.rules, true).select(&path.steps)?;
     // In Valkey, `..` and filters may select the root. Only the root's own path deletes the key.
     (found.matches).retain(|found| path.steps.is_empty() || !found.place.is_empty());
-    match found.miss.filter(|_| !call.rules.is_redis()) {
+    match found.miss.filter(|_| call.rules.explains_misses()) {
         Some(Miss::NoObject) => {
             return Err("ERROR Cannot insert a member into a non-object value".into());
         }
@@ -266,7 +260,7 @@ fn delete(call: &Call<'_>, removes_empty: bool) -> Outcome {
         _ => call.check_miss(&found, path.is_legacy)?,
     }
     let (places, mut editor) = (outermost(&found.matches), Editor::new(call, false));
-    let count = call.rules.either(places.len(), found.matches.len());
+    let count = call.rules.deleted_count(places.len(), found.matches.len());
     places.iter().for_each(|place| editor.remove(place));
     let is_emptied =
         count > 0 && removes_empty && editor.value(&[]).is_some_and(|root| root.count() == 0);

@@ -50,7 +50,7 @@ pub(crate) enum Term<'p> {
 impl<'p> Path<'p> {
     pub fn is_legacy(text: &[u8], rules: Rules) -> bool {
         !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
-            && (rules.is_redis() || !text.starts_with(b"$"))
+            && (!rules.name_may_follow_dollar() || !text.starts_with(b"$"))
     }
 
     pub fn is_root(text: &[u8]) -> bool {

@@ -25,17 +25,19 @@ pub(super) fn steps(text: &[u8], rules: Rules) -> Result<Vec<Step<'_>>, Error> {
     };
     let is_legacy = Path::is_legacy(text, rules);
     parser.rest = &text[usize::from(!is_legacy)..];
-    let cause = match parser.steps(is_legacy || !rules.is_redis()) {
-        Ok(steps) if parser.rest.is_empty() && !(text.is_empty() && rules.is_redis()) => {
+    let cause = match parser.steps(is_legacy || rules.name_may_follow_dollar()) {
+        Ok(steps) if parser.rest.is_empty() && !(text.is_empty() && rules.has_strict_paths()) => {
             return Ok(steps);
         }
         Ok(_) => "SYNTAXERR Invalid object member name",
         Err(cause) => cause,
     };
     let position = text.len() - parser.rest.len();
-    Err(match cause.split_once(' ').filter(|_| rules.is_redis()) {
-        Some((_, why)) => format!("Error occurred at position {position}, {why}").into(),
-        None => cause.into(),
+    Err(match cause.split_once(' ') {
+        Some((_, why)) if rules.errors_have_position() => {
+            format!("Error occurred at position {position}, {why}").into()
+        }
+        _ => cause.into(),
     })
 }
 
@@ -76,7 +78,7 @@ impl<'p> Parser<'p> {
             let is_descent = self.accept("..");
             let has_dot = is_descent || self.accept(".");
             steps.extend(is_descent.then_some(Step::Descend));
-            if is_descent && self.rest.is_empty() && !self.rules.is_redis() {
+            if is_descent && self.rest.is_empty() && self.rules.path_may_end_in_descent() {
                 // In Valkey, `..` at the end selects all containers.
                 return Ok(steps);
             }
@@ -90,7 +92,7 @@ impl<'p> Parser<'p> {
                 Step::Name(self.name()?.into())
             };
             // In Valkey, a filter after a wildcard tests the values that the wildcard selects.
-            if !self.rules.is_redis() && matches!(step, Step::Filter(_)) {
+            if self.rules.filter_absorbs_wildcard() && matches!(step, Step::Filter(_)) {
                 steps.pop_if(|last| matches!(last, Step::All));
             }
             steps.push(step);
@@ -98,8 +100,12 @@ impl<'p> Parser<'p> {
         Err(TOO_DEEP)
     }
 
+    fn is_strict(&self) -> bool {
+        self.rules.has_strict_paths() && !self.rules.is_trusted
+    }
+
     fn name(&mut self) -> Found<&'p [u8]> {
-        let is_strict = self.rules.is_redis() && !self.rules.is_trusted;
+        let is_strict = self.is_strict();
         let name = self.take_while(|byte| match is_strict {
             _ if byte.is_ascii_alphanumeric() || !byte.is_ascii() => true,
             true => b"-_`~+#%$^/:".contains(&byte),
@@ -143,7 +149,7 @@ impl<'p> Parser<'p> {
                 .unwrap_or(1)
             {
                 0 => Err("SYNTAXERR Step in the slice cannot be zero"),
-                ..0 if self.rules.is_redis() && !self.rules.is_trusted => Err(INVALID),
+                ..0 if self.is_strict() => Err(INVALID),
                 step => Ok(Step::Slice {
                     start: first.unwrap_or(0),
                     end,
@@ -198,7 +204,7 @@ impl<'p> Parser<'p> {
         self.rest = &self.rest[len + 1..];
         if !raw.contains(&b'\\') {
             return Ok(Some(raw.into()));
-        } else if quote == b'"' && !self.rules.is_redis() {
+        } else if quote == b'"' && self.rules.double_quotes_hold_json() {
             let parsed = crate::parse::parse(&[b"\"", raw, b"\""].concat(), self.rules, None)
                 .map_err(|_| INVALID)?;
             return Ok(Some(parsed.value().body.to_vec().into()));
@@ -208,7 +214,7 @@ impl<'p> Parser<'p> {
             match (byte == b'\\').then(|| bytes.next()).flatten() {
                 None => name.push(byte),
                 Some(next) if next == quote || next == b'\\' => name.push(next),
-                Some(_) if self.rules.is_redis() && !self.rules.is_trusted => return Err(INVALID),
+                Some(_) if self.is_strict() => return Err(INVALID),
                 Some(next) => match b"tbfnr".iter().position(|known| *known == next) {
                     Some(at) => name.push(b"\t\x08\x0c\n\r"[at]),
                     None => name.extend([byte, next]),

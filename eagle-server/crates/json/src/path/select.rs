@@ -92,7 +92,8 @@ impl<'a> Selector<'a> {
         if descends {
             found.vacant.clear();
         }
-        if !self.rules.is_redis() && found.matches.len() > 1 && (descends || self.place.is_some()) {
+        let may_repeat = found.matches.len() > 1 && (descends || self.place.is_some());
+        if may_repeat && self.rules.drops_repeated_matches() {
             // A value is known by its address.
             let mut seen = HashSet::new();
             found
@@ -162,7 +163,8 @@ impl<'a> Selector<'a> {
         steps: &'a [Step<'a>],
         is_single: bool,
     ) -> Done<Option<Miss>> {
-        let (rest, kind, is_redis) = (&steps[1..], value.kind(), self.rules.is_redis());
+        let rest = &steps[1..];
+        let kind = value.kind();
         match &steps[0] {
             Step::Name(_) | Step::Names(_) if kind != Kind::Object => {
                 return Ok(Some(Miss::NoObject));
@@ -221,9 +223,11 @@ impl<'a> Selector<'a> {
                     .try_for_each(|(key, child)| self.enter(key, child, steps, false))?;
             }
             Step::Descend => {}
-            Step::Filter(filter) if kind == Kind::Array || is_redis => {
-                // Valkey lists the matches of one alternative after the other.
-                let size = if is_redis { filter.len() } else { 1 };
+            Step::Filter(filter)
+                if kind == Kind::Array || self.rules.filter_tests_members_of_object() =>
+            {
+                let one_by_one = self.rules.lists_matches_by_alternative();
+                let size = if one_by_one { 1 } else { filter.len() };
                 for (at, alternatives) in filter.chunks(size).enumerate() {
                     for (key, child) in self.children(value) {
                         if self.passes(alternatives, child)?
@@ -251,7 +255,7 @@ impl<'a> Selector<'a> {
     ) -> Done<Option<Miss>> {
         self.spend(search_steps(array))?;
         let index = if index < 0 {
-            (index + array.count() as i64).max(self.rules.either(0, -1))
+            (index + array.count() as i64).max(self.rules.lowest_index())
         } else {
             index
         };
@@ -290,7 +294,7 @@ impl<'a> Selector<'a> {
             ),
         };
         // In Redis, `!=` also holds for a missing value, and for one of another type.
-        let is_negated = relation == "!=" && self.rules.is_redis();
+        let is_negated = relation == "!=" && self.rules.unequal_holds_for_missing();
         for (left, right) in left
             .iter()
             .flat_map(|left| right.iter().map(move |right| (left.value, right.value)))
@@ -336,7 +340,7 @@ impl<'a> Selector<'a> {
                 self.spend(self.document.measure(left).values)?;
                 return Ok(self.document.equal(left, right, false));
             }
-            (Kind::Null, ..) if !self.rules.is_redis() => return Ok(relation == "=="),
+            (Kind::Null, ..) if !self.rules.null_is_ordered() => return Ok(relation == "=="),
             (Kind::Null | Kind::Boolean, ..) => left.tag.cmp(&right.tag),
             (Kind::String, ..) => left.body.cmp(right.body),
             (Kind::Number, Some(left), Some(right)) => left.cmp(&right),

@@ -21,7 +21,7 @@ fn filter(found: Found<'_>) -> Result<Option<(Chain, &dyn Bytes)>, Error> {
 }
 
 fn flag(call: &mut Call<'_, '_>, is_set: bool) {
-    match call.out.protocol() == Protocol::Resp3 && !call.server.is_valkey() {
+    match call.out.protocol() == Protocol::Resp3 && call.server.family().bloom_replies_booleans() {
         true => call.out.bool(is_set),
         false => call.out.integer(is_set.into()),
     }
@@ -139,10 +139,9 @@ pub fn load<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     Kind::ValkeyBloom.change(edit)
 }
 
-/// Redis takes a key of another type for an empty filter.
 pub fn exists<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let found = match filter(call.found) {
-        Err(_) if !call.server.is_valkey() => None,
+        Err(_) if call.server.family().other_type_is_empty_filter() => None,
         found => found?,
     };
     for item in call.args {
@@ -193,7 +192,7 @@ fn facts(
             Fact::Number(chain.scales().then_some(chain.expansion)),
         ),
     ];
-    if server.is_valkey()
+    if server.family().bloom_info_has_ratios()
         && let Some(first) = links.first()
     {
         let of_redis = (first.error * if chain.scales() { 2.0 } else { 1.0 }, 0.5);
@@ -217,13 +216,13 @@ pub fn info<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
         return Err(Error::Arity);
     }
     let (chain, value) = filter(call.found)?.ok_or(NOT_FOUND)?;
-    let (is_valkey, keyword) = (call.server.is_valkey(), call.args.first());
+    let is_flat = call.server.family().bloom_info_is_flat();
+    let keyword = call.args.first();
     let mut facts = facts(&chain, value, call.server);
     facts.retain(|fact| keyword.is_none_or(|keyword| is(keyword, fact.0)));
-    let has_names = keyword.is_none() || !is_valkey && call.out.protocol() == Protocol::Resp3;
-    match (is_valkey, has_names) {
-        (true, _) if facts.is_empty() => return Err("ERR invalid information value".into()),
-        (false, _) if facts.is_empty() => return Err("Invalid information value".into()),
+    let has_names = keyword.is_none() || !is_flat && call.out.protocol() == Protocol::Resp3;
+    match (is_flat, has_names) {
+        _ if facts.is_empty() => return Err(call.server.family().unknown_bloom_info().into()),
         (true, true) => call.out.array(2 * facts.len()),
         (true, false) => {}
         (false, true) => call.out.map(facts.len()),

@@ -93,14 +93,14 @@ struct Link {
 struct Hashes {
     first: u64,
     second: u64,
-    is_valkey: bool,
+    is_seeded: bool,
 }
 
 impl Hashes {
     fn nth(self, number: u64) -> u64 {
         const PRIME: u64 = u64::MAX - 58;
         let sum = self.first.wrapping_add(number.wrapping_mul(self.second));
-        match (self.is_valkey, number) {
+        match (self.is_seeded, number) {
             (false, _) | (true, 0) => sum,
             (true, 1) => self.second,
             (true, _) => sum % PRIME,
@@ -296,7 +296,7 @@ impl Chain {
         Hashes {
             first,
             second,
-            is_valkey: self.valkey.is_some(),
+            is_seeded: self.valkey.is_some(),
         }
     }
 

@@ -20,8 +20,8 @@ const FIXED_SEED: [u8; 32] = *b"\x59\x0f\xf5\x22\xea\x78\x11\xda\xa7\x14\xd8\x09
 
 #[derive(Clone, Copy)]
 pub(super) struct Options {
-    /// Whether a new filter has Valkey's family.
-    is_valkey: bool,
+    /// Whether a new filter has the stored form of valkey-bloom, which includes a seed.
+    is_seeded: bool,
     capacity: u64,
     error: f64,
     expansion: u64,
@@ -35,25 +35,26 @@ pub(super) struct Options {
 impl Options {
     /// A Valkey primary sends the seed of each new filter. So a command from a primary that has no seed is Redis's.
     pub(super) fn new(call: &Call<'_, '_>) -> Options {
-        Options::of_family(call, call.server.is_valkey() && !call.server.is_following())
+        let is_seeded = call.server.family().creates_seeded_filters();
+        Options::of_family(call, is_seeded && !call.server.is_following())
     }
 
-    fn of_family(call: &Call<'_, '_>, is_valkey: bool) -> Options {
+    fn of_family(call: &Call<'_, '_>, is_seeded: bool) -> Options {
         let all = call.server.defaults();
-        let defaults = if is_valkey {
+        let defaults = if is_seeded {
             all.valkey_bloom
         } else {
             all.bloom
         };
         Options {
-            is_valkey,
+            is_seeded,
             capacity: defaults.capacity,
             error: defaults.error,
             expansion: defaults.expansion,
             scales: true,
             creates: true,
             tightening: all.valkey_tightening,
-            seed: (is_valkey && !all.valkey_has_random_seed).then_some(FIXED_SEED),
+            seed: (is_seeded && !all.valkey_has_random_seed).then_some(FIXED_SEED),
             scales_to: None,
         }
     }
@@ -63,7 +64,7 @@ impl Options {
         if args.len() > 5 {
             return Err(Error::Arity);
         }
-        if options.is_valkey {
+        if options.is_seeded {
             options.set_valkey(b"ERROR", args[0])?;
             options.set_valkey(b"CAPACITY", args[1])?;
             match args[2..] {
@@ -106,13 +107,13 @@ impl Options {
     pub(super) fn of_insert<'a>(call: &Call<'_, 'a>) -> Result<(Options, &'a [&'a [u8]]), Error> {
         let mut rest = call.args;
         let mut keywords = rest.iter().take_while(|word| !is(word, "ITEMS"));
-        let is_valkey = keywords.any(|word| is(word, "SEED") || is(word, "TIGHTENING"))
+        let is_seeded = keywords.any(|word| is(word, "SEED") || is(word, "TIGHTENING"))
             || match call.server.is_following() {
                 true => matches!(call.found, Found::Sketch(Kind::ValkeyBloom, _)),
-                false => call.server.is_valkey(),
+                false => call.server.family().creates_seeded_filters(),
             };
-        let mut options = Options::of_family(call, is_valkey);
-        if !options.is_valkey && rest.len() < 2 {
+        let mut options = Options::of_family(call, is_seeded);
+        if !options.is_seeded && rest.len() < 2 {
             return Err(Error::Arity);
         }
         while let Some(word) = rest.split_off_first() {
@@ -125,7 +126,7 @@ impl Options {
                 _ => options.set(keyword, rest.split_off_first().ok_or(Error::Arity)?)?,
             }
         }
-        if options.is_valkey {
+        if options.is_seeded {
             Ok((options, rest))
         } else {
             Err(Error::Arity)
@@ -147,7 +148,7 @@ impl Options {
         ];
         let found = KEYWORDS
             .iter()
-            .find(|(keyword, letters)| match self.is_valkey {
+            .find(|(keyword, letters)| match self.is_seeded {
                 true => is(word, keyword),
                 false => {
                     *letters > 0
@@ -158,14 +159,14 @@ impl Options {
             });
         match found {
             Some((keyword, _)) => Ok(keyword),
-            None if self.is_valkey => Err("ERR unknown argument received".into()),
+            None if self.is_seeded => Err("ERR unknown argument received".into()),
             None => Err("Unknown argument received".into()),
         }
     }
 
     fn set(&mut self, keyword: &str, value: &[u8]) -> Result<(), Error> {
         match keyword {
-            _ if self.is_valkey => self.set_valkey(keyword.as_bytes(), value)?,
+            _ if self.is_seeded => self.set_valkey(keyword.as_bytes(), value)?,
             "CAPACITY" => self.capacity = integer_in(value, 1..=CAPACITY_MAX, "Bad capacity")?,
             "ERROR" => self.error = fraction(value, "Bad error rate")?,
             _ => self.expansion = integer_in(value, 0..=EXPANSION_MAX, "Bad expansion")?,
@@ -210,7 +211,7 @@ impl Options {
     pub(super) fn create(&mut self, call: &Call<'_, '_>) -> Result<(Chain, Draft<'static>), Error> {
         self.scales &= self.expansion > 0;
         let (mut chain, mut error) = (Chain::default(), self.error);
-        if self.is_valkey {
+        if self.is_seeded {
             let seed = self.seed.get_or_insert_with(|| call.server.seed()).to_vec();
             chain.options = if seed == FIXED_SEED { 0 } else { RANDOM_SEED };
             chain.expansion = if self.scales { self.expansion } else { 0 };
@@ -225,7 +226,7 @@ impl Options {
             error = error.min(ERROR_MAX) * if self.scales { 0.5 } else { 1.0 };
         }
         let link = chain.link(chain.header_bytes(), self.capacity, error).ok();
-        if self.is_valkey && !link.is_some_and(|link| chain.may_have(1, link.bytes, call.server)) {
+        if self.is_seeded && !link.is_some_and(|link| chain.may_have(1, link.bytes, call.server)) {
             return Err(Refusal::TooLarge.text(&chain).into());
         }
         let link = link.filter(|link| call.has_room_for(link.end()));
@@ -262,12 +263,12 @@ impl Options {
             tightening,
             ..
         } = *self;
-        let scaling = match self.scales || expansion == 0 && !self.is_valkey {
+        let scaling = match self.scales || expansion == 0 && !self.is_seeded {
             true => format!("EXPANSION {expansion}"),
-            false if self.is_valkey || items.is_empty() => "NONSCALING".to_owned(),
+            false if self.is_seeded || items.is_empty() => "NONSCALING".to_owned(),
             false => format!("EXPANSION {expansion} NONSCALING"),
         };
-        if !self.is_valkey && items.is_empty() {
+        if !self.is_seeded && items.is_empty() {
             return Replicated::As(
                 "BF.RESERVE",
                 arguments(&format!("{error:e} {capacity} {scaling}")),

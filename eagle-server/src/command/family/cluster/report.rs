@@ -7,6 +7,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
+use eagle_base::config::Differences;
 use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
@@ -112,7 +113,7 @@ pub(super) const SLOTS_REPORT: Command = {
 
 fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
-    let shows_zones = cx.config.manners().clusters_like_valkey();
+    let shows_zones = Differences::of(&cx.config).shows_zones;
     let report = cluster(cx)?.look(|state| {
         let mut report = state.slots_report(client);
         for node in report.servers.iter_mut().flatten().filter(|_| shows_zones) {
@@ -168,7 +169,7 @@ pub(super) const SHARDS: Command = report(
 
 fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
-    let shows_zones = cx.config.manners().clusters_like_valkey();
+    let shows_zones = Differences::of(&cx.config).shows_zones;
     let (shards, zones) = cluster(cx)?.look(|state| {
         let shards = state.shards_for(client);
         let nodes = shards

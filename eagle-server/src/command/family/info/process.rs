@@ -3,8 +3,8 @@
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
 use crate::session::ClientInfo;
-use eagle_base::config::Choice;
 use eagle_base::config::topic::Supervision;
+use eagle_base::config::{Choice, Differences};
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::info::Report;
 use eagle_metrics::process::{self, CpuTimes};
@@ -42,10 +42,10 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
         concat!("eagledb-", env!("CARGO_PKG_VERSION")),
     );
     report.field(
-        if config.product().name == "redis" {
+        if config.process.extended_redis_compatibility {
             "redis_mode"
         } else {
-            "server_mode"
+            Differences::of(config).mode_in_info
         },
         if cx.is_clustered() {
             "cluster"

@@ -3,14 +3,14 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::types::modules::is_valkey;
+use crate::command::request::types::modules::family;
 use crate::indexing::StoredJson;
 use eagle_base::config::{Config, EventClasses};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::json::JsonRef;
 use eagle_core::store::{StoreError, View};
 use eagle_json::command::{self, Call, Change, Done, Reply};
-use eagle_json::{Changes, Family, Parsed, Pieces, Rules};
+use eagle_json::{Changes, Parsed, Pieces, Rules};
 use smallvec::SmallVec;
 
 type Command = fn(&Call<'_>) -> command::Outcome;
@@ -36,13 +36,8 @@ pub(super) fn store(
 }
 
 fn rules(cx: &Context<'_>) -> Rules {
-    let family = if is_valkey(&cx.config) {
-        Family::Valkey
-    } else {
-        Family::Redis
-    };
     Rules {
-        family,
+        family: family(&cx.config),
         is_trusted: cx.session.is_primary,
     }
 }
@@ -55,7 +50,7 @@ fn call(
 ) -> Result<Done, CommandError> {
     let rules = rules(cx);
     let stored = found
-        .map_err(|_| CommandError::new(rules.wrong_type()))?
+        .map_err(|_| CommandError::new(rules.not_a_document()))?
         .map(StoredJson);
     let call = Call {
         rules,
@@ -169,7 +164,7 @@ fn change(
     if done.sets_root() {
         settle_expiry(cx, key, matches!(done.change, Change::Replace(_)))?;
     }
-    let class = if is_valkey(&cx.config) {
+    let class = if family(&cx.config).json_events_are_generic() {
         EventClasses::GENERIC
     } else {
         EventClasses::MODULE
@@ -189,7 +184,8 @@ fn change(
 
 /// JSON.SET of the root removes the key's expiry in Valkey, and keeps it in Redis. So replicas are told the outcome.
 fn settle_expiry(cx: &mut Context<'_>, key: &[u8], is_replaced: bool) -> Result<(), StoreError> {
-    let (db, removes) = (cx.db(), is_replaced && is_valkey(&cx.config));
+    let db = cx.db();
+    let removes = is_replaced && family(&cx.config).set_of_root_removes_expiry();
     if !removes && !cx.effects.are_wanted() {
         return Ok(());
     }
@@ -214,11 +210,9 @@ pub(super) fn mget(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     for key in keys {
         let found = cx.view.json(cx.db(), key);
         cx.note_lookup(!matches!(found, Ok(None)));
-        // Redis replies null for a key of another type.
-        let found = if is_valkey(&cx.config) {
-            found
-        } else {
-            found.or(Ok(None))
+        let found = match found {
+            Err(_) if family(&cx.config).mget_hides_errors() => Ok(None),
+            found => found,
         };
         let done = call(cx, found, path, command::get_of_many)?;
         reply(cx.out, &cx.config, done.reply);

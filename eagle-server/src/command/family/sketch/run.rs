@@ -6,7 +6,7 @@ use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::KeyFlags;
-use crate::command::request::types::modules::is_valkey;
+use crate::command::request::types::modules::family;
 use crate::command::request::types::pieces::GONE;
 use crate::node::Node;
 use eagle_base::config::{Config, EventClasses};
@@ -167,8 +167,8 @@ struct Host<'h> {
 }
 
 impl Server for Host<'_> {
-    fn is_valkey(&self) -> bool {
-        is_valkey(self.config)
+    fn family(&self) -> eagle_protocol::Family {
+        family(self.config)
     }
 
     fn is_following(&self) -> bool {
@@ -327,7 +327,8 @@ fn change(
 /// Valkey's module has two events for Bloom filters. Redis's has none, so each other event has the name of its command.
 fn notify(cx: &mut Context<'_>, key: &[u8], change: &Change<'_>) {
     let name = cx.entry.command.name;
-    if !matches!(change.kind, Kind::Bloom | Kind::ValkeyBloom) || !is_valkey(&cx.config) {
+    let is_bloom = matches!(change.kind, Kind::Bloom | Kind::ValkeyBloom);
+    if !is_bloom || !family(&cx.config).has_bloom_events() {
         return cx.notify(EventClasses::MODULE, name, key);
     }
     if change.adds_items || !change.edit.replaces {

@@ -2,12 +2,13 @@
 
 use crate::command::request::spec::Command;
 use crate::command::request::table::TYPES;
-use eagle_base::config::Config;
+use eagle_base::config::{Config, Differences};
+use eagle_protocol::Family;
 use eagle_rdb::module_type::{Coding, Module};
 
-/// Whether the commands of modules behave as those of Valkey's modules do.
-pub(in crate::command) fn is_valkey(config: &Config) -> bool {
-    config.manners().product.name == "valkey"
+/// The modules that the dialect imitates.
+pub(in crate::command) fn family(config: &Config) -> Family {
+    Differences::of(config).modules
 }
 
 /// The name and version of the module of each type that has one, with the type's commands.
@@ -15,8 +16,10 @@ pub(in crate::command) fn of_types(
     config: &Config,
 ) -> impl Iterator<Item = ((&'static str, u32), &'static super::DataType)> {
     TYPES.iter().filter_map(move |of| match of.coding {
-        Coding::Module(codec) if is_valkey(config) => Some((codec.module.in_valkey, *of)),
-        Coding::Module(codec) => Some((codec.module.in_redis, *of)),
+        Coding::Module(codec) => {
+            let module = family(config).module(codec.module.in_redis, codec.module.in_valkey);
+            Some((module, *of))
+        }
         Coding::Redis => None,
     })
 }

@@ -6,6 +6,7 @@
 //! only for operators: [`replicas`](super::replicas) hides the keys.
 
 use crate::node::{Node, unix_ms};
+use eagle_base::config::Differences;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role, parse_ranges, ranges_text};
 use eagle_cluster::{Cluster, NodeId};
@@ -52,7 +53,7 @@ impl Listing {
             return self.told.clear();
         }
         // While writes are paused, the stream must not grow.
-        if node.config.load().manners().clusters_like_valkey()
+        if Differences::of(&node.config.load()).replicas_list_imports
             && node.pause.current(now_ms).is_none()
         {
             self.tell(node, of_role(Role::Target), now_ms);
