@@ -9,7 +9,7 @@ pub(super) mod packed_zset;
 pub(super) mod run;
 pub(super) mod score;
 pub(super) mod splice;
-pub(super) mod varint;
+pub(super) use eagle_varint as varint;
 
 /// When a new collection is packed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -170,27 +170,14 @@ fn push_pair(out: &mut Vec<u8>, (field, value): Pair<'_>) {
     number::push_text(out, value);
 }
 
-pub(super) fn push_varint(out: &mut Vec<u8>, mut value: usize) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+pub(super) fn push_varint(out: &mut Vec<u8>, value: usize) {
+    eagle_varint::push(out, value as u64);
 }
 
 #[inline]
-pub(super) fn varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
-    if let [small @ ..0x80, rest @ ..] = bytes {
-        return Some((usize::from(*small), rest));
-    }
-    let mut value = 0;
-    for (i, &byte) in bytes.iter().enumerate().take(5) {
-        value |= usize::from(byte & 0x7f) << (7 * i);
-        if byte < 0x80 {
-            return Some((value, &bytes[i + 1..]));
-        }
-    }
-    None
+pub(super) fn varint(mut bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let len = u32::try_from(eagle_varint::take(&mut bytes)?).ok()?;
+    Some((len as usize, bytes))
 }
 
 #[inline]

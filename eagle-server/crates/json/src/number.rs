@@ -1,7 +1,7 @@
 //! Numbers: their values, their texts, and arrays of 32-bit floats.
 
 use crate::value::{
-    DECIMAL, DOUBLE, EXACT, FLOATS, Items, PLAIN, SHORT, TEXT, UNSIGNED, Value, take_varint, word,
+    DECIMAL, DOUBLE, EXACT, FLOATS, Items, PLAIN, SHORT, TEXT, UNSIGNED, Value, word,
 };
 
 impl Value<'_> {
@@ -11,7 +11,7 @@ impl Value<'_> {
 
     /// The digits, the number of digits after the point, and whether it is negative.
     fn decimal(self) -> (u64, usize, bool) {
-        let raw = take_varint(&mut { self.body });
+        let raw = eagle_varint::take_trusted(&mut { self.body });
         (raw >> 1, usize::from(self.tag - DECIMAL) + 1, raw & 1 == 1)
     }
 

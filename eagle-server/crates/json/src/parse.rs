@@ -319,7 +319,7 @@ impl Parser<'_> {
                 (digits, scale) = (digits / 10, scale - 1);
             }
             out.push(DECIMAL + scale as u8 - 1);
-            value::write_varint(out, digits << 1 | u64::from(is_negative));
+            eagle_varint::push(out, digits << 1 | u64::from(is_negative));
             return Ok(());
         }
         let number = match number::exact_single(digits, scale).filter(|_| !has_exponent) {

@@ -67,7 +67,7 @@ impl<'a> Value<'a> {
             DOUBLE..=FAR => 8,
             INTEGER..DECIMAL => usize::from(tag - INTEGER) + 1,
             DECIMAL..PLAIN => rest.iter().take_while(|byte| **byte >= 0x80).count() + 1,
-            _ => take_varint(&mut rest) as usize,
+            _ => eagle_varint::take_trusted(&mut rest) as usize,
         };
         let body;
         (body, *bytes) = rest.split_at(len);
@@ -78,7 +78,7 @@ impl<'a> Value<'a> {
     pub fn write(self, out: &mut Vec<u8>) {
         out.push(self.tag);
         if self.tag >= PLAIN {
-            write_varint(out, self.body.len() as u64);
+            eagle_varint::push(out, self.body.len() as u64);
         }
         out.extend_from_slice(self.body);
     }
@@ -123,7 +123,7 @@ impl<'a> Value<'a> {
     /// The elements, members or bytes of a container or a string.
     pub fn count(self) -> usize {
         match self.tag {
-            ARRAY | OBJECT => take_varint(&mut { self.body }) as usize,
+            ARRAY | OBJECT => eagle_varint::take_trusted(&mut { self.body }) as usize,
             FLOATS => self.body.len() / 4,
             PARTS => self.parts().map(|(count, _)| count).sum(),
             WIDE => Wide::of(self).count as usize,
@@ -138,7 +138,7 @@ impl<'a> Value<'a> {
         let tag = (self.tag == FLOATS).then(|| rest[0]);
         match tag {
             Some(_) => rest = &rest[1..],
-            None => _ = take_varint(&mut rest),
+            None => _ = eagle_varint::take_trusted(&mut rest),
         }
         Items { tag, rest }
     }
@@ -253,29 +253,6 @@ pub(crate) fn word(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(*bytes[8 * at..].first_chunk().expect("a whole word"))
 }
 
-#[inline]
-pub(crate) fn take_varint(bytes: &mut &[u8]) -> u64 {
-    let (mut number, mut shift) = (0, 0);
-    loop {
-        let byte = bytes[0];
-        *bytes = &bytes[1..];
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return number;
-        }
-        shift += 7;
-    }
-}
-
-#[inline]
-pub(crate) fn write_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 pub(crate) fn write_integer(out: &mut Vec<u8>, number: i64) {
     if (0..64).contains(&number) {
         return out.push(SMALL + number as u8);
@@ -310,8 +287,8 @@ pub(crate) fn string(body: &[u8]) -> Value<'_> {
 /// Appends the tag, the length and the count of a flat container whose items have `bytes` bytes.
 pub(crate) fn write_head(out: &mut Vec<u8>, tag: u8, count: usize, bytes: usize) {
     out.push(tag);
-    write_varint(out, bytes as u64 + u64::from((count | 1).ilog2() / 7 + 1));
-    write_varint(out, count as u64);
+    eagle_varint::push(out, bytes as u64 + u64::from((count | 1).ilog2() / 7 + 1));
+    eagle_varint::push(out, count as u64);
 }
 
 pub(crate) fn container(tag: u8, count: usize, items: &[u8]) -> Vec<u8> {

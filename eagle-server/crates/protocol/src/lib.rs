@@ -3,5 +3,8 @@
 #![forbid(unsafe_code)]
 
 mod dialect;
+mod reply;
+pub mod words;
 
 pub use dialect::Family;
+pub use reply::Reply;

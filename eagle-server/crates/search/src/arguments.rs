@@ -1,10 +1,11 @@
-//! The arguments of a command, read from left to right.
+//! The cursor over a command's arguments, with the numbers and errors of search.
 
 use std::fmt::Display;
 use std::str::FromStr;
 
 use crate::Error;
 use crate::text::shown;
+use eagle_protocol::words::{Cursor, is};
 
 pub(crate) fn invalid(problem: impl Display) -> Error {
     format!("SEARCH_PARSE_ARGS {problem}").into()
@@ -35,23 +36,27 @@ const NO_ARGUMENT: &str = "Expected an argument, but none provided";
 
 /// The words that have not been read. Each `option` below names the place in an error.
 #[derive(Clone, Default)]
-pub(crate) struct Arguments<'a>(pub &'a [&'a [u8]]);
+pub(crate) struct Arguments<'a>(Cursor<'a>);
 
 impl<'a> Iterator for Arguments<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
-        self.0.split_off_first().copied()
+        self.0.word()
     }
 }
 
 impl<'a> Arguments<'a> {
-    /// Reads the next word if it is this one.
+    pub fn new(words: &'a [&'a [u8]]) -> Arguments<'a> {
+        Arguments(Cursor { words, position: 0 })
+    }
+
+    pub fn rest(&self) -> &'a [&'a [u8]] {
+        self.0.rest()
+    }
+
     pub fn accept(&mut self, name: &str) -> bool {
-        self.0
-            .first()
-            .is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
-            && self.next().is_some()
+        self.0.accept(name)
     }
 
     pub fn word(&mut self, option: &str) -> Result<&'a [u8], Error> {
@@ -83,10 +88,8 @@ impl<'a> Arguments<'a> {
     }
 
     pub fn group(&mut self, count: usize, option: &str) -> Result<Arguments<'a>, Error> {
-        self.0
-            .split_off(..count)
-            .map(Arguments)
-            .ok_or_else(|| bad_arguments(option, NO_ARGUMENT))
+        let group = self.0.group(count).map(Arguments::new);
+        group.ok_or_else(|| bad_arguments(option, NO_ARGUMENT))
     }
 
     /// A count, and that many words.
@@ -112,7 +115,7 @@ impl<'a> Arguments<'a> {
 
     /// Reads an option of a field. A word before `AS` begins the next field, even if it is spelled like an option.
     pub fn accept_option(&mut self, keyword: &str) -> bool {
-        !matches!(self.0, [_, b"AS", ..]) && self.accept(keyword)
+        !matches!(self.rest(), [_, b"AS", ..]) && self.accept(keyword)
     }
 
     pub fn choice<T: Copy>(
@@ -122,11 +125,7 @@ impl<'a> Arguments<'a> {
         name: fn(T) -> &'static str,
     ) -> Result<T, Error> {
         let word = self.word(option)?;
-        let found = all
-            .iter()
-            .find(|one| word.eq_ignore_ascii_case(name(**one).as_bytes()));
-        found
-            .copied()
-            .ok_or_else(|| bad_arguments(option, "Unknown argument"))
+        let found = all.iter().copied().find(|one| is(word, name(*one)));
+        found.ok_or_else(|| bad_arguments(option, "Unknown argument"))
     }
 }

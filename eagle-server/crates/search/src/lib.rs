@@ -23,9 +23,10 @@ mod reply;
 pub mod schema;
 pub mod text;
 
+pub use eagle_protocol::Reply;
 pub use keys::{Keys, Record, Slots, Value};
 pub use limits::Deadline;
-pub use reply::Reply;
+pub use reply::written;
 
 /// The text of an error reply.
 pub type Error = std::borrow::Cow<'static, str>;

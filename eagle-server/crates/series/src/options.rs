@@ -7,21 +7,7 @@ use crate::labels::parse_labels;
 use crate::{Error, Policy, Result, Settings, Words, refusal};
 use eagle_core::text::double::parse_f64;
 use eagle_core::text::integer::parse_i64;
-
-pub fn is(word: &[u8], name: &str) -> bool {
-    word.eq_ignore_ascii_case(name.as_bytes())
-}
-
-#[inline]
-pub fn position(words: Words<'_>, name: &str) -> Option<usize> {
-    words.iter().position(|word| is(word, name))
-}
-
-/// The words after the first occurrence of an option.
-#[inline]
-pub fn after<'w>(words: Words<'w>, name: &str) -> Option<Words<'w>> {
-    Some(&words[position(words, name)? + 1..])
-}
+pub use eagle_protocol::words::{after, is, position};
 
 pub fn integer(words: Words<'_>, at: usize) -> Option<i64> {
     parse_i64(words.get(at)?)

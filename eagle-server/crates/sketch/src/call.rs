@@ -4,6 +4,7 @@ use eagle_core::resp::Writer;
 use eagle_core::text::double::{DoubleForm, parse_f64};
 use eagle_core::text::integer::parse_i64;
 use eagle_protocol::Family;
+pub(crate) use eagle_protocol::words::{after, is};
 use std::ops::RangeInclusive;
 
 use crate::draft::Draft;
@@ -154,17 +155,6 @@ impl Kind {
             false => Ok(None),
         }
     }
-}
-
-pub(crate) fn is(word: &[u8], keyword: &str) -> bool {
-    word.eq_ignore_ascii_case(keyword.as_bytes())
-}
-
-/// The arguments after the first occurrence of a keyword.
-pub(crate) fn after<'a>(args: &'a [&'a [u8]], keyword: &str) -> Option<&'a [&'a [u8]]> {
-    args.iter()
-        .position(|word| is(word, keyword))
-        .map(|at| &args[at + 1..])
 }
 
 pub(crate) fn integer(word: &[u8], error: &'static str) -> Result<i64, Error> {

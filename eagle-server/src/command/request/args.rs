@@ -1,52 +1,47 @@
-//! A typed cursor over a command's arguments.
+//! The cursor over a command's arguments, with the numbers and errors of Redis.
 
 use super::errors::{self, CommandError};
 use eagle_core::text::{double, integer};
+use eagle_protocol::words::Cursor;
 
 /// The arguments of one command, name included, with a reading position after the name (and after
 /// the subcommand's word).
 #[derive(Clone, Copy)]
-pub struct Args<'a> {
-    argv: &'a [&'a [u8]],
-    next: usize,
-}
+pub struct Args<'a>(Cursor<'a>);
 
 impl<'a> Args<'a> {
     /// `skip` words name the command: 1, or 2 for a subcommand.
     pub fn new(argv: &'a [&'a [u8]], skip: usize) -> Args<'a> {
-        Args {
-            argv,
-            next: skip.min(argv.len()),
-        }
+        Args(Cursor {
+            words: argv,
+            position: skip.min(argv.len()),
+        })
     }
 
     /// Every word, the command's name included.
     pub fn argv(&self) -> &'a [&'a [u8]] {
-        self.argv
+        self.0.words
     }
 
     /// The length of the whole request as an array of the protocol.
     pub fn request_bytes(&self) -> usize {
         let head = |number: usize| number.checked_ilog10().unwrap_or(0) as usize + "*0\r\n".len();
-        let words = self
-            .argv
-            .iter()
-            .map(|word| head(word.len()) + word.len() + "\r\n".len());
-        head(self.argv.len()) + words.sum::<usize>()
+        let bulk = |word: &&[u8]| head(word.len()) + word.len() + "\r\n".len();
+        head(self.0.words.len()) + self.0.words.iter().map(bulk).sum::<usize>()
     }
 
     /// Words not read yet.
     pub fn rest(&self) -> &'a [&'a [u8]] {
-        &self.argv[self.next..]
+        self.0.rest()
     }
 
     pub fn len(&self) -> usize {
-        self.argv.len() - self.next
+        self.0.words.len() - self.0.position
     }
 
     /// The position of the next word.
     pub fn position(&self) -> usize {
-        self.next
+        self.0.position
     }
 
     pub fn is_empty(&self) -> bool {
@@ -55,23 +50,17 @@ impl<'a> Args<'a> {
 
     /// The next word without taking it.
     pub fn peek(&self) -> Option<&'a [u8]> {
-        self.argv.get(self.next).copied()
+        self.0.peek()
     }
 
     /// The next word; a syntax error when there is none (arity has been checked before).
     pub fn word(&mut self) -> Result<&'a [u8], CommandError> {
-        let word = self.peek().ok_or(errors::SYNTAX)?;
-        self.next += 1;
-        Ok(word)
+        self.0.word().ok_or(errors::SYNTAX)
     }
 
     /// Takes the next word when it is `keyword`, in any case.
     pub fn accept(&mut self, keyword: &str) -> bool {
-        let matches = self
-            .peek()
-            .is_some_and(|word| word.eq_ignore_ascii_case(keyword.as_bytes()));
-        self.next += usize::from(matches);
-        matches
+        self.0.accept(keyword)
     }
 
     /// The next word as a signed 64-bit integer in its one canonical form.

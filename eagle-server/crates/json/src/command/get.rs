@@ -1,6 +1,6 @@
 //! JSON.GET, JSON.MGET and JSON.RESP.
 
-use super::{Call, NO_PATH, Outcome, Reply, is};
+use super::{Alone, Call, NO_PATH, Outcome, Reply, is};
 use crate::document::Document;
 use crate::path::{Path, Selector};
 use crate::print::{Layout, Printer};
@@ -87,7 +87,7 @@ impl<'a> Shaper<'a> {
             (Kind::Boolean, _) if is_resp => {
                 Reply::Simple(if value.tag == TRUE { "true" } else { "false" })
             }
-            (Kind::Boolean, _) => Reply::Bool(value.tag == TRUE),
+            (Kind::Boolean, _) => Reply::Boolean(value.tag == TRUE),
             (Kind::Number, _) if is_resp && self.call.rules.resp_floats_are_text() => {
                 Reply::Bulk(valkey_float(value.float()).into())
             }
@@ -114,11 +114,8 @@ impl<'a> Shaper<'a> {
                 Reply::Array(items)
             }
             (Kind::Object, _) => {
-                let pair = |(name, child): (&[u8], _)| {
-                    self.spend(name.len())
-                        .and_then(|()| Ok((name.to_vec(), self.reply(child)?)))
-                };
-                Reply::Map(children.map(pair).collect::<Result<_, _>>()?)
+                let pair = |(name, child)| Ok((self.bulk(name)?, self.reply(child)?));
+                Reply::Map(children.map(pair).collect::<Result<_, Error>>()?)
             }
         })
     }

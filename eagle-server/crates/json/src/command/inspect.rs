@@ -1,7 +1,7 @@
 //! The commands that reply a fact about each selected value.
 
 use super::get::{Shape, Shaper};
-use super::{Call, NO_PATH, Outcome, Reply};
+use super::{Alone, Call, NO_PATH, Outcome, Reply};
 use crate::Error;
 use crate::document::{Document, Measure};
 use crate::parse::parse;

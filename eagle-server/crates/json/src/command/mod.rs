@@ -8,6 +8,7 @@ mod scalars;
 mod set;
 
 pub use arrays::{arrappend, arrinsert, arrpop, arrtrim};
+pub use eagle_protocol::Reply;
 pub use get::{get, get_of_many, resp};
 pub use inspect::{arrindex, arrlen, depth, fields, memory, objkeys, objlen, strlen, type_of};
 pub use scalars::{clear, numincrby, nummultby, numpowby, strappend, toggle};
@@ -18,6 +19,7 @@ use crate::path::{Match, Miss, Path, Selection, Selector};
 use crate::requests::SET;
 use crate::value::{Kind, UNSIGNED, Value};
 use crate::{Changes, Error, Pieces, Request, Rules};
+use eagle_protocol::words::is;
 
 /// A request for one key.
 #[derive(Clone, Copy)]
@@ -32,18 +34,6 @@ pub struct Call<'a> {
     pub document: Option<&'a dyn Pieces>,
     /// Whether [`Done::instead`] is wanted.
     pub is_replicated: bool,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum Reply {
-    Null,
-    Simple(&'static str),
-    Bool(bool),
-    Integer(i64),
-    Double(f64),
-    Bulk(Vec<u8>),
-    Array(Vec<Reply>),
-    Map(Vec<(Vec<u8>, Reply)>),
 }
 
 pub enum Change {
@@ -76,12 +66,12 @@ pub type Outcome = Result<Done, Error>;
 const OK: Reply = Reply::Simple("OK");
 const NO_PATH: &str = "NONEXISTENT JSON path does not exist";
 
-impl Reply {
-    fn count(count: usize) -> Reply {
-        Reply::Integer(count as i64)
-    }
-
+trait Alone {
     /// The outcome of a command that changes nothing.
+    fn alone(self) -> Outcome;
+}
+
+impl Alone for Reply {
     fn alone(self) -> Outcome {
         Ok(Done {
             reply: self,
@@ -198,8 +188,4 @@ impl<'a> Call<'a> {
     fn expected(&self, wanted: &str) -> Error {
         format!("WRONGTYPE wrong type of path value - expected {wanted}").into()
     }
-}
-
-fn is(word: &[u8], keyword: &str) -> bool {
-    word.eq_ignore_ascii_case(keyword.as_bytes())
 }

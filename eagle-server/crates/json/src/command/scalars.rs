@@ -1,7 +1,7 @@
 //! The commands that change numbers, strings and booleans, and JSON.CLEAR.
 
 use super::editor::{COPIED_BYTES_MAX, Editor, Legacy, places};
-use super::{Call, Outcome, Reply};
+use super::{Alone, Call, Outcome, Reply};
 use crate::Error;
 use crate::number::{seventeen_digits, write_float};
 use crate::parse::parse;

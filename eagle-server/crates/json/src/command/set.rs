@@ -1,7 +1,7 @@
 //! JSON.SET, JSON.MSET, JSON.MERGE and JSON.DEL.
 
 use super::editor::Editor;
-use super::{Call, Change, Done, NO_PATH, OK, Outcome, Reply, is};
+use super::{Alone, Call, Change, Done, NO_PATH, OK, Outcome, Reply, is};
 use crate::document::Document;
 use crate::draft::Key;
 use crate::number::Width;

@@ -14,18 +14,12 @@ struct Field<'a> {
     bytes: &'a [u8],
 }
 
-fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let last = rest.iter().take(10).position(|byte| *byte < 0x80)?;
-    let bytes = rest.split_off(..last + 1)?.iter();
-    Some(bytes.rfold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
-}
-
 fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
-    let key = take_varint(rest)?;
+    let key = eagle_varint::take(rest)?;
     let (number, len) = match key & 7 {
-        0 => (take_varint(rest)?, 0),
+        0 => (eagle_varint::take(rest)?, 0),
         1 => (0, 8),
-        2 => (0, take_varint(rest)? as usize),
+        2 => (0, eagle_varint::take(rest)? as usize),
         5 => (0, 4),
         _ => return None,
     };

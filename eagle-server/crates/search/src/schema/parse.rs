@@ -43,7 +43,7 @@ impl Schema {
     /// Reads the arguments after `FT.CREATE`. The first is the name.
     pub fn parse(args: &[&[u8]]) -> Result<Schema, Error> {
         check_size(args)?;
-        let mut args = Arguments(args);
+        let mut args = Arguments::new(args);
         let mut schema = Schema::named(args.word("the index name")?);
         let (mut language_field, mut score_field, mut payload_field) = (None, None, None);
         let mut no_stem = false;
@@ -57,7 +57,7 @@ impl Schema {
                 b"PREFIX" => {
                     schema.prefixes = args
                         .counted("PREFIX")?
-                        .0
+                        .rest()
                         .iter()
                         .map(|prefix| prefix.to_vec())
                         .collect()
@@ -89,7 +89,9 @@ impl Schema {
                 b"LANGUAGE_FIELD" => language_field = Some(args.word("LANGUAGE_FIELD")?),
                 b"SCORE_FIELD" => score_field = Some(args.word("SCORE_FIELD")?),
                 b"PAYLOAD_FIELD" => payload_field = Some(args.word("PAYLOAD_FIELD")?),
-                b"STOPWORDS" => schema.stop_words = StopWords::new(args.counted("STOPWORDS")?.0),
+                b"STOPWORDS" => {
+                    schema.stop_words = StopWords::new(args.counted("STOPWORDS")?.rest())
+                }
                 b"NOOFFSETS" => (schema.no_offsets, schema.no_highlights) = (true, true),
                 b"NOHL" => schema.no_highlights = true,
                 b"NOFIELDS" => schema.no_fields = true,
@@ -144,7 +146,7 @@ impl Schema {
     /// Reads the arguments after `FT.ALTER` and the name: `[SKIPINITIALSCAN] SCHEMA ADD field ...`.
     pub fn alter(&self, args: &[&[u8]]) -> Result<Schema, Error> {
         check_size(args)?;
-        let mut args = Arguments(args);
+        let mut args = Arguments::new(args);
         args.accept("SKIPINITIALSCAN");
         if !args.accept("SCHEMA") {
             return Err("ALTER must be followed by SCHEMA".into());
@@ -195,7 +197,7 @@ impl Schema {
     }
 
     fn with_fields(mut self, mut args: Arguments<'_>, no_stem: bool) -> Result<Schema, Error> {
-        if args.0.is_empty() {
+        if args.rest().is_empty() {
             return Err("SEARCH_PARSE_ARGS Fields arguments are missing".into());
         }
         while let Some(source) = args.next() {

@@ -234,28 +234,7 @@ pub(super) fn mset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn reply(out: &mut Writer, config: &Config, value: Reply) {
-    match value {
-        Reply::Null => out.null(),
-        Reply::Simple(text) => out.simple(text),
-        Reply::Bool(value) => out.bool(value),
-        Reply::Integer(number) => out.integer(number),
-        Reply::Double(number) => {
-            out.double_text(config.manners().double_form.text(number).as_bytes())
-        }
-        Reply::Bulk(bytes) => {
-            eagle_budget::need(if out.is_empty() { 0 } else { bytes.len() });
-            out.bulk_owned(bytes);
-        }
-        Reply::Array(items) => {
-            out.array(items.len());
-            items.into_iter().for_each(|item| reply(out, config, item));
-        }
-        Reply::Map(pairs) => {
-            out.map(pairs.len());
-            for (name, item) in pairs {
-                out.bulk(name);
-                reply(out, config, item);
-            }
-        }
-    }
+    let form = config.manners().double_form;
+    let double = |out: &mut Writer, number| out.double_text(form.text(number).as_bytes());
+    value.write(out, &double);
 }

@@ -254,11 +254,8 @@ pub(super) fn add_synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome 
 
 pub(super) fn synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let schema = names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?;
-    let mut bytes = Vec::new();
-    schema
-        .synonyms
-        .reply()
-        .write(cx.out.protocol() == Protocol::Resp3, &mut bytes);
+    let resp3 = cx.out.protocol() == Protocol::Resp3;
+    let bytes = eagle_search::written(schema.synonyms.reply(), resp3);
     cx.out.raw(&bytes);
     Ok(Flow::Done)
 }

@@ -30,10 +30,8 @@ fn reply_raw(cx: &mut Context<'_>, reply: &[u8]) -> Outcome {
     Ok(Flow::Done)
 }
 
-fn written(search: &Search, reply: &Reply) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    reply.write(search.order.settings.resp3, &mut bytes);
-    bytes
+fn written(search: &Search, reply: Reply) -> Vec<u8> {
+    eagle_search::written(reply, search.order.settings.resp3)
 }
 
 /// Runs a step in a transaction or a script.
@@ -143,8 +141,7 @@ fn finish(
         .map_err(error)?
     {
         Finished::Reply(reply) => {
-            let bytes = written(search, &reply);
-            drop(reply);
+            let bytes = written(search, reply);
             // The next query may run on another thread, which cannot use the free memory of this one.
             if bytes.len() >= LARGE_REPLY_BYTES && node.config.load().memory.maxmemory != 0 {
                 eagle_core::process::give_back_heap();
@@ -198,10 +195,8 @@ fn describe(search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
         *key = said(key);
     }
     let schema = names::translate(Schema::clone(&search.schema), said);
-    Ok(written(
-        search,
-        &eagle_search::info::reply(&schema, &sum, built, settings.resp3),
-    ))
+    let reply = eagle_search::info::reply(&schema, &sum, built, settings.resp3);
+    Ok(written(search, reply))
 }
 
 /// Nodes act for any user, so their commands need access to all keys.

@@ -111,8 +111,7 @@ pub(in crate::command) fn read(
 
 fn next_rows(id: u64, mut cursor: Cursor, count: Option<usize>, resp3: bool) -> Vec<u8> {
     let (reply, is_done) = cursor.read(count, id, resp3);
-    let mut bytes = Vec::new();
-    reply.write(resp3, &mut bytes);
+    let bytes = eagle_search::written(reply, resp3);
     let mut open = OPEN.lock();
     if is_done {
         open.remove(&id);

@@ -44,7 +44,7 @@ impl Request {
         let mut parser = Parser {
             schema,
             settings,
-            words: Arguments(words),
+            words: Arguments::new(words),
             options: Options::default(),
             plan: Plan::default(),
             layout: Layout::default(),

@@ -82,7 +82,7 @@ impl Parser<'_> {
             "NOSTOPWORDS" => options.query.no_stop_words = true,
             "INORDER" => options.query.in_order = true,
             "SLOP" => options.query.slop = words.number::<i32>(name)?.try_into().ok(),
-            "INFIELDS" => options.query.in_fields = words.counted(name)?.0,
+            "INFIELDS" => options.query.in_fields = words.counted(name)?.rest(),
             "INKEYS" => options.in_keys = Some(words.counted(name)?),
             "SCORER" => options.scorer = Some(words.word(name)?),
             "BM25STD_TANH_FACTOR" => options.tanh_factor = Some(words.within(name, 1..=10_000)?),
@@ -118,7 +118,7 @@ impl Parser<'_> {
         if !params.is_empty() {
             return Err("SEARCH_ADD_ARGS Multiple PARAMS are not allowed. Parameters can be defined only once".into());
         }
-        let (pairs @ [_, ..], []) = self.words.counted("PARAMS")?.0.as_chunks() else {
+        let (pairs @ [_, ..], []) = self.words.counted("PARAMS")?.rest().as_chunks() else {
             return Err("SEARCH_ADD_ARGS Parameters must be specified in PARAM VALUE pairs".into());
         };
         params.extend(pairs.iter().map(|&[name, value]| (name, value)));

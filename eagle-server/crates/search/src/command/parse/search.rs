@@ -228,7 +228,7 @@ impl Parser<'_> {
             .then(|| self.words.counted("FIELDS"))
             .transpose()?
             .unwrap_or_default();
-        if names.0.is_empty() {
+        if names.rest().is_empty() {
             return Ok(vec![None]);
         }
         let unknown = |name| {

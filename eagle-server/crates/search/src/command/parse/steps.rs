@@ -98,7 +98,7 @@ impl<'a> Clauses<'a> {
                         name: words.value_of("AS")?,
                     });
                 }
-                check_width(by.0.len() + reduces.len())?;
+                check_width(by.rest().len() + reduces.len())?;
                 Clause::Group(by, reduces)
             }
             _ => return Ok(false),

@@ -1,27 +1,5 @@
 //! Integers, columns and lists of strings as bytes.
 
-#[inline]
-pub fn put_varint(out: &mut Vec<u8>, mut value: u32) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-#[inline(always)]
-pub fn take_varint(bytes: &mut &[u8]) -> u32 {
-    let (mut value, mut shift) = (0, 0);
-    while let Some(&byte) = bytes.split_off_first() {
-        value |= u32::from(byte & 0x7f).wrapping_shl(shift);
-        if byte < 0x80 {
-            break;
-        }
-        shift += 7;
-    }
-    value
-}
-
 /// The `N` bytes at an offset, or zeros beyond the end.
 #[inline(always)]
 fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {

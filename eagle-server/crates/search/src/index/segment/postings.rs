@@ -1,8 +1,9 @@
 //! The postings of a term: its documents in packed blocks, with frequencies, fields and positions.
 
-use super::coding::{gallop, put_varint, take_varint, u32_at};
+use super::coding::{gallop, u32_at};
 use crate::schema::TextFields;
 use bitpacking::{BitPacker, BitPacker4x};
+use eagle_varint::{self as varint, take_trusted};
 
 const BLOCK: usize = BitPacker4x::BLOCK_LEN;
 
@@ -31,7 +32,7 @@ impl Posting<'_> {
                 out.extend([0, field]);
             }
             fields |= 1 << field.min(SHARED_FIELD);
-            put_varint(out, (position - previous).saturating_add(1));
+            varint::push(out, u64::from((position - previous).saturating_add(1)));
             previous = position;
         }
         fields
@@ -43,8 +44,8 @@ impl Posting<'_> {
         let (mut bytes, mut position) = (self.positions, 0u32);
         let mut is_wanted = wanted >> self.fields.trailing_zeros() & 1 != 0;
         while !bytes.is_empty() {
-            match take_varint(&mut bytes) {
-                0 => is_wanted = wanted.wrapping_shr(take_varint(&mut bytes)) & 1 != 0,
+            match take_trusted(&mut bytes) as u32 {
+                0 => is_wanted = wanted.wrapping_shr(take_trusted(&mut bytes) as u32) & 1 != 0,
                 step => {
                     position = position.wrapping_add(step - 1);
                     if is_wanted {
@@ -107,20 +108,19 @@ impl Encoder {
     }
 
     pub fn finish(&mut self, out: &mut Vec<u8>) {
-        put_varint(out, std::mem::take(&mut self.count));
+        varint::push(out, u64::from(std::mem::take(&mut self.count)));
         out.append(&mut self.skips);
         out.append(&mut self.blocks);
         let mut previous = std::mem::take(&mut self.previous);
         for [document, ..] in &self.open {
-            put_varint(out, document - std::mem::replace(&mut previous, *document));
+            varint::push(out, u64::from(document - previous));
+            previous = *document;
         }
         for [_, frequency, fields, bytes] in self.open.drain(..) {
-            put_varint(
-                out,
-                bytes << 2 | u32::from(fields != 0) << 1 | u32::from(frequency != 0),
-            );
+            let head = bytes << 2 | u32::from(fields != 0) << 1 | u32::from(frequency != 0);
+            varint::push(out, u64::from(head));
             for value in [frequency, fields].into_iter().filter(|value| *value != 0) {
-                put_varint(out, value);
+                varint::push(out, u64::from(value));
             }
         }
         out.append(&mut self.positions);
@@ -154,7 +154,7 @@ impl<'a> Cursor<'a> {
 
     /// Turns to other postings, and keeps the buffers.
     pub fn reset(&mut self, mut bytes: &'a [u8]) {
-        self.count = take_varint(&mut bytes);
+        self.count = take_trusted(&mut bytes) as u32;
         (self.skips, self.blocks) = bytes.split_at(self.count as usize / BLOCK * 8);
         (self.next_block, self.at) = (0, 0);
         self.documents.clear();
@@ -210,7 +210,7 @@ impl<'a> Cursor<'a> {
             bytes = &bytes[1 + length..];
         } else {
             for document in &mut self.documents {
-                previous += take_varint(&mut bytes);
+                previous += take_trusted(&mut bytes) as u32;
                 *document = previous;
             }
         }
@@ -252,13 +252,10 @@ impl<'a> Cursor<'a> {
         } else {
             let mut end = 0;
             for at in 0..count {
-                let head = take_varint(&mut bytes);
-                let mut optional = |flag: u32| {
-                    if head & flag == 0 {
-                        0
-                    } else {
-                        take_varint(&mut bytes)
-                    }
+                let head = take_trusted(&mut bytes) as u32;
+                let mut optional = |flag: u32| match head & flag {
+                    0 => 0,
+                    _ => take_trusted(&mut bytes) as u32,
                 };
                 end += head >> 2;
                 self.details[at] = optional(1);

@@ -1,8 +1,10 @@
 //! Numbers of seven bits a byte, low bits first; the top bit says that more follow.
+//!
+//! This is a crate of its own because all that eagle-core exports is frozen.
 
 /// Appends a number.
 #[inline]
-pub(crate) fn push(out: &mut Vec<u8>, mut value: u64) {
+pub fn push(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -12,7 +14,7 @@ pub(crate) fn push(out: &mut Vec<u8>, mut value: u64) {
 
 /// Takes a number off the front; `None` if there is none that fits 64 bits.
 #[inline]
-pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {
+pub fn take(bytes: &mut &[u8]) -> Option<u64> {
     let (&first, rest) = bytes.split_first()?;
     if first < 0x80 {
         *bytes = rest;
@@ -21,6 +23,20 @@ pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {
     let (value, rest) = take_long(first, rest)?;
     *bytes = rest;
     Some(value)
+}
+
+/// Like [`take`], for inner loops over bytes that [`push`] has written. Damaged bytes give some number.
+#[inline(always)]
+pub fn take_trusted(bytes: &mut &[u8]) -> u64 {
+    let (mut value, mut shift) = (0, 0);
+    while let Some(&byte) = bytes.split_off_first() {
+        value |= u64::from(byte & 0x7f).wrapping_shl(shift);
+        if byte < 0x80 {
+            break;
+        }
+        shift += 7;
+    }
+    value
 }
 
 /// The number that begins with `first` and goes on in `rest`, and the bytes behind it.
@@ -43,14 +59,14 @@ fn take_long(first: u8, rest: &[u8]) -> Option<(u64, &[u8])> {
 
 /// Appends a length and the bytes.
 #[inline]
-pub(crate) fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     push(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Takes bytes with their length in front off the front.
 #[inline]
-pub(crate) fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
     let len = usize::try_from(take(from)?).ok()?;
     let (bytes, rest) = from.split_at_checked(len)?;
     *from = rest;
@@ -71,6 +87,7 @@ mod tests {
             push(&mut out, value);
             out.extend_from_slice(&tail);
             let mut rest = &out[..];
+            prop_assert_eq!(take_trusted(&mut &out[..]), value);
             prop_assert_eq!(take(&mut rest), Some(value));
             prop_assert_eq!(rest, &tail[..]);
         }
