@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use eagle_admin::{Rebalancer, Round};
-use eagle_base::config::added::rebalancing::RebalanceBy;
+use eagle_base::config::topic::rebalancing::RebalanceBy;
 use eagle_cluster::Cluster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

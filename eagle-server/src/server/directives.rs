@@ -4,6 +4,7 @@ use crate::command;
 use crate::node::Node;
 use crate::session::Observer;
 use eagle_base::config::special::EventClasses;
+use eagle_base::config::topic::Policy;
 use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
@@ -87,9 +88,9 @@ fn follow_bus_secret(node: &Node) {
 /// Tells the writers of snapshots and replication streams which modules the replicas have.
 fn follow_modules_at_replicas(node: &Node) {
     use eagle_rdb::module_type::set_at_replicas;
-    set_at_replicas(&node.config.added().load().modules.repl_modules);
+    set_at_replicas(&node.config.added().load().replication.repl_modules);
     node.config.on_apply_added(&["repl-modules"], |change| {
-        set_at_replicas(&change.new.added.modules.repl_modules);
+        set_at_replicas(&change.new.added.replication.repl_modules);
         Ok(())
     });
 }
@@ -100,10 +101,9 @@ fn switch_observers(node: &Node, settings: &Settings) {
     let replacements =
         events.publish(EventClasses::OVERWRITTEN) || events.publish(EventClasses::TYPE_CHANGED);
     node.monitors.switch(Observer::Replacements, replacements);
-    node.monitors.switch(
-        Observer::Modifications,
-        settings.added.widened.evicts_by_modification,
-    );
+    let policy = settings.added.memory.maxmemory_policy;
+    let is_lrm = matches!(policy, Policy::AllkeysLrm | Policy::VolatileLrm);
+    node.monitors.switch(Observer::Modifications, is_lrm);
 }
 
 /// Connects the parts of the server that must act when directives change.

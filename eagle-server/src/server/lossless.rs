@@ -1,7 +1,7 @@
 //! Connects lossless failover with the node's configuration, its start, and its append-only files.
 
 use crate::node::Node;
-use eagle_base::config::added::lossless::LosslessMode;
+use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::config::{Fsync, Settings};
 use eagle_cluster::Cluster;
 use eagle_cluster::lossless::{self, DataSource, Loaded, Rules};

@@ -4,8 +4,8 @@
 //! A text with such a character could forge a line. So each text is checked when it arrives, and these types cannot
 //! hold a bad one.
 
-use eagle_base::config::added::heartbeats::is_name_character;
 use eagle_base::config::client_networks::is_address_byte;
+use eagle_base::config::topic::heartbeats::is_name_character;
 use std::fmt;
 
 /// An IP address (or any text from `cluster-announce-ip`) of at most 45 bytes; empty if unknown.

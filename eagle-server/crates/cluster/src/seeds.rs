@@ -3,7 +3,7 @@
 use crate::Cluster;
 use crate::state::forming::{self, Line, Lookup};
 use eagle_base::config::Settings;
-use eagle_base::config::added::forming::Seed;
+use eagle_base::config::topic::forming::Seed;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing;
 use crate::session::{Routing, Session};
-use eagle_base::config::added::lossless::LosslessMode;
+use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::lossless::Admission;
 
 #[inline(never)]

@@ -4,7 +4,7 @@ use super::checks::Findings;
 use crate::outcome::Failure;
 use crate::peer::{Info, Peer, field_of, items_of, text_of};
 use crate::release::{Release, module_release};
-use eagle_base::config::added::series::compaction_rules;
+use eagle_base::config::topic::series::compaction_rules;
 
 /// The settings that decide what a write does: module, argument of `loadmodule`, directive, default.
 const SETTINGS: [[&str; 4]; 13] = [

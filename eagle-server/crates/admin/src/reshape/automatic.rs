@@ -12,7 +12,7 @@ use crate::layout::{Layout, slots_named};
 use crate::lease::{self, Lease};
 use crate::outcome::{Failure, fail};
 use crate::peer::Peer;
-use eagle_base::config::added::rebalancing::{RebalanceBy, Rebalancing};
+use eagle_base::config::topic::rebalancing::{RebalanceBy, Rebalancing};
 use eagle_cluster::proxy::Login;
 use eagle_cluster::{NodeId, SLOT_COUNT, SlotSet};
 use std::time::Instant;

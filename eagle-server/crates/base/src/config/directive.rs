@@ -1,6 +1,6 @@
 //! The table of all directives: names, aliases, flags, and access to the typed fields.
 //!
-//! Each directive is declared once, as an entry of a `topic!` block in a file of `topic/` or `added/`, with the field of the
+//! Each directive is declared once, as an entry of a `topic!` block in a file of `topic/`, with the field of the
 //! typed struct, its documentation, type and default, and its name and kind. The file parser, the command line, and
 //! CONFIG GET, SET and REWRITE all use this table.
 
@@ -68,8 +68,6 @@ impl Flags {
     }
 }
 
-/// These methods see only a [`Config`]. For them, a directive that has no field there always has its default value. The server
-/// uses the methods of `Settings`.
 impl Directive {
     /// Whether the directive takes several arguments.
     pub fn is_many(&self) -> bool {
@@ -78,48 +76,22 @@ impl Directive {
             Place::Added(field) => field.is_many(),
         }
     }
-
-    /// Parses `words` into `config`. After an error, `config` is unchanged.
-    pub fn assign(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
-        change(config, |settings| settings.assign(self, words))
-    }
-
-    /// Parses `words` from another line, and adds them to the value in `config`.
-    pub fn append(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
-        change(config, |settings| settings.append(self, words))
-    }
-
-    /// The value as CONFIG GET shows it.
-    pub fn show(&self, config: &Config) -> Vec<u8> {
-        Settings::from(config.clone()).show(self)
-    }
-
-    /// The lines that CONFIG REWRITE writes, without the name.
-    pub fn lines(&self, config: &Config, default: &Config) -> Vec<Line> {
-        Settings::from(config.clone()).lines(self, &default.clone().into())
-    }
-
-    /// Whether both configurations have the same value for this directive.
-    pub fn is_same(&self, one: &Config, other: &Config) -> bool {
-        Settings::from(one.clone()).is_same(self, &other.clone().into())
-    }
 }
 
-/// Applies to `config` a change that is written for [`Settings`].
-fn change<R>(config: &mut Config, apply: impl FnOnce(&mut Settings) -> R) -> R {
-    let mut settings = Settings::from(std::mem::take(config));
-    let outcome = apply(&mut settings);
-    *config = settings.config;
-    outcome
-}
-
-/// All directives, in the order of the modules in `topic/` and `added/`.
+/// All directives, in the order of the topics.
 pub fn all() -> impl Iterator<Item = &'static Directive> {
-    let topics = super::topic::ALL.iter().chain(super::added::ALL);
-    topics.copied().flatten().map(|row| {
-        let mut widened = super::added::widened::ROWS.iter();
-        widened.find(|wide| wide.name == row.name).unwrap_or(row)
-    })
+    static ROWS: LazyLock<Vec<&Directive>> = LazyLock::new(|| {
+        let mut all = Vec::new();
+        for (in_config, added) in super::topic::ALL {
+            let of_name = |rows: &'static [Directive], name| rows.iter().find(|it| it.name == name);
+            let replaced = |row: &'static Directive| of_name(added, row.name).unwrap_or(row);
+            let is_new = |row: &&Directive| of_name(in_config, row.name).is_none();
+            all.extend(in_config.iter().map(replaced));
+            all.extend(added.iter().filter(is_new));
+        }
+        all
+    });
+    ROWS.iter().copied()
 }
 
 /// The directive with this name or alias, ignoring case.
@@ -188,35 +160,44 @@ impl<V, T: PartialEq, K: ValueSyntax<T>> Access<V> for Field<V, T, K> {
 /// Declares one topic: a struct of typed values, its defaults, and its rows of the directive table.
 ///
 /// Each entry reads `field: Type = default, "name" | "alias", kind, FLAG, ...;`.
+///
+/// The entries before `@end_of_config` are fields of the released [`Config`], and all others are fields of [`Added`](super::Added).
+/// A directive stands in both parts if its released type lacks a value. Then `released.rs` keeps the first field as a view.
 macro_rules! topic {
-    ($(#[$meta:meta])* $topic:ident at added.$path:ident; $($entries:tt)+) => {
-        $crate::config::directive::topic! {
-            @in Added, $crate::config::Settings, (added.$path), $(#[$meta])* $topic; $($entries)+
+    (
+        $(#[$meta:meta])* $topic:ident at $path:ident;
+        $($(#[$doc:meta])* $field:ident: $type:ty = $default:expr, $($name:literal)|+, $kind:expr $(, $flag:ident)*;)+
+        @end_of_config $($entries:tt)*
+    ) => {
+        topic! {
+            @in Config, CONFIG_ROWS, $crate::config::Config, ($path), $(#[$meta])* $topic;
+            $($(#[$doc])* $field: $type = $default, $($name)|+, $kind $(, $flag)*;)+
         }
+        topic! { @in Added, ROWS, $crate::config::Settings, (added.$path), Added; $($entries)* }
     };
     ($(#[$meta:meta])* $topic:ident at $path:ident; $($entries:tt)+) => {
-        $crate::config::directive::topic! {
-            @in Config, $crate::config::Config, ($path), $(#[$meta])* $topic; $($entries)+
-        }
+        topic! { @in Added, ROWS, $crate::config::Settings, (added.$path), $(#[$meta])* $topic; $($entries)+ }
+        pub(super) type Added = $topic;
+        pub(super) static CONFIG_ROWS: &[$crate::config::directive::Directive] = &[];
     };
     (@field $values:ident, ($($path:tt)+), $field:ident) => { $values.$($path)+.$field };
     (
-        @in $place:ident, $values:ty, $path:tt, $(#[$meta:meta])* $topic:ident;
+        @in $place:ident, $rows:ident, $values:ty, $path:tt, $(#[$meta:meta])* $topic:ident;
         $($(#[$doc:meta])* $field:ident: $type:ty = $default:expr,
-            $name:literal $(| $alias:literal)*, $kind:expr $(, $flag:ident)*;)+
+            $name:literal $(| $alias:literal)*, $kind:expr $(, $flag:ident)*;)*
     ) => {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq)]
-        pub struct $topic { $($(#[$doc])* pub $field: $type,)+ }
+        pub struct $topic { $($(#[$doc])* pub $field: $type,)* }
 
         impl Default for $topic {
             fn default() -> Self {
-                Self { $($field: $default,)+ }
+                Self { $($field: $default,)* }
             }
         }
 
         /// This topic's rows of the directive table.
-        pub(in crate::config) static ROWS: &[$crate::config::directive::Directive] = &[$(
+        pub(super) static $rows: &[$crate::config::directive::Directive] = &[$(
             $crate::config::directive::Directive {
                 name: $name,
                 aliases: &[$($alias),*],
@@ -228,7 +209,7 @@ macro_rules! topic {
                     kind: $kind,
                 }),
             },
-        )+];
+        )*];
     };
 }
 pub(super) use topic;

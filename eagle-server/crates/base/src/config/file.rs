@@ -163,14 +163,12 @@ pub fn load_all(
     let Loader {
         mut startup,
         named,
-        settings,
+        mut settings,
         ..
     } = loader;
+    let dialect = settings.config.process.dialect;
+    settings.take_defaults(dialect, |name| !named.contains(&name));
     startup.config = settings.config;
-    let dialect = startup.config.process.dialect;
-    startup
-        .config
-        .take_defaults(dialect, |name| !named.contains(&name));
     if !named.contains(&"pool-path") {
         startup.config.pool.pool_path = pool_beside(&startup.config.persistence.dbfilename);
     }

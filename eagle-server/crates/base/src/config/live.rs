@@ -127,6 +127,7 @@ impl Live {
 
     /// As [`Live::new`], with values for the directives that have no field in `config`.
     pub fn with_added(config: Config, added: Added) -> Live {
+        let Settings { config, added } = Settings::new(config, added);
         Live {
             current: Shared::new(config.derive()),
             added: Shared::new(added),
@@ -163,10 +164,8 @@ impl Live {
 
     /// A copy of the present values of all directives.
     pub fn settings(&self) -> Settings {
-        Settings {
-            config: Config::clone(&self.current.load()),
-            added: Added::clone(&self.added.load()),
-        }
+        let config = Config::clone(&self.current.load());
+        Settings::new(config, Added::clone(&self.added.load()))
     }
 
     fn publish(&self, new: Config) {

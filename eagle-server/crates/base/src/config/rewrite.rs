@@ -60,10 +60,10 @@ pub(super) fn rewrite_all(
 fn rewritten(old: &[u8], settings: &Settings, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
     let mut page = Page::read(old);
     let config = &settings.config;
-    let mut default = Config::defaults_of(config.process.dialect);
+    let mut default = Settings::default();
+    default.take_defaults(config.process.dialect, |_| true);
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
-    default.pool.pool_path = pool_beside(&config.persistence.dbfilename);
-    let default = Settings::from(default);
+    default.config.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     for directive in all() {
         page.put(
             directive.name,

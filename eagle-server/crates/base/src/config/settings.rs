@@ -1,9 +1,8 @@
 //! The values of all directives together, for the code that treats directives alike: files, CONFIG GET and CONFIG SET.
 
-use super::Config;
-use super::added::Added;
-use super::directive::{Directive, Place};
+use super::directive::{Directive, Place, find};
 use super::kind::{Line, Reject};
+use super::{Added, Config, Dialect};
 
 /// The values of all directives.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -12,20 +11,22 @@ pub struct Settings {
     pub added: Added,
 }
 
-/// The added directives have their defaults.
-impl From<Config> for Settings {
-    fn from(config: Config) -> Settings {
-        let added = Added::default();
-        Settings { config, added }
-    }
-}
-
 impl Settings {
+    /// Applies the dialect's own defaults to the directives whose names satisfy `is_unset`.
+    pub(super) fn take_defaults(&mut self, dialect: Dialect, is_unset: impl Fn(&str) -> bool) {
+        let defaults = dialect.manners().defaults.iter();
+        for (name, value) in defaults.filter(|(name, _)| is_unset(name)) {
+            let directive = find(name.as_bytes());
+            let taken = directive.map(|directive| self.assign(directive, &[value.as_bytes()]));
+            debug_assert_eq!(taken, Some(Ok(())), "{name}");
+        }
+    }
+
     /// Parses `words` as the value of a directive. After an error, nothing has changed.
     pub fn assign(&mut self, directive: &Directive, words: &[&[u8]]) -> Result<(), Reject> {
         match directive.place {
             Place::Config(field) => field.assign(&mut self.config, words),
-            Place::Added(field) => field.assign(self, words),
+            Place::Added(field) => field.assign(self, words).map(|()| self.update_views()),
         }
     }
 
@@ -33,7 +34,7 @@ impl Settings {
     pub fn append(&mut self, directive: &Directive, words: &[&[u8]]) -> Result<(), Reject> {
         match directive.place {
             Place::Config(field) => field.append(&mut self.config, words),
-            Place::Added(field) => field.append(self, words),
+            Place::Added(field) => field.append(self, words).map(|()| self.update_views()),
         }
     }
 

@@ -15,7 +15,7 @@
 use super::codec::{HEADER_BYTES, SIGNATURE};
 use bytes::Bytes;
 use eagle_base::config::Secret;
-use eagle_base::config::added::bus_secret::BusSecret;
+use eagle_base::config::topic::bus_secret::BusSecret;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 

@@ -8,7 +8,7 @@ use crate::command::request::errors::{self, CommandError, one_line};
 use crate::command::request::spec::{Command, Flags};
 use crate::command::service::sharing::{Recorder, apply_values};
 use bytes::Bytes;
-use eagle_base::config::added::sharing::why_per_node;
+use eagle_base::config::topic::sharing::why_per_node;
 use eagle_base::config::{Caller, directive};
 use eagle_cluster::NodeFlags;
 use eagle_cluster::sharing::{self, Key, Kind};

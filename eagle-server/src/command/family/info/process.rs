@@ -201,12 +201,8 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     sized(report, "total_system_memory", machine);
     scripting(report, &cx.node.scripts);
     sized(report, "maxmemory", max);
-    let policy = cx.config.memory.maxmemory_policy;
-    report.field(
-        "maxmemory_policy",
-        cx.thread
-            .with_added(|added| added.widened.policy_name(policy)),
-    );
+    let policy = cx.thread.with_added(|added| added.memory.maxmemory_policy);
+    report.field("maxmemory_policy", policy.name());
     report.field(
         "allocator_frag_ratio",
         format_args!("{:.2}", ratio(usage.pages, usage.used)),

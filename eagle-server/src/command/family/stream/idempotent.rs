@@ -165,8 +165,8 @@ fn name_of(fields: &[&[u8]]) -> Vec<u8> {
 /// The retention that the directives give.
 fn configured(cx: &Context<'_>) -> Retention {
     cx.thread.with_added(|added| Retention {
-        duration_s: added.redis_8.stream_idmp_duration,
-        size_max: added.redis_8.stream_idmp_maxsize,
+        duration_s: added.encoding.stream_idmp_duration,
+        size_max: added.encoding.stream_idmp_maxsize,
     })
 }
 

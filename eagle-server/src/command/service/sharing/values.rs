@@ -5,7 +5,7 @@ use crate::command::request::errors::{CommandError, one_line};
 use crate::node::Node;
 use crate::session::ClientInfo;
 use eagle_acl::{Identity, User};
-use eagle_base::config::added::sharing::why_per_node;
+use eagle_base::config::topic::sharing::why_per_node;
 use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::NodeId;

@@ -20,7 +20,7 @@ use crate::command::service::saving;
 use crate::node::{Node, unix_ms};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
-use eagle_base::config::topic::DisklessLoad;
+use eagle_base::config::topic::SyncLoad;
 use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
 use eagle_persist::load::{LoadError, Loaded, load_from};
 use eagle_persist::loading::LoadGuard;
@@ -40,15 +40,13 @@ pub(in crate::command) fn take_over(
     starts_over: bool,
 ) -> io::Result<u8> {
     let config = node.config.snapshot();
-    let mode = config.replication.repl_diskless_load;
+    let mode = node.config.added().load().replication.repl_diskless_load;
     let is_empty = node.keyspace.is_empty();
     let is_direct = match mode {
         _ if starts_over => true,
-        DisklessLoad::Disabled => false,
-        DisklessLoad::OnEmptyDb => {
-            is_empty || node.config.added().load().widened.flushes_for_diskless_load
-        }
-        DisklessLoad::SwapDb => true,
+        SyncLoad::Disabled => false,
+        SyncLoad::OnEmptyDb => is_empty,
+        SyncLoad::SwapDb | SyncLoad::FlushDb => true,
     };
     let to = if is_direct { "to parser" } else { "to disk" };
     match payload.length() {
@@ -69,7 +67,7 @@ pub(in crate::command) fn take_over(
         let shown_bytes = if bytes == u64::MAX { 0 } else { bytes };
         let is_known = node.history.identity().id == id;
         let load_guard = match mode {
-            DisklessLoad::SwapDb if is_known && !starts_over => {
+            SyncLoad::SwapDb if is_known && !starts_over => {
                 node.loading.begin_aside(shown_bytes, now_s)
             }
             _ => node.loading.begin(shown_bytes, quiet_bytes, now_s),

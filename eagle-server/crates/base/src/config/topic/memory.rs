@@ -1,10 +1,30 @@
 //! Memory limits: eviction, expiry and lazy freeing.
 
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, SIZE_MAX, YesNo, choices, int, memory};
+use crate::config::kind::{
+    INT_MAX, LONG_MAX, OneOf, OneOfFirst, SIZE_MAX, YesNo, choices, int, memory,
+};
 
 choices! {
     /// Which keys are evicted first.
+    pub enum Policy {
+        VolatileLru = "volatile-lru",
+        VolatileLfu = "volatile-lfu",
+        VolatileRandom = "volatile-random",
+        VolatileTtl = "volatile-ttl",
+        AllkeysLru = "allkeys-lru",
+        AllkeysLfu = "allkeys-lfu",
+        AllkeysRandom = "allkeys-random",
+        /// Writes that need memory are refused.
+        NoEviction = "noeviction",
+        /// Like LRU, but only a change of a key counts as a use.
+        VolatileLrm = "volatile-lrm",
+        AllkeysLrm = "allkeys-lrm",
+    }
+}
+
+choices! {
+    /// The ranking of keys under `maxmemory-policy`: a view, in which LRM is LRU.
     pub enum EvictionPolicy {
         VolatileLru = "volatile-lru",
         VolatileLfu = "volatile-lfu",
@@ -76,4 +96,6 @@ topic! {
     active_defrag_cycle_max: u32 = 25, "active-defrag-cycle-max", int(1, 99);
     /// No effect: defragmentation does not move large collections.
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", int(1, LONG_MAX), INERT;
+    @end_of_config
+    maxmemory_policy: Policy = Policy::NoEviction, "maxmemory-policy", OneOfFirst(8);
 }

@@ -1,7 +1,7 @@
 //! Slow log, latency records and keyspace events.
 
 use crate::config::directive::topic;
-use crate::config::kind::{LONG_MAX, OneOf, YesNo, choices, int};
+use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, YesNo, choices, int};
 use crate::config::special::{EventClasses, EventLetters, Percentiles};
 
 choices! {
@@ -41,4 +41,9 @@ topic! {
     metrics_show_keys: ShowKeys = ShowKeys::Auto, "metrics-show-keys", OneOf, OWN;
     /// Which keyspace events are published.
     notify_keyspace_events: EventClasses = EventClasses::default(), "notify-keyspace-events", EventLetters;
+    @end_of_config
+    /// Arguments of an entry of the slow log, including the note about the rest.
+    slowlog_entry_max_argc: u32 = 32, "slowlog-entry-max-argc", int(2, INT_MAX), LATER;
+    /// Bytes of an argument in the slow log.
+    slowlog_entry_max_string_len: u64 = 128, "slowlog-entry-max-string-len", int(1, LONG_MAX), LATER;
 }

@@ -50,4 +50,5 @@ topic! {
     pool_log: PoolLog = PoolLog::Auto, "pool-log", OneOf, OWN;
     /// How much of the stream to keep at least; never less than `repl-backlog-size`.
     pool_log_size: u64 = 16 << 20, "pool-log-size", memory(1 << 16, 512 << 20), OWN;
+    @end_of_config
 }

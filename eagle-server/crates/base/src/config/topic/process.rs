@@ -178,6 +178,7 @@ topic! {
     shutdown_on_sigterm: SignalShutdown = SignalShutdown::default(), "shutdown-on-sigterm", ShutdownWords;
     /// Names of start-up warnings not to print.
     ignore_warnings: String = String::new(), "ignore-warnings", TEXT, INERT;
+    @end_of_config
 }
 
 /// Variables a process title template may contain.

@@ -2,17 +2,19 @@
 
 use crate::config::directive::topic;
 use crate::config::kind::{
-    INT_MAX, LONG_MAX, OneOf, PORT, Password, Secret, Text, YesNo, choices, int, memory,
+    INT_MAX, LONG_MAX, OneOf, OneOfFirst, PORT, Password, Secret, TEXT, Text, YesNo, choices, int,
+    memory,
 };
 use crate::config::special::{PrimaryAddress, PrimaryHostPort};
 
 choices! {
     /// Whether a replica reads a full synchronisation straight from the socket.
-    pub enum DisklessLoad {
-        Disabled = "disabled",
-        OnEmptyDb = "on-empty-db",
-        SwapDb = "swapdb",
-    }
+    pub enum SyncLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushDb = "flushdb" }
+}
+
+choices! {
+    /// A view of `repl-diskless-load`, in which `flushdb` is `on-empty-db`.
+    pub enum DisklessLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb" }
 }
 
 choices! {
@@ -99,6 +101,11 @@ topic! {
     min_replicas_max_lag: u32 = 10, "min-replicas-max-lag" | "min-slaves-max-lag", int(0, INT_MAX);
     /// Which serialized payloads are fully validated.
     sanitize_dump_payload: SanitizeDump = SanitizeDump::Never, "sanitize-dump-payload", OneOf, INERT;
+    @end_of_config
+    repl_diskless_load: SyncLoad = SyncLoad::Disabled, "repl-diskless-load", OneOfFirst(3), DENY_LOADING;
+    /// The modules that all Redis and Valkey replicas have loaded, by their names in MODULE LIST, separated by spaces. Such
+    /// replicas get the keys of no other module.
+    repl_modules: String = String::new(), "repl-modules", TEXT, OWN;
 }
 
 /// The primary writes the address into a line of INFO, which sentinels split at commas.

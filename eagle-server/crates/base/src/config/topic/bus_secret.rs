@@ -8,7 +8,7 @@ const SECRET_BYTES_MIN: usize = 16;
 
 topic! {
     /// Who may use the cluster bus.
-    BusSecret at added.bus_secret;
+    BusSecret at bus_secret;
 
     /// The secret that this node proves and accepts on the cluster bus, of 16 bytes or more; empty means none.
     cluster_bus_secret: Secret = Secret::default(), "cluster-bus-secret", LongSecret, SENSITIVE, OWN;

@@ -16,7 +16,7 @@ choices! {
 
 topic! {
     /// Automatic rebalancing of a cluster's slots.
-    Rebalancing at added.rebalancing;
+    Rebalancing at rebalancing;
 
     /// Move slots automatically, until the shards have equal shares of the slots, of the bytes or of the load.
     cluster_rebalance: RebalanceBy = RebalanceBy::No, "cluster-rebalance", OneOf, OWN;

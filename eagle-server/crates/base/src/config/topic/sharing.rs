@@ -5,7 +5,7 @@ use crate::config::kind::YesNo;
 
 topic! {
     /// Values that all nodes of a cluster have in common.
-    Sharing at added.sharing;
+    Sharing at sharing;
 
     /// Users, function libraries and the settings of CLUSTER SHARED SET reach all nodes. It needs `cluster-bus-secret`.
     cluster_sharing: bool = false, "cluster-sharing", YesNo, OWN;

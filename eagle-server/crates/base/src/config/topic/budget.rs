@@ -5,7 +5,7 @@ use crate::config::kind::{LONG_MAX, int, memory};
 
 topic! {
     /// The limits for commands on JSON, filters, sketches, time series and vector sets.
-    Budget at added.budget;
+    Budget at budget;
 
     /// Milliseconds after which a command on JSON, a filter, a sketch, a time series or a vector set fails. 0 sets no limit.
     command_timeout: u64 = 10_000, "command-timeout", int(0, LONG_MAX), OWN;

@@ -5,7 +5,7 @@ use crate::config::kind::{LONG_MAX, Reject, ValueSyntax, int, memory};
 
 topic! {
     /// How the source of a slot migration proceeds.
-    Moves at added.moves;
+    Moves at moves;
 
     /// How often a migration starts again after a lost connection or a restart. With 0 it fails instead, as in Valkey.
     cluster_slot_migration_retries: u32 = 9, "cluster-slot-migration-retries", int(0, 1000), OWN;

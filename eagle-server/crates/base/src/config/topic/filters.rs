@@ -6,7 +6,7 @@ use eagle_core::text::double::parse_f64;
 
 topic! {
     /// The properties of a new Bloom or cuckoo filter that its command does not give.
-    Filters at added.filters;
+    Filters at filters;
 
     /// These three are for Bloom filters of Redis's family. With a factor of 0, a filter does not scale.
     bf_error_rate: f64 = 0.01, "bf-error-rate", Fraction { cap: 0.25 }, LATER;

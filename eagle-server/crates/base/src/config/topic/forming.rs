@@ -8,7 +8,7 @@ use crate::config::kind::{Line, Reject, ValueSyntax};
 
 topic! {
     /// Forming and joining a cluster without an administrator.
-    Forming at added.forming;
+    Forming at forming;
 
     /// `SHARDS REPLICAS SEED...`: nodes with this line find each other through the seeds, and form one cluster or join it.
     /// A seed is `HOST[:PORT][@BUS-PORT]`.

@@ -12,7 +12,7 @@ choices! {
 
 topic! {
     /// The defaults and limits of search queries.
-    Search at added.search;
+    Search at search;
 
     /// Milliseconds after which a query without TIMEOUT fails. 0 sets no limit.
     search_timeout: u64 = 10_000, "search-timeout", int(0, LONG_MAX), OWN;

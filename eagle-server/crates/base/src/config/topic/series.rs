@@ -5,7 +5,7 @@ use crate::config::kind::{Int, LONG_MAX, OneOf, Reject, TEXT, Text, ValueSyntax,
 
 topic! {
     /// The defaults of time series.
-    Series at added.series;
+    Series at series;
 
     /// Milliseconds before its last sample that a new time series keeps; 0 keeps all.
     ts_retention_policy: u64 = 0, "ts-retention-policy", int(0, LONG_MAX), LATER;

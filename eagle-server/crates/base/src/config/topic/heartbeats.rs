@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 topic! {
     /// Names and client addresses in heartbeats, and times of the cluster bus.
-    Heartbeats at added.heartbeats;
+    Heartbeats at heartbeats;
 
     /// Name of this node in the logs of other nodes; if empty, they show its address.
     cluster_announce_human_nodename: String = String::new(), "cluster-announce-human-nodename", Text { check: check_name }, LATER;

@@ -17,7 +17,7 @@ choices! {
 
 topic! {
     /// Synchronous replication within a shard.
-    Lossless at added.lossless;
+    Lossless at lossless;
 
     /// Whether replies wait until the synchronous replicas have all that the replies show.
     cluster_lossless: LosslessMode = LosslessMode::No, "cluster-lossless", OneOf, OWN;
